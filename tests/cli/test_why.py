@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from moot.agent.cluster.client import find
 from moot.agent.commands.why import ask
 from moot.agent.why import findings
 from moot.http.client import ApiClient, ApiError
@@ -22,7 +23,8 @@ def sees_failures(side: str) -> bool:
 def test_halves_that_forced_each_other_to_leave_are_joined_by_the_command(own_runtime_dir: Path) -> None:
     assert moot("cluster", "up", "4", "--detach").returncode == 0
     moot("chaos", "partition", "1,2")
-    for side, others in (("127.77.0.1", ["moot-3", "moot-4"]), ("127.77.0.3", ["moot-1", "moot-2"])):
+    agents = find(None).status().agents
+    for side, others in ((agents[0].url, ["moot-3", "moot-4"]), (agents[2].url, ["moot-1", "moot-2"])):
         until(partial(sees_failures, side), "two failures")
         assert moot("force-leave", *others, "--address", side).returncode == 0
     done = moot("why")

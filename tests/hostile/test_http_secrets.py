@@ -74,12 +74,12 @@ class Client:
             assert response.status == 200
             yield
             sock.settimeout(0.5)
-            text = ""
+            log = b""
             with contextlib.suppress(TimeoutError):
                 while data := response.read1(65_536):
-                    text += data.decode()
-            assert text
-            self.responses["monitor"] = text
+                    log += data
+            assert log
+            self.responses["monitor"] = log.decode(errors="replace")
 
 
 def test_no_response_error_or_log_line_contains_a_secret(tmp_path: Path) -> None:

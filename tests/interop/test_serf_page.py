@@ -52,7 +52,8 @@ def test_an_agent_is_replaced_and_comes_back_as_the_page_says(serf_binary: str, 
         places = {"10.0.0.11": host, "10.0.0.12": seed, "127.0.0.1": host, "/var/lib/serf": str(folder), "web1": name}
         for place, actual in places.items():
             command = command.replace(place, actual)
-        words = shlex.split(command.replace("\\\n", " "))
+        program, *arguments = shlex.split(command.replace("\\\n", " "))
+        words = [*launching.MOOT, *arguments] if program == "moot" else [program, *arguments]
         return launching.start(words, tmp_path / f"{name}.log")
 
     def await_status(status: str) -> None:

@@ -34,7 +34,7 @@ LEFT = [Life(10, "c", "leaving"), Life(12, "c", "left"), *all_saw(11, "c", "leav
 @pytest.mark.parametrize(
     ("checker", "records"),
     [
-        *((checker, []) for checker in CHECKERS.keys() - {"accuracy", "flaps"}),
+        *((checker, []) for checker in CHECKERS if checker not in ("accuracy", "flaps")),
         ("completeness", [crash(75, "c")]),  # the run is too short
         ("completeness", [crash(10, "c"), Life(12, "c", "started")]),
         ("detection", [crash(10, "c")]),

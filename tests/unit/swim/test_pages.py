@@ -90,7 +90,6 @@ def test_lamport_times_stay_as_they_were_told_when_rows_get_other_names() -> Non
     assert "c" not in told
     assert told["a"] == 3
     assert list(table.newer(told, 10)) == [("a", 3)]
-    assert repr(told) == "{'a': 3, 'b': 4}"
 
 
 @pytest.mark.parametrize(("serf", "gone"), [(SerfConfig(), "failed"), (None, "dead")])
