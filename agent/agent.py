@@ -117,7 +117,8 @@ class Agent:
         """An agent with both roles is a client of itself unless other servers are configured."""
         settings, log = self.settings, self.logs.logger("nomad.client")
         servers = (*settings.client.servers, *settings.client.retry_join)
-        if settings.server.enabled and not servers:
+        self._is_own_client = settings.server.enabled and not servers
+        if self._is_own_client:
             servers = (str(self.rpc_address),)
         return ClientMode(servers, region=settings.region, node_id=self.node_id, rpc=self.rpc, log=log)
 
@@ -166,6 +167,8 @@ class Agent:
         try:
             if member is not None:
                 await member.start(nursery, scripts)
+                if self.client is not None and self._is_own_client and self.settings.in_nomad_pool:
+                    self.client.follow(member.node)
             await self._listen_http()
             await nursery.start(self.server.serve)
             if self.rpc_server is not None:

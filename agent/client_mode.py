@@ -8,6 +8,7 @@ import trio
 
 from moot.agent.logs import Log
 from moot.agent.nomad_rpc import NomadRpcClient, NoResponse, RpcError
+from moot.gossip.net.node import Node
 from moot.gossip.net.targets import PortError, ResolveError, resolve_target
 from moot.gossip.record import Address
 from moot.gossip.serf.members import is_nomad_server
@@ -30,8 +31,9 @@ class ClientMode:
     def __init__(
         self, configured: Sequence[str], *, region: str, node_id: str, rpc: NomadRpcClient, log: Log
     ) -> None:
-        self.servers: list[str] = []
-        """`ip:port` of each, reachable or not, the preferred one first."""
+        self._servers: list[str] = []
+        self._node: Node | None = None
+        self._members_version = -1
         self._configured = configured
         self._region = region
         self._node_id = node_id
@@ -39,6 +41,18 @@ class ClientMode:
         self._log = log
         self._responded_at: float | None = None
         self._next_refresh = 0.0
+
+    def follow(self, node: Node) -> None:
+        """Take the servers from the member list of a running node instead of RPC, until `set_servers` succeeds."""
+        self._node = node
+
+    @property
+    def servers(self) -> list[str]:
+        """`ip:port` of each server, reachable or not, the preferred one first."""
+        if self._node is not None and self._node.members_version != self._members_version:
+            self._members_version = self._node.members_version
+            self._replace(self._addresses([MemberAnswer.of(member) for member in self._node.members()]))
+        return self._servers
 
     async def run(self) -> None:
         """Refresh the list until cancelled."""
@@ -59,15 +73,15 @@ class ClientMode:
         """
         asked = self.servers
         try:
-            found = await self._ask(asked)
+            found = await self._ask(asked) if self._node is None else asked
         except NoResponse:
             configured = await self._look_up_configured()
             if not self.servers:
-                self.servers = asked = configured
+                self._servers = asked = configured
             try:
                 found = await self._ask(configured)
             except NoResponse as error:
-                self._log.warn("no server responds", servers=",".join(self.servers), reason=error)
+                self._log.warn("no server responds", servers=",".join(self._servers), reason=error)
                 return False
         self._responded_at = trio.current_time()
         if self.servers is asked:  # not set by an operator meanwhile
@@ -82,7 +96,10 @@ class ClientMode:
             raise
         except RpcError:  # the servers require an access token for the members
             return await self._rpc.call_any(servers, "Status.Peers", list[str], stale=True)
-        return [address for member in answer.members if (address := self._server_address(member))]
+        return self._addresses(answer.members)
+
+    def _addresses(self, members: Sequence[MemberAnswer]) -> list[str]:
+        return [address for member in members if (address := self._server_address(member))]
 
     def _server_address(self, member: MemberAnswer) -> str:
         """RPC address of an alive server of the region, empty for other members."""
@@ -96,10 +113,10 @@ class ClientMode:
 
     def _replace(self, servers: Sequence[str]) -> None:
         """Keep the order of the present list when it contains the same servers."""
-        if servers and set(servers) != set(self.servers):
-            self.servers = list(dict.fromkeys(servers))
-            shuffle(self.servers)  # so that clients spread over the servers
-            self._log.debug("servers changed", servers=",".join(self.servers))
+        if servers and set(servers) != set(self._servers):
+            self._servers = list(dict.fromkeys(servers))
+            shuffle(self._servers)  # so that clients spread over the servers
+            self._log.debug("servers changed", servers=",".join(self._servers))
 
     async def _look_up_configured(self) -> list[str]:
         found = []
@@ -138,6 +155,7 @@ class ClientMode:
             for target in addresses:
                 nursery.start_soon(ping, target)
         if found:
+            self._node = None
             self._next_refresh = trio.current_time() + REFRESH_MAX
             self._replace(found)
         return errors

@@ -46,10 +46,25 @@ async def test_the_list_follows_the_alive_servers_of_the_region() -> None:
         mode = client(one.address)
         assert await mode.refresh()
         assert sorted(mode.servers) == sorted([f"10.0.0.5:{port}", one.address, two.address])
-        mode.servers = [one.address]
+        mode.servers[:] = [one.address]
         one.backend.fake.set_status("s2.global", MemberStatus.FAILED)
         assert await mode.refresh()
         assert two.address not in mode.servers
+
+
+async def test_an_agent_with_both_roles_follows_its_member_list_until_servers_are_set() -> None:
+    async with serving_rpc("127.46.8.1") as one, serving_rpc("127.46.8.2", "s2") as two:
+        join(one)
+        mode = client()
+        mode.follow(one.backend.node)
+        assert mode.servers == [one.address]
+        join(one, two)
+        assert sorted(mode.servers) == [one.address, two.address]
+        assert await mode.refresh()
+        assert not one.rpc.counters.requests + two.rpc.counters.requests
+        assert await mode.set_servers([two.address]) == []
+        join(one, two)
+        assert mode.servers == [two.address]
 
 
 async def test_a_client_finds_the_servers_that_replaced_those_it_knew() -> None:
@@ -66,7 +81,7 @@ async def test_a_client_finds_the_servers_that_replaced_those_it_knew() -> None:
 async def test_the_configured_names_are_looked_up_again_while_no_server_responds() -> None:
     async with serving_rpc("127.0.0.1") as server:
         mode = client("nope.invalid", f"localhost:{server.rpc.address.port}")
-        mode.servers = [DEAD]
+        mode.servers[:] = [DEAD]
         assert await mode.refresh()
         assert mode.servers == [server.address]
     assert not await mode.refresh()
@@ -108,7 +123,7 @@ async def test_servers_that_do_not_respond_to_a_ping_are_left_out(
 ) -> None:
     async with serving_rpc("127.46.8.1") as server:
         mode = client()
-        mode.servers = [DEAD]
+        mode.servers[:] = [DEAD]
         found = await mode.set_servers(given)
         assert [error[: len(start)] for error, start in zip(found, errors, strict=True)] == errors
         assert mode.servers == [DEAD]
