@@ -27,11 +27,11 @@ from moot.agent.joining import retry
 from moot.agent.logs import Logs
 from moot.agent.nomad_rpc import NomadRpcClient, NomadRpcServer, RpcLimits
 from moot.agent.pool_member import PoolMember
-from moot.agent.text import printable
 from moot.gossip.counters import Counters, RpcCounters
 from moot.gossip.errors import CommandError, ConfigError, GossipError, LeaveUnderWay
 from moot.gossip.net.node import Node
 from moot.gossip.record import Address
+from moot.gossip.text import printable
 from moot.http.agent import Identity
 from moot.http.api import build_app
 from moot.http.app import configured_headers

@@ -6,11 +6,11 @@ from functools import partial
 import trio
 
 from moot.agent.logs import Log
-from moot.agent.text import join_hint, printable
 from moot.gossip.errors import ConfigError
 from moot.gossip.net.node import Node
 from moot.gossip.net.targets import JoinOutcome
 from moot.gossip.serf.members import MemberStatus
+from moot.gossip.text import join_hint, printable
 
 RETRY_FIRST = 1.0
 """Seconds before the second attempt of a retried join; doubles up to the retry interval."""

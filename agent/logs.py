@@ -20,7 +20,6 @@ from typing import Final, TextIO
 
 import trio
 
-from moot.agent.text import printable
 from moot.gossip.counters import Counters
 from moot.gossip.net.event_feed import EventsLost, SnapshotNote, StreamRefused
 from moot.gossip.serf.events import (
@@ -47,6 +46,7 @@ from moot.gossip.swim.events import (
     StreamPingOnly,
     SuspicionLifted,
 )
+from moot.gossip.text import printable
 
 LEVELS: Final = ("trace", "debug", "info", "warn", "error")
 MODULES: Final = frozenset({"agent", "agent.ipc", "http", "nomad", "nomad.client", "nomad.rpc", "serf"})

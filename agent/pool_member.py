@@ -14,7 +14,6 @@ from moot.agent.event_handlers import Delivery, Handlers, parse_handler
 from moot.agent.joining import Joining
 from moot.agent.keyring import PoolKeys
 from moot.agent.logs import EventLog, Logs
-from moot.agent.text import tag_text
 from moot.gossip.counters import RpcCounters
 from moot.gossip.errors import CommandError, ConfigError, GossipError, NameTaken
 from moot.gossip.net.event_feed import PeerUnreadable, StreamRefused
@@ -31,6 +30,7 @@ from moot.gossip.serf.events import (
 from moot.gossip.serf.members import MemberStatus, SerfMember
 from moot.gossip.swim.events import MemberSuspected, NameConflict, Refutation, SuspicionLifted
 from moot.gossip.swim.members import Member
+from moot.gossip.text import tag_text
 from moot.http.event_stream import EventRing, payload_facts, timestamp
 
 IPC_PORT: Final = 7373

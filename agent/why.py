@@ -6,8 +6,8 @@ from dataclasses import field
 from shlex import quote
 from typing import Any, Final
 
-from moot.agent.text import address_of, join_hint
 from moot.gossip.record import frozen
+from moot.gossip.text import address_of, join_hint
 from moot.http.situations import situations
 
 Row = Mapping[str, Any]

@@ -13,7 +13,7 @@ settings.register_profile("moot", settings.default, deadline=None, suppress_heal
 settings.load_profile("moot")
 
 # what waits for real agents goes first, so that no worker is left with it when the others have ended
-LONG_FIRST = ("interop", "cli", "api", "net", "property", "sim")
+LONG_FIRST = ("interop", "cli", "agent", "api", "net", "property", "sim")
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

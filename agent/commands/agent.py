@@ -18,7 +18,7 @@ from moot.agent.config.identity import overruled_key
 from moot.agent.config.tls import build_contexts
 from moot.agent.config.values import Secret
 from moot.agent.logs import Logs
-from moot.agent.text import printable
+from moot.gossip.text import printable
 
 
 class AgentCommand(click.Command):

@@ -8,10 +8,10 @@ from typing import Any
 
 import click
 
-from moot.agent import text
 from moot.agent.cluster.client import Cluster, find
 from moot.agent.commands.cluster import complete_agent, name_option
 from moot.agent.commands.console import exit_on_signal, json_option, print_json
+from moot.gossip import text
 from moot.gossip.errors import ConfigError
 from moot.gossip.faults.amounts import seconds
 from moot.gossip.faults.operations import FORMS, Operation

@@ -15,7 +15,6 @@ from typing import Any, Literal, NoReturn
 import click
 from click.shell_completion import CompletionItem
 
-from moot.agent import text
 from moot.agent.cluster.client import Cluster, find
 from moot.agent.cluster.directory import check_name, running_clusters
 from moot.agent.cluster.model import (
@@ -38,6 +37,7 @@ from moot.agent.commands.console import (
     print_json,
     print_table,
 )
+from moot.gossip import text
 from moot.gossip.errors import ConfigError
 from moot.gossip.faults.selectors import select
 

@@ -6,9 +6,9 @@ from typing import Any
 
 import click
 
-from moot.agent import text
 from moot.agent.cluster.model import ClusterAgent, ClusterStatus
 from moot.agent.commands.console import COLOURS
+from moot.gossip import text
 from moot.gossip.faults.selectors import CLONE, natural, numbered
 
 HEAD = ["Name", "Status", "Seen by", "Gossip", "HTTP", "Pid"]

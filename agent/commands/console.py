@@ -16,9 +16,9 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 import click
 
 from moot.agent.cluster.directory import running_clusters
-from moot.agent.text import printable
 from moot.gossip.errors import ConfigError
 from moot.gossip.faults.selectors import natural
+from moot.gossip.text import printable
 from moot.http.client import ApiClient, ApiError, reason_of
 
 if TYPE_CHECKING:

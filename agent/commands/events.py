@@ -22,7 +22,7 @@ from moot.agent.commands.console import (
     pairs_of,
     print_json,
 )
-from moot.agent.text import count, printable
+from moot.gossip.text import count, printable
 from moot.http.client import EventFollower, Unreachable
 
 RECONNECT_INTERVAL = 1.0

@@ -12,7 +12,7 @@ from moot.agent.commands.console import (
     json_option,
     print_json,
 )
-from moot.agent.text import join_hint, printable
+from moot.gossip.text import join_hint, printable
 
 
 @click.command("join")

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 import click
 
 from moot.agent.commands.console import address_option, connected, input_of, json_option, print_json, print_table
-from moot.agent.text import count, printable
+from moot.gossip.text import count, printable
 from moot.http.client import ApiClient, ApiError, KeysRefused
 
 TRIES = 3

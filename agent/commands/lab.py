@@ -12,7 +12,6 @@ import click
 import msgspec
 from msgspec.structs import replace
 
-from moot.agent import text
 from moot.agent.cluster.model import AGENTS_MAX
 from moot.agent.commands import lab_search
 from moot.agent.commands.console import json_option, print_json, print_table
@@ -23,6 +22,7 @@ from moot.agent.lab.simulation import Result
 from moot.agent.lab.verdicts import Outcome
 from moot.agent.page.report import write_report
 from moot.agent.scenario import Expect, Scenario, load
+from moot.gossip import text
 from moot.gossip.errors import ConfigError
 
 EVIDENCE_SHOWN = 5

@@ -13,7 +13,6 @@ from typing import Any, Final
 import click
 from msgspec.structs import replace
 
-from moot.agent import text
 from moot.agent.commands.console import json_option, print_json, print_table
 from moot.agent.commands.lab_options import (
     scenario_argument,
@@ -32,6 +31,7 @@ from moot.agent.lab.shrink import Trial, smaller_trials
 from moot.agent.lab.simulation import Simulation
 from moot.agent.lab.variations import drawn, varied
 from moot.agent.scenario import Scenario, Setting, Step, dump
+from moot.gossip import text
 from moot.gossip.errors import ConfigError
 from moot.gossip.faults.amounts import seconds, seconds_text
 from moot.gossip.faults.selectors import select

@@ -20,8 +20,8 @@ from moot.agent.commands.console import (
     print_json,
     print_table,
 )
-from moot.agent.text import address_of, count, printable, tag_text
 from moot.gossip.faults.selectors import natural
+from moot.gossip.text import address_of, count, printable, tag_text
 
 VIEW_HEAD = ("Name", "Status", "Inc", "Flaps", "UDP", "TCP", "RTT", "Last change")
 

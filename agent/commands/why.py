@@ -19,9 +19,9 @@ from moot.agent.commands.console import (
     members_of,
     print_json,
 )
-from moot.agent.text import count, printable
 from moot.agent.why import ANSWERS, Facts, Finding, findings, some
 from moot.gossip.errors import GossipError
+from moot.gossip.text import count, printable
 from moot.http.client import ApiClient, ApiError, EventFollower, Unreachable
 from moot.http.situations import explain, situations
 

@@ -15,8 +15,8 @@ from moot.agent.history import Command, Sample, Seen
 from moot.agent.lab.checkers_service import answered, commands, delivery, key_coverage, reached
 from moot.agent.lab.timeline import GONE, RUNNING, Lifetime, Timeline
 from moot.agent.lab.verdicts import Evidence, Verdict, holds, took, unknown, violated
-from moot.agent.text import count
 from moot.gossip.faults.operations import Operation
+from moot.gossip.text import count
 
 Bound: TypeAlias = float | bool
 

@@ -8,7 +8,7 @@ from math import inf
 from moot.agent.history import Command, EventDelivered, EventSent, KeyState, Sample, Waited
 from moot.agent.lab.timeline import Timeline
 from moot.agent.lab.verdicts import Evidence, Verdict, holds, took, unknown, violated
-from moot.agent.text import count
+from moot.gossip.text import count
 
 
 def delivery(run: Timeline, *, within: float = 30.0) -> Verdict:

@@ -12,8 +12,8 @@ import trio
 from moot.agent.history import load
 from moot.agent.lab.library import logs_beside
 from moot.agent.page.server import Handler
-from moot.agent.text import printable
 from moot.gossip.errors import ConfigError
+from moot.gossip.text import printable
 from moot.http.messages import LINES, HttpError, Query, Request, Response
 
 LINES_MAX: Final = 2000

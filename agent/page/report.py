@@ -16,8 +16,8 @@ from moot.agent.page.bundle import one_file
 from moot.agent.page.junit import junit
 from moot.agent.page.recorded import log_lines
 from moot.agent.scenario import Expect, dump
-from moot.agent.text import printable
 from moot.gossip.errors import ConfigError
+from moot.gossip.text import printable
 
 EVIDENCE_MAX: Final = 5
 TABLE: Final = """<!doctype html>

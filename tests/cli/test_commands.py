@@ -16,7 +16,7 @@ import pytest
 from moot.agent import main
 from moot.agent.commands.console import STOPPING, Interrupted, exit_on_signal, members_of
 from moot.agent.commands.events import event_line, reply_text
-from moot.agent.text import join_hint
+from moot.gossip.text import join_hint
 from moot.http.client import ApiClient
 from tests.cli.running import MOOT, launched, moot
 
