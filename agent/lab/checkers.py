@@ -16,6 +16,7 @@ from moot.agent.lab.checkers_service import answered, commands, delivery, key_co
 from moot.agent.lab.timeline import GONE, RUNNING, Lifetime, Timeline
 from moot.agent.lab.verdicts import Evidence, Verdict, holds, took, unknown, violated
 from moot.gossip.faults.operations import Operation
+from moot.gossip.faults.selectors import select_one
 from moot.gossip.text import count
 
 Bound: TypeAlias = float | bool
@@ -261,7 +262,8 @@ def zombie(run: Timeline, *, within: float = 60.0) -> Verdict:
     for command in run.history.of(Command):
         if command.error or not command.words.startswith("prune "):
             continue
-        at, member = command.at - command.seconds, Operation(command.words).parts["MEMBER"]
+        at = command.at - command.seconds
+        member = select_one(Operation(command.words).parts["MEMBER"], run.history.names)
         until = run.absent_until(member, at)
         if until == at:
             continue
