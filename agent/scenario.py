@@ -390,14 +390,15 @@ def _check_members(file: _File, scenario: Scenario) -> None:
         try:
             if isinstance(step, Step):
                 for operation in step.do:
-                    _check_operation(operation, agents)
+                    check_operation(operation, agents)
             elif selector := step.until.members if isinstance(step, Wait) else step.members:
                 select(selector, members)
         except ConfigError as error:
             raise file.error(str(error), "step", number, key) from None
 
 
-def _check_operation(operation: Operation, agents: Sequence[str]) -> None:
+def check_operation(operation: Operation, agents: Sequence[str]) -> None:
+    """Raises ConfigError if an operation selects an agent that does not exist."""
     if not apply(Conditions(), operation, agents):
         for selector in (operation.parts.get(part) for part in ("MEMBERS", "TARGETS", "VIA", "BY")):
             if selector and CLONE not in selector:  # clones get their names when they start
@@ -436,7 +437,7 @@ def _toml(value: object) -> str:
         case bool():
             return str(value).lower()
         case str():
-            return json.dumps(value).replace("\x7f", "\\u007f")
+            return json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")
         case list() | tuple():
             return f"[{', '.join(map(_toml, value))}]"
         case dict():

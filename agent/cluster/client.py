@@ -90,8 +90,7 @@ class Cluster:
     @contextmanager
     def history(self, *, follow: bool = False) -> Iterator[Iterator[str]]:
         """The lines of the history: the heading, then a record each. With `follow` they go on until the end."""
-        with self._connect() as connection, connection.makefile("rb") as lines:
-            connection.sendall(encode({"call": "history", "follow": follow}) + b"\n")
+        with self._request("history", follow=follow) as lines:
             yield _until_result(lines)
 
     def detach(self) -> None:
@@ -103,9 +102,8 @@ class Cluster:
 
     def end(self) -> None:
         """End the cluster. Returns when all its processes have ended, also if they had ended before."""
-        with suppress(ClusterError, ConnectionResetError), self._connect() as connection:
-            connection.sendall(encode({"call": "down"}) + b"\n")
-            connection.recv(1)
+        with suppress(ClusterError):
+            self._ask("down")
         if self._supervisor is not None:
             self._close(self._supervisor)
             self._supervisor.wait()
@@ -119,29 +117,29 @@ class Cluster:
 
     def _ask(self, call: str, **arguments: object) -> Any:  # noqa: ANN401  # each request has a result of its own
         """The result of a request. Raises ClusterError."""
-        with self._connect() as connection, connection.makefile("rb") as lines:
-            connection.sendall(encode({"call": call, **arguments}) + b"\n")
+        response = {}
+        with suppress(ConnectionError), self._request(call, **arguments) as lines:
             response = decode(lines.readline() or b"{}")
         if not response:
-            raise ClusterError("\n  ".join([f"cluster {self.name} has ended", *self._last_words()]))
+            message = f"cluster {self.name} has ended"
+            with suppress(FileNotFoundError):  # only a supervisor that failed leaves its log
+                message += "\n" + (directory.clusters_directory() / self.name / directory.LOG).read_text()
+            raise ClusterError(message.strip())
         if "error" in response:
             raise ClusterError(response["error"])
         return response["result"]
 
-    def _last_words(self) -> list[str]:
-        """The last line that the supervisor has written, if it failed."""
-        log = directory.clusters_directory() / self.name / directory.LOG
-        return log.read_text().splitlines()[-1:] if log.exists() else []
-
     @contextmanager
-    def _connect(self) -> Iterator[socket.socket]:
-        with socket.socket(socket.AF_UNIX) as connection:
+    def _request(self, call: str, **arguments: object) -> Iterator[BinaryIO]:
+        """Send a request, and yield the file from which to read the response."""
+        with socket.socket(socket.AF_UNIX) as connection, connection.makefile("rb") as lines:
             try:
                 with directory.socket_path(directory.clusters_directory() / self.name) as path:
                     connection.connect(path)
             except OSError:
                 raise ClusterError(f"cluster {self.name} is not running") from None
-            yield connection
+            connection.sendall(encode({"call": call, **arguments}) + b"\n")
+            yield lines
 
 
 def _until_result(lines: BinaryIO) -> Iterator[str]:

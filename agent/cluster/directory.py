@@ -72,6 +72,12 @@ def claim(name: str, *, numbered: bool) -> tuple[Path, socket.socket]:
     return path, listener
 
 
+def release(path: Path) -> None:
+    """Remove the directory of a cluster. Call this only once, because a new cluster may take the name."""
+    with _locked():
+        shutil.rmtree(path, ignore_errors=True)
+
+
 @contextmanager
 def _locked() -> Iterator[Path]:
     """The directory of all clusters, while no other command creates or removes one."""

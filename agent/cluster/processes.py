@@ -47,7 +47,7 @@ class Processes:
         await self._orders.sendmsg([encode(order)], rights)
 
     async def follow(self) -> None:
-        """Take down what becomes of the processes, until the fork server ends."""
+        """Record the changes of the processes. Raises ClusterError if the fork server ends."""
         decoder = Decoder(Change)
         while data := await self._orders.recv(MESSAGE_MAX):
             change = decoder.decode(data)
@@ -65,6 +65,7 @@ class Processes:
                     what = what or ("killed" if change.what == "killed" else "ended")
                 self._records.add(Life(at, agent.name, what))
             self.notify()
+        raise ClusterError("the fork server has ended, and with it all agents")
 
     def expect(self, agents: Sequence[ClusterAgent], what: str) -> None:
         """Record the next change of these processes as `what`, at the present time."""
@@ -97,7 +98,3 @@ class Processes:
 
     async def _send(self, agents: Sequence[ClusterAgent], number: signal.Signals) -> None:
         await self._orders.send(encode(Order(to=[agent.name for agent in agents], signal=number)))
-
-    def close(self) -> None:
-        """End the fork server, and with it all agents."""
-        self._orders.shutdown(socket.SHUT_RDWR)

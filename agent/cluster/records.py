@@ -1,5 +1,6 @@
 """The history of a running cluster, and the views of its members that result from it."""
 
+import re
 import time
 from collections.abc import Hashable, Sequence
 from typing import Final
@@ -9,13 +10,16 @@ from msgspec.structs import replace
 
 from moot.agent.cluster.model import ClusterStatus, Views
 from moot.agent.history import Command, FaultBegan, FaultEnded, History, Life, Record, Recorder, Refuted, Seen
-from moot.agent.scenario import ClusterSpec, Expect, Goal, Scenario, Step, Wait, dump
+from moot.agent.scenario import ClusterSpec, Expect, Goal, Scenario, Step, Wait, check_operation, dump
 from moot.gossip.errors import ConfigError
 from moot.gossip.faults.conditions import Conditions
 from moot.gossip.faults.operations import Operation
+from moot.gossip.faults.selectors import CLONE
 
 RECORDS_MAX: Final = 200_000
 """Beyond that, the older half loses what later records have replaced."""
+SETTLE: Final = 20.0
+"""Seconds that a saved scenario continues after its last step, to show whether the pool stays in agreement."""
 
 
 class Records:
@@ -105,27 +109,41 @@ def still_true(records: Sequence[Record]) -> list[Record]:
     return sorted(latest.values(), key=lambda record: record.at)
 
 
-SETTLE = 20.0
-"""Seconds that the run goes on at the end, so that the checkers see whether the pool stays in agreement."""
-
-
 def scenario_of(status: ClusterStatus, records: Sequence[Record]) -> str:
-    """The text of a scenario file with all operations that succeeded, at their times. Raises ConfigError."""
-    done = [record for record in records if isinstance(record, Command) and not record.error]
+    """The text of a scenario file with all operations that succeeded, at their times. Raises ConfigError.
+
+    A scenario has all its members from the start, no clients, and no other addresses. Its story lists the operations
+    that it omits for these reasons.
+    """
+    done = sorted(
+        (record.at - record.seconds, record.words)
+        for record in records
+        if isinstance(record, Command) and not record.error
+    )
     if not done:
         raise ConfigError("nothing has been done to this cluster yet; try `moot chaos kill 1`")
-    first = done[0].at - done[0].seconds
-    steps: list[Step | Wait] = []
-    for record in done:
-        if not record.words.startswith("add"):  # a scenario has all its members from the start
-            words = record.words.replace(f"{status.members[0].name.rpartition('-')[0]}-", "moot-")
-            steps.append(Step(do=(Operation(words),), at=round(record.at - record.seconds - first, 1)))
-    real = sum(agent.kind == "serf" for agent in status.members)
+    prefix = status.members[0].name.removesuffix("1")
+    names = [agent.name.replace(prefix, "moot-") for agent in status.members]
+    steps, story = [], "Recorded from a cluster."
+    for at, text in done:
+        try:
+            operation = Operation(re.sub(rf"(?<![\w-]){prefix}(?=[\d*?\[])", "moot-", text))
+            check_operation(operation, names)
+        except ConfigError:
+            story += f" Omitted: {text}."
+        else:
+            steps.append(Step(do=(operation,), at=round(at - done[0][0], 1)))
+    kinds = [agent.kind for agent in status.members if CLONE not in agent.name]
     scenario = Scenario(
         name=status.name,
-        story="Recorded from a cluster.",
+        story=story,
         cluster=ClusterSpec(
-            size=len(status.members), serf=real, pool=status.pool, profile=status.profile, snapshots=True
+            size=len(kinds),
+            serf=kinds.count("serf"),
+            pool=status.pool,
+            profile=status.profile,
+            keys=("first",) if status.encrypted else (),
+            snapshots=True,
         ),
         steps=(*steps, Wait(until=Goal("agreed"))),
         expects=(Expect(check="convergence", bounds={}),),

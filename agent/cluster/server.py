@@ -11,7 +11,6 @@ On the socket, a request is a line of JSON such as `{"call": "do", "words": "kil
 """
 
 import os
-import shutil
 import signal
 import socket
 import sys
@@ -30,7 +29,7 @@ from moot.agent.cluster.member import read_lines
 from moot.agent.cluster.model import ClusterConfig
 from moot.agent.cluster.records import scenario_of
 from moot.agent.cluster.supervisor import Supervisor
-from moot.agent.history import line_of
+from moot.agent.history import Life, line_of
 from moot.agent.page.live import LivePage
 from moot.agent.page.server import Page, listen
 from moot.agent.scenario import Goal
@@ -48,8 +47,7 @@ class Server:
         self._nursery = nursery
         self._page = ""
         self._detached = False
-        self._ending = False
-        self.ended = trio.Event()
+        self.ending = trio.Event()
 
     async def serve(self, stream: trio.SocketStream) -> None:
         """Respond to the requests of one connection, one after the other, until the client closes it."""
@@ -91,7 +89,8 @@ class Server:
             case {"call": "detach"}:
                 self._detached = True
             case {"call": "down"}:
-                await self.end()
+                self.ending.set()
+                await trio.sleep_forever()  # the client waits for the end of the connection
             case _:
                 raise ConfigError("unknown request: the cluster was started by another version of moot")
         return None
@@ -109,6 +108,10 @@ class Server:
         """Send all records so far, a line each, after the heading. With `follow`, send those to come, too."""
         records = self._supervisor.records
         history = records.history([agent.name for agent in self._supervisor.members])
+        # checkers would take clients for members that no view lists
+        history.records = [
+            record for record in history.records if not isinstance(record, Life) or record.agent in history.names
+        ]
         position = records.position
         await stream.send_all("".join(f"{line}\n" for line in history.dump()).encode())
         while follow:
@@ -116,27 +119,18 @@ class Server:
             fresh, position = records.since(position), records.position
             await stream.send_all("".join(f"{line_of(record)}\n" for record in fresh).encode())
 
-    async def end(self) -> None:
-        """End the cluster, and remove its directory. All connections end after that."""
-        if not self._ending:
-            self._ending = True
-            await self._supervisor.end()
-            shutil.rmtree(self._supervisor.directory, ignore_errors=True)
-            self.ended.set()
-        await trio.sleep_forever()
-
     async def end_with_input(self) -> None:
         """End the cluster when standard input ends, because the process that started it has ended."""
         async with trio.lowlevel.FdStream(os.dup(0)) as stream:
             while await stream.receive_some():
                 continue
         if not self._detached:
-            await self.end()
+            self.ending.set()
 
     async def end_with_signal(self, signals: AsyncIterator[int]) -> None:
         """End the cluster when a signal arrives."""
         async for _ in signals:
-            await self.end()
+            self.ending.set()
 
 
 async def supervise(config: ClusterConfig, path: Path, listener: socket.socket, orders: socket.socket) -> None:
@@ -147,6 +141,7 @@ async def supervise(config: ClusterConfig, path: Path, listener: socket.socket, 
             try:
                 supervisor = Supervisor(config, path, orders, nursery)
             except GossipError as error:
+                directory.release(path)
                 say({"error": str(error)})
                 return
             server = Server(supervisor, nursery)
@@ -156,7 +151,9 @@ async def supervise(config: ClusterConfig, path: Path, listener: socket.socket, 
             clients = trio.SocketListener(trio.socket.from_stdlib_socket(listener))
             nursery.start_soon(trio.serve_listeners, server.serve, [clients])
             say({"name": path.name})
-            await server.ended.wait()
+            await server.ending.wait()
+            await supervisor.processes.end(list(supervisor.agents.values()))
+            directory.release(path)  # if the supervisor fails, its log remains until the next command
             nursery.cancel_scope.cancel()
 
 
@@ -181,7 +178,6 @@ def main() -> None:
     log = os.open(path / directory.LOG, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
     os.dup2(log, 2)
     trio.run(supervise, config, path, listener, start_fork_server())
-    shutil.rmtree(path, ignore_errors=True)  # if the supervisor fails, its log remains until the next command
 
 
 if __name__ == "__main__":

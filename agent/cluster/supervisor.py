@@ -99,6 +99,11 @@ class Supervisor:
         """All agents but the clients."""
         return [agent for agent in self.agents.values() if agent.kind != "client"]
 
+    @property
+    def _names(self) -> list[str]:
+        """The names of all agents. Clients come last, so that a number means the same member in every operation."""
+        return sorted(self.agents, key=lambda name: self.agents[name].kind == "client")
+
     def faults(self) -> list[str]:
         """The operations that cause the present faults."""
         stopped = [f"stop {agent.name}" for agent in self.agents.values() if agent.state == "stopped"]
@@ -164,11 +169,6 @@ class Supervisor:
         """The last lines of an agent's log."""
         return self.log_of(agent).read_text(errors="replace").splitlines()[-5:]
 
-    async def end(self) -> None:
-        """End all agents and the fork server."""
-        await self.processes.end(list(self.agents.values()))
-        self.processes.close()
-
     # starting agents
 
     def _create_agents(self) -> None:
@@ -192,8 +192,10 @@ class Supervisor:
 
     def _create(self, name: str, kind: Kind, label: str) -> ClusterAgent:
         """Give an agent a name and addresses."""
-        if kind == "serf" and (self.config.pool != "serf" or label):
-            raise ConfigError("real serf agents need --pool serf and no label")
+        if kind == "serf":
+            if self.config.pool != "serf" or label:
+                raise ConfigError("real serf agents need --pool serf and no label")
+            launch.serf_program()  # fail before the agent is listed
         node = name.partition(CLONE)[0]
         member = f"{node}.global" if self.config.pool == "nomad" else node
         agent = self.agents[name] = self._addresses.next(name, member, kind, label)
@@ -328,12 +330,12 @@ class Supervisor:
         parts = operation.parts
         match operation.verb:
             case "kill" | "stop" | "cont" | "leave" | "start" | "restart" | "move" | "clone":
-                agents = [self.agents[name] for name in select(parts["MEMBERS"], list(self.agents))]
+                agents = [self.agents[name] for name in select(parts["MEMBERS"], self._names)]
                 return await self._change_processes(operation, agents), ""
             case "join":
                 return [], await self._join(operation)
             case "force-leave" | "prune" | "event" | "query" | "key":
-                names = list(self.agents)
+                names = self._names
                 asked = select(parts["BY"] or "all", [agent.name for agent in self.members])
                 by = next((name for name in asked if self.agents[name].state == "running"), None)
                 if by is None:
@@ -433,6 +435,7 @@ class Supervisor:
     async def _restart(self, operation: Operation, agents: Sequence[ClusterAgent]) -> list[str]:
         """Start agents again, or clones of them."""
         parts, verb = operation.parts, operation.verb
+        via = select(parts["VIA"], self._names) if parts["VIA"] else []
         if verb == "clone":
             started = [self._clone(agent) for agent in agents]
         else:
@@ -447,7 +450,7 @@ class Supervisor:
             if fresh:
                 launch.snapshot_of(self.directory, agent).unlink(missing_ok=True)
             has_snapshot = self.config.restart_with == "snapshot" and not fresh and verb != "clone"
-            joins[agent.name] = [] if has_snapshot and not parts["VIA"] else self._peers(agent, parts["VIA"])
+            joins[agent.name] = [] if has_snapshot and not via else self._peers(agent, via)
         await self._start(joins)
         return list(joins)
 
@@ -462,14 +465,13 @@ class Supervisor:
         number = 2 + sum(name.startswith(agent.name + CLONE) for name in self.agents)
         return self._create(f"{agent.name}{CLONE}{number}", agent.kind, agent.label)
 
-    def _peers(self, agent: ClusterAgent, via: str = "") -> list[str]:
+    def _peers(self, agent: ClusterAgent, via: Sequence[str] = ()) -> list[str]:
         """The addresses that an agent joins: those of `via`, else some members that run."""
         if agent.kind == "client":
             return [other.rpc for other in self.members if other.state == "running"][:PEERS_MAX]
         others = [other for other in self.members if other is not agent and other.label == agent.label]
         if via:
-            chosen = select(via, list(self.agents))
-            return [other.gossip for other in self.members if other.name in chosen]
+            return [other.gossip for other in self.members if other.name in via]
         return [other.gossip for other in others if other.state == "running"][:PEERS_MAX]
 
     async def _add(self, count: int, kind: Kind, *, alone: bool) -> list[str]:
