@@ -59,7 +59,11 @@ def test_processes_are_stopped_killed_and_leave(mixed: Cluster) -> None:
     assert mixed.do("clear").faults == []
     assert mixed.do("kill 1,4").undo == "start 1,4"
     reach(mixed, "1 failed")
-    for words, reason in (("kill 4", "moot-4 is not running"), ("kill 9", "there is no member 9")):
+    for words, reason in (
+        ("kill 4", "moot-4 is not running"),
+        ("kill 9", "no member 9"),
+        ("restart 2 via 9", "no member 9"),
+    ):
         with pytest.raises(ClusterError, match=reason):
             mixed.do(words)
     mixed.do("start 1,4")

@@ -17,10 +17,12 @@ import click
 import pytest
 from msgspec import convert
 
+from moot.agent.cluster.addresses import is_free
 from moot.agent.cluster.client import Cluster, find
 from moot.agent.cluster.directory import claim, clusters_directory, running_clusters
 from moot.agent.cluster.model import ClusterAgent, ClusterConfig, ClusterStatus, Kind, State
 from moot.agent.commands.cluster_tables import described, matrix, statuses, table
+from moot.agent.scenario import Step, load
 from moot.gossip.errors import ConfigError
 from moot.http.client import ApiClient
 from tests.cli.running import MOOT, PATIENCE, moot, running, until
@@ -242,13 +244,38 @@ def test_no_agent_outlives_the_command_that_started_it(attached: Attached, own_r
 
 
 @pytest.mark.live
-def test_nothing_outlives_a_killed_supervisor() -> None:
-    with Cluster.start(ClusterConfig(size=2)) as cluster:
+def test_a_saved_cluster_has_its_added_members_and_keys_but_no_clients() -> None:
+    detached("2", "--name", "force", "--clients", "1", "--encrypt")
+    cluster = find()
+    cluster.do("add")
+    assert cluster.do("restart 3").agents == ["force-3"]
+    cluster.do("restart force-client-1")
+    cluster.do("kill force-2")
+    cluster.do("force-leave force-2")
+    scenario = load(cluster.scenario())
+    assert (scenario.cluster.size, scenario.cluster.keys) == (3, ("first",))
+    assert scenario.story.endswith("Omitted: add. Omitted: restart force-client-1.")
+    operations = [step.do[0] for step in scenario.steps if isinstance(step, Step)]
+    assert operations == ["restart 3", "kill moot-2", "force-leave moot-2"]
+    with cluster.history() as lines:
+        assert '"agent":"force-client-1"' not in "".join(lines)
+
+
+@pytest.mark.live
+@pytest.mark.parametrize("victim", ["supervisor", "fork server"])
+def test_no_process_and_no_port_remains_after_kill_9(victim: str, serf_binary: str) -> None:
+    # ports of its own, because another cluster would soon take a network that has become free
+    with Cluster.start(ClusterConfig(size=3, serf=1, pool="serf", base_port=23600)) as cluster:
         cluster.start_agents()
+        assert cluster.wait("agreed", PATIENCE) is not None
         cluster.do("stop 1")
         status = cluster.status()
-        os.kill(status.pid, signal.SIGKILL)
-        until(lambda: not any(running(agent.pid) for agent in status.agents), "the end of all agents")
+        fork_server = int(Path(f"/proc/{status.pid}/task/{status.pid}/children").read_text())
+        pids = [status.pid, fork_server, *(agent.pid for agent in status.agents)]
+        ports = [port for agent in status.agents for port in (agent.http_port, agent.rpc_port, agent.gossip_port)]
+        os.kill(status.pid if victim == "supervisor" else fork_server, signal.SIGKILL)
+        until(lambda: not any(map(running, pids)), "the end of all processes")
+        until(lambda: all(is_free("127.0.0.1", port) for port in ports), "free ports")
         with pytest.raises(ConfigError, match="no cluster is running"):
             find()
         assert not Path(status.directory).exists()

@@ -161,4 +161,4 @@ def test_no_agent_outlives_a_run(number: signal.Signals, tmp_path: Path) -> None
     child.communicate(timeout=PATIENCE)
     assert child.returncode == (130 if number == signal.SIGINT else -number)
     until(lambda: not any(map(running, pids)), "the end of all agents")
-    assert running_clusters() == []
+    until(lambda: not running_clusters(), "the end of the supervisor")

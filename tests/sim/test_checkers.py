@@ -212,8 +212,9 @@ def test_suspicions_and_different_views_of_members_that_are_gone_do_not_count() 
 # zombie, resurrection, left-stays-left
 
 
-def test_a_pruned_member_is_removed_and_does_not_return() -> None:
-    pruned = [*FAILED, prune(20, "c"), saw(21, "a", "c", "none", "failed")]
+@pytest.mark.parametrize("selector", ["c", "3"])
+def test_a_pruned_member_is_removed_and_does_not_return(selector: str) -> None:
+    pruned = [*FAILED, prune(20, selector), saw(21, "a", "c", "none", "failed")]
     removed = [*pruned, saw(21, "b", "c", "none", "failed")]
     assert outcome(history(removed), "zombie") is HOLDS
     again = verdict(history(removed, saw(50, "b", "c", "failed", "none")), "zombie")

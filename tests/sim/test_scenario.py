@@ -36,7 +36,7 @@ name = "whole"
 story = '''
 two
 lines'''
-source = "somewhere"
+source = "a report 🐛"
 settle = "1m"
 
 [cluster]
@@ -80,7 +80,7 @@ def test_a_scenario_is_read_and_written() -> None:
     assert scenario == Scenario(
         name="whole",
         story="two\nlines",
-        source=("somewhere",),
+        source=("a report 🐛",),
         settle=60.0,
         cluster=ClusterSpec(
             size=6,
