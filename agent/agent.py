@@ -55,7 +55,7 @@ SIGNALS: Final = {signal.SIGINT: "interrupt", signal.SIGTERM: "terminated", sign
 
 
 class Agent:
-    """One agent. The handlers of the HTTP API and of Nomad's RPC use it as `moot.http.agent.Agent`.
+    """One agent. The handlers of the HTTP API and of Nomad's RPC use it as `moot.http.agent.ApiAgent`.
 
     `reread` reads the configuration again for a reload, and raises ConfigError. `gate` is a pipe that the agents of a
     local cluster share: each closes the writing end when it listens, and joins the pool when all have closed it.
@@ -308,7 +308,7 @@ class Agent:
         else:
             log.error("internal error", request=what, traceback="".join(traceback.format_exception(error)))
 
-    # ---- for the handlers of the APIs (moot.http.agent.Agent)
+    # ---- for the handlers of the APIs (moot.http.agent.ApiAgent)
 
     @property
     def pool(self) -> PoolMember:
@@ -388,14 +388,14 @@ class Agent:
         )
 
 
-def http_limits(limits: config.Limits) -> Limits:
+def http_limits(limits: config.LimitsBlock) -> Limits:
     return Limits(
         connections_per_client_max=limits.http_max_conns_per_client,
         handshake_timeout=limits.https_handshake_timeout or inf,
     )
 
 
-def rpc_limits(limits: config.Limits) -> RpcLimits:
+def rpc_limits(limits: config.LimitsBlock) -> RpcLimits:
     return RpcLimits(
         connections_per_client_max=limits.rpc_max_conns_per_client,
         handshake_timeout=limits.rpc_handshake_timeout or inf,

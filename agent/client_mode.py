@@ -7,12 +7,12 @@ from typing import Final
 import trio
 
 from moot.agent.logs import Log
-from moot.agent.nomad_rpc import NomadRpcClient, NoResponse, RpcError
+from moot.agent.nomad_rpc import NomadRpcClient, NomadRpcError, NoResponse
 from moot.gossip.net.node import Node
 from moot.gossip.net.targets import PortError, ResolveError, resolve_target
 from moot.gossip.record import Address
 from moot.gossip.serf.members import is_nomad_server
-from moot.http.agent_api import MemberAnswer, MembersAnswer
+from moot.http.agent_api import MemberInfo, MembersResponse
 from moot.http.durations import duration_text
 
 PORT: Final = 4647
@@ -51,7 +51,7 @@ class ClientMode:
         """`ip:port` of each server, reachable or not, the preferred one first."""
         if self._node is not None and self._node.members_version != self._members_version:
             self._members_version = self._node.members_version
-            self._replace(self._addresses([MemberAnswer.of(member) for member in self._node.members()]))
+            self._replace(self._addresses([MemberInfo.of(member) for member in self._node.members()]))
         return self._servers
 
     async def run(self) -> None:
@@ -91,17 +91,17 @@ class ClientMode:
     async def _ask(self, servers: list[str]) -> list[str]:
         """The alive servers of the region. Raises NoResponse."""
         try:
-            answer = await self._rpc.call_any(servers, "Status.Members", MembersAnswer)
+            answer = await self._rpc.call_any(servers, "Status.Members", MembersResponse)
         except NoResponse:
             raise
-        except RpcError:  # the servers require an access token for the members
+        except NomadRpcError:  # the servers require an access token for the members
             return await self._rpc.call_any(servers, "Status.Peers", list[str], stale=True)
         return self._addresses(answer.members)
 
-    def _addresses(self, members: Sequence[MemberAnswer]) -> list[str]:
+    def _addresses(self, members: Sequence[MemberInfo]) -> list[str]:
         return [address for member in members if (address := self._server_address(member))]
 
-    def _server_address(self, member: MemberAnswer) -> str:
+    def _server_address(self, member: MemberInfo) -> str:
         """RPC address of an alive server of the region, empty for other members."""
         tags = member.tags or {}
         if member.status != "alive" or tags.get("region") != self._region or not is_nomad_server(tags):
@@ -148,7 +148,7 @@ class ClientMode:
                 try:
                     await self._rpc.call(address, "Status.Ping", dict, within=TIMEOUT)
                     found.append(address)
-                except RpcError as error:
+                except NomadRpcError as error:
                     errors.append(f"Server at address {address} failed ping: {error}")
 
         async with trio.open_nursery() as nursery:

@@ -254,7 +254,7 @@ def _encode(text: str) -> bytes:
 
 
 @frozen
-class Outcome:
+class ScriptResult:
     """The end of a script. `code` is its exit status, or the negative number of the signal that ended it.
 
     `output` has the last bytes of stdout and stderr, of `written_count` in all.
@@ -268,7 +268,7 @@ class Outcome:
 
 async def run_script(
     script: str, variables: Mapping[str, str], data: bytes, limit: float, on_slow: Callable[[], None]
-) -> Outcome:
+) -> ScriptResult:
     """Run `/bin/sh -c SCRIPT` with `data` as its input. Raises OSError when it cannot be started.
 
     After `limit` seconds, or when cancelled, the script and all processes of its session are ended. Processes that
@@ -323,7 +323,7 @@ async def run_script(
             await stdin.aclose()
             await stdout.aclose()
     assert process.returncode is not None
-    return Outcome(process.returncode, bytes(output), written_count, scope.cancelled_caught)
+    return ScriptResult(process.returncode, bytes(output), written_count, scope.cancelled_caught)
 
 
 async def _end(process: trio.Process) -> None:
@@ -450,7 +450,7 @@ class Handlers:
                 with contextlib.suppress(CommandError):  # accepted if only the size of the first response was wrong
                     self._node.respond(event.query, f"error: {error}".encode())
 
-    def _report(self, outcome: Outcome, about: Mapping[str, str]) -> None:
+    def _report(self, outcome: ScriptResult, about: Mapping[str, str]) -> None:
         text = outcome.output.decode("utf-8", "replace").strip()
         if outcome.written_count > OUTPUT_MAX:
             self._log.warn("event handler wrote more than is kept", **about, bytes=outcome.written_count)

@@ -117,7 +117,7 @@ class KeyBlocker(msgspec.Struct):
     reason: str
 
 
-class KeysRefused(HttpError):
+class UnsafeKeyChange(HttpError):
     """A key operation would cut members off, and was not sent. `hints` say what to do."""
 
     def __init__(self, text: str, blockers: list[KeyBlocker], hints: list[str]) -> None:
@@ -147,7 +147,7 @@ class PoolKeys:
         return found
 
     async def change(self, operation: KeyOperation, given: str, *, force: bool) -> KeyChange:
-        """`given` is base64 or an id. Raises KeysRefused unless `force`, and ConfigError for an invalid key."""
+        """`given` is base64 or an id. Raises UnsafeKeyChange unless `force`, and ConfigError for an invalid key."""
         key = b"" if re.fullmatch("[0-9a-f]{8}", given) else _decode(given)
         async with self._turn:
             if not key or not (force or operation == "install"):
@@ -271,13 +271,13 @@ def _holder(name: str, status: str, answer: KeyResponse, texts: dict[str, str]) 
 
 
 def refuse_gaps(held: KeyListing, operation: KeyOperation, key: str) -> None:
-    """Raises KeysRefused if the operation would cut a member off, by the rules at the top."""
+    """Raises UnsafeKeyChange if the operation would cut a member off, by the rules at the top."""
     if operation == "install":
         return
     if operation == "remove":
         users = [it for it in held.members if it.primary == key]
         if users:
-            raise KeysRefused(
+            raise UnsafeKeyChange(
                 f"key {key} not removed: it is the primary key of {', '.join(it.name for it in users)}",
                 [KeyBlocker(it.name, it.status, "encrypts with it") for it in users],
                 ["make another key the primary one first: moot keys use ID (`moot keys list` shows the ids)"],
@@ -290,7 +290,7 @@ def refuse_gaps(held: KeyListing, operation: KeyOperation, key: str) -> None:
         names = "; ".join(f"{gap.name} {gap.reason}" for gap in gaps)
         done = {"use": "not used", "remove": "not removed"}[operation]
         text = f"key {key} {done}, it could cut off {len(gaps)} of {len(held.members)} members: {names}"
-        raise KeysRefused(text, gaps, _hints(gaps, needed))
+        raise UnsafeKeyChange(text, gaps, _hints(gaps, needed))
 
 
 def _gap(holder: KeyHolder, needed: Sequence[str]) -> KeyBlocker | None:

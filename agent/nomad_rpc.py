@@ -25,8 +25,8 @@ from moot.gossip.errors import CommandError, LimitExceeded, WireError
 from moot.gossip.net.streams import RPC, refuse_protocol, wrong_port
 from moot.gossip.record import Address, frozen
 from moot.gossip.serf.members import SerfMember
-from moot.http.agent import Agent
-from moot.http.agent_api import NO_PATH, MemberAnswer, MembersAnswer, Regions
+from moot.http.agent import ApiAgent
+from moot.http.agent_api import NO_PATH, MemberInfo, MembersResponse, Regions
 from moot.http.app import PERMISSION_DENIED, TOKEN_NOT_FOUND, check_token
 from moot.http.messages import HttpError
 
@@ -62,7 +62,7 @@ class Mode(enum.IntEnum):
     TLS = 4
 
 
-class RpcError(HttpError):
+class NomadRpcError(HttpError):
     """A server refused a call. The HTTP API passes status and text on to its own caller."""
 
     def __init__(self, text: str) -> None:
@@ -72,7 +72,7 @@ class RpcError(HttpError):
             super().__init__(500, f"rpc error: {text}")
 
 
-class NoResponse(RpcError):
+class NoResponse(NomadRpcError):
     """A server could not be reached, or did not respond properly."""
 
 
@@ -149,7 +149,7 @@ class NomadRpcClient:
         stale: bool = False,
         token: str = "",
     ) -> T:
-        """The result of the first server that responds. Raises RpcError.
+        """The result of the first server that responds. Raises NomadRpcError.
 
         Servers that do not respond move to the end of the list, so that the next call tries the others first.
         """
@@ -174,7 +174,7 @@ class NomadRpcClient:
         token: str = "",
         within: float = TIMEOUT,
     ) -> T:
-        """The result of a call to the server at `IP:PORT`, checked to be of the type `kind`. Raises RpcError."""
+        """The result of a call to the server at `IP:PORT`, checked to be of the type `kind`. Raises NomadRpcError."""
         region = region or self._region
         arguments = {"AllowStale": stale, "AuthToken": token, "Forwarded": self._is_server, "Region": region}
         server_name = f"server.{region if self._is_server else self._region}.nomad"
@@ -187,7 +187,7 @@ class NomadRpcClient:
             raise NoResponse(f"failed to get conn: dial tcp {address}: i/o timeout") from None
         except (OSError, OverflowError, trio.BrokenResourceError, WireError) as error:
             raise NoResponse(f"failed to get conn: dial tcp {address}: {_reason(error)}") from error
-        raise RpcError(header.error)
+        raise NomadRpcError(header.error)
 
     async def _exchange(self, address: str, server_name: str, request: bytes) -> tuple[Header, bytes]:
         host, _, port = address.rpartition(":")
@@ -217,7 +217,7 @@ def decode_result(body: bytes, kind: type[T]) -> T:
         result = msgspec.convert([] if value is None else value, kind)  # Go sends an empty list as nil
     except msgspec.ValidationError as error:
         raise WireError("field", str(error)) from None
-    if isinstance(result, MembersAnswer):
+    if isinstance(result, MembersResponse):
         for member in result.members:  # the IP comes as 4 or 16 bytes
             member.addr = Address((member.addr or "").encode("utf-8", "surrogateescape"), 0).host
     return result
@@ -275,7 +275,7 @@ class NomadRpcServer:
     def __init__(
         self,
         listener: socket.socket,
-        agent: Agent,
+        agent: ApiAgent,
         log: Log,
         limits: RpcLimits | None = None,
     ) -> None:
@@ -409,7 +409,7 @@ class NomadRpcServer:
         return self._members
 
 
-def encode_members(agent: Agent) -> bytes:
+def encode_members(agent: ApiAgent) -> bytes:
     """The result of `Status.Members`."""
     identity = agent.identity
     return pack.pack(
@@ -423,4 +423,4 @@ def encode_members(agent: Agent) -> bytes:
 
 
 def _member(member: SerfMember) -> dict[str, object]:
-    return {**msgspec.to_builtins(MemberAnswer.of(member)), "Addr": member.address.ip}
+    return {**msgspec.to_builtins(MemberInfo.of(member)), "Addr": member.address.ip}

@@ -36,7 +36,7 @@ class ApiSettings:
     prometheus_metrics: bool = False
 
 
-class Agent(Protocol):
+class ApiAgent(Protocol):
     """All of this is used on the agent's event loop."""
 
     api: ApiSettings
@@ -46,7 +46,7 @@ class Agent(Protocol):
     @property
     def node(self) -> Node: ...
     @property
-    def pool(self) -> "Pool": ...
+    def pool(self) -> "ApiPool": ...
     @property
     def client(self) -> "ClientRole | None": ...
     @property
@@ -65,7 +65,7 @@ class Agent(Protocol):
     async def leave(self) -> None: ...
 
 
-class Pool(Protocol):
+class ApiPool(Protocol):
     """What an agent has in the pool besides its node: `moot.agent.pool_member.PoolMember`."""
 
     events: EventRing

@@ -16,7 +16,7 @@ import trio
 from moot.gossip.errors import CommandError
 from moot.gossip.record import Address
 from moot.gossip.serf.members import MemberStatus, SerfMember, is_nomad_server
-from moot.http.agent import Agent, Identity
+from moot.http.agent import ApiAgent, Identity
 from moot.http.app import check_token, encode, json_response, read_bool, sent_token
 from moot.http.messages import TEXT, HttpError, Request, Response
 
@@ -29,7 +29,7 @@ NO_PATH: Final = "No path to region"
 VERSIONS: Final = ("protocol_min", "protocol_max", "protocol_cur", "delegate_min", "delegate_max", "delegate_cur")
 
 
-class MemberAnswer(msgspec.Struct, rename="pascal"):
+class MemberInfo(msgspec.Struct, rename="pascal"):
     """A member. The defaults stand for an agent that is in no pool."""
 
     addr: str | None = None
@@ -45,7 +45,7 @@ class MemberAnswer(msgspec.Struct, rename="pascal"):
     tags: dict[str, str] | None = None
 
     @classmethod
-    def of(cls, member: SerfMember) -> "MemberAnswer":
+    def of(cls, member: SerfMember) -> "MemberInfo":
         address, status = member.address, member.status.value
         versions = dict(zip(VERSIONS, member.versions, strict=True))
         return cls(
@@ -53,16 +53,16 @@ class MemberAnswer(msgspec.Struct, rename="pascal"):
         )
 
 
-class MembersAnswer(msgspec.Struct):
+class MembersResponse(msgspec.Struct):
     """The response of /v1/agent/members, and of the call `Status.Members`."""
 
-    members: list[MemberAnswer] = msgspec.field(name="Members")
+    members: list[MemberInfo] = msgspec.field(name="Members")
     server_dc: str = msgspec.field(name="ServerDC")
     server_name: str = msgspec.field(name="ServerName")
     server_region: str = msgspec.field(name="ServerRegion")
 
 
-class Server(NamedTuple):
+class RegionServer(NamedTuple):
     """A server of the pool. In a serf pool these are all members."""
 
     name: str
@@ -79,13 +79,13 @@ class Regions:
     a client asks its servers. A serf pool has no RPC, so an agent responds for all regions.
     """
 
-    def __init__(self, agent: Agent, leader_timeout: float = LEADER_TIMEOUT) -> None:
+    def __init__(self, agent: ApiAgent, leader_timeout: float = LEADER_TIMEOUT) -> None:
         self._agent = agent
         self._leader_timeout = leader_timeout
         self._version = -1
-        self._servers: list[Server] = []
+        self._servers: list[RegionServer] = []
 
-    def servers(self) -> list[Server]:
+    def servers(self) -> list[RegionServer]:
         """The servers in the member list, by name. They are derived again only after a member has changed."""
         node, identity = self._agent.node, self._agent.identity
         if self._version != node.members_version:
@@ -150,7 +150,7 @@ class Regions:
         return not identity.is_server or (identity.pool == "nomad" and region != identity.region)
 
 
-def server_of(member: SerfMember, identity: Identity) -> Server | None:
+def server_of(member: SerfMember, identity: Identity) -> RegionServer | None:
     """The member as a server, None for other members of a nomad pool."""
     tags, address = member.tags, member.address
     if identity.pool == "nomad" and not is_nomad_server(tags):
@@ -158,13 +158,13 @@ def server_of(member: SerfMember, identity: Identity) -> Server | None:
     port = tags.get("port", "")
     rpc_address = Address(address.ip, int(port) if re.fullmatch("[+-]?[0-9]+", port) else address.port)
     region = tags.get("region", identity.region)
-    return Server(member.name, region, str(rpc_address), member.status, "bootstrap" in tags)
+    return RegionServer(member.name, region, str(rpc_address), member.status, "bootstrap" in tags)
 
 
 class AgentApi:
     """The handlers."""
 
-    def __init__(self, agent: Agent, regions: Regions) -> None:
+    def __init__(self, agent: ApiAgent, regions: Regions) -> None:
         self._agent = agent
         self._regions = regions
         self._version = -1
@@ -175,14 +175,14 @@ class AgentApi:
         """List the members of all regions, sorted by name."""
         agent = self._agent
         if not agent.identity.is_server:
-            return await self._regions.ask("Status.Members", MembersAnswer, token=sent_token(request))
+            return await self._regions.ask("Status.Members", MembersResponse, token=sent_token(request))
         pretty, version = request.query.flag("pretty"), agent.node.members_version
         if version != self._version:
             self._version, self._members = version, {}
         if pretty not in self._members:
             members = sorted(agent.node.members(), key=attrgetter("name"))
-            content = MembersAnswer(
-                members=[MemberAnswer.of(member) for member in members],
+            content = MembersResponse(
+                members=[MemberInfo.of(member) for member in members],
                 server_dc=agent.identity.datacenter,
                 server_name=agent.identity.node_name,
                 server_region=agent.identity.region,
@@ -199,7 +199,7 @@ class AgentApi:
             stats["nomad"] = self._server_stats()
         return {
             "config": agent.nomad_config(),
-            "member": MemberAnswer() if member is None else MemberAnswer.of(member),
+            "member": MemberInfo() if member is None else MemberInfo.of(member),
             "stats": stats,
         }
 

@@ -7,7 +7,7 @@ from typing import Final
 import msgspec
 
 from moot import __version__
-from moot.http.agent import Agent
+from moot.http.agent import ApiAgent
 from moot.http.agent_api import LEADER_TIMEOUT, AgentApi, Regions
 from moot.http.app import GET, PUT, App, Route
 from moot.http.event_stream import StreamApi
@@ -18,7 +18,7 @@ SCHEMAS: Final = "#/components/schemas/{name}"
 COMMON: Final = "stale wait index per_page"
 
 
-def build_app(agent: Agent, log: Callable[..., None] | None = None, leader_timeout: float = LEADER_TIMEOUT) -> App:
+def build_app(agent: ApiAgent, log: Callable[..., None] | None = None, leader_timeout: float = LEADER_TIMEOUT) -> App:
     """The whole API. Nomad's reads are open to web pages of other sites, if the operator allows that."""
     nomad, moot, streams = AgentApi(agent, Regions(agent, leader_timeout)), MootApi(agent), StreamApi(agent)
     log_options = "log_level log_json plain log_include_location"
@@ -59,7 +59,7 @@ def build_app(agent: Agent, log: Callable[..., None] | None = None, leader_timeo
     return App(agent, routes, log)
 
 
-async def metrics(agent: Agent, request: Request) -> Response:
+async def metrics(agent: ApiAgent, request: Request) -> Response:
     """Show the metrics, as JSON or for Prometheus."""
     from moot.http.metrics import respond  # Prometheus' library takes 40 ms to load, and few agents need it
 

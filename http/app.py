@@ -19,10 +19,10 @@ from moot.gossip.errors import CommandError, ConfigError
 from moot.gossip.record import frozen
 from moot.http.durations import duration_text, read_duration
 from moot.http.hosts import check_host, check_origin
-from moot.http.messages import HTML, JSON, Headers, HttpError, Query, Request, Response, text_response
+from moot.http.messages import HTML, JSON, Headers, HttpError, Parameters, Request, Response, text_response
 
 if TYPE_CHECKING:  # it needs the event stream, which needs this module
-    from moot.http.agent import Agent
+    from moot.http.agent import ApiAgent
 
 GET: Final = frozenset({"GET"})
 PUT: Final = frozenset({"PUT", "POST"})
@@ -68,7 +68,7 @@ class App:
     Both can be replaced. `log` receives a line for each request, without the parameters, which may be secret.
     """
 
-    def __init__(self, agent: "Agent", routes: Iterable[Route], log: Callable[..., None] | None = None) -> None:
+    def __init__(self, agent: "ApiAgent", routes: Iterable[Route], log: Callable[..., None] | None = None) -> None:
         self.routes = {route.path: route for route in routes}
         self.hosts: Collection[str] = ()
         self.headers: Headers = ()
@@ -138,7 +138,7 @@ def check_token(token: str, sent: str) -> None:
         raise HttpError(403, TOKEN_NOT_FOUND)
 
 
-def check_query(query: Query) -> None:
+def check_query(query: Parameters) -> None:
     """Check the parameters that Nomad's clients add to any read. Only `stale` has an effect. Raises HttpError."""
     wait, index, per_page = query.first("wait"), query.first("index"), query.first("per_page")
     if query.first("stale") not in TRUE | FALSE | {""}:

@@ -19,10 +19,10 @@ import trio
 
 from moot.http.app import check_query, check_token, encode, read_bool, sent_token
 from moot.http.durations import read_duration
-from moot.http.messages import JSON, HttpError, Query, Request, Response, Send, Stream
+from moot.http.messages import JSON, HttpError, Parameters, Request, Response, Send, Stream
 
 if TYPE_CHECKING:  # it needs the ring
-    from moot.http.agent import Agent
+    from moot.http.agent import ApiAgent
 
 KINDS: Final = (
     *("joined", "suspected", "refuted", "failed", "leaving", "staying", "left", "updated", "flapped", "conflict"),
@@ -47,7 +47,7 @@ LOG_WAITING_MAX: Final = 256 * 1024
 LEVELS: Final = ("trace", "debug", "info", "warn", "error", "off")
 
 
-class Event(NamedTuple):
+class StoredEvent(NamedTuple):
     """`member` is the name of the member that it is about, or of the one that sent a query. `at` is Unix time."""
 
     number: int
@@ -73,7 +73,7 @@ class EventRing:
         self.size = 0
         self._events_max = events_max
         self._bytes_max = bytes_max
-        self._events: dict[int, Event] = {}
+        self._events: dict[int, StoredEvent] = {}
         self._readers = trio.lowlevel.ParkingLot()
 
     @property
@@ -88,13 +88,13 @@ class EventRing:
         now = time.time()
         head = {"id": f"{self.run}.{self.last}", "kind": kind, "time": timestamp(now)}
         data = encode(head | {key: fact for key, fact in facts.items() if fact})
-        self._events[self.last] = Event(self.last, kind, name, now, data)
+        self._events[self.last] = StoredEvent(self.last, kind, name, now, data)
         self.size += len(data)
         while len(self._events) > self._events_max or self.size > self._bytes_max:
             self.size -= len(self._events.pop(self.first).data)
         self._readers.unpark_all()
 
-    def after(self, number: int, count: int) -> list[Event]:
+    def after(self, number: int, count: int) -> list[StoredEvent]:
         """The oldest `count` events that are newer than `number`."""
         start = max(number + 1, self.first)
         return [self._events[each] for each in range(start, min(start + count, self.last + 1))]
@@ -125,7 +125,7 @@ def payload_facts(payload: bytes) -> dict[str, str]:
 class StreamApi:
     """The handlers."""
 
-    def __init__(self, agent: "Agent") -> None:
+    def __init__(self, agent: "ApiAgent") -> None:
         self._agent = agent
 
     async def events(self, request: Request) -> Response:
@@ -139,7 +139,7 @@ class StreamApi:
             raise HttpError(400, f"more than {MEMBERS_MAX} members")
         follow = read_bool(query.first("follow") or "true", "follow must be true or false")
 
-        def is_wanted(event: Event) -> bool:
+        def is_wanted(event: StoredEvent) -> bool:
             return (not kinds or event.kind in kinds) and (not members or event.member in members)
 
         ring = self._agent.pool.events
@@ -172,7 +172,7 @@ class StreamApi:
         return Response(content_type="text/plain" if is_plain else JSON, stream=stream)
 
 
-def read_option(query: Query, name: str, title: str) -> bool:
+def read_option(query: Parameters, name: str, title: str) -> bool:
     value = query.first(name)
     quoted = json.dumps(value, ensure_ascii=False)
     return read_bool(value, f"Unknown option for {title}: strconv.ParseBool: parsing {quoted}: invalid syntax")
@@ -201,7 +201,7 @@ def position_of(request: Request, ring: EventRing) -> int | None:
 
 
 async def write_events(
-    ring: EventRing, position: int | None, is_wanted: Callable[[Event], bool], follow: bool, send: Send
+    ring: EventRing, position: int | None, is_wanted: Callable[[StoredEvent], bool], follow: bool, send: Send
 ) -> None:
     """Send the events after a position, and how many are missing."""
     at = position or 0

@@ -29,7 +29,7 @@ class HttpError(Exception):
         self.content = content
 
 
-class Query:
+class Parameters:
     """The parameters of a URL. As in Go, parameters that cannot be decoded are ignored."""
 
     def __init__(self, text: str = "") -> None:
@@ -64,7 +64,7 @@ class Request:
 
     method: str
     path: str
-    query: Query = field(default_factory=Query)
+    query: Parameters = field(default_factory=Parameters)
     headers: Mapping[str, str] = field(default_factory=dict)
     body: bytes = b""
     client: str = ""
@@ -135,11 +135,11 @@ def accepts_gzip(accept_encoding: str) -> bool:
 
 
 @lru_cache(maxsize=64)
-def parse_target(target: bytes) -> tuple[str, Query]:
+def parse_target(target: bytes) -> tuple[str, Parameters]:
     """Path and query of a request. Proxies may send a whole URL. Raises ValueError for a wrong escape in the path."""
     text = re.sub("^https?://[^/?]*/?", "/", target.decode("utf-8", "surrogateescape"), flags=re.IGNORECASE)
     path, _, query = text.partition("?")
-    return unescape(path), Query(query)
+    return unescape(path), Parameters(query)
 
 
 def unescape(text: str) -> str:

@@ -16,7 +16,7 @@ from prometheus_client.registry import Collector
 from moot import __version__
 from moot.gossip.counters import BOUNDS
 from moot.gossip.serf.members import MemberStatus
-from moot.http.agent import Agent
+from moot.http.agent import ApiAgent
 from moot.http.app import json_response
 from moot.http.messages import HttpError, Request, Response
 
@@ -79,7 +79,7 @@ COUNTERS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
 """Name, description and, for counts by kind, label of each counter, by the dataclass that has it."""
 
 
-def respond(agent: Agent, request: Request) -> Response:
+def respond(agent: ApiAgent, request: Request) -> Response:
     """The response of `GET /v1/metrics`."""
     metrics = Metrics(agent)
     if request.query.first("format") != "prometheus":
@@ -95,7 +95,7 @@ def respond(agent: Agent, request: Request) -> Response:
 class Metrics(Collector):
     """The present values."""
 
-    def __init__(self, agent: Agent) -> None:
+    def __init__(self, agent: ApiAgent) -> None:
         self._agent = agent
 
     def collect(self) -> Iterator[Metric]:

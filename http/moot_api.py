@@ -23,7 +23,7 @@ from moot.gossip.serf.members import SerfMember
 from moot.gossip.serf.messages import Coordinate, Question
 from moot.gossip.serf.received_queries import FILTERS_MAX
 from moot.gossip.swim.state import Contact
-from moot.http.agent import Agent, KeyOperation
+from moot.http.agent import ApiAgent, KeyOperation
 from moot.http.agent_api import values_of
 from moot.http.app import encode, read_body
 from moot.http.event_stream import payload_facts, timestamp
@@ -89,7 +89,7 @@ class TagsBody(msgspec.Struct, forbid_unknown_fields=True):
 class MootApi:
     """The handlers."""
 
-    def __init__(self, agent: Agent) -> None:
+    def __init__(self, agent: ApiAgent) -> None:
         self._agent = agent
         self._view_turn = trio.Lock()
 

@@ -112,7 +112,7 @@ class HttpServer:
         self.stopping = False
         self.streams: dict[trio.CancelScope, str] = {}
         """Streams in progress, with the IPs of their clients."""
-        self.connections: set[Connection] = set()
+        self.connections: set[HttpConnection] = set()
         self._per_client = Counter[str]()
         self._listeners: list[trio.SocketListener] = []
         self._accepting = trio.CancelScope()
@@ -167,7 +167,7 @@ class HttpServer:
             client = stream.socket.getpeername()[0]
         except OSError:  # the client has disconnected already
             return
-        connection = Connection(self, stream, client)
+        connection = HttpConnection(self, stream, client)
         per_client_max = self.limits.connections_per_client_max
         if 0 < per_client_max <= self._per_client[client]:
             await connection.turn_away(429)
@@ -212,7 +212,7 @@ class HttpServer:
         self.report(what[:200], error)
 
 
-class Connection:
+class HttpConnection:
     """One client. httptools calls the `on_...` methods while it parses."""
 
     def __init__(self, server: HttpServer, stream: trio.SocketStream, client: str) -> None:

@@ -19,7 +19,7 @@ from moot.agent.config.values import (
     Endpoint,
     Factor,
     GossipKey,
-    Handler,
+    HandlerSpec,
     HostPattern,
     Interval,
     Ip,
@@ -53,7 +53,7 @@ class Ports(Struct):
     serf: Annotated[Port, "port of gossip, UDP and TCP; 0 is any free port"] = 4648
 
 
-class Addresses(Struct):
+class AddressesBlock(Struct):
     http: Annotated[Ips, "where the HTTP API listens, instead of bind_addr"] = Ips()
     rpc: Annotated[Ip, "where RPC listens, instead of bind_addr"] = Ip()
     serf: Annotated[Ip, "where gossip listens, instead of bind_addr"] = Ip()
@@ -65,7 +65,7 @@ class Advertise(Struct):
     serf: Annotated[Endpoint, "address of gossip for other agents"] = Endpoint()
 
 
-class Server(Struct):
+class ServerBlock(Struct):
     enabled: Annotated[bool, "be a server, a member of the pool; the default is false for clients"] = True
     bootstrap_expect: Annotated[int, Meta(ge=0, le=255), "the number of servers to announce for the region"] = 0
     encrypt: Annotated[
@@ -78,7 +78,7 @@ class Server(Struct):
     rejoin_after_leave: Annotated[bool, "rejoin the pool of the snapshot even after a leave"] = False
 
 
-class Client(Struct):
+class ClientBlock(Struct):
     enabled: Annotated[bool, "be a client, which keeps a list of servers"] = False
     servers: Annotated[list[str], "HOST or HOST:PORT of servers; the default port is 4647"] = []
     retry_join: Annotated[list[str], "more servers; the agent retries until one responds"] = []
@@ -103,7 +103,7 @@ class Tls(Struct):
     tls_min_version: Annotated[Literal["tls12", "tls13"], "oldest version of TLS"] = "tls12"
 
 
-class Limits(Struct):
+class LimitsBlock(Struct):
     http_max_conns_per_client: Annotated[Count, "HTTP connections from one IP address; 0 is no limit"] = 100
     https_handshake_timeout: Annotated[Duration, "for a TLS handshake; 0s is no limit"] = Duration("5s")
     rpc_max_conns_per_client: Annotated[Count, "RPC connections from one IP address; 0 is no limit"] = 100
@@ -154,7 +154,7 @@ class Moot(Struct):
     ipc_addr: Annotated[Endpoint, "where to serve Serf's client RPC; the default port is 7373"] = Endpoint()
     ipc_auth: Annotated[Secret, "key that clients of Serf's RPC need"] = Secret()
     ipc_auth_file: Annotated[str, "file with that key"] = ""
-    event_handlers: Annotated[list[Handler], "SCRIPT to run on all events, or FILTER=SCRIPT"] = []
+    event_handlers: Annotated[list[HandlerSpec], "SCRIPT to run on all events, or FILTER=SCRIPT"] = []
     handler_timeout: Annotated[Duration, "time that a script may run; 0s is no limit"] = Duration("1m")
     timing: Timing = field(default_factory=Timing)
 
@@ -173,13 +173,13 @@ class Config(Struct, kw_only=True):
     leave_on_terminate: Annotated[bool, "leave the pool on SIGTERM"] = False
     http_api_response_headers: Annotated[dict[str, str], "headers of all responses of the API"] = {}
     ports: Ports = field(default_factory=Ports)
-    addresses: Addresses = field(default_factory=Addresses)
+    addresses: AddressesBlock = field(default_factory=AddressesBlock)
     advertise: Advertise = field(default_factory=Advertise)
-    server: Server = field(default_factory=Server)
-    client: Client = field(default_factory=Client)
+    server: ServerBlock = field(default_factory=ServerBlock)
+    client: ClientBlock = field(default_factory=ClientBlock)
     acl: Acl = field(default_factory=Acl)
     tls: Tls = field(default_factory=Tls)
-    limits: Limits = field(default_factory=Limits)
+    limits: LimitsBlock = field(default_factory=LimitsBlock)
     telemetry: Telemetry = field(default_factory=Telemetry)
     moot: Moot = field(default_factory=Moot)
     dev: bool = False

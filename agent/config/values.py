@@ -146,7 +146,7 @@ class GossipKey(Secret):
         return super().__new__(cls, text)
 
 
-class Handler(str):
+class HandlerSpec(str):
     """SCRIPT or FILTER=SCRIPT"""
 
     def __new__(cls, text: str) -> Self:

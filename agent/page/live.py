@@ -16,7 +16,7 @@ from moot.agent.page.stream import number_of, records_handlers
 from moot.gossip.errors import ConfigError, GossipError
 from moot.gossip.faults.operations import Operation
 from moot.http.client import ApiClient, ApiError
-from moot.http.messages import JSON, TEXT, HttpError, Query, Request, Response
+from moot.http.messages import JSON, TEXT, HttpError, Parameters, Request, Response
 
 CAN: Final = ("process", "faults", "agents", "logs")
 WORDS_MAX: Final = 4096
@@ -55,7 +55,7 @@ class LivePage:
         status = self._supervisor.status()
         return {"scenario": status.name, "names": [agent.name for agent in status.members], "can": CAN}
 
-    async def do(self, request: Request, _query: Query) -> Response:
+    async def do(self, request: Request, _query: Parameters) -> Response:
         """Carry out an operation."""
         if request.headers.get("content-type") != "application/json":
             raise HttpError(415, "send application/json")
@@ -71,7 +71,7 @@ class LivePage:
         except GossipError as error:
             return Response(encode({"error": str(error)}), JSON)
 
-    async def member(self, _request: Request, query: Query) -> Response:
+    async def member(self, _request: Request, query: Parameters) -> Response:
         """The tags of a member, and what some agents know of it."""
         about = self._agent(query)
         others = [agent for agent in self._supervisor.members if agent.state == "running" and agent is not about]
@@ -94,7 +94,7 @@ class LivePage:
                 nursery.start_soon(partial(ask, observer, with_tags=not number))
         return Response(encode({"views": views, "tags": tags}), JSON)
 
-    async def log(self, _request: Request, query: Query) -> Response:
+    async def log(self, _request: Request, query: Parameters) -> Response:
         """The end of an agent's log, from a position on."""
         path, after = trio.Path(self._supervisor.log_of(self._agent(query))), number_of(query, "after")
         async with await path.open("rb") as file:
@@ -104,11 +104,11 @@ class LivePage:
             position = await file.tell()
         return Response(encode({"position": position, "text": text.decode(errors="replace")}), JSON)
 
-    async def scenario(self, _request: Request, _query: Query) -> Response:
+    async def scenario(self, _request: Request, _query: Parameters) -> Response:
         """All operations so far, as a scenario file."""
         return Response(scenario_of(self._supervisor.status(), self._records.records).encode(), TEXT)
 
-    def _agent(self, query: Query) -> ClusterAgent:
+    def _agent(self, query: Parameters) -> ClusterAgent:
         agent = self._supervisor.agents.get(query.first("name"))
         if agent is None:
             raise HttpError(404, "no agent of this cluster has that name")

@@ -14,7 +14,7 @@ from moot.agent.lab.library import logs_beside
 from moot.agent.page.server import Handler
 from moot.gossip.errors import ConfigError
 from moot.gossip.text import printable
-from moot.http.messages import LINES, HttpError, Query, Request, Response
+from moot.http.messages import LINES, HttpError, Parameters, Request, Response
 
 LINES_MAX: Final = 2000
 """Of the end of each log."""
@@ -33,7 +33,7 @@ class RecordedRuns:
         """For a Page."""
         return {("GET", "history"): self.history}
 
-    async def history(self, _request: Request, query: Query) -> Response:
+    async def history(self, _request: Request, query: Parameters) -> Response:
         """The lines of one history; the first one also lists all."""
         run = query.first("run") or next(iter(self._files))
         if run not in self._files:

@@ -11,7 +11,7 @@ from moot.agent.page.bundle import ASSETS, VERDICTS
 from moot.gossip.errors import GossipError
 from moot.gossip.record import Address
 from moot.http.hosts import check_host, check_origin
-from moot.http.messages import HTML, Headers, HttpError, Query, Request, Response, text_response
+from moot.http.messages import HTML, Headers, HttpError, Parameters, Request, Response, text_response
 from moot.http.server import HttpServer
 
 PORT: Final = 4640
@@ -30,7 +30,7 @@ TYPES: Final = {".js": "text/javascript; charset=utf-8", ".css": "text/css; char
 FOREVER: Final = (*HEADERS, ("Cache-Control", "max-age=31536000, immutable"))
 NOT_STORED: Final = (*HEADERS, ("Cache-Control", "no-store"))
 
-Handler = Callable[[Request, Query], Awaitable[Response]]
+Handler = Callable[[Request, Parameters], Awaitable[Response]]
 
 
 class Page:

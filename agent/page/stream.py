@@ -9,7 +9,7 @@ from msgspec.json import decode, encode
 from moot.agent.cluster.records import Records
 from moot.agent.history import Record, line_of
 from moot.agent.page.server import Handler
-from moot.http.messages import LINES, HttpError, Query, Request, Response, Send, Stream
+from moot.http.messages import LINES, HttpError, Parameters, Request, Response, Send, Stream
 
 GATHER: Final = 0.02
 """Seconds in which records are gathered: agents report the same news within some milliseconds, in any order."""
@@ -19,13 +19,13 @@ CLOCK_INTERVAL: Final = 1.0
 def records_handlers(records: Records, heading: Callable[[], dict[str, object]]) -> dict[tuple[str, str], Handler]:
     """The handlers of a Page that serve records. `heading` has what the page must know before the first one."""
 
-    async def history(_request: Request, _query: Query) -> Response:
+    async def history(_request: Request, _query: Parameters) -> Response:
         """All records so far, after a heading with what the page needs to follow them."""
         first, *lines = records.history([]).dump()
         live = {"live": True, "now": records.now(), "position": records.position}
         return Response("\n".join([encode(decode(first) | heading() | live).decode(), *lines]).encode(), LINES)
 
-    async def stream(_request: Request, query: Query) -> Response:
+    async def stream(_request: Request, query: Parameters) -> Response:
         """New records as Server-Sent Events, each an array, and every second the present time."""
         position = number_of(query, "after")
 
@@ -50,7 +50,7 @@ def _event(records: Sequence[Record], position: int) -> bytes:
     return f"id: {position}\ndata: [{','.join(lines)}]\n\n".encode()
 
 
-def number_of(query: Query, name: str) -> int:
+def number_of(query: Parameters, name: str) -> int:
     text = query.first(name) or "0"
     if not (text.isascii() and text.isdecimal()):
         raise HttpError(400, f"{name} must be a number")

@@ -38,7 +38,7 @@ class RpcClosed(GossipError):
 
 
 @frozen
-class Member:
+class RpcMember:
     """`status` is none, alive, leaving, left or failed."""
 
     name: str
@@ -48,7 +48,7 @@ class Member:
 
 
 @frozen
-class Event:
+class RpcEvent:
     """`kind` is `user`, `query`, or a change of members such as `member-join`. Fields of other kinds are empty."""
 
     kind: str
@@ -57,7 +57,7 @@ class Event:
     ltime: int
     id: int
     """Respond to a query with `call("respond", ID=event.id, Payload=...)`."""
-    members: tuple[Member, ...]
+    members: tuple[RpcMember, ...]
 
 
 @frozen
@@ -121,14 +121,14 @@ class RpcClient:
             raise RpcError(error_text)
         return body
 
-    def members(self) -> list[Member]:
+    def members(self) -> list[RpcMember]:
         return _members(self.call("members"))
 
     def stats(self) -> dict[str, dict[str, str]]:
         """The agent's statistics, in sections."""
         return {text_of(title): texts_of(section) for title, section in self.call("stats").items()}
 
-    def events(self, filters: str = "*") -> Iterator[Event]:
+    def events(self, filters: str = "*") -> Iterator[RpcEvent]:
         """Events from now on, without a timeout. Filters are Serf's, for example `member-join,user:deploy`."""
         records = self.stream("stream", Type=filters)
         self._socket.settimeout(None)
@@ -188,13 +188,13 @@ class RpcClient:
         return fields_of(decode(data, CONTAINERS_MAX))
 
 
-def _members(fields: Fields) -> list[Member]:
+def _members(fields: Fields) -> list[RpcMember]:
     return list_of(fields.get(b"Members"), _member)
 
 
-def _member(value: object) -> Member:
+def _member(value: object) -> RpcMember:
     fields = fields_of(value)
-    return Member(
+    return RpcMember(
         text(fields, b"Name"),
         Address(octets(fields, b"Addr"), u16(fields, b"Port")),
         text(fields, b"Status"),
@@ -202,8 +202,8 @@ def _member(value: object) -> Member:
     )
 
 
-def _event(record: Fields) -> Event:
-    return Event(
+def _event(record: Fields) -> RpcEvent:
+    return RpcEvent(
         text(record, b"Event"),
         text(record, b"Name"),
         octets(record, b"Payload"),

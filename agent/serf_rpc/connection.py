@@ -26,7 +26,7 @@ CLOSE_TIMEOUT: Final = 1.0
 """Seconds for the client to read the last response."""
 
 
-class Connection:
+class RpcConnection:
     """One task reads and many may send. `write` needs a task of its own.
 
     `send` waits for that task, so a client that does not read delays the senders, and nothing accumulates.

@@ -21,7 +21,7 @@ import trio
 from moot.agent.config.description import runtime
 from moot.agent.event_handlers import Delivery, Event, EventFilter, parse_filter
 from moot.agent.logs import Log, Logs
-from moot.agent.serf_rpc.connection import Connection
+from moot.agent.serf_rpc.connection import RpcConnection
 from moot.agent.serf_rpc.protocol import (
     AUTH_REQUIRED,
     COMMANDS,
@@ -136,7 +136,7 @@ class Session:
     """Serves requests one after the other, and streams next to them. `client` is the client's address."""
 
     def __init__(self, stream: trio.abc.HalfCloseableStream, agent: ServedAgent, client: str) -> None:
-        self._connection = Connection(stream)
+        self._connection = RpcConnection(stream)
         self._agent = agent
         self._client = client
         self._has_handshake = False

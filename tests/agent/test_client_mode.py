@@ -7,10 +7,10 @@ import trio
 
 from moot.agent import client_mode
 from moot.agent.client_mode import ClientMode
-from moot.agent.nomad_rpc import NomadRpcClient, RpcError
+from moot.agent.nomad_rpc import NomadRpcClient, NomadRpcError
 from moot.gossip.serf.members import MemberStatus
 from moot.http.agent import ApiSettings
-from moot.http.agent_api import MembersAnswer
+from moot.http.agent_api import MembersResponse
 from tests.api.scripted import made, server_tags
 from tests.support.nomad import Server, serving_rpc
 from tests.support.pool import until
@@ -92,10 +92,10 @@ async def test_servers_send_their_members_only_for_the_access_token() -> None:
     async with serving_rpc("127.46.8.1") as server:
         server.backend.api = ApiSettings(token="s3cret")
         rpc = NomadRpcClient("global", is_server=False)
-        assert (await rpc.call(server.address, "Status.Members", MembersAnswer, token="s3cret")).members
+        assert (await rpc.call(server.address, "Status.Members", MembersResponse, token="s3cret")).members
         for token, text in (("", "Permission denied"), ("wrong", "ACL token not found")):
-            with pytest.raises(RpcError, match=text):
-                await rpc.call(server.address, "Status.Members", MembersAnswer, token=token)
+            with pytest.raises(NomadRpcError, match=text):
+                await rpc.call(server.address, "Status.Members", MembersResponse, token=token)
 
 
 async def test_servers_with_access_control_tell_a_client_their_addresses() -> None:

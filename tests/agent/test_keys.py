@@ -49,9 +49,9 @@ async def holders(node: ScriptedNode) -> dict[str, KeyHolder]:
     return {it.name: it for it in (await over(node).listing()).members}
 
 
-async def refused(node: ScriptedNode, operation: KeyOperation, key: bytes) -> keyring.KeysRefused:
+async def refused(node: ScriptedNode, operation: KeyOperation, key: bytes) -> keyring.UnsafeKeyChange:
     """The refusal of an operation, for which members were only asked to list their keys."""
-    with pytest.raises(keyring.KeysRefused) as caught:
+    with pytest.raises(keyring.UnsafeKeyChange) as caught:
         await over(node).change(operation, text_of(key), force=False)
     assert set(node.asked) == {"list"}
     return caught.value
@@ -104,7 +104,7 @@ async def test_answers_may_lack_a_primary_key_or_have_wrong_ones(
     assert (list(found.keys), found.primary) == (keys, primary)
     if answer.text == CUT:
         assert not found.lacks(NEW_ID)
-        with pytest.raises(keyring.KeysRefused, match="a did not list all its keys"):
+        with pytest.raises(keyring.UnsafeKeyChange, match="a did not list all its keys"):
             await over(node).change("use", text_of(NEW), force=False)
 
 
@@ -233,7 +233,7 @@ def rotate(
         before(operation)
         try:
             return msgspec.to_builtins(trio.run(partial(pool_keys.change, operation, key, force=force)))
-        except keyring.KeysRefused as refusal:
+        except keyring.UnsafeKeyChange as refusal:
             raise KeysRefused({"error": str(refusal), "blockers": [], "hints": refusal.hints}, "") from None
 
     client: Any = SimpleNamespace(keys=keys, change_keys=change_keys)

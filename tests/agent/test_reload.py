@@ -13,7 +13,7 @@ from msgspec import convert
 
 from moot.agent.config import Tls
 from moot.agent.config.tls import build_contexts
-from moot.agent.nomad_rpc import NomadRpcClient, RpcError
+from moot.agent.nomad_rpc import NomadRpcClient, NomadRpcError
 from moot.http.client import ApiClient, ApiError
 from tests.cli.running import PATIENCE, RunningAgent, launched
 from tests.support.certificates import Authority
@@ -115,7 +115,7 @@ def test_a_reload_renews_certificates_and_allows_rpc_without_tls(tmp_path: Path)
 
         read(old)
         ping(secure)
-        with pytest.raises(RpcError):
+        with pytest.raises(NomadRpcError):
             ping(plain)
         new.issue("one", ips=["127.0.0.1"], names=["server.global.nomad"])
         reload(agent, file, {"tls": {"http": True, **rpc, "rpc_upgrade_mode": True}})

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from moot.gossip.serf.members import MemberStatus
-from moot.http.agent_api import MembersAnswer
+from moot.http.agent_api import MembersResponse
 from tests.api.live import serving_api
 from tests.api.scripted import ScriptedAgent, identity, made, server_tags, three
 from tests.api.stage import server, staged
@@ -84,9 +84,9 @@ async def test_in_a_serf_pool_all_members_are_servers() -> None:
 async def test_a_client_agent_sends_the_token_to_its_servers() -> None:
     sent = []
 
-    async def call_any(servers: list[str], method: str, kind: type, **more: object) -> MembersAnswer:
+    async def call_any(servers: list[str], method: str, kind: type, **more: object) -> MembersResponse:
         sent.append((servers, method, more["token"]))
-        return MembersAnswer([], "dc1", "s1", "global")
+        return MembersResponse([], "dc1", "s1", "global")
 
     agent = ScriptedAgent(identity("c1", is_server=False), servers=["127.0.0.2:4647"])
     agent.rpc = SimpleNamespace(call_any=call_any)

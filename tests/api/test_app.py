@@ -6,7 +6,7 @@ from moot.gossip.errors import ConfigError
 from moot.http.agent import ApiSettings
 from moot.http.api import build_app
 from moot.http.app import check_query, clean_path, configured_headers, encode, sent_token
-from moot.http.messages import HttpError, Query, Request
+from moot.http.messages import HttpError, Parameters, Request
 from tests.api.live import serving_api
 from tests.api.scripted import ScriptedAgent, dev, identity, three
 
@@ -94,7 +94,7 @@ async def test_pages_of_other_sites_read_only_what_nomad_has() -> None:
 def test_common_parameters_may_be_malformed(text: str, error: str) -> None:
     found = ""
     try:
-        check_query(Query(text))
+        check_query(Parameters(text))
     except HttpError as refusal:
         found = str(refusal)
     assert found == error

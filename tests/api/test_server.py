@@ -8,7 +8,7 @@ import pytest
 import trio
 import trio.testing
 
-from moot.http.messages import Query, Request, Response, Send, Stream, accepts_gzip, parse_target, unescape
+from moot.http.messages import Parameters, Request, Response, Send, Stream, accepts_gzip, parse_target, unescape
 from moot.http.server import HttpServer, Limits
 from tests.api.live import HOST, Reader, serving
 from tests.support.pool import until
@@ -139,7 +139,13 @@ def test_targets_are_parsed_as_in_go() -> None:
     assert [parse_target(target)[0] for target in (b"HTTPS://h", b"http://h?x=/y", b"*", b"h:443")] == [
         *("/", "/", "*", "h:443")
     ]
-    assert [Query(text).flag("x") for text in ("x", "x=1", "x=false", "x=0", "")] == [True, True, True, False, False]
+    assert [Parameters(text).flag("x") for text in ("x", "x=1", "x=false", "x=0", "")] == [
+        True,
+        True,
+        True,
+        False,
+        False,
+    ]
     for wrong in ("%", "%4", "%zz", "a%+1"):
         with pytest.raises(ValueError, match="escape"):
             unescape(wrong)

@@ -9,7 +9,7 @@ import trio.testing
 
 from moot.agent.nomad_rpc import EMPTY, RESPONSE_MAX, Header, MessageReader, Mode, decode_result, encode_request
 from moot.gossip import pack
-from moot.http.agent_api import MembersAnswer
+from moot.http.agent_api import MembersResponse
 from tests.support.nomad import serving_rpc
 
 RECORDED: dict[str, Any] = json.loads((Path(__file__).parent / "nomad_rpc.json").read_text())
@@ -49,7 +49,7 @@ async def test_the_responses_of_a_server_are_understood() -> None:
         assert response is not None
         bodies.append(response[1])
     assert decode_result(bodies[1], str) == "127.0.0.77:4647"
-    (member,) = decode_result(bodies[2], MembersAnswer).members
+    (member,) = decode_result(bodies[2], MembersResponse).members
     assert (member.name, member.addr, member.port) == ("go1.global", "127.0.0.77", 4648), "its IP has sixteen bytes"
 
 

@@ -165,7 +165,7 @@ async def test_requests_to_a_region_that_does_not_respond_are_limited(monkeypatc
         await server.ping()
         # a forwarded request is not forwarded again
         client = NomadRpcClient("global", is_server=True)
-        with pytest.raises(nomad_rpc.RpcError, match="No path to region"):
+        with pytest.raises(nomad_rpc.NomadRpcError, match="No path to region"):
             await client.call(server.address, "Status.Leader", str, region="eu")
 
 

@@ -17,7 +17,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from moot.agent.commands.agent import agent as agent_command
 from moot.agent.logs import LEVELS
 from moot.gossip.counters import RpcCounters
-from moot.http.messages import Query, Request
+from moot.http.messages import Parameters, Request
 from moot.http.metrics import respond
 from tests.api.scripted import dev
 from tests.conftest import require_tool
@@ -46,7 +46,7 @@ def full() -> str:
     for calls in (agent.counters["rpc"], agent.counters["ipc"]):
         assert isinstance(calls, RpcCounters)
         calls.requests["x"] = calls.errors["x"] = 1
-    request = Request("GET", "/v1/metrics", Query("format=prometheus"))
+    request = Request("GET", "/v1/metrics", Parameters("format=prometheus"))
     return respond(agent, request).body.decode()
 
 
