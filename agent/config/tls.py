@@ -1,51 +1,152 @@
-"""TLS contexts from the block `tls` of the configuration.
+"""TLS contexts from the block `tls` of the configuration, and warnings about certificates that peers will refuse.
 
-By HTTP the client verifies the agent, and with `verify_https_client` the agent verifies the client. By RPC both sides
-always verify each other against `ca_file`; with `verify_server_hostname` the caller also requires the name
-`server.REGION.nomad`. Each ConfigError begins with its key.
+Over HTTP the client verifies the agent, and with `verify_https_client` the agent verifies the client. Over RPC both
+sides always verify each other against `ca_file`; with `verify_server_hostname` the caller also requires the name
+`server.REGION.nomad`.
 """
 
-import datetime
+import contextlib
 import ssl
+import stat
+from collections.abc import Iterator
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Final
 
 from moot.agent.config import Tls
 from moot.gossip.errors import ConfigError
+from moot.gossip.net.files import open_regular
 from moot.gossip.record import frozen
 
+VERSIONS: Final = {"tls12": ssl.TLSVersion.TLSv1_2, "tls13": ssl.TLSVersion.TLSv1_3}
+EXPIRY_WARNING: Final = timedelta(days=30)
+"""How long before a certificate expires the agent warns; at most a fifth of its lifetime."""
+PEM_MAX: Final = 1024 * 1024
+"""Bytes of one file."""
+REQUIRES: Final = {
+    "cert_file": ("key_file",),
+    "key_file": ("cert_file",),
+    "http": ("cert_file", "key_file"),
+    "rpc": ("ca_file", "cert_file", "key_file"),
+    "verify_https_client": ("ca_file",),
+}
 
-@frozen(kw_only=True)
+
+@frozen
 class TlsContexts:
-    """None where TLS is off. Open connections keep their context when others replace these."""
+    """None where TLS is off. Open connections keep their context after a reload."""
 
     http: ssl.SSLContext | None = None
     rpc_server: ssl.SSLContext | None = None
     rpc_client: ssl.SSLContext | None = None
-    expires: datetime.datetime | None = None
-    """End of the agent's certificate, in UTC."""
     warnings: tuple[str, ...] = ()
     """Reasons why peers refuse the certificate, now or soon."""
 
 
-def build_contexts(
-    settings: Tls, *, region: str = "global", is_server: bool = True, now: datetime.datetime | None = None
-) -> TlsContexts:
-    """Read the files. Raises ConfigError that names key and file.
-
-    The certificate of a server should name its `region`. `now` is in UTC.
-    """
-    for key, needed in (
-        ("cert_file", ("key_file",)),
-        ("key_file", ("cert_file",)),
-        ("http", ("cert_file", "key_file")),
-        ("rpc", ("ca_file", "cert_file", "key_file")),
-        ("verify_https_client", ("ca_file",)),
-    ):
-        missing = [f"tls.{name}" for name in needed if not getattr(settings, name)]
+def build_contexts(settings: Tls, *, region: str = "global", is_server: bool = True) -> TlsContexts:
+    """Read the files. A server's certificate should name its `region`. Raises ConfigError with key and file."""
+    for key, required in REQUIRES.items():
+        missing = [f"tls.{name}" for name in required if not getattr(settings, name)]
         if getattr(settings, key) and missing:
             raise ConfigError(f"tls.{key} needs {' and '.join(missing)}")
     if not (settings.http or settings.rpc):
         return TlsContexts()
-    # the library for X.509 takes 9 MB and a tenth of an agent's start, and most agents need none
-    from moot.agent.config import certificates
+    http = rpc_server = rpc_client = None
+    try:
+        warnings = list(_check_files(settings))
+        if settings.http:
+            http = _context(settings, verify=settings.verify_https_client)
+            http.set_alpn_protocols(["http/1.1"])
+        if settings.rpc:
+            rpc_server, rpc_client = _context(settings), _context(settings, server_side=False)
+            rpc_client.check_hostname = settings.verify_server_hostname and is_server  # only servers need the name
+            if reason := _handshake_error(rpc_client, rpc_server, f"server.{region}.nomad"):
+                warnings.append(f"tls: other agents will refuse the certificate in {settings.cert_file}: {reason}")
+            rpc_client.check_hostname = settings.verify_server_hostname
+    except OSError as error:  # each file is read more than once
+        reason = (error.strerror or str(error)).lower()
+        raise ConfigError(f"tls: {reason}; were its files replaced just now?") from None
+    return TlsContexts(http, rpc_server, rpc_client, tuple(warnings))
 
-    return certificates.contexts(settings, region, is_server, now or datetime.datetime.now(datetime.UTC))
+
+def _context(settings: Tls, *, server_side: bool = True, verify: bool = True) -> ssl.SSLContext:
+    """A context with the agent's certificate. With `verify`, the peer needs one that `ca_file` has signed."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER if server_side else ssl.PROTOCOL_TLS_CLIENT)
+    context.minimum_version = VERSIONS[settings.tls_min_version]
+    context.options |= ssl.OP_NO_RENEGOTIATION | ssl.OP_NO_COMPRESSION
+    context.hostname_checks_common_name = False  # as in Go
+    if server_side:  # a resumed session would admit a certificate that is no longer trusted
+        context.options |= ssl.OP_NO_TICKET
+        context.num_tickets = 0
+    if verify:
+        context.load_verify_locations(settings.ca_file)
+        context.verify_mode = ssl.CERT_REQUIRED
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # trust intermediate certificates too, as Go does
+    cert_file, key_file = settings.cert_file, settings.key_file
+
+    def refuse_passphrase() -> str:
+        raise ConfigError(f"tls.key_file: {key_file} must not be protected by a passphrase")
+
+    try:
+        context.load_cert_chain(cert_file, key_file, password=refuse_passphrase)
+    except ssl.SSLError as error:
+        if error.reason == "KEY_VALUES_MISMATCH":
+            raise ConfigError(f"tls.key_file: {key_file} is not the key of the certificate in {cert_file}") from None
+        if error.reason in ("EE_KEY_TOO_SMALL", "CA_MD_TOO_WEAK", "CA_KEY_TOO_SMALL"):
+            raise ConfigError(f"tls.cert_file: the certificate in {cert_file} is too weak ({error.reason})") from None
+        raise ConfigError(f"tls.key_file: {key_file} contains no private key in PEM form") from None
+    return context
+
+
+def _handshake_error(client: ssl.SSLContext, server: ssl.SSLContext, name: str) -> str:
+    """Why an RPC connection from the agent to itself would fail; empty if it would succeed."""
+    to_client, to_server = ssl.MemoryBIO(), ssl.MemoryBIO()
+    try:
+        caller = client.wrap_bio(to_client, to_server, server_hostname=name)
+        callee = server.wrap_bio(to_server, to_client, server_side=True)
+        for side in (caller, callee) * 3:  # a handshake has at most three round trips
+            with contextlib.suppress(ssl.SSLWantReadError):
+                side.do_handshake()
+    except (ssl.SSLError, UnicodeError) as error:
+        return getattr(error, "verify_message", str(error))
+    return ""
+
+
+def _check_files(settings: Tls) -> Iterator[str]:
+    """Yield warnings about the files. Raises ConfigError, with clearer messages than OpenSSL's."""
+    yield from _check_certificates("cert_file", settings.cert_file)
+    if settings.ca_file:
+        yield from _check_certificates("ca_file", settings.ca_file)
+    _read("key_file", settings.key_file)
+    if Path(settings.key_file).stat().st_mode & (stat.S_IRGRP | stat.S_IROTH):
+        yield f"tls.key_file: {settings.key_file} is readable by other users"
+
+
+def _check_certificates(key: str, path: str) -> Iterator[str]:
+    """Yield a warning for each certificate in a file that is invalid now or soon. Raises ConfigError."""
+    from cryptography import x509  # it takes 9 MB and a tenth of an agent's start, and most agents have no TLS
+
+    content, now = _read(key, path), datetime.now(UTC)
+    try:
+        certificates = x509.load_pem_x509_certificates(content)
+        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(path)
+    except (ValueError, x509.InvalidVersion):
+        raise ConfigError(f"tls.{key}: {path} contains no certificate in PEM form") from None
+    except ssl.SSLError:
+        raise ConfigError(f"tls.{key}: {path} contains a damaged or incomplete certificate") from None
+    for certificate in certificates:
+        begins, ends = certificate.not_valid_before_utc, certificate.not_valid_after_utc
+        if now < begins:
+            yield f"tls: a certificate in {path} is not valid before {begins:%Y-%m-%d %H:%M} UTC"
+        elif ends - now < min(EXPIRY_WARNING, (ends - begins) / 5):
+            verb = "expired" if now > ends else "expires"
+            yield f"tls: a certificate in {path} {verb} on {ends:%Y-%m-%d %H:%M} UTC"
+
+
+def _read(key: str, path: str) -> bytes:
+    """The content of the file that `tls.KEY` names. Raises ConfigError."""
+    try:
+        with open_regular(Path(path)) as file:
+            return file.read(PEM_MAX)
+    except OSError as error:
+        raise ConfigError(f"tls.{key}: {path}: {(error.strerror or str(error)).lower()}") from None

@@ -1,6 +1,5 @@
 """The `tls` block: its settings, errors in its files, and warnings about certificates that others will refuse."""
 
-import datetime
 import ssl
 from pathlib import Path
 from typing import Any
@@ -9,7 +8,7 @@ import pytest
 from cryptography.x509.oid import ExtendedKeyUsageOID
 from msgspec.structs import replace
 
-from moot.agent.config import Tls, certificates
+from moot.agent.config import Tls, tls
 from moot.agent.config.tls import TlsContexts, build_contexts
 from moot.gossip.errors import ConfigError
 from tests.support.certificates import DAY, NOW, Authority, Pair
@@ -39,7 +38,7 @@ def refused(settings: Tls) -> str:
 
 
 def warnings(settings: Tls, **about: Any) -> str:
-    return "\n".join(build_contexts(settings, now=NOW, **about).warnings)
+    return "\n".join(build_contexts(settings, **about).warnings)
 
 
 def test_files_are_not_read_while_tls_is_off() -> None:
@@ -94,15 +93,10 @@ def test_errors_name_the_key_and_the_file(authority: Authority, tmp_path: Path) 
     for cert, key, wrong, words in (
         (gone, one.key_file, "cert", ": no such file or directory"),
         (one.cert_file, str(tmp_path), "key", ": is a directory"),
-        (junk, one.key_file, "cert", " holds no certificate in PEM form"),
-        (one.cert_file, junk, "key", " holds no private key in PEM form"),
+        (junk, one.key_file, "cert", " contains no certificate in PEM form"),
+        (one.cert_file, junk, "key", " contains no private key in PEM form"),
         (one.cert_file, two.key_file, "key", f" is not the key of the certificate in {one.cert_file}"),
-        (
-            sealed.cert_file,
-            sealed.key_file,
-            "key",
-            " is protected by a passphrase, which an agent has nobody to ask for",
-        ),
+        (sealed.cert_file, sealed.key_file, "key", " must not be protected by a passphrase"),
     ):
         path = cert if wrong == "cert" else key
         assert refused(only_http(Pair(cert, key))) == f"tls.{wrong}_file: {path}{words}"
@@ -118,7 +112,7 @@ def test_a_file_that_is_half_written_is_refused_wherever_it_ends(authority: Auth
     first = path.read_bytes().removesuffix(whole) if key == "cert_file" else whole
     for length in range(30, len(whole) - 30, 50):
         path.write_bytes(first + whole[:length])
-        assert refused(settings) == f"tls.{key}: {path} holds a certificate that is broken or not whole"
+        assert refused(settings) == f"tls.{key}: {path} contains a damaged or incomplete certificate"
 
 
 def test_a_file_that_disappears_while_it_is_read_is_refused(
@@ -130,7 +124,7 @@ def test_a_file_that_disappears_while_it_is_read_is_refused(
             Path(path).unlink()
         return data
 
-    monkeypatch.setattr(certificates, "_read", read_last)
+    monkeypatch.setattr(tls, "_read", read_last)
     assert refused(only_http(authority.issue("one"))) == (
         "tls: no such file or directory; were its files replaced just now?"
     )
@@ -146,9 +140,9 @@ def altered(path: str, old: bytes, new: bytes) -> None:
 def test_certificates_of_an_unknown_kind_are_refused_or_sign_nothing(authority: Authority) -> None:
     pair = authority.issue("one")
     altered(authority.ca_file, EC_KEY, EC_KEY[:-1] + b"\x09")
-    assert warnings(both(authority, pair)).endswith(f"{pair.cert_file} is not signed by any in {authority.ca_file}")
+    assert f"other agents will refuse the certificate in {pair.cert_file}: " in warnings(both(authority, pair))
     altered(pair.cert_file, b"\xa0\x03\x02\x01\x02", b"\xa0\x03\x02\x01\x09")
-    assert refused(only_http(pair)) == f"tls.cert_file: {pair.cert_file} holds no certificate in PEM form"
+    assert refused(only_http(pair)) == f"tls.cert_file: {pair.cert_file} contains no certificate in PEM form"
 
 
 # ---- warnings
@@ -168,28 +162,25 @@ def test_certificates_of_an_unknown_kind_are_refused_or_sign_nothing(authority: 
 def test_certificates_that_are_not_valid_now_or_soon_give_a_warning(
     authority: Authority, begin: float, end: float, words: str
 ) -> None:
-    life: tuple[datetime.datetime, datetime.datetime] = (NOW + begin * DAY, NOW + end * DAY)
-    pair = authority.issue("one", life=life)
-    made = build_contexts(only_http(pair), now=NOW)
-    assert made.expires == life[1]
-    assert "".join(made.warnings).startswith(words and f"tls: the certificate in {pair.cert_file} {words}")
-    assert bool(made.warnings) is bool(words)
+    pair = authority.issue("one", life=(NOW + begin * DAY, NOW + end * DAY))
+    warning = warnings(only_http(pair))
+    assert warning.startswith(f"tls: a certificate in {pair.cert_file} {words}") if words else not warning
 
 
 def test_a_key_that_others_can_read_gives_a_warning(authority: Authority) -> None:
     pair = authority.issue("one")
     Path(pair.key_file).chmod(0o640)
-    assert warnings(only_http(pair)) == f"tls.key_file: {pair.key_file} can be read by others than its owner"
+    assert warnings(only_http(pair)) == f"tls.key_file: {pair.key_file} is readable by other users"
 
 
 def test_certificates_that_other_agents_refuse_give_a_warning(authority: Authority, tmp_path: Path) -> None:
     stranger = Authority(tmp_path, "stranger").issue("one")
-    assert "is not signed by any in" in warnings(both(authority, stranger))
+    assert "unable to get local issuer certificate" in warnings(both(authority, stranger))
     server_only = authority.issue("two", usages=[ExtendedKeyUsageOID.SERVER_AUTH])
-    assert "is not for clients, and RPC needs it for both" in warnings(both(authority, server_only))
+    assert "certificate purpose" in warnings(both(authority, server_only))
     pair = authority.issue("three", names=["server.europe.nomad"])
     settings = both(authority, pair, verify_server_hostname=True)
-    assert "is not made out to server.asia.nomad" in warnings(settings, region="asia")
+    assert "not valid for 'server.asia.nomad'" in warnings(settings, region="asia")
     assert warnings(settings, region="europe") == warnings(settings, region="asia", is_server=False) == ""
 
 
@@ -197,5 +188,5 @@ def test_a_chain_must_lead_to_the_authority(authority: Authority, tmp_path: Path
     between = Authority(tmp_path, "between", issuer=authority)
     assert warnings(both(authority, between.issue("one", chain=[between]))) == ""
     pair = between.issue("two")
-    assert "is not signed by any in" in warnings(both(authority, pair))
+    assert "unable to get local issuer certificate" in warnings(both(authority, pair))
     assert warnings(both(between, pair)) == ""
