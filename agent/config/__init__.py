@@ -68,9 +68,9 @@ class Advertise(Struct):
 class ServerBlock(Struct):
     enabled: Annotated[bool, "be a server, a member of the pool; the default is false for clients"] = True
     bootstrap_expect: Annotated[int, Meta(ge=0, le=255), "the number of servers to announce for the region"] = 0
-    encrypt: Annotated[
-        GossipKey, "key that encrypts gossip; other users can see options, so rather set MOOT_ENCRYPT"
-    ] = GossipKey()
+    encrypt: Annotated[GossipKey, "key that encrypts gossip; prefer MOOT_ENCRYPT, as `ps` shows options"] = (
+        GossipKey()
+    )
     start_join: Annotated[list[str], "join one of these at start, or exit"] = []
     retry_join: Annotated[list[str], "join these whenever the agent has no live peer"] = []
     retry_max: Annotated[Count, "failed retries without a peer before the agent exits; 0 is no limit"] = 0
@@ -117,9 +117,7 @@ class Telemetry(Struct):
 class Timing(Struct, omit_defaults=True):
     """The default of each key is that of the profile."""
 
-    probe_interval: Annotated[Interval | None, "time between two probes; the profile has a default for each time"] = (
-        None
-    )
+    probe_interval: Annotated[Interval | None, "time between two probes; the profile sets all defaults"] = None
     probe_timeout: Annotated[Interval | None, "time for the response to a probe"] = None
     gossip_interval: Annotated[Interval | None, "time between two rounds of gossip"] = None
     push_pull_interval: Annotated[Interval | None, "time between two push/pulls"] = None
@@ -141,11 +139,9 @@ class Moot(Struct):
     encrypt_verify_outgoing: Annotated[bool, "false sends plain packets despite a key"] = True
     keyring_file: Annotated[str, "file for the keys of the pool; serf/local.keyring in data_dir"] = ""
     snapshot: Annotated[str, "file for the members of the pool; serf/local.snapshot in data_dir"] = ""
-    replay: Annotated[bool, "take the past user events of the pool at the first join"] = False
+    replay: Annotated[bool, "deliver the past user events of the pool at the first join"] = False
     conflict: Annotated[Conflict, "response to another member with the same name; warn in nomad pools"] = "exit"
-    crash_evidence: Annotated[CrashEvidence, "response to a member whose host refuses packets and connections"] = (
-        "fail"
-    )
+    crash_evidence: Annotated[CrashEvidence, "response to a member whose ports are closed"] = "fail"
     reclaim_after: Annotated[Duration, "when another address can take a failed member's name; 0s is never"] = (
         Duration("0")
     )
@@ -167,7 +163,7 @@ class Config(Struct, kw_only=True):
     datacenter: Annotated[Name, "datacenter"] = Name("dc1")
     data_dir: Annotated[Directory, "directory for the node id, the snapshot and the keyring"] = Directory()
     bind_addr: Annotated[Ip, "where to listen; Nomad's default is 0.0.0.0"] = Ip("127.0.0.1")
-    log_level: Annotated[Levels, "least level to log, also by module: info,serf=debug"] = Levels("info")
+    log_level: Annotated[Levels, "lowest level to log, also by module: info,serf=debug"] = Levels("info")
     log_json: Annotated[bool, "write the log as JSON objects"] = False
     leave_on_interrupt: Annotated[bool, "leave the pool on SIGINT"] = False
     leave_on_terminate: Annotated[bool, "leave the pool on SIGTERM"] = False
@@ -217,10 +213,7 @@ class Config(Struct, kw_only=True):
 
     @property
     def api(self) -> ApiSettings:
-        return ApiSettings(
-            token=self.moot.token,
-            prometheus_metrics=self.telemetry.prometheus_metrics,
-        )
+        return ApiSettings(token=self.moot.token, prometheus_metrics=self.telemetry.prometheus_metrics)
 
     def listen(self, service: Service) -> list[Address]:
         """Where a service listens. Only HTTP can have several addresses."""
@@ -228,7 +221,7 @@ class Config(Struct, kw_only=True):
         return [Address.parse(host, getattr(self.ports, service)) for host in hosts]
 
     def advertised(self, service: Service) -> Address | None:
-        """The configured address of a service for others. Nomad's agents ignore 0.0.0.0 there, too."""
+        """The configured advertise address of a service. Nomad's agents ignore 0.0.0.0 there, too."""
         given: Endpoint = getattr(self.advertise, service)
         address = given.address(getattr(self.ports, service)) if given else None
         return address if address and any(address.ip) else None
@@ -249,12 +242,12 @@ class Config(Struct, kw_only=True):
             tombstone_timeout=moot.tombstone_timeout,
             reap_interval=min(15.0, max(1.0, min(moot.reconnect_timeout, moot.tombstone_timeout) / 10)),
         )
-        of_swim = {name: value for name, value in self.engine.items() if hasattr(swim, name)}
-        of_serf = {name: value for name, value in self.engine.items() if name not in of_swim}
-        return replace(swim, **of_swim), replace(serf, **of_serf)
+        swim_fields = {name: value for name, value in self.engine.items() if hasattr(swim, name)}
+        serf_fields = {name: value for name, value in self.engine.items() if name not in swim_fields}
+        return replace(swim, **swim_fields), replace(serf, **serf_fields)
 
     def reload(self, fresh: "Config") -> list[str]:
-        """Take over the keys that can change while the agent runs. Returns the other keys that differ."""
+        """Apply the keys that can change while the agent runs. Returns the other keys that differ."""
         changed = [key for key in KEYS if attrgetter(key)(self) != attrgetter(key)(fresh)]
         for key in changed:
             if key.startswith(RELOADABLE):
@@ -269,11 +262,11 @@ class Config(Struct, kw_only=True):
 
 
 def _keys(block: type[Struct], prefix: str = "") -> Iterator[tuple[str, FieldInfo]]:
-    for each in msgspec.structs.fields(block):
-        if isinstance(each.type, type) and issubclass(each.type, Struct):
-            yield from _keys(each.type, f"{prefix}{each.name}.")
-        elif get_origin(each.type) is Annotated:
-            yield prefix + each.name, each
+    for info in msgspec.structs.fields(block):
+        if isinstance(info.type, type) and issubclass(info.type, Struct):
+            yield from _keys(info.type, f"{prefix}{info.name}.")
+        elif get_origin(info.type) is Annotated:
+            yield prefix + info.name, info
 
 
 KEYS: Final = dict(_keys(Config))
@@ -331,7 +324,7 @@ RELOADABLE: Final = (
     *("log_level", "http_api_response_headers", "tls.", "telemetry.", "limits.http"),
     *("moot.tags", "moot.http_hosts", "moot.token", "moot.event_handlers"),
 )
-"""The first letters of the keys that can change while the agent runs."""
+"""Prefixes of the keys that can change while the agent runs."""
 DEV: Final = {
     "log_level": "debug",
     "server": {"enabled": True, "bootstrap_expect": 1},
@@ -345,7 +338,7 @@ NOMAD: Final = {"profile": "wan", "conflict": "warn", "reconnect_timeout": "72h"
 def warnings(config: Config) -> list[str]:
     """Settings that are valid but probably a mistake, as messages for the log."""
     moot, server, client = config.moot, config.server, config.client
-    http = next((place.host for place in config.listen("http") if not is_loopback(place)), "")
+    http = next((address.host for address in config.listen("http") if not is_loopback(address)), "")
     checks: list[tuple[object, str]] = [
         (
             http and not (moot.token or config.tls.verify_https_client),

@@ -20,6 +20,7 @@ from moot.agent.config import DEV, KEYS, NOMAD, NOMAD_TAGS, OPTIONS, SECRET_KEYS
 from moot.agent.config.values import Directory, Ip, Ips, Name, allowed
 from moot.gossip.errors import ConfigError
 from moot.gossip.net.files import open_regular
+from moot.gossip.serf.members import encode_tags
 from moot.http.app import configured_headers
 
 Tree: TypeAlias = dict[str, Any]
@@ -66,13 +67,13 @@ def load(
         block, _, name = key.partition(".")
         path = tree.get("moot", {}).get(f"{name}_file")
         if path and name not in tree.get(block, {}):
-            add(path, _nested(key, _read_text(Path(path)).strip()))
+            add(path, _nested(key, _read_secret(f"moot.{name}_file", path)))
     is_nomad = tree.get("moot", {}).get("pool", "nomad") == "nomad"
     defaults = {"name": socket.gethostname(), "moot": NOMAD if is_nomad else {}}
     config = _convert(_merge(defaults, tree))
     for key in KEYS:
         value = attrgetter(key)(config)
-        if isinstance(value, Name | Directory | Ip | Ips):  # plain texts can be encoded as JSON
+        if isinstance(value, Name | Directory | Ip | Ips):  # only plain strings can be encoded as JSON
             config.set(key, str(value))
         elif isinstance(value, list):
             config.set(key, [str(item) for item in value])
@@ -81,14 +82,14 @@ def load(
         config.server.enabled = not config.client.enabled
     if unknown:
         config.notices.append(f"settings without effect: {', '.join(sorted(unknown))}")
-    _settle(config)
+    _validate(config)
     if "bind_addr" not in tree:
         _listen_everywhere(config)
     return config
 
 
-def _settle(config: Config) -> None:
-    """Apply the rules over several keys. Raises ConfigError."""
+def _validate(config: Config) -> None:
+    """Apply the rules that involve several keys. Raises ConfigError."""
     moot = config.moot
     config.client.enabled = config.client.enabled and config.in_nomad_pool
     if not (config.server.enabled or config.client.enabled):
@@ -102,6 +103,7 @@ def _settle(config: Config) -> None:
         raise ConfigError(f"moot.tags: agents in nomad pools set the tag {min(taken)} themselves; use another name")
     if moot.encrypt_verify_incoming and not moot.encrypt_verify_outgoing:
         raise ConfigError("moot.encrypt_verify_outgoing can be false only if moot.encrypt_verify_incoming is")
+    encode_tags(moot.tags)
     configured_headers(config.http_api_response_headers)
     config.protocol()
     for block in (config.server, config.client):
@@ -123,11 +125,11 @@ def _listen_everywhere(config: Config) -> None:
 def _merge(earlier: Tree, later: Tree) -> Tree:
     merged = dict(earlier)
     for name, value in later.items():
-        held = merged.get(name)
-        if isinstance(held, dict) and isinstance(value, dict):
-            merged[name] = _merge(held, value)
+        current = merged.get(name)
+        if isinstance(current, dict) and isinstance(value, dict):
+            merged[name] = _merge(current, value)
         else:
-            merged[name] = held + value if isinstance(held, list) and isinstance(value, list) else value
+            merged[name] = current + value if isinstance(current, list) and isinstance(value, list) else value
     return merged
 
 
@@ -146,7 +148,9 @@ def _known(tree: Tree, unknown: list[str], prefix: str = "") -> Tree:
         key = prefix + name
         is_block = any(known.startswith(f"{key}.") for known in KEYS)
         if not (is_block or key in KEYS):
-            unknown.append(key + _hint(name, [known.removeprefix(prefix) for known in KEYS if prefix in known]))
+            siblings = {known.removeprefix(prefix).partition(".")[0] for known in KEYS if known.startswith(prefix)}
+            misplaced = [known for known in KEYS if known.endswith(f".{key}")]
+            unknown.append(key + (f" (did you mean {misplaced[0]}?)" if misplaced else _hint(name, siblings)))
         elif value not in (None, ""):
             found[name] = _known(value, unknown, f"{key}.") if is_block and isinstance(value, dict) else value
     return found
@@ -160,7 +164,7 @@ def _hint(name: str, known: Iterable[str]) -> str:
 
 
 def _from_text(key: str, text: str) -> object:
-    """The value of an environment variable. Lists and blocks are JSON, or have commas in between."""
+    """The value of an environment variable. Lists and blocks are JSON, or separated by commas."""
     kind = get_origin(get_args(KEYS[key].type)[0])
     if kind not in (list, dict):
         return text
@@ -173,20 +177,20 @@ def _from_text(key: str, text: str) -> object:
         return text  # which is refused with the name of the variable
 
 
-def _convert(tree: Tree, place: str = "") -> Config:
+def _convert(tree: Tree, prefix: str = "") -> Config:
     """A tree as a configuration. Raises ConfigError with the key and what is allowed."""
     try:
         if b"\\u0000" in msgspec.json.encode(tree):
-            raise ConfigError(f"{place}texts must not contain NUL")
+            raise ConfigError(f"{prefix}strings must not contain NUL")
         return msgspec.convert(tree, Config, strict=False, dec_hook=_custom)
     except UnicodeEncodeError:
-        raise ConfigError(f"{place}texts must be UTF-8") from None
+        raise ConfigError(f"{prefix}strings must be UTF-8") from None
     except msgspec.ValidationError as error:
         text, _, path = str(error).rpartition(" - at `$.")
         key = path.partition("[")[0].rstrip("`")
         if not text or error.__cause__ is None:
             text = f"must be {allowed(type_info(KEYS[key].type)) if key in KEYS else 'a block'}"
-        raise ConfigError(f"{place}{key}: {text}") from None
+        raise ConfigError(f"{prefix}{key}: {text}") from None
 
 
 def _custom(kind: type, value: object) -> object:
@@ -225,6 +229,17 @@ def _read_text(path: Path) -> str:
     raise ConfigError(f"{path}: the file must have at most {BYTES_MAX} bytes")
 
 
+def _read_secret(key: str, path: str) -> str:
+    """The secret in the file that `key` names. Raises ConfigError."""
+    try:
+        secret = _read_text(Path(path)).strip()
+    except ConfigError as error:
+        raise ConfigError(f"{key}: {error}") from None
+    if not secret:  # the agent would start without protection
+        raise ConfigError(f"{key}: {path}: the file is empty")
+    return secret
+
+
 def _read_toml(text: str) -> object:
     import tomllib  # most agents have no such file
 
@@ -232,7 +247,7 @@ def _read_toml(text: str) -> object:
 
 
 def _read_tree(path: Path) -> Tree:
-    """The content of a file. Its suffix says the language; the default is HCL. Raises ConfigError."""
+    """The content of a file. Its suffix selects the language; the default is HCL. Raises ConfigError."""
     readers: dict[str, Callable[[str], object]] = {".json": json.loads, ".toml": _read_toml}
     read = readers.get(path.suffix, _read_hcl)
     text = _read_text(path)
@@ -248,7 +263,7 @@ def _read_tree(path: Path) -> Tree:
 
 
 def _join_blocks(tree: Tree) -> Tree:
-    """A tree in which each list of blocks is one block. HCL has such lists, and so does JSON that was made of it."""
+    """A tree in which each list of blocks is one block. HCL has such lists, and so does JSON converted from it."""
     joined = {}
     for name, value in tree.items():
         blocks = value if isinstance(value, list) else [value]
@@ -272,17 +287,17 @@ def _read_hcl(text: str) -> object:
         ) from None
 
 
-def _plain(value: object) -> object:
+def _plain(value: object, key: str = "") -> object:
     """A value without the quotes and escapes of HCL. Raises ValueError for an expression."""
     from hcl2.utils import process_escape_sequences
 
     if isinstance(value, dict):
-        return {name.strip('"'): _plain(inner) for name, inner in value.items()}
+        return {name.strip('"'): _plain(inner, f"{key}.{name}".lstrip(".")) for name, inner in value.items()}
     if isinstance(value, list):
-        return [_plain(item) for item in value]
+        return [_plain(item, key) for item in value]
     if not isinstance(value, str):
         return value
     literal = value.replace("$${", "").replace("%%{", "")
     if not value.startswith('"') or "${" in literal or "%{" in literal:
-        raise ValueError("expressions are not supported; write $${ for ${ and %%{ for %{ in texts")
+        raise ValueError(key + ": expressions are not supported; quote strings, and write $${ for ${ and %%{ for %{")
     return process_escape_sequences(value[1:-1]).replace("$${", "${").replace("%%{", "%{")

@@ -1,7 +1,7 @@
 """Types of the values in a configuration.
 
-The constructor takes the text of a file. When it raises a ValueError without a text, the error says "must be" and the
-docstring.
+Each constructor takes the configured string. The docstring describes the allowed values: it completes the message
+"must be ..." when a ValueError has no message of its own.
 """
 
 import contextlib
@@ -48,7 +48,7 @@ class Interval(Duration):
 
 
 class Name(str):
-    """a printable text without slashes, of at most 128 bytes"""
+    """a printable string without slashes, of at most 128 bytes"""
 
     def __new__(cls, text: str = "") -> Self:
         if not text.isprintable() or "/" in text or len(text.encode()) > 128:
@@ -73,7 +73,7 @@ class Ip(str):
 
 
 class Ips(str):
-    """IP addresses with spaces in between"""
+    """IP addresses separated by spaces"""
 
     def __new__(cls, text: str = "") -> Self:
         return super().__new__(cls, " ".join(map(_resolve, text.split())))
@@ -84,7 +84,7 @@ class Endpoint(str):
 
     def __new__(cls, text: str = "") -> Self:
         host, port = cls._split(text)
-        if port and not (port.isascii() and port.isdigit() and int(port) < 65536):
+        if port and not (host and port.isascii() and port.isdigit() and int(port) < 65536):
             raise ValueError
         ip = host and _resolve(host)
         return super().__new__(cls, str(Address.parse(ip, int(port))) if port else ip)
@@ -117,16 +117,16 @@ class Levels(str):
     @property
     def general(self) -> str:
         """The level of all modules that have none of their own."""
-        return ",".join(word for word in self.split(",") if "=" not in word) or "info"
+        return ",".join(part for part in self.split(",") if "=" not in part) or "info"
 
     @property
     def modules(self) -> dict[str, str]:
         """Levels of single modules, by name."""
-        return dict(word.split("=", 1) for word in self.split(",") if "=" in word)
+        return dict(part.split("=", 1) for part in self.split(",") if "=" in part)
 
 
 class Secret(str):
-    """a text without spaces"""
+    """a string without spaces"""
 
     def __new__(cls, text: str = "") -> Self:
         if not re.fullmatch("[!-~]*", text):  # tokens are sent as a header
@@ -171,7 +171,7 @@ def _resolve(host: str) -> str:
 
 
 def allowed(kind: inspect.Type) -> str:
-    """The values of a type, in words."""
+    """Describe the allowed values of a type."""
     match kind:
         case inspect.CustomType(cls):
             return str(cls.__doc__)
@@ -182,9 +182,11 @@ def allowed(kind: inspect.Type) -> str:
         case inspect.LiteralType(values):
             return f"{', '.join(map(str, values[:-1]))} or {values[-1]}"
         case inspect.ListType():
-            return "a list of texts"
+            return "a list of strings"
         case inspect.DictType():
-            return "a block of names and texts"
+            return "a block of names and strings"
         case inspect.UnionType(types):
             return allowed(types[0])
-    return "a text"
+        case inspect.StrType(max_length=int(length)):
+            return f"a string of at most {length} characters"
+    return "a string"

@@ -164,7 +164,7 @@ def test_every_key_has_a_variable() -> None:
         ({"ports": 1}, "ports: must be a block"),
         ({"ports": {"http": 70000}}, "ports.http: must be a number from 0 to 65535"),
         ({"log_json": "yes"}, "log_json: must be true or false"),
-        ({"name": "a/b"}, "name: must be a printable text without slashes, of at most 128 bytes"),
+        ({"name": "a/b"}, "name: must be a printable string without slashes, of at most 128 bytes"),
         ({"data_dir": "foo"}, "data_dir: data-dir must be given as an absolute path: got foo"),
         ({"bind_addr": "no such host"}, "bind_addr: must be an IP address or a host name that has one"),
         ({"log_level": "loud"}, "log_level: Invalid log level: LOUD. Valid log levels are: TRACE, DEBUG"),
@@ -173,18 +173,20 @@ def test_every_key_has_a_variable() -> None:
             {"advertise": {"rpc": "10.0.0.1:x"}},
             "advertise.rpc: must be an IP address or a host name, with or without",
         ),
-        ({"server": {"retry_join": "a"}}, "server.retry_join: must be a list of texts"),
+        ({"server": {"retry_join": "a"}}, "server.retry_join: must be a list of strings"),
         ({"server": {"retry_interval": 5}}, "server.retry_interval: must be a duration of at least 10ms"),
         ({"server": {"encrypt": "c2VjcmV0"}}, "server.encrypt: Invalid encryption key: it has 6 bytes"),
-        ({"moot": {"tags": {"a": [1]}}}, "moot.tags: must be a block of names and texts"),
+        ({"moot": {"tags": {"a": [1]}}}, "moot.tags: must be a block of names and strings"),
+        ({"moot": {"label": "x" * 256}}, "moot.label: must be a string of at most 255 characters"),
+        ({"advertise": {"rpc": ":1"}}, "advertise.rpc: must be an IP address or a host name"),
         ({"moot": {"pool": "x"}}, "moot.pool: must be nomad or serf"),
         (
             {"moot": {"handler_timeout": "soon"}},
             "moot.handler_timeout: must be a duration such as 30s, 500ms or 1m30s",
         ),
         ({"moot": {"event_handlers": ["user:="]}}, "moot.event_handlers: event handler 'user:=' names no script"),
-        ({"moot": {"snapshot": "a\0b"}}, "texts must not contain NUL"),
-        ({"region": "\ud800"}, "texts must be UTF-8"),
+        ({"moot": {"snapshot": "a\0b"}}, "strings must not contain NUL"),
+        ({"region": "\ud800"}, "strings must be UTF-8"),
         ([], "the file must contain an object"),
     ],
 )
@@ -199,6 +201,7 @@ def test_an_error_names_the_file_the_key_and_what_is_allowed(tmp_path: Path, tre
     [
         ({"server__enabled": False}, "Must specify either server, client or dev mode for the agent."),
         ({"client__enabled": True, "moot__pool": "serf"}, "Must specify either server, client or dev mode"),
+        ({"moot__tags": {"a": "x" * 600}}, "tags exceeds limit of 512 bytes"),
         ({"acl__enabled": True}, "acl.enabled is not supported; set an access token instead"),
         ({"moot__tags": {"role": "db"}}, "moot.tags: agents in nomad pools set the tag role themselves"),
         ({"moot__encrypt_verify_outgoing": False}, "moot.encrypt_verify_outgoing can be false only if"),
@@ -219,7 +222,7 @@ def test_settings_that_contradict_each_other_are_refused(options: dict[str, obje
         ("toml", "a = " + "[" * 50_000, "nested too deeply"),
         ("hcl", "\nencrypt = 1 a-secret", "line 2, column 21: write KEY = VALUE or BLOCK { … }"),
         ("hcl", 'name = upper("x")', "expressions are not supported"),
-        ("hcl", 'name = "${x}"', "expressions are not supported; write $${ for ${"),
+        ("hcl", 'name = "${x}"', "name: expressions are not supported; quote strings, and write $${ for ${"),
         ("hcl", " " * (BYTES_MAX + 1), "must have at most"),
     ],
 )
@@ -241,6 +244,8 @@ def test_a_path_without_a_readable_file_is_an_error(tmp_path: Path) -> None:
 def test_unknown_keys_and_variables_give_one_warning(tmp_path: Path) -> None:
     config = from_files(tmp_path, {"server": {"retryjoin": ["a"]}, "consul": {"address": "x"}, "files": ["x"]})
     assert config.notices == ["settings without effect: consul, files, server.retryjoin (did you mean retry_join?)"]
+    (notice,) = from_files(tmp_path, {"sever": {}, "encrypt": KEY}).notices
+    assert notice.endswith("encrypt (did you mean server.encrypt?), sever (did you mean server?)")
     environment = {"MOOT_SERVER_RETRYJOIN": "x", "MOOT_ADDR": "x"}
     assert load(environment=environment).notices == [
         "settings without effect: MOOT_SERVER_RETRYJOIN (did you mean MOOT_SERVER_RETRY_JOIN?)"
@@ -311,6 +316,9 @@ def test_secrets_can_be_in_files_of_their_own(tmp_path: Path) -> None:
     file.write_text(KEY + "\n")
     assert load(environment={"MOOT_ENCRYPT_FILE": str(file)}).server.encrypt == KEY
     assert load(environment={"MOOT_TOKEN_FILE": str(file), "MOOT_TOKEN": "other"}).moot.token == "other"
+    file.write_text("\n")
+    with pytest.raises(ConfigError, match=f"moot.token_file: {file}: the file is empty"):
+        load(environment={"MOOT_TOKEN_FILE": str(file)})
     file.write_text("c2VjcmV0")
     with pytest.raises(ConfigError, match=f"{file}: server.encrypt: Invalid encryption key: it has 6 bytes"):
         load(environment={"MOOT_ENCRYPT_FILE": str(file)})
