@@ -1,4 +1,4 @@
-"""An agent from start to stop: its place in the pool, its RPC and its HTTP API.
+"""An agent from start to stop: its membership, its RPC and its HTTP API.
 
 The exit code is that of Nomad's agent: 0 after a graceful leave, else 1.
 """
@@ -11,6 +11,7 @@ import socket
 import time
 import traceback
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from functools import partial
 from math import inf
 from operator import attrgetter
 from typing import Final
@@ -19,11 +20,10 @@ import trio
 
 from moot.agent import config
 from moot.agent.client_mode import ClientMode
-from moot.agent.config import Config
+from moot.agent.config import ClientBlock, Config, ServerBlock
 from moot.agent.config.description import nomad_config, start_facts, statistics, summary
-from moot.agent.config.identity import advertised_address, http_names, lock_directory, node_id
+from moot.agent.config.identity import advertised_address, http_names, listen_error, lock_directory, node_id
 from moot.agent.config.tls import TlsContexts, build_contexts
-from moot.agent.joining import retry
 from moot.agent.logs import Logs
 from moot.agent.nomad_rpc import NomadRpcClient, NomadRpcServer, RpcLimits
 from moot.agent.pool_member import PoolMember
@@ -62,12 +62,7 @@ class Agent:
     """
 
     def __init__(
-        self,
-        settings: Config,
-        logs: Logs,
-        *,
-        reread: Callable[[], Config],
-        gate: tuple[int, int] | None = None,
+        self, settings: Config, logs: Logs, *, reread: Callable[[], Config], gate: tuple[int, int] | None = None
     ) -> None:
         self.settings = settings
         self.logs = logs
@@ -106,7 +101,7 @@ class Agent:
         self._app = build_app(self, logs.logger("http").debug)
         self.server = HttpServer(self._app, report=self._report_bug)
         self._configure_http()
-        self._started_at = time.monotonic()
+        self.started_at = time.monotonic()
         self._serving = trio.Event()
         self._reloading = trio.Lock()
         self._ended = trio.Event()
@@ -182,25 +177,24 @@ class Agent:
                 member.log_events()
             self._serving.set()
             await self._wait_for_cluster()
-            if member is not None:
-                await member.join()
+            if member is not None and self.settings.server.start_join:
+                await member.joining.at_start(self.settings.server.start_join)
         except GossipError as failure:
             self._end_because(failure)
             return
         self._print_started()
-        if member is not None:
-            nursery.start_soon(self._end_unless, member.keep_joining)
-        nursery.start_soon(self._end_unless, self._find_servers)
+        server, client = self.settings.server, self.settings.client
+        if member is not None and server.retry_join:
+            nursery.start_soon(self._retry_join, partial(member.joining.keep, server.retry_join), server)
+        if self.client is not None and client.retry_join:
+            nursery.start_soon(self._retry_join, self.client.find_servers, client)
 
     async def _listen_http(self) -> None:
         wanted = self.settings.listen("http")
         try:
-            self.http = await self.server.listen([(place.host, place.port) for place in wanted])
+            self.http = await self.server.listen([(address.host, address.port) for address in wanted])
         except OSError as error:
-            raise ConfigError(
-                f"HTTP cannot listen on {' and '.join(map(str, wanted))}: {_reason(error)};"
-                " give another --http-port or --http-addr"
-            ) from error
+            raise listen_error("HTTP", " and ".join(map(str, wanted)), error, "--http-port or --http-addr") from error
 
     async def _wait_for_cluster(self) -> None:
         """Wait until all agents of the local cluster are listening, so that the first join succeeds."""
@@ -212,16 +206,11 @@ class Agent:
             await trio.lowlevel.wait_readable(reading)
         os.close(reading)
 
-    async def _end_unless(self, succeeds: Callable[[], Awaitable[bool]]) -> None:
-        if not await succeeds():
-            self.end(1)
-
-    async def _find_servers(self) -> bool:
-        """With `client.retry_join`, wait until a server responds. False after `retry_max` retries."""
-        role, client = self.settings.client, self.client
-        if client is None or not role.retry_join:
-            return True
-        return await retry(client.refresh, self._log, retry_max=role.retry_max, retry_interval=role.retry_interval)
+    async def _retry_join(self, join: Callable[..., Awaitable[bool]], role: ServerBlock | ClientBlock) -> None:
+        """Stop the agent if `join` exhausts the retries that the role allows."""
+        with contextlib.suppress(CommandError):  # the agent is leaving or stopping
+            if not await join(retry_max=role.retry_max, retry_interval=role.retry_interval):
+                self.end(1)
 
     # ---- signals and reload
 
@@ -284,7 +273,7 @@ class Agent:
             self._log.info("configuration reloaded", log_level=fresh.log_level)
 
     def _read_tls(self, settings: Config) -> TlsContexts:
-        """Raises ConfigError."""
+        """Read the certificates. Raises ConfigError."""
         return build_contexts(settings.tls, region=settings.region, is_server=settings.server.enabled)
 
     def _configure_http(self) -> None:
@@ -300,13 +289,13 @@ class Agent:
             self.rpc_server.tls = self._tls.rpc_server
             self.rpc_server.tls_optional = settings.tls.rpc_upgrade_mode
 
-    def _report_bug(self, what: str, error: Exception) -> None:
+    def _report_bug(self, context: str, error: Exception) -> None:
         """Log a bug with its traceback, or a failed TLS handshake."""
         log = self.logs.logger("http")
         if isinstance(error, HandshakeFailed):
-            log.warn("TLS handshake failed", client=what, reason=printable(str(error)))
+            log.warn("TLS handshake failed", client=context, reason=printable(str(error)))
         else:
-            log.error("internal error", request=what, traceback="".join(traceback.format_exception(error)))
+            log.error("internal error", request=context, traceback="".join(traceback.format_exception(error)))
 
     # ---- for the handlers of the APIs (moot.http.agent.ApiAgent)
 
@@ -319,7 +308,7 @@ class Agent:
 
     @property
     def node(self) -> Node:
-        """Raises CommandError, too."""
+        """Raises CommandError if the agent has only the client role."""
         return self.pool.node
 
     @property
@@ -332,17 +321,9 @@ class Agent:
             "ipc": self.member.ipc_counters if self.member else RpcCounters(),
         }
 
-    def stats(self) -> dict[str, dict[str, str]]:
-        """Statistics for /v1/agent/self."""
-        return statistics(self)
-
-    def nomad_config(self) -> dict[str, object]:
-        """The configuration with Nomad's keys, for /v1/agent/self."""
-        return nomad_config(self)
-
-    def summary(self) -> dict[str, object]:
-        """Facts for /v1/moot/agent."""
-        return {**summary(self), "uptime": round(time.monotonic() - self._started_at, 3)}
+    stats = statistics
+    nomad_config = nomad_config
+    summary = summary
 
     # ---- output at start
 
@@ -361,20 +342,20 @@ class Agent:
             self.logs.write("\n".join(["==> moot agent configuration:", "", *lines, ""]))
         if member is not None:
             node = member.node.settings
-            for what, path in ("snapshot", node.snapshot), ("keyring", node.keyring_file):
+            for title, path in ("snapshot", node.snapshot), ("keyring", node.keyring_file):
                 if path is not None:
-                    self._log.info(f"{what} is kept", path=path)
+                    self._log.info(f"{title} is kept", path=path)
         warnings = [*config.warnings(settings), *(member.warnings() if member else _without_effect(settings))]
         for warning in (*warnings, *filter(None, [self._descriptors_warning]), *self._tls.warnings):
             self._log.warn(warning)
 
     def _print_started(self) -> None:
-        """Say that the agent has started; as JSON with its addresses, for other programs."""
+        """Report the start. In a JSON log the line has the addresses, for other programs."""
         if not self.logs.as_json:
             self.logs.write("==> moot agent started! Log data will stream in below:\n")
             return
         member = self.member
-        places = {
+        addresses = {
             "gossip": member and member.node.address,
             "ipc": member and member.ipc_address,
             "rpc": self.rpc_address if self.settings.serves_rpc else None,
@@ -384,7 +365,7 @@ class Agent:
             name=self.identity.gossip_name,
             http=str(self.http[0]),
             pid=os.getpid(),
-            **{service: str(address) for service, address in places.items() if address},
+            **{service: str(address) for service, address in addresses.items() if address},
         )
 
 
@@ -427,18 +408,12 @@ def _without_effect(settings: Config) -> list[str]:
 
 def _listen_rpc(settings: Config) -> tuple[socket.socket | None, Address]:
     """The listener, if the agent serves RPC, and the address to advertise. Raises ConfigError."""
-    place = settings.listen("rpc")[0]
+    address = settings.listen("rpc")[0]
     if not settings.serves_rpc:
-        return None, advertised_address(settings, "rpc", place.port)
-    family = socket.AF_INET6 if ":" in place.host else socket.AF_INET
+        return None, advertised_address(settings, "rpc", address.port)
+    family = socket.AF_INET6 if ":" in address.host else socket.AF_INET
     try:
-        listener = socket.create_server((place.host, place.port), family=family, backlog=RPC_BACKLOG)
+        listener = socket.create_server((address.host, address.port), family=family, backlog=RPC_BACKLOG)
     except OSError as error:
-        raise ConfigError(
-            f"RPC cannot listen on {place}: {_reason(error)}; give another --bind or --rpc-port"
-        ) from error
+        raise listen_error("RPC", address, error, "--bind or --rpc-port") from error
     return listener, advertised_address(settings, "rpc", listener.getsockname()[1])
-
-
-def _reason(error: OSError) -> str:
-    return os.strerror(error.errno) if error.errno else str(error)

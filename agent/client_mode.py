@@ -1,11 +1,13 @@
 """The client role: a list of servers, refreshed over Nomad's RPC."""
 
+import contextlib
 from collections.abc import Sequence
 from random import shuffle
 from typing import Final
 
 import trio
 
+from moot.agent.joining import RETRY_FIRST
 from moot.agent.logs import Log
 from moot.agent.nomad_rpc import NomadRpcClient, NomadRpcError, NoResponse
 from moot.gossip.net.node import Node
@@ -26,7 +28,7 @@ NEVER: Final = "2562047h47m16.854775807s"
 
 
 class ClientMode:
-    """Keeps the list of servers of one region. `configured` are `HOST[:PORT]`, to begin with."""
+    """Keeps the list of servers of one region. `configured` are the initial ones, as `HOST[:PORT]`."""
 
     def __init__(
         self, configured: Sequence[str], *, region: str, node_id: str, rpc: NomadRpcClient, log: Log
@@ -66,6 +68,22 @@ class ClientMode:
             pause = min(2 * pause, REFRESH_MAX) if self.servers is before else REFRESH_MIN
             self._next_refresh = max(self._next_refresh, trio.current_time() + pause)
 
+    async def find_servers(self, *, retry_max: int, retry_interval: float) -> bool:
+        """Retry until a server responds. Returns False after `retry_max` retries; 0 means no limit.
+
+        The pause grows from a second to `retry_interval` seconds.
+        """
+        attempts, pause = 0, min(RETRY_FIRST, retry_interval)
+        while not await self.refresh():
+            attempts += 1
+            if retry_max and attempts > retry_max:
+                self._log.error("max join retry exhausted, exiting", attempts=attempts)
+                return False
+            self._log.warn("join failed, trying again", attempt=attempts, retry_in=f"{pause:g}s")
+            await trio.sleep(pause)
+            pause = min(2 * pause, retry_interval)
+        return True
+
     async def refresh(self) -> bool:
         """Replace the list by the alive servers that a known server sees. False when no server responds.
 
@@ -91,25 +109,22 @@ class ClientMode:
     async def _ask(self, servers: list[str]) -> list[str]:
         """The alive servers of the region. Raises NoResponse."""
         try:
-            answer = await self._rpc.call_any(servers, "Status.Members", MembersResponse)
+            response = await self._rpc.call_any(servers, "Status.Members", MembersResponse)
         except NoResponse:
             raise
         except NomadRpcError:  # the servers require an access token for the members
             return await self._rpc.call_any(servers, "Status.Peers", list[str], stale=True)
-        return self._addresses(answer.members)
+        return self._addresses(response.members)
 
     def _addresses(self, members: Sequence[MemberInfo]) -> list[str]:
-        return [address for member in members if (address := self._server_address(member))]
-
-    def _server_address(self, member: MemberInfo) -> str:
-        """RPC address of an alive server of the region, empty for other members."""
-        tags = member.tags or {}
-        if member.status != "alive" or tags.get("region") != self._region or not is_nomad_server(tags):
-            return ""
-        try:
-            return str(Address.parse(tags.get("rpc_addr") or member.addr or "", int(tags["port"])))
-        except ValueError:
-            return ""
+        """The RPC addresses of the region's live servers."""
+        found = []
+        for member in members:
+            tags = member.tags or {}
+            if member.status == "alive" and tags.get("region") == self._region and is_nomad_server(tags):
+                with contextlib.suppress(ValueError):
+                    found.append(str(Address.parse(tags.get("rpc_addr") or member.addr or "", int(tags["port"]))))
+        return found
 
     def _replace(self, servers: Sequence[str]) -> None:
         """Keep the order of the present list when it contains the same servers."""
@@ -127,7 +142,7 @@ class ClientMode:
                 self._log.debug("server not found", given=target, reason=error)
         return found
 
-    # ---- as the HTTP API sees it
+    # ---- for the HTTP API
 
     async def set_servers(self, addresses: Sequence[str]) -> Sequence[str]:
         """Replace the list by the servers that respond to a ping. Returns an error text for each of the others.

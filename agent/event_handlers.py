@@ -1,9 +1,9 @@
 """Event handlers: scripts that the agent runs when something happens in the pool, as Serf's agent does.
 
-A handler is written as `SCRIPT` or `FILTER=SCRIPT`. A filter has the words `*`, `member-join`, `member-leave`,
+A handler is written as `SCRIPT` or `FILTER=SCRIPT`. A filter has the terms `*`, `member-join`, `member-leave`,
 `member-failed`, `member-update`, `member-reap`, `user`, `user:NAME`, `query` and `query:NAME`, separated by commas. A
-script gets the event in environment variables and on stdin, never on the command line, so that no shell reads what
-peers send.
+script gets the event in environment variables and on stdin, never on the command line, so that no shell
+interprets data from peers.
 
 Deviation: Serf runs one script at a time. Here each handler has its own queue, so that a slow one delays no other. A
 handler with two filters that match the same event runs once.
@@ -17,6 +17,7 @@ import signal
 import subprocess
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Final, TypeAlias
 
 import trio
@@ -60,21 +61,21 @@ Event: TypeAlias = MemberEvents | UserEventReceived | QueryReceived
 class EventFilter:
     """Pairs of a kind and a name. An empty name stands for all events of the kind."""
 
-    words: frozenset[tuple[str, str]]
+    terms: frozenset[tuple[str, str]]
 
     def matches(self, kind: str, name: str = "") -> bool:
-        return not self.words.isdisjoint({("*", ""), (kind, ""), (kind, name)})
+        return not self.terms.isdisjoint({("*", ""), (kind, ""), (kind, name)})
 
 
 def parse_filter(text: str) -> EventFilter:
-    """An empty text means `*`. Raises ValueError with the first unknown word."""
-    words = set()
-    for word in (text or "*").split(","):
-        kind, colon, name = word.partition(":")
-        if word != "*" and (kind not in KINDS or (colon and kind not in ("user", "query"))):
-            raise ValueError(f"{word!r} is no event filter")
-        words.add((kind, name))
-    return EventFilter(frozenset(words))
+    """An empty text means `*`. Raises ValueError with the first unknown term."""
+    terms = set()
+    for term in (text or "*").split(","):
+        kind, colon, name = term.partition(":")
+        if term != "*" and (kind not in KINDS or (colon and kind not in ("user", "query"))):
+            raise ValueError(f"{term!r} is not an event filter")
+        terms.add((kind, name))
+    return EventFilter(frozenset(terms))
 
 
 def kind_and_name(event: Event) -> tuple[str, str]:
@@ -95,9 +96,9 @@ def parse_handler(spec: str) -> Handler:
 
     As in Serf, the first `=` ends the filter. A script that contains one needs a filter: `*=A=1 ./run`.
     """
-    words, equals, script = spec.partition("=")
+    terms, equals, script = spec.partition("=")
     try:
-        wanted = parse_filter(words if equals else "")
+        wanted = parse_filter(terms if equals else "")
     except ValueError as error:
         raise ConfigError(f"event handler {spec!r}: {error}; write *={spec} to run it for all events") from None
     script = script if equals else spec
@@ -117,7 +118,7 @@ def parse_handler(spec: str) -> Handler:
 
 @dataclass(eq=False, slots=True)
 class _Subscriber:
-    about: str
+    name: str
     wanted: EventFilter
     channel: trio.MemorySendChannel[Event]
     lost_count: int = 0
@@ -126,7 +127,7 @@ class _Subscriber:
 class Delivery:
     """Coalesces the events of a node, and passes them to subscribers.
 
-    Let the node call `hear` for each event, and start `run` as a task. A subscriber that is too slow loses events.
+    Let the node call `publish` for each event, and start `run` as a task. A subscriber that is too slow loses events.
     """
 
     def __init__(self, coalescer: Coalescer, log: Log) -> None:
@@ -138,8 +139,8 @@ class Delivery:
         self._is_open = True
         self._added = trio.Event()
 
-    def hear(self, event: object) -> None:
-        """Deliver an event, at once or when it is due."""
+    def publish(self, event: object) -> None:
+        """Deliver an event, immediately or when it is due."""
         now = trio.current_time()
         self._deliver(self._coalescer.flush(now))
         self._deliver(self._coalescer.add(now, event))
@@ -165,11 +166,11 @@ class Delivery:
 
     @contextlib.contextmanager
     def subscribe(
-        self, about: str, wanted: EventFilter, buffer: int = BUFFER
+        self, name: str, wanted: EventFilter, buffer: int = BUFFER
     ) -> Iterator[trio.MemoryReceiveChannel[Event]]:
-        """Open a channel of the events that match, until the block ends. `about` names the reader in the log."""
+        """Open a channel of the events that match, until the block ends. `name` identifies the reader in the log."""
         send, receive = trio.open_memory_channel[Event](buffer)
-        subscriber = _Subscriber(about, wanted, send)
+        subscriber = _Subscriber(name, wanted, send)
         self._subscribers.append(subscriber)
         if not self._is_open:
             send.close()
@@ -195,7 +196,7 @@ class Delivery:
             self.dropped_count += 1
             subscriber.lost_count += 1
             if subscriber.lost_count % BUFFER == 1:
-                self._log.warn("too slow, events are dropped", reader=subscriber.about, dropped=subscriber.lost_count)
+                self._log.warn("too slow, events are dropped", reader=subscriber.name, dropped=subscriber.lost_count)
         except trio.BrokenResourceError:
             return  # the reader has closed the channel, and will end the subscription
 
@@ -208,7 +209,7 @@ def environment(name: str, tags: Mapping[str, str], event: Event) -> dict[str, s
 
     A variable cannot contain NUL, so it becomes `\\0`. Deviation: Serf does not run the script then.
     """
-    kind, about = kind_and_name(event)
+    kind, event_name = kind_and_name(event)
     added = {
         "SERF_EVENT": kind,
         "SERF_SELF_NAME": name,
@@ -216,9 +217,9 @@ def environment(name: str, tags: Mapping[str, str], event: Event) -> dict[str, s
         **{f"SERF_TAG_{_variable(tag)}": value for tag, value in sorted(tags.items())},
     }
     if isinstance(event, UserEventReceived):
-        added |= {"SERF_USER_EVENT": about, "SERF_USER_LTIME": str(event.event.ltime)}
+        added |= {"SERF_USER_EVENT": event_name, "SERF_USER_LTIME": str(event.event.ltime)}
     elif isinstance(event, QueryReceived):
-        added |= {"SERF_QUERY_NAME": about, "SERF_QUERY_LTIME": str(event.query.ltime)}
+        added |= {"SERF_QUERY_NAME": event_name, "SERF_QUERY_LTIME": str(event.query.ltime)}
     inherited = {key: value for key, value in os.environ.items() if not key.startswith(OWN_VARIABLES)}
     # decoded as os.environ is, so that the script gets the same bytes in every locale
     return inherited | {key: os.fsdecode(_encode(value.replace("\0", r"\0"))) for key, value in added.items()}
@@ -255,7 +256,7 @@ def _encode(text: str) -> bytes:
 
 @frozen
 class ScriptResult:
-    """The end of a script. `code` is its exit status, or the negative number of the signal that ended it.
+    """The result of a script. `code` is its exit status, or the negative number of the signal that ended it.
 
     `output` has the last bytes of stdout and stderr, of `written_count` in all.
     """
@@ -346,8 +347,8 @@ class _Worker:
         self.handler = handler
         self.is_retired = False
         self._subscription = contextlib.ExitStack()
-        about = f"event handler {handler.script}"
-        self.events = self._subscription.enter_context(delivery.subscribe(about, handler.wanted))
+        name = f"event handler {handler.script}"
+        self.events = self._subscription.enter_context(delivery.subscribe(name, handler.wanted))
 
     def retire(self) -> None:
         """Drop the events that wait, and take no more. A running script continues."""
@@ -396,7 +397,7 @@ class Handlers:
             return
         before, self._workers = self._workers, []
         for handler in handlers:
-            worker = next((it for it in before if it.handler == handler), None)
+            worker = next((old for old in before if old.handler == handler), None)
             if worker is not None:
                 before.remove(worker)
             else:
@@ -411,7 +412,7 @@ class Handlers:
         return {
             f"{kind}:{name}": handler.script
             for handler in self.handlers
-            for kind, name in sorted(handler.wanted.words)
+            for kind, name in sorted(handler.wanted.terms)
         }
 
     async def _work(self, worker: _Worker) -> None:
@@ -424,40 +425,35 @@ class Handlers:
 
     async def _handle(self, script: str, event: Event) -> None:
         kind, name = kind_and_name(event)
-        about = {"script": script, "on": f"{kind}:{name}" if name else kind}
+        fields = {"script": script, "on": f"{kind}:{name}" if name else kind}
         variables = environment(self._node.settings.name, self._node.tags, event)
+        on_slow = partial(self._log.warn, "event handler is slow", **fields)
         try:
             try:
-                outcome = await run_script(
-                    script,
-                    variables,
-                    payload(event),
-                    self._timeout,
-                    on_slow=lambda: self._log.warn("event handler is slow", **about),
-                )
+                outcome = await run_script(script, variables, payload(event), self._timeout, on_slow)
             except* trio.Cancelled:
-                self._log.warn("event handler was ended with the agent", **about)
+                self._log.warn("event handler was ended with the agent", **fields)
                 raise
         except OSError as error:
-            self._log.error("event handler cannot be run", **about, reason=error)
+            self._log.error("event handler cannot be run", **fields, reason=error)
             return
-        self._report(outcome, about)
+        self._report(outcome, fields)
         if isinstance(event, QueryReceived) and outcome.code == 0 and outcome.output and not outcome.timed_out:
             try:
                 self._node.respond(event.query, outcome.output)
             except CommandError as error:
-                self._log.warn("query not answered", **about, reason=error)
+                self._log.warn("query not answered", **fields, reason=error)
                 with contextlib.suppress(CommandError):  # accepted if only the size of the first response was wrong
                     self._node.respond(event.query, f"error: {error}".encode())
 
-    def _report(self, outcome: ScriptResult, about: Mapping[str, str]) -> None:
+    def _report(self, outcome: ScriptResult, fields: Mapping[str, str]) -> None:
         text = outcome.output.decode("utf-8", "replace").strip()
         if outcome.written_count > OUTPUT_MAX:
-            self._log.warn("event handler wrote more than is kept", **about, bytes=outcome.written_count)
+            self._log.warn("event handler wrote more than is kept", **fields, bytes=outcome.written_count)
         if outcome.timed_out:
-            self._log.error("event handler took too long and was ended", **about, limit=f"{self._timeout:g}s")
+            self._log.error("event handler took too long and was ended", **fields, limit=f"{self._timeout:g}s")
         elif outcome.code < 0:
-            self._log.error("event handler was ended by a signal", **about, signal=-outcome.code)
+            self._log.error("event handler was ended by a signal", **fields, signal=-outcome.code)
         elif outcome.code > 0:
-            self._log.error("event handler failed", **about, exit_status=outcome.code, output=text[-LOGGED_MAX:])
-        self._log.debug("event handler output", **about, output=text)
+            self._log.error("event handler failed", **fields, exit_status=outcome.code, output=text[-LOGGED_MAX:])
+        self._log.debug("event handler output", **fields, output=text)

@@ -1,6 +1,6 @@
 """Joining: how an agent finds its pool, when it starts and whenever it has lost all its peers."""
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 from functools import partial
 
 import trio
@@ -16,24 +16,6 @@ RETRY_FIRST = 1.0
 """Seconds before the second attempt of a retried join; doubles up to the retry interval."""
 MERGE_INTERVAL = 60.0
 """Seconds between two attempts to join the listed addresses that no live member has."""
-
-
-async def retry(attempt: Callable[[], Awaitable[bool]], log: Log, *, retry_max: int, retry_interval: float) -> bool:
-    """Repeat an attempt until it succeeds. Returns False after `retry_max` retries; 0 means no limit.
-
-    The pause grows from a second to the retry interval, in seconds.
-    """
-    pause = min(RETRY_FIRST, retry_interval)
-    count = 0
-    while not await attempt():
-        count += 1
-        if retry_max and count > retry_max:
-            log.error("max join retry exhausted, exiting", attempts=count)
-            return False
-        log.warn("join failed, trying again", attempt=count, retry_in=f"{pause:g}s")
-        await trio.sleep(pause)
-        pause = min(2 * pause, retry_interval)
-    return True
 
 
 class Joining:
@@ -52,7 +34,7 @@ class Joining:
         if self._is_alone() and all(outcome.error for outcome in outcomes):
             reasons = "; ".join(printable(str(outcome.error)) for outcome in outcomes)
             advice = f". Hint: {found}" if (found := join_hint(reasons)) else ""
-            raise ConfigError(f"nobody joined: {reasons}{advice}")
+            raise ConfigError(f"could not join any address: {reasons}{advice}")
 
     async def keep(self, targets: Sequence[str], *, retry_max: int, retry_interval: float) -> bool:
         """Join `targets` whenever the agent has no live peer, and once a minute those that no live member has.
@@ -84,7 +66,7 @@ class Joining:
 
     def _is_alone(self) -> bool:
         own = self._node.settings.name
-        return not any(it.status is MemberStatus.ALIVE and it.name != own for it in self._node.members())
+        return not any(member.status is MemberStatus.ALIVE and member.name != own for member in self._node.members())
 
     def _report(self, outcomes: Sequence[JoinOutcome]) -> None:
         """Log the results, unless the agent has only joined itself. A hint follows an error only once in a row."""

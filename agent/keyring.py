@@ -3,7 +3,7 @@
 All members that have not left count, also failed ones:
 
 - **use** requires the key on every member, because all messages are encrypted with it from then on.
-- **remove** requires that the key is nobody's primary key, and that every member has all the primary keys.
+- **remove** requires that no member has it as its primary key, and that every member has all the primary keys.
 - Members that do not answer count as lacking the key.
 
 All operations can be repeated without harm. They are repeated while a live member has not answered, because members
@@ -13,7 +13,6 @@ answer once, by UDP.
 import hashlib
 import re
 from base64 import b64decode, b64encode
-from binascii import Error as Base64Error
 from collections.abc import Sequence
 from typing import Final, Literal
 
@@ -44,17 +43,17 @@ def decode_key(text: str) -> bytes:
     """A gossip key from base64. Raises ValueError, which does not repeat the key."""
     try:
         key = b64decode(text, validate=True)
-    except (Base64Error, ValueError):
-        raise ValueError("Invalid encryption key: it is not base64; `moot keygen` prints a good one") from None
+    except ValueError:
+        raise ValueError("Invalid encryption key: it is not base64; `moot keygen` prints a valid one") from None
     if len(key) not in (16, 24, 32):
         raise ValueError(
-            f"Invalid encryption key: it has {len(key)} bytes and not 16, 24 or 32; `moot keygen` prints a good one"
+            f"Invalid encryption key: it has {len(key)} bytes and not 16, 24 or 32; `moot keygen` prints a valid one"
         )
     return key
 
 
 def key_id(key: bytes) -> str:
-    """The name of a key where the key must not be shown."""
+    """A fingerprint that identifies a key without revealing it."""
     return hashlib.sha256(key).hexdigest()[:8]
 
 
@@ -70,7 +69,7 @@ class KeyHolder(msgspec.Struct, kw_only=True):
     text: str = ""
     """Why the member refused, or that its list was cut."""
     locked_out: bool = False
-    """It failed and is back, but sends messages that none of our keys decrypts."""
+    """It failed and is back, but sends messages that this agent cannot decrypt."""
 
     def lacks(self, key: str) -> bool:
         """Whether the member is known to lack a key."""
@@ -134,13 +133,13 @@ class PoolKeys:
 
     def __init__(self, node: Node) -> None:
         self._node = node
-        self._turn = trio.Lock()
-        self._heard_at: dict[str, float] = {}
+        self._lock = trio.Lock()
+        self._unreadable_at: dict[str, float] = {}
         """Time of the last message that could not be decrypted, by the name of the failed member that sent it."""
 
     async def listing(self, *, show: bool = False) -> KeyListing:
         """All keys. Only with `show`, the keys themselves are included."""
-        async with self._turn:
+        async with self._lock:
             found = await self._list()
         for key in () if show else found.keys:
             key.key = ""
@@ -149,15 +148,15 @@ class PoolKeys:
     async def change(self, operation: KeyOperation, given: str, *, force: bool) -> KeyChange:
         """`given` is base64 or an id. Raises UnsafeKeyChange unless `force`, and ConfigError for an invalid key."""
         key = b"" if re.fullmatch("[0-9a-f]{8}", given) else _decode(given)
-        async with self._turn:
+        async with self._lock:
             if not key or not (force or operation == "install"):
-                held = await self._list()
-                key = key or _find(held, given)
+                listing = await self._list()
+                key = key or _find(listing, given)
                 if not force:
-                    refuse_gaps(held, operation, key_id(key))
-            report = await self._ask(operation, key)
+                    check_change(listing, operation, key_id(key))
+            report = await self.ask(operation, key)
         answers = report.answers
-        failed = [it.name for it in self._node.members() if it.status is MemberStatus.FAILED]
+        failed = [member.name for member in self._node.members() if member.status is MemberStatus.FAILED]
         return KeyChange(
             operation=operation,
             id=key_id(key),
@@ -185,13 +184,13 @@ class PoolKeys:
             and (isinstance(event, StreamRefused) or member.address.port == peer.port)
         ]
         now = trio.current_time()
-        self._heard_at = {name: at for name, at in self._heard_at.items() if now - at < RECENT}
-        self._heard_at |= {member.name: now for member in found}
+        self._unreadable_at = {name: at for name, at in self._unreadable_at.items() if now - at < RECENT}
+        self._unreadable_at |= {member.name: now for member in found}
         return found
 
     async def _list(self) -> KeyListing:
         """Ask all members, and compare their answers with the member list."""
-        report = await self._ask("list")
+        report = await self.ask("list")
         known = {member.name: member.status for member in self._node.members()}
         required = {name for name, status in known.items() if status not in (MemberStatus.LEFT, MemberStatus.NONE)}
         texts: dict[str, str] = {}
@@ -202,33 +201,26 @@ class PoolKeys:
             if name in report.answers:
                 holders.append(_holder(name, status.value, report.answers[name], texts))
             elif status is MemberStatus.FAILED:
-                is_back = trio.current_time() - self._heard_at.get(name, -RECENT) < RECENT
+                is_back = trio.current_time() - self._unreadable_at.get(name, -RECENT) < RECENT
                 holders.append(KeyHolder(name=name, status="failed", state="unreachable", locked_out=is_back))
             else:
                 holders.append(KeyHolder(name=name, status=status.value, state="silent"))
-        order = sorted(texts, key=lambda key: (-sum(it.primary == key for it in holders), key))
+        order = sorted(texts, key=lambda key: (-sum(member.primary == key for member in holders), key))
         return KeyListing(report.asked, [_key(key, texts[key], holders) for key in order], holders)
 
-    async def _ask(self, operation: str, key: bytes = b"") -> KeyReport:
+    async def ask(self, operation: str, key: bytes = b"") -> KeyReport:
+        """Send an operation, again while a live member is silent. The report has the answers of all attempts."""
         if not self._node.encrypted:
             raise ConfigError(UNENCRYPTED)
-        return await ask_repeatedly(self._node, operation, key)
-
-
-async def ask_repeatedly(node: Node, operation: str, key: bytes = b"") -> KeyReport:
-    """List, install, use or remove keys on all members, again while a live one does not answer.
-
-    The report has the answers of all attempts. Raises CommandError when the agent stops.
-    """
-    answers: dict[str, KeyResponse] = {}
-    for _ in range(ATTEMPTS):
-        report = await node.change_keys(operation, key)
-        answers |= report.answers
-        alive = {member.name for member in node.members() if member.status is MemberStatus.ALIVE}
-        silent = tuple(name for name in report.silent if name not in answers)
-        if alive.isdisjoint(silent):
-            break
-    return key_report(operation, report.asked, answers, silent)
+        answers: dict[str, KeyResponse] = {}
+        for _ in range(ATTEMPTS):
+            report = await self._node.change_keys(operation, key)
+            answers |= report.answers
+            alive = {member.name for member in self._node.members() if member.status is MemberStatus.ALIVE}
+            silent = tuple(name for name in report.silent if name not in answers)
+            if alive.isdisjoint(silent):
+                break
+        return key_report(operation, report.asked, answers, silent)
 
 
 def _decode(given: str) -> bytes:
@@ -238,18 +230,18 @@ def _decode(given: str) -> bytes:
         raise ConfigError(f"{error}; a key that is installed can be given by its id, 8 of 0-9 and a-f") from None
 
 
-def _find(held: KeyListing, given: str) -> bytes:
-    for key in held.keys:
+def _find(listing: KeyListing, given: str) -> bytes:
+    for key in listing.keys:
         if key.id == given:
             return b64decode(key.key)
     raise ConfigError(f"no member has a key with the id {given}; `moot keys list` shows all keys")
 
 
 def _key(key: str, text: str, holders: Sequence[KeyHolder]) -> Key:
-    having = [it.name for it in holders if key in it.keys]
-    lacking = [it.name for it in holders if it.lacks(key)]
-    unknown = [it.name for it in holders if it.name not in having and it.name not in lacking]
-    return Key(key, having, lacking, unknown, [it.name for it in holders if it.primary == key], text)
+    having = [member.name for member in holders if key in member.keys]
+    lacking = [member.name for member in holders if member.lacks(key)]
+    unknown = [member.name for member in holders if member.name not in having and member.name not in lacking]
+    return Key(key, having, lacking, unknown, [member.name for member in holders if member.primary == key], text)
 
 
 def _holder(name: str, status: str, answer: KeyResponse, texts: dict[str, str]) -> KeyHolder:
@@ -266,34 +258,34 @@ def _holder(name: str, status: str, answer: KeyResponse, texts: dict[str, str]) 
         texts.setdefault(ids[-1], b64encode(key).decode())
     # Serf before 0.9.4 does not name the primary key, but lists it first
     primary = answer.primary or next(iter(answer.keys), "")
-    named = next((it for it, text in texts.items() if text == primary), "")
+    named = next((known for known, text in texts.items() if text == primary), "")
     return KeyHolder(name=name, status=status, state="answered", keys=ids, primary=named, text=answer.text)
 
 
-def refuse_gaps(held: KeyListing, operation: KeyOperation, key: str) -> None:
+def check_change(listing: KeyListing, operation: KeyOperation, key: str) -> None:
     """Raises UnsafeKeyChange if the operation would cut a member off, by the rules at the top."""
     if operation == "install":
         return
     if operation == "remove":
-        users = [it for it in held.members if it.primary == key]
+        users = [member for member in listing.members if member.primary == key]
         if users:
             raise UnsafeKeyChange(
-                f"key {key} not removed: it is the primary key of {', '.join(it.name for it in users)}",
-                [KeyBlocker(it.name, it.status, "encrypts with it") for it in users],
+                f"key {key} not removed: it is the primary key of {', '.join(member.name for member in users)}",
+                [KeyBlocker(member.name, member.status, "encrypts with it") for member in users],
                 ["make another key the primary one first: moot keys use ID (`moot keys list` shows the ids)"],
             )
-        needed = sorted({it.primary for it in held.members if it.primary})
+        needed = sorted({member.primary for member in listing.members if member.primary})
     else:
         needed = [key]
-    gaps = [gap for it in held.members if (gap := _gap(it, needed))]
-    if gaps:
-        names = "; ".join(f"{gap.name} {gap.reason}" for gap in gaps)
+    blockers = [blocker for member in listing.members if (blocker := _blocker(member, needed))]
+    if blockers:
+        names = "; ".join(f"{blocker.name} {blocker.reason}" for blocker in blockers)
         done = {"use": "not used", "remove": "not removed"}[operation]
-        text = f"key {key} {done}, it could cut off {len(gaps)} of {len(held.members)} members: {names}"
-        raise UnsafeKeyChange(text, gaps, _hints(gaps, needed))
+        text = f"key {key} {done}, it could cut off {len(blockers)} of {len(listing.members)} members: {names}"
+        raise UnsafeKeyChange(text, blockers, _hints(blockers, needed))
 
 
-def _gap(holder: KeyHolder, needed: Sequence[str]) -> KeyBlocker | None:
+def _blocker(holder: KeyHolder, needed: Sequence[str]) -> KeyBlocker | None:
     """Why a member may lack one of the keys; None if it has all."""
     missing = [key for key in needed if key not in holder.keys]
     if not missing:
@@ -308,14 +300,14 @@ def _gap(holder: KeyHolder, needed: Sequence[str]) -> KeyBlocker | None:
     return KeyBlocker(holder.name, holder.status, reasons[holder.state])
 
 
-def _hints(gaps: Sequence[KeyBlocker], needed: Sequence[str]) -> list[str]:
+def _hints(blockers: Sequence[KeyBlocker], needed: Sequence[str]) -> list[str]:
     """Advice for the operator, the most useful first."""
     hints = []
-    if any(gap.reason.startswith("lacks") for gap in gaps):
+    if any(blocker.reason.startswith("lacks") for blocker in blockers):
         hints += [f"install it there first: moot keys install {key}" for key in needed]
-    if any(gap.reason.startswith("did not answer") for gap in gaps):
+    if any(blocker.reason.startswith("did not answer") for blocker in blockers):
         hints.append("ask again in a moment; `moot members` shows whether they are still there")
-    failed = [gap.name for gap in gaps if gap.status == "failed"]
+    failed = [blocker.name for blocker in blockers if blocker.status == "failed"]
     hints += [f"bring {name} back first, or mark it as left: moot force-leave {name}" for name in failed]
     hints.append("or continue without them with --force; members that lack the key are cut off then")
     return hints

@@ -14,7 +14,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from math import inf
 from types import FrameType, MappingProxyType
 from typing import Final, TextIO
 
@@ -47,16 +47,15 @@ from moot.gossip.swim.events import (
     SuspicionLifted,
 )
 from moot.gossip.text import printable
+from moot.http.event_stream import timestamp
 
+Scalar = str | int | float | None
 LEVELS: Final = ("trace", "debug", "info", "warn", "error")
 MODULES: Final = frozenset({"agent", "agent.ipc", "http", "nomad", "nomad.client", "nomad.rpc", "serf"})
 """The level of `agent` also applies to `agent.ipc`."""
 REPEATS_MAX: Final = 64
-REPEATS_WITHIN: Final = 60.0
-TEXTS_MAX: Final = 256
-"""Texts that are counted. Nearly all texts are constants in the code."""
 REPEAT_AFTER: Final = 60.0
-"""Seconds until the log repeats a warning about the same member, and between two reports of refused messages."""
+"""Seconds until the log repeats a suppressed warning, and between two reports of refused messages."""
 SUBJECTS_MAX: Final = 256
 """Subjects of warnings that are remembered. Their names come from the network."""
 CHANGES: Final = {
@@ -99,13 +98,25 @@ class _Follower:
     located: bool
 
 
-@dataclass(slots=True)
-class _Repeats:
-    """How often a text was written since `start`, and how often it was left out."""
+class RepeatLimiter:
+    """Allows `limit` lines per subject in a minute, and counts the others."""
 
-    start: float
-    count: int = 0
-    held_back: int = 0
+    def __init__(self, limit: int) -> None:
+        self._limit = limit
+        self.windows: dict[tuple[str, str], tuple[float, int]] = {}
+        """The start of the current minute and the lines in it, by subject, the oldest first."""
+
+    def count(self, now: float, subject: tuple[str, str]) -> int | None:
+        """Count a line. Returns how many lines before it were suppressed, or None if it must be suppressed, too."""
+        start, count = self.windows.get(subject, (-inf, 0))
+        if now - start < REPEAT_AFTER:
+            self.windows[subject] = start, count + 1
+            return 0 if count < self._limit else None
+        self.windows.pop(subject, None)
+        if len(self.windows) >= SUBJECTS_MAX:
+            del self.windows[next(iter(self.windows))]
+        self.windows[subject] = now, 1
+        return max(0, count - self._limit)
 
 
 class Logs:
@@ -126,13 +137,13 @@ class Logs:
         """Lines by level."""
         self._stream = stream or sys.stdout
         self._clock = clock
-        self._repeats: dict[str, _Repeats] = {}
+        self._repeats = RepeatLimiter(REPEATS_MAX)
         self._followers: list[_Follower] = []
 
     def set_level(self, level: str, levels: Mapping[str, str] = MappingProxyType({})) -> None:
         """Write lines from `level` on, and lines of a module from its own level on."""
         self._rank = LEVELS.index(level)
-        self._ranks = {module: LEVELS.index(each) for module, each in levels.items()}
+        self._ranks = {module: LEVELS.index(name) for module, name in levels.items()}
 
     def logger(self, module: str) -> Log:
         return Log(self, module)
@@ -168,7 +179,7 @@ class Logs:
         is_written = rank >= self._ranks.get(module, self._ranks.get(module.partition(".")[0], self._rank))
         if not (is_written or self._followers):
             return
-        stamp = datetime.now(UTC).isoformat(timespec="milliseconds")[: -len("+00:00")] + "Z"
+        stamp = timestamp(time.time())
         lines: dict[tuple[bool, bool], str] = {}
         for follower in self._followers:
             if rank >= follower.rank:
@@ -180,7 +191,7 @@ class Logs:
         if not is_written:
             return
         if level in ("warn", "error"):
-            held_back = self._count_repeat(f"{module}: {text}")
+            held_back = self._repeats.count(self._clock(), (module, text))
             if held_back is None:
                 return
             if held_back:
@@ -188,56 +199,31 @@ class Logs:
         self.written[level] += 1
         self.write(_format(self.as_json, stamp, level, module, text, fields))
 
-    def _count_repeat(self, text: str) -> int | None:
-        """Count a warning. Returns how many before it were left out, or None if it must be left out, too."""
-        now = self._clock()
-        repeats = self._repeats.get(text)
-        if repeats is None or now - repeats.start >= REPEATS_WITHIN:
-            self._repeats.pop(text, None)
-            if len(self._repeats) >= TEXTS_MAX:
-                del self._repeats[next(iter(self._repeats))]
-            self._repeats[text] = _Repeats(now, count=1)
-            return 0 if repeats is None else repeats.held_back
-        if repeats.count >= REPEATS_MAX:
-            repeats.held_back += 1
-            return None
-        repeats.count += 1
-        return 0
-
 
 def _place(caller: FrameType) -> str:
     """File and line, beginning at the package."""
-    _, _, path = caller.f_code.co_filename.replace("\\", "/").rpartition("/moot/")
+    _, _, path = caller.f_code.co_filename.rpartition("/moot/")
     return f"{path}:{caller.f_lineno}"
 
 
 def _format(
-    as_json: bool,
-    stamp: str,
-    level: str,
-    module: str,
-    text: str,
-    fields: Mapping[str, object],
-    place: str = "",
+    as_json: bool, stamp: str, level: str, module: str, text: str, fields: Mapping[str, object], place: str = ""
 ) -> str:
     if as_json:
         head = {"@level": level, "@message": text, "@module": module, "@timestamp": stamp}
-        plain = {key: it if isinstance(it, str | int | float | None) else str(it) for key, it in fields.items()}
+        plain = {key: value if isinstance(value, Scalar) else str(value) for key, value in fields.items()}
         return json.dumps({**head, **plain, **({"@caller": place} if place else {})})
-    words = "".join(f" {key}={_quoted(str(value))}" for key, value in fields.items())
+    pairs = "".join(f" {key}={_quoted(str(value))}" for key, value in fields.items())
     where = f"{place}: " if place else ""
-    return f"{stamp} {f'[{level.upper()}]':<7} {where}{module}: {printable(text)}{':' if fields else ''}{words}"
+    return f"{stamp} {f'[{level.upper()}]':<7} {where}{module}: {printable(text)}{':' if fields else ''}{pairs}"
 
 
 def _quoted(text: str) -> str:
     """A value as one word, or quoted as in JSON, so that values from the network cannot add fields or lines."""
     if text and text.isprintable() and not any(char in text for char in ' ="\\'):
         return text
-    return (
-        '"'
-        + "".join(char if char.isprintable() and char not in '"\\' else json.dumps(char)[1:-1] for char in text)
-        + '"'
-    )
+    escaped = "".join(char if char.isprintable() and char not in '"\\' else json.dumps(char)[1:-1] for char in text)
+    return f'"{escaped}"'
 
 
 class EventLog:
@@ -246,8 +232,7 @@ class EventLog:
     def __init__(self, log: Log, *, own_name: str) -> None:
         self._log = log
         self._own_name = own_name
-        self._warned_at: dict[tuple[str, str], float] = {}
-        """Time of the last warning by its kind and subject, the oldest first."""
+        self._repeats = RepeatLimiter(1)
         self._names: dict[str, str] = {}
         """Names of the live members by their node ids, which only members of nomad pools have."""
 
@@ -281,11 +266,11 @@ class EventLog:
                 log.warn(
                     "member answers over TCP but not UDP; is UDP blocked?", name=member.name, address=member.address
                 )
-            case NameConflict(held, offered) if is_new("conflict", held.name):
+            case NameConflict(existing, offered) if is_new("conflict", existing.name):
                 log.error(
                     "two members have the same name; the first is kept",
-                    name=held.name,
-                    kept=held.address,
+                    name=existing.name,
+                    kept=existing.address,
                     refused=offered.address,
                 )
             case MergeRefused(peer, reason) if is_new("merge", reason):
@@ -293,7 +278,7 @@ class EventLog:
             case PushPullFailed(peer, reason) if is_new("push/pull", str(peer)):
                 log.warn("push/pull failed", peer=peer, reason=reason)
             case StreamRefused(peer, reason):
-                log.warn("refused a stream: label or key differ from ours", peer=peer, reason=reason)
+                log.warn("refused a stream: its label or key is different", peer=peer, reason=reason)
             case CommandDone(_, error) if error is not None:
                 log.warn("command failed", reason=error)
             case UserEventReceived(received):
@@ -324,14 +309,7 @@ class EventLog:
 
     def _is_new(self, kind: str, subject: str) -> bool:
         """Whether the log had no such warning about the subject in the last minute."""
-        now, warned_at = trio.current_time(), self._warned_at
-        if now - warned_at.get((kind, subject), -REPEAT_AFTER) < REPEAT_AFTER:
-            return False
-        warned_at.pop((kind, subject), None)
-        if len(warned_at) >= SUBJECTS_MAX:
-            del warned_at[next(iter(warned_at))]
-        warned_at[kind, subject] = now
-        return True
+        return self._repeats.count(trio.current_time(), (kind, subject)) is not None
 
     def _write_change(self, event: MemberEvent) -> None:
         name, address, node_id = event.member.name, event.member.address, event.member.tags.get("id", "")

@@ -85,7 +85,7 @@ class Header:
     error: str = ""
 
     def encode(self) -> bytes:
-        """As part of a response."""
+        """Encode it as the header of a response."""
         return pack.pack({"Error": self.error, "Seq": self.seq, "ServiceMethod": self.method})
 
 
@@ -235,7 +235,7 @@ def _with_text(value: object) -> object:
 
 
 def _reason(error: Exception) -> str:
-    """The cause in Go's words, where it comes from the system."""
+    """The cause of a failed call. System errors are phrased as in Go."""
     cause = error.__cause__ or error
     if isinstance(cause, ExceptionGroup):  # from trio.open_tcp_stream
         cause = cause.exceptions[0]
@@ -272,20 +272,13 @@ class NomadRpcServer:
     and a deadline on every wait.
     """
 
-    def __init__(
-        self,
-        listener: socket.socket,
-        agent: ApiAgent,
-        log: Log,
-        limits: RpcLimits | None = None,
-    ) -> None:
+    def __init__(self, listener: socket.socket, agent: ApiAgent, log: Log, limits: RpcLimits | None = None) -> None:
         self.tls: ssl.SSLContext | None = None
         """Connections without TLS are refused while it is set, unless `tls_optional` is true."""
         self.tls_optional = False
         self.counters = RpcCounters()
         host, port, *_ = listener.getsockname()
         self.address = Address.parse(host.partition("%")[0], port)
-        """Where it listens."""
         self._listener = listener
         self._agent = agent
         self._log = log
@@ -293,14 +286,14 @@ class NomadRpcServer:
         descriptors, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
         self._connections_max = min(self._limits.connections_max, max(1, descriptors // 4))
         self._connections = Counter[str]()
-        """Open ones by IP."""
+        """Open connections by IP."""
         self._forwards = trio.CapacityLimiter(FORWARDS_MAX)
         self._regions = Regions(agent)
         self._members = b""
         self._members_version: int | None = None
 
     async def serve(self) -> None:
-        """Until cancelled."""
+        """Serve clients until cancelled."""
         listener = trio.SocketListener(trio.socket.from_stdlib_socket(self._listener))
         await trio.serve_listeners(self._accept, [listener])
 
@@ -405,22 +398,12 @@ class NomadRpcServer:
         version = self._agent.node.members_version
         if self._members_version != version:
             self._members_version = version
-            self._members = encode_members(self._agent)
+            members = sorted(self._agent.node.members(), key=lambda member: member.name)
+            response = msgspec.to_builtins(MembersResponse.of(self._agent.identity, []))
+            self._members = pack.pack(response | {"Members": [rpc_member(member) for member in members]})
         return self._members
 
 
-def encode_members(agent: ApiAgent) -> bytes:
-    """The result of `Status.Members`."""
-    identity = agent.identity
-    return pack.pack(
-        {
-            "Members": [_member(member) for member in sorted(agent.node.members(), key=lambda member: member.name)],
-            "ServerDC": identity.datacenter,
-            "ServerName": identity.node_name,
-            "ServerRegion": identity.region,
-        }
-    )
-
-
-def _member(member: SerfMember) -> dict[str, object]:
+def rpc_member(member: SerfMember) -> dict[str, object]:
+    """A member in Nomad's and Serf's RPC: as in the HTTP API, but with the IP as bytes."""
     return {**msgspec.to_builtins(MemberInfo.of(member)), "Addr": member.address.ip}

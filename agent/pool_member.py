@@ -1,6 +1,5 @@
-"""The part of an agent that is a member of the pool: its node, and what runs around it."""
+"""The part of an agent that is a member of the pool: its node, keys, event handlers and Serf's RPC."""
 
-import os
 import secrets
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -9,7 +8,7 @@ from typing import Final
 import trio
 
 from moot.agent.config import NOMAD_TAGS, Config
-from moot.agent.config.identity import node_settings, overruled_key, reloaded_tags
+from moot.agent.config.identity import listen_error, node_settings, overruled_key, reloaded_tags
 from moot.agent.event_handlers import Delivery, Handlers, parse_handler
 from moot.agent.joining import Joining
 from moot.agent.keyring import PoolKeys
@@ -46,20 +45,14 @@ KINDS: Final = {
 
 
 class PoolMember:
-    """Call `start`, `serve_ipc`, `log_events` and `join` in this order, at the end `stop` and `finish_log`.
+    """Call `start`, `serve_ipc` and `log_events` in this order, at the end `stop` and `finish_log`.
 
     `rpc` is the announced RPC address, and `node_id` the agent's UUID. `end` stops the agent; its argument is the
     reason, or None after a request by Serf's client RPC.
     """
 
     def __init__(
-        self,
-        settings: Config,
-        logs: Logs,
-        *,
-        rpc: Address,
-        node_id: str,
-        end: Callable[[GossipError | None], None],
+        self, settings: Config, logs: Logs, *, rpc: Address, node_id: str, end: Callable[[GossipError | None], None]
     ) -> None:
         self.node = Node(node_settings(settings, rpc, node_id))
         self.keys = PoolKeys(self.node)
@@ -74,7 +67,7 @@ class PoolMember:
         self._log = logs.logger("agent")
         self._overruled_key = overruled_key(settings)
         self._delivery = Delivery(Coalescer(), self._log)
-        self.node.listen(self._delivery.hear)
+        self.node.listen(self._delivery.publish)
         handlers = [parse_handler(spec) for spec in settings.moot.event_handlers]
         self._handlers = Handlers(self.node, self._delivery, self._log, handlers, settings.moot.handler_timeout)
         self.joining = Joining(self.node, self._log)
@@ -128,29 +121,8 @@ class PoolMember:
         try:
             self.ipc_address = await server.listen(address.host, address.port)
         except OSError as error:
-            reason = os.strerror(error.errno) if error.errno else str(error)
-            raise ConfigError(
-                f"the client RPC cannot listen on {address}: {reason}; give another --ipc-addr"
-            ) from error
+            raise listen_error("the client RPC", address, error, "--ipc-addr") from error
         nursery.start_soon(server.serve)
-
-    async def join(self) -> None:
-        """Join the addresses of `start_join`. Raises GossipError."""
-        if self._settings.server.start_join:
-            await self.joining.at_start(self._settings.server.start_join)
-
-    async def keep_joining(self) -> bool:
-        """Join the addresses of `retry_join`. False after too many attempts."""
-        server = self._settings.server
-        if not server.retry_join:
-            return True
-        try:
-            return await self.joining.keep(
-                server.retry_join, retry_max=server.retry_max, retry_interval=server.retry_interval
-            )
-        except CommandError as error:  # the agent leaves or ends
-            self._log.debug("no more attempts to join", reason=error)
-            return True
 
     # ---- the log
 
@@ -189,10 +161,9 @@ class PoolMember:
     async def set_tags(self, tags: Mapping[str, str]) -> None:
         """Replace the tags. Raises ConfigError if they are too large or describe the agent, and CommandError."""
         if self._settings.in_nomad_pool:
-            held = self.node.tags
-            changed = sorted(name for name in NOMAD_TAGS if tags.get(name) != held.get(name))
+            changed = sorted(name for name in NOMAD_TAGS if tags.get(name) != self.node.tags.get(name))
             if changed:
-                raise ConfigError(f"the agent itself sets the tag {changed[0]} in a nomad pool; take another name")
+                raise ConfigError(f"the agent itself sets the tag {changed[0]} in a nomad pool; use another name")
         await self.node.set_tags(tags)
 
     async def reload_tags(self, before: Mapping[str, str], after: Mapping[str, str]) -> None:
@@ -219,7 +190,7 @@ class PoolMember:
     # ---- descriptions
 
     def stats(self) -> dict[str, dict[str, str]]:
-        """Blocks of /v1/agent/self: those of Serf, and in `moot` what Serf lacks. Empty values are off."""
+        """Blocks of /v1/agent/self: Serf's statistics and moot's own. Disabled features have empty values."""
         node, settings = self.node, self._settings
         coordinate = node.coordinate()
         own = {
@@ -257,9 +228,9 @@ class EventRecorder:
         self._ring = ring
         self._node = node
         self._flaps: dict[str, int] = {}
-        node.listen(self._hear)
+        node.listen(self._record)
 
-    def _hear(self, event: object) -> None:
+    def _record(self, event: object) -> None:
         match event:
             case MemberEvent():
                 self._add_change(event)
@@ -273,19 +244,18 @@ class EventRecorder:
                 own_name = self._node.settings.name
                 if own := self._node.member(own_name):
                     # with the own name as the accuser, the claim came in a push/pull, which does not name its author
-                    self._add(
-                        "refuted",
-                        {**facts_of(own), "incarnation": incarnation},
-                        "" if accuser == own_name else accuser,
-                    )
-            case NameConflict(held, offered):
-                self._ring.add("conflict", held.name, member=self._facts(held), other=str(offered.address))
+                    source = "" if accuser == own_name else accuser
+                    self._add("refuted", {**facts_of(own), "incarnation": incarnation}, source)
+            case NameConflict(existing, offered):
+                self._ring.add("conflict", existing.name, member=self._facts(existing), other=str(offered.address))
             case PeerUnreadable(peer):
                 self._ring.add("refused", "", name=peer.host, reason="no key decrypts its messages")
             case StreamRefused(peer, reason):
                 self._ring.add("refused", "", name=peer.host, reason=reason)
-            case UserEventReceived(it):
-                self._ring.add("user-event", "", name=it.name, ltime=it.ltime, **payload_facts(it.payload))
+            case UserEventReceived(message):
+                self._ring.add(
+                    "user-event", "", name=message.name, ltime=message.ltime, **payload_facts(message.payload)
+                )
             case QueryReceived(query):
                 sender, facts = query.source_node, payload_facts(query.payload)
                 self._ring.add("query", sender, name=query.name, ltime=query.ltime, sender=sender, **facts)
@@ -295,9 +265,8 @@ class EventRecorder:
         if change is MemberChange.REAP:
             self.changes.pop(name, None)
             self._flaps.pop(name, None)
-            self._ring.add(
-                "pruned" if name in self._node.serf.membership.pruned else "reaped", name, member=facts_of(member)
-            )
+            kind = "pruned" if name in self._node.serf.membership.pruned else "reaped"
+            self._ring.add(kind, name, member=facts_of(member))
             return
         facts = facts_of(member)
         if change in (MemberChange.JOIN, MemberChange.UPDATE) and member.tags:
@@ -316,8 +285,8 @@ class EventRecorder:
 
     def _facts(self, record: Member) -> dict[str, object]:
         """Facts about a member as SWIM knows it. Serf's list may have no such member, or another one."""
-        held = self._node.member(record.name)
-        facts = facts_of(held) if held else {"status": MemberStatus.NONE.value}
+        existing = self._node.member(record.name)
+        facts = facts_of(existing) if existing else {"status": MemberStatus.NONE.value}
         own = {"name": record.name, "address": str(record.address), "incarnation": record.incarnation}
         return {**facts, **own}
 

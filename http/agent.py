@@ -1,4 +1,4 @@
-"""What the handlers need of an agent. `moot.agent.agent.Agent` is one, and describes the methods."""
+"""The interface between the handlers and the agent. `moot.agent.agent.Agent` implements and documents it."""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import field
@@ -14,7 +14,7 @@ KeyOperation = Literal["install", "use", "remove"]
 
 @frozen(kw_only=True)
 class Identity:
-    """Who the agent is."""
+    """The names and the role of the agent."""
 
     node_name: str
     """Without the region."""
@@ -24,7 +24,7 @@ class Identity:
     datacenter: str
     pool: Literal["nomad", "serf"]
     is_server: bool
-    """A member of the pool. The others have only the client role."""
+    """Whether the agent is a member of the pool. Otherwise it has only the client role."""
 
 
 @frozen(kw_only=True)
@@ -37,7 +37,7 @@ class ApiSettings:
 
 
 class ApiAgent(Protocol):
-    """All of this is used on the agent's event loop."""
+    """The handlers use it only on the agent's event loop."""
 
     api: ApiSettings
     identity: Identity
@@ -66,7 +66,7 @@ class ApiAgent(Protocol):
 
 
 class ApiPool(Protocol):
-    """What an agent has in the pool besides its node: `moot.agent.pool_member.PoolMember`."""
+    """The events, keys and tags of a server: `moot.agent.pool_member.PoolMember`."""
 
     events: EventRing
 
@@ -96,12 +96,5 @@ class ServerCalls(Protocol):
     """Nomad's RPC: `moot.agent.nomad_rpc.NomadRpcClient`."""
 
     async def call_any(
-        self,
-        servers: list[str],
-        method: str,
-        kind: type[T],
-        *,
-        region: str = "",
-        stale: bool = False,
-        token: str = "",
+        self, servers: list[str], method: str, kind: type[T], *, region: str, stale: bool, token: str
     ) -> T: ...

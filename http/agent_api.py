@@ -17,7 +17,7 @@ from moot.gossip.errors import CommandError
 from moot.gossip.record import Address
 from moot.gossip.serf.members import MemberStatus, SerfMember, is_nomad_server
 from moot.http.agent import ApiAgent, Identity
-from moot.http.app import check_token, encode, json_response, read_bool, sent_token
+from moot.http.app import check_token, encode, json_response, read_bool, read_switch, sent_token
 from moot.http.messages import TEXT, HttpError, Request, Response
 
 T = TypeVar("T")
@@ -61,6 +61,11 @@ class MembersResponse(msgspec.Struct):
     server_name: str = msgspec.field(name="ServerName")
     server_region: str = msgspec.field(name="ServerRegion")
 
+    @classmethod
+    def of(cls, identity: Identity, members: Sequence[SerfMember]) -> "MembersResponse":
+        rows = [MemberInfo.of(member) for member in members]
+        return cls(rows, identity.datacenter, identity.node_name, identity.region)
+
 
 class RegionServer(NamedTuple):
     """A server of the pool. In a serf pool these are all members."""
@@ -73,7 +78,7 @@ class RegionServer(NamedTuple):
 
 
 class Regions:
-    """Responses for the HTTP API and for Nomad's RPC.
+    """Leaders, peers and regions, for the HTTP API and for Nomad's RPC.
 
     A server agent reads its member list, and asks a server of another region about that region. An agent that is only
     a client asks its servers. A serf pool has no RPC, so an agent responds for all regions.
@@ -96,7 +101,10 @@ class Regions:
 
     def alive(self, region: str) -> list[str]:
         """RPC addresses of the live servers of a region; the first one is the leader."""
-        return [it.rpc_address for it in self.servers() if it.region == region and it.status is MemberStatus.ALIVE]
+        return self._addresses(region, MemberStatus.ALIVE)
+
+    def _addresses(self, region: str, *statuses: MemberStatus) -> list[str]:
+        return [peer.rpc_address for peer in self.servers() if peer.region == region and peer.status in statuses]
 
     async def leader(self, region: str = "", *, stale: bool = False) -> str:
         """RPC address of the leader. Without one, empty if `stale`, else HttpError after some seconds."""
@@ -121,8 +129,7 @@ class Regions:
         if self._is_elsewhere(region):
             return await self.ask("Status.Peers", list[str], region, stale=stale)
         await self.leader(region, stale=stale)
-        left = (MemberStatus.LEFT, MemberStatus.NONE)
-        return sorted(it.rpc_address for it in self.servers() if it.region == region and it.status not in left)
+        return sorted(self._addresses(region, MemberStatus.ALIVE, MemberStatus.LEAVING, MemberStatus.FAILED))
 
     async def names(self) -> list[str]:
         """The regions that a server knows."""
@@ -130,7 +137,7 @@ class Regions:
 
     def known(self) -> list[str]:
         """The agent's own region, and those with a live server."""
-        alive = {it.region for it in self.servers() if it.status is MemberStatus.ALIVE}
+        alive = {server.region for server in self.servers() if server.status is MemberStatus.ALIVE}
         return sorted(alive | {self._agent.identity.region})
 
     async def ask(self, method: str, kind: type[T], region: str = "", *, stale: bool = False, token: str = "") -> T:
@@ -162,7 +169,7 @@ def server_of(member: SerfMember, identity: Identity) -> RegionServer | None:
 
 
 class AgentApi:
-    """The handlers."""
+    """The handlers of Nomad's endpoints."""
 
     def __init__(self, agent: ApiAgent, regions: Regions) -> None:
         self._agent = agent
@@ -181,13 +188,7 @@ class AgentApi:
             self._version, self._members = version, {}
         if pretty not in self._members:
             members = sorted(agent.node.members(), key=attrgetter("name"))
-            content = MembersResponse(
-                members=[MemberInfo.of(member) for member in members],
-                server_dc=agent.identity.datacenter,
-                server_name=agent.identity.node_name,
-                server_region=agent.identity.region,
-            )
-            self._members[pretty] = json_response(content, request)
+            self._members[pretty] = json_response(MembersResponse.of(agent.identity, members), request)
         return self._members[pretty]
 
     async def self_(self, request: Request) -> object:
@@ -205,7 +206,7 @@ class AgentApi:
 
     def _server_stats(self) -> dict[str, str]:
         name, region = self._agent.identity.gossip_name, self._agent.identity.region
-        own = next((it for it in self._regions.servers() if it.name == name), None)
+        own = next((server for server in self._regions.servers() if server.name == name), None)
         alive = self._regions.alive(region)
         return {
             "bootstrap": str(own is not None and own.bootstrap).lower(),
@@ -222,7 +223,7 @@ class AgentApi:
             outcomes = await self._agent.node.join(addresses)
         except CommandError as error:
             return {"error": str(error), "num_joined": 0}
-        errors = [it.error for it in outcomes if it.error is not None]
+        errors = [outcome.error for outcome in outcomes if outcome.error is not None]
         joined = len(outcomes) - len(errors)
         return {"error": "" if joined else multi_error(errors), "num_joined": joined}
 
@@ -263,25 +264,20 @@ class AgentApi:
                 problems["server"] = str(error)
         elif "server" in request.query.all("type"):
             problems["server"] = "server not enabled"
-        answer = {role: {"message": problem or "ok", "ok": not problem} for role, problem in problems.items()}
-        return Response(encode(answer), TEXT, 500) if any(problems.values()) else answer
+        content = {role: {"message": problem or "ok", "ok": not problem} for role, problem in problems.items()}
+        return Response(encode(content), TEXT, 500) if any(problems.values()) else content
 
     async def leader(self, request: Request) -> str:
         """Show the RPC address of the region's leader."""
-        return await self._regions.leader(request.query.first("region"), stale=is_stale(request))
+        return await self._regions.leader(request.query.first("region"), stale=read_switch(request, "stale"))
 
     async def peers(self, request: Request) -> list[str]:
         """List the RPC addresses of the region's servers."""
-        return await self._regions.peers(request.query.first("region"), stale=is_stale(request))
+        return await self._regions.peers(request.query.first("region"), stale=read_switch(request, "stale"))
 
     async def regions(self, request: Request) -> list[str]:
         """List the regions."""
         return await self._regions.names()
-
-
-def is_stale(request: Request) -> bool:
-    """Whether the request has the parameter `stale`, and not with the value false."""
-    return "stale" in request.query and read_bool(request.query.first("stale") or "true", "")
 
 
 def values_of(request: Request, parameter: str, missing: str) -> Sequence[str]:

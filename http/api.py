@@ -38,7 +38,7 @@ def build_app(agent: ApiAgent, log: Callable[..., None] | None = None, leader_ti
         status("/v1/status/peers", nomad.peers, parameters="region"),
         status("/v1/regions", nomad.regions),
         public("/v1/metrics", partial(metrics, agent), parameters="format"),
-        # what Nomad lacks
+        # moot's own endpoints
         Route(GET, "/v1/moot/agent", moot.agent),
         Route(PUT, "/v1/moot/leave", moot.leave),
         write("/v1/moot/join", moot.join, parameters="address"),

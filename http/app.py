@@ -37,7 +37,7 @@ SET_BY_SERVER: Final = frozenset(
 )
 
 Handler = Callable[[Request], Awaitable[object]]
-"""Returns a Response, or what to send as JSON."""
+"""Returns a Response, or a value to send as JSON."""
 T = TypeVar("T", bound=msgspec.Struct)
 
 
@@ -49,7 +49,7 @@ class Route:
     path: str
     handler: Handler
     role: Literal["any", "server", "client"] = "any"
-    """Which agents respond."""
+    """The role that the agent needs to serve it."""
     needs_token: bool = True
     """False for routes without access control, and for handlers that check the token after their parameters."""
     is_shared: bool = False
@@ -57,7 +57,7 @@ class Route:
     checks_query: bool = False
     """Whether it rejects malformed `stale`, `wait`, `index` and `per_page`."""
     parameters: str = ""
-    """Names of further query parameters, for the OpenAPI document, as is the next one."""
+    """Names of the other query parameters, separated by spaces. Like `body`, only for the OpenAPI document."""
     body: type[msgspec.Struct] | None = None
 
 
@@ -77,16 +77,16 @@ class App:
 
     async def __call__(self, request: Request) -> Response:
         """Respond to a request."""
-        begun = time.perf_counter()
+        started = time.perf_counter()
         try:
             check_host(request, self.hosts)
             response = redirect(request) or await self._respond(request)
         except HttpError as error:
             response = text_response(error.status, str(error))
         if self._log is not None:
-            duration = duration_text(time.perf_counter() - begun)
-            about = {"method": request.method, "path": request.path, "status": response.status}
-            self._log("request complete", **about, duration=duration, client=request.client)
+            duration = duration_text(time.perf_counter() - started)
+            fields = {"method": request.method, "path": request.path, "status": response.status}
+            self._log("request complete", **fields, duration=duration, client=request.client)
         return response
 
     async def _respond(self, request: Request) -> Response:
@@ -158,6 +158,11 @@ def read_bool(text: str, error: str) -> bool:
     return text in TRUE
 
 
+def read_switch(request: Request, name: str) -> bool:
+    """A boolean parameter for which the name alone means true. Raises HttpError."""
+    return name in request.query and read_bool(request.query.first(name) or "true", f"{name} must be true or false")
+
+
 def read_body(request: Request, kind: type[T]) -> T:
     """The JSON object in the body. Raises HttpError, which does not repeat values, because they may be secret."""
     try:
@@ -179,7 +184,7 @@ def encode(content: object, *, pretty: bool = False) -> bytes:
     """JSON with sorted keys. Bytes of names and tags that are not UTF-8 become U+FFFD, as in Go."""
     try:
         compact = _ENCODER.encode(content)
-    except UnicodeEncodeError:  # rare, so only then the text is searched for them
+    except UnicodeEncodeError:  # rare, so the slower replacement runs only here
         plain = msgspec.to_builtins(content, enc_hook=dict)
         text = json.dumps(plain, ensure_ascii=False, separators=(",", ":"), sort_keys=True)
         compact = SURROGATE.sub("\N{REPLACEMENT CHARACTER}", text).encode()
@@ -215,7 +220,7 @@ def configured_headers(settings: Mapping[str, str]) -> Headers:
     headers = []
     for name, value in settings.items():
         if not re.fullmatch(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+", name):
-            raise ConfigError(f"http_api_response_headers: {name!r} is no header name")
+            raise ConfigError(f"http_api_response_headers: {name!r} is not a valid header name")
         if not re.fullmatch(r"[\t\x20-\x7e]*", value):
             raise ConfigError(f"http_api_response_headers: the value of {name} must be printable ASCII")
         if name.lower() in SET_BY_SERVER:

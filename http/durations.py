@@ -9,7 +9,7 @@ LENGTH_MAX: Final = 32
 
 
 def read_duration(text: str) -> float | None:
-    """Seconds; None for texts that are no duration, and for negative ones."""
+    """The duration in seconds; None if it is invalid or negative."""
     if text == "0":
         return 0.0
     if not text or len(text) > LENGTH_MAX or _PART.sub("", text):

@@ -1,7 +1,7 @@
 """Streams: the events of the pool as Server-Sent Events, and the agent's log.
 
-A slow client holds nobody up. The events are kept in one ring, in which each stream is only a position. Of the log, a
-limited number of bytes wait for each client. Both streams say what was lost.
+A slow client delays neither the agent nor other clients. Each event stream is only a position in one shared ring, and
+each log stream has a limited buffer. Both report their losses.
 """
 
 import contextlib
@@ -9,7 +9,7 @@ import json
 import re
 import time
 from base64 import b64encode
-from collections import Counter, deque
+from collections import Counter
 from collections.abc import Callable, Iterator
 from datetime import UTC, datetime
 from functools import partial
@@ -34,7 +34,7 @@ HEARTBEAT: Final = 10.0
 """Seconds without an event after which a comment is sent."""
 GATHER: Final = 0.05
 """Seconds in which events are gathered, because a large pool reports thousands at once."""
-AT_ONCE: Final = 16
+BATCH: Final = 16
 """Events that are sent together."""
 MEMBERS_MAX: Final = 256
 
@@ -97,7 +97,7 @@ class EventRing:
     def after(self, number: int, count: int) -> list[StoredEvent]:
         """The oldest `count` events that are newer than `number`."""
         start = max(number + 1, self.first)
-        return [self._events[each] for each in range(start, min(start + count, self.last + 1))]
+        return [self._events[index] for index in range(start, min(start + count, self.last + 1))]
 
     def since(self, at: float) -> int:
         """The number after which all events are newer than that time."""
@@ -123,13 +123,13 @@ def payload_facts(payload: bytes) -> dict[str, str]:
 
 
 class StreamApi:
-    """The handlers."""
+    """The handlers of the two streams."""
 
     def __init__(self, agent: "ApiAgent") -> None:
         self._agent = agent
 
     async def events(self, request: Request) -> Response:
-        """Follow what happens in the pool, as Server-Sent Events."""
+        """Follow the events of the pool, as Server-Sent Events."""
         query = request.query
         kinds = {kind for value in query.all("kind") for kind in value.split(",") if kind}
         members = set(query.all("member"))
@@ -213,7 +213,7 @@ async def write_events(
         if at < ring.first - 1:
             lost, at = ring.first - 1 - at, ring.first - 1
             out += _gap(ring, at, "overrun", lost)
-        for event in ring.after(at, AT_ONCE):
+        for event in ring.after(at, BATCH):
             at = event.number
             out += _block(ring, at, event.data) if is_wanted(event) else b""
         await send(out)
@@ -236,8 +236,8 @@ def _block(ring: EventRing, number: int, data: bytes) -> bytes:
 
 def _gap(ring: EventRing, number: int, reason: str, lost: int | None) -> bytes:
     """An event about missing events, up to that number."""
-    about = {"id": f"{ring.run}.{number}", "kind": "gap", "time": timestamp(time.time())}
-    return _block(ring, number, encode({**about, "reason": reason, "lost": lost}))
+    head = {"id": f"{ring.run}.{number}", "kind": "gap", "time": timestamp(time.time())}
+    return _block(ring, number, encode({**head, "reason": reason, "lost": lost}))
 
 
 class LogTail:
@@ -245,26 +245,24 @@ class LogTail:
 
     def __init__(self, *, is_json: bool, waiting_max: int = LOG_WAITING_MAX) -> None:
         self._is_json = is_json
-        self._room = waiting_max
-        self._lines = deque[bytes]()
+        self._waiting_max = waiting_max
+        self._lines = bytearray()
         self._lost = 0
         self.filled = trio.Event()
 
     def add(self, line: str) -> None:
         """Add a line of the log without its line end."""
         data = line.encode("utf-8", "replace") + b"\n"
-        if self._lost or len(data) > self._room:
+        if self._lost or len(self._lines) + len(data) > self._waiting_max:
             self._lost += 1
         else:
-            self._room -= len(data)
-            self._lines.append(data)
+            self._lines += data
         self.filled.set()
 
     def take(self) -> bytes:
         """All lines. If some were lost, the last line says how many."""
-        lines = b"".join(self._lines)
+        lines = bytes(self._lines)
         self._lines.clear()
-        self._room += len(lines)
         if self._lost:
             now, text = timestamp(time.time()), "lines dropped, the reader is too slow"
             line = f"{now} [WARN]  http.monitor: {text}: count={self._lost}".encode()
@@ -286,7 +284,7 @@ async def write_log(tail: LogTail, is_plain: bool, send: Send) -> None:
             continue
         await trio.sleep(LOG_GATHER)
         for piece in pieces(tail.take(), LOG_PIECE):
-            frames = (b'{"Data":"%b","FileEvent":"log"}' % b64encode(it) for it in pieces(piece, LOG_FRAME))
+            frames = (b'{"Data":"%b","FileEvent":"log"}' % b64encode(part) for part in pieces(piece, LOG_FRAME))
             await send(piece if is_plain else b"".join(frames))
 
 

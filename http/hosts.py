@@ -1,8 +1,8 @@
 """Protection from web pages of other sites.
 
-A page of `evil.example` can point that name at our address after it was loaded (DNS rebinding). To the browser, the
+A page of `evil.example` can point that name at the agent after it was loaded (DNS rebinding). To the browser, the
 agent is then the page's own site. So only requests for an IP address, `localhost`, or a known name are served. Over
-TLS any name is accepted, because the browser has compared it with our certificate.
+TLS any name is accepted, because the browser has compared it with the certificate.
 """
 
 import ipaddress
@@ -22,7 +22,7 @@ def host_pattern(text: str) -> str:
     """A configured name: `name.example`, `*.example` for all names below it, or `*`. Raises ConfigError."""
     pattern = text.lower()
     if len(pattern) > 254 or not PATTERN.fullmatch(pattern):
-        raise ConfigError(f"{text!r} is no host name; such as nomad.example, *.example, or * for any")
+        raise ConfigError(f"{text!r} is not a host name; write for example nomad.example, *.example, or * for any")
     return pattern.removesuffix(".")
 
 
@@ -32,7 +32,7 @@ def own_names(names: Iterable[str]) -> frozenset[str]:
 
 
 def check_host(request: Request, patterns: Collection[str] = ()) -> None:
-    """Raises HttpError if the Host header has a name that is not ours."""
+    """Raises HttpError if the Host header names another host."""
     host = request.headers.get("host", "")
     if request.secure or not host or is_local(host):
         return
@@ -42,9 +42,9 @@ def check_host(request: Request, patterns: Collection[str] = ()) -> None:
     parents = {f"*.{'.'.join(labels[start:])}" for start in range(1, len(labels))}
     if name and not parents.union((name, "*")).isdisjoint(patterns):
         return
-    shown = "".join(char for char in host[:100] if "!" <= char <= "~")
+    safe = "".join(char for char in host[:100] if "!" <= char <= "~")
     raise HttpError(
-        403, f"this agent does not go by the name {shown}; ask it by IP address, or list the name in moot.http_hosts"
+        403, f"the host name {safe} is not allowed; use the agent's IP address, or list the name in moot.http_hosts"
     )
 
 

@@ -1,6 +1,5 @@
 """Requests and responses, as the server and the handlers see them."""
 
-import contextlib
 import gzip
 import re
 import time
@@ -9,19 +8,20 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 from http import HTTPStatus
 from typing import Final
-from urllib.parse import unquote_to_bytes
+from urllib.parse import parse_qs, unquote
 
 JSON: Final = "application/json"
 TEXT: Final = "text/plain; charset=utf-8"
 HTML: Final = "text/html; charset=utf-8"
 LINES: Final = "application/x-ndjson"
 """One JSON object per line."""
+BAD_ESCAPE: Final = re.compile("%(?![0-9a-fA-F]{2})")
 
 Headers = tuple[tuple[str, str], ...]
 
 
 class HttpError(Exception):
-    """A response other than success. With `content`, the body is that as JSON, else it is the text."""
+    """An error response. The body is `content` as JSON if it is given, otherwise `text`."""
 
     def __init__(self, status: int, text: str, content: object = None) -> None:
         super().__init__(text)
@@ -34,19 +34,14 @@ class Parameters:
 
     def __init__(self, text: str = "") -> None:
         self.text = text
-        self._values: dict[str, list[str]] = {}
-        for pair in text.split("&"):
-            name, _, value = pair.replace("+", " ").partition("=")
-            if pair and ";" not in pair:
-                with contextlib.suppress(ValueError):
-                    self._values.setdefault(unescape(name), []).append(unescape(value))
-        self._values = {name: values for name, values in self._values.items() if values}
+        pairs = [pair for pair in text.split("&") if ";" not in pair and not BAD_ESCAPE.search(pair)]
+        self._values = parse_qs("&".join(pairs), keep_blank_values=True, errors="surrogateescape")
 
     def __contains__(self, name: str) -> bool:
         return name in self._values
 
     def first(self, name: str) -> str:
-        """The first value, or an empty text."""
+        """The first value, or an empty string."""
         return self._values.get(name, [""])[0]
 
     def all(self, name: str) -> list[str]:
@@ -69,7 +64,7 @@ class Request:
     body: bytes = b""
     client: str = ""
     secure: bool = False
-    """Whether it came by TLS."""
+    """Whether the connection uses TLS."""
     keep_alive: bool = True
 
 
@@ -97,7 +92,7 @@ class Response:
     _compressed: bytes = b""
 
     def compressed(self) -> bytes:
-        """The body as gzip, compressed only once. Higher levels than 1 gain little for member lists."""
+        """The body as gzip, compressed only once. Levels above 1 gain little for member lists."""
         if not self._compressed:
             self._compressed = gzip.compress(self.body, 1, mtime=0)
         return self._compressed
@@ -136,19 +131,12 @@ def accepts_gzip(accept_encoding: str) -> bool:
 
 @lru_cache(maxsize=64)
 def parse_target(target: bytes) -> tuple[str, Parameters]:
-    """Path and query of a request. Proxies may send a whole URL. Raises ValueError for a wrong escape in the path."""
+    """The path and the parameters of a request target, which proxies may send as a whole URL.
+
+    Bytes that are not UTF-8 become surrogate escapes. Raises ValueError for an invalid percent escape in the path.
+    """
     text = re.sub("^https?://[^/?]*/?", "/", target.decode("utf-8", "surrogateescape"), flags=re.IGNORECASE)
     path, _, query = text.partition("?")
-    return unescape(path), Parameters(query)
-
-
-def unescape(text: str) -> str:
-    """Decode percent escapes. Bytes that are not UTF-8 become surrogate escapes, as in member names.
-
-    Raises ValueError for a percent sign without two hexadecimal digits.
-    """
-    if "%" not in text:
-        return text
-    if re.search("%(?![0-9a-fA-F]{2})", text):
+    if BAD_ESCAPE.search(path):
         raise ValueError("invalid escape")
-    return unquote_to_bytes(text.encode("utf-8", "surrogateescape")).decode("utf-8", "surrogateescape")
+    return unquote(path, errors="surrogateescape"), Parameters(query)

@@ -6,6 +6,7 @@ There are as many series with 10,000 members as with three: no label has a value
 import time
 from collections import Counter
 from collections.abc import Iterator, Mapping
+from itertools import accumulate
 from typing import Final
 
 import prometheus_client
@@ -86,20 +87,19 @@ def respond(agent: ApiAgent, request: Request) -> Response:
         return json_response(metrics.nomad_json(), request)
     if not agent.api.prometheus_metrics:
         raise HttpError(415, "Prometheus is not enabled")
-    registry = CollectorRegistry(auto_describe=False)
+    registry = CollectorRegistry()
     registry.register(metrics)
     ProcessCollector(registry=registry)
     return Response(prometheus_client.generate_latest(registry), FORMAT)
 
 
 class Metrics(Collector):
-    """The present values."""
+    """Collects the current values of an agent."""
 
     def __init__(self, agent: ApiAgent) -> None:
         self._agent = agent
 
     def collect(self) -> Iterator[Metric]:
-        """One metric after the other."""
         for source, counters in self._agent.counters.items():
             for field, (name, text, *labels) in COUNTERS[source].items():
                 value = getattr(counters, field)
@@ -110,13 +110,11 @@ class Metrics(Collector):
         yield _counter("log_lines", "Lines written to the log.", "level", self._agent.log_lines)
         if self._agent.identity.is_server:
             yield from self._pool()
-        build = GaugeMetricFamily("moot_build_info", "The version, as a label.", labels=["version"])
-        build.add_metric([__version__], 1)
-        yield build
+        yield _gauge("build_info", "The version, as a label.", "version", {__version__: 1})
 
     def _pool(self) -> Iterator[Metric]:
         node, stats = self._agent.node, self._agent.node.stats()
-        statuses = dict.fromkeys([it.value for it in MemberStatus if it is not MemberStatus.NONE], 0)
+        statuses = dict.fromkeys([status.value for status in MemberStatus if status is not MemberStatus.NONE], 0)
         members = Counter(member.status.value for member in node.members())
         queues = {name: float(stats[f"{name}_queue"]) for name in ("intent", "event", "query")}
         queues["claim"] = len(node.serf.swim.gossip.queue)
@@ -128,10 +126,8 @@ class Metrics(Collector):
         yield GaugeMetricFamily(
             "moot_health_score", "0 is healthy; more means that this agent is slow.", float(stats["health_score"])
         )
-        rtts, count, buckets = node.counters.probe_rtts, 0, []
-        for bound, added in zip((*map(str, BOUNDS), "+Inf"), rtts.counts, strict=True):
-            count += added
-            buckets.append((bound, float(count)))
+        rtts = node.counters.probe_rtts
+        buckets = list(zip((*map(str, BOUNDS), "+Inf"), accumulate(map(float, rtts.counts)), strict=True))
         text = "Round-trip times of probes that were answered directly."
         yield HistogramMetricFamily("moot_gossip_probe_rtt_seconds", text, buckets, rtts.total)
 
@@ -140,7 +136,7 @@ class Metrics(Collector):
         samples = [sample for metric in self.collect() for sample in metric.samples]
         return {
             "Counters": [],
-            "Gauges": [{"Labels": dict(it.labels), "Name": it.name, "Value": it.value} for it in samples],
+            "Gauges": [{"Labels": sample.labels, "Name": sample.name, "Value": sample.value} for sample in samples],
             "Points": [],
             "Samples": [],
             "Timestamp": time.strftime("%Y-%m-%d %H:%M:%S +0000 UTC", time.gmtime()),

@@ -1,11 +1,10 @@
-"""What Nomad's API lacks: events, queries, keys, tags, and all that an agent knows about the members."""
+"""moot's own endpoints: events, queries, keys, tags, and the agent's detailed view of the members."""
 
 import time
 from base64 import b64decode
-from binascii import Error as Base64Error
 from collections import Counter
-from collections.abc import Iterator, Mapping
-from contextlib import ExitStack, contextmanager
+from collections.abc import Mapping
+from contextlib import ExitStack
 from dataclasses import asdict
 from functools import partial
 from operator import attrgetter
@@ -25,7 +24,7 @@ from moot.gossip.serf.received_queries import FILTERS_MAX
 from moot.gossip.swim.state import Contact
 from moot.http.agent import ApiAgent, KeyOperation
 from moot.http.agent_api import values_of
-from moot.http.app import encode, read_body
+from moot.http.app import encode, read_body, read_switch
 from moot.http.event_stream import payload_facts, timestamp
 from moot.http.messages import HTML, JSON, LINES, HttpError, Request, Response, Send, Stream
 from moot.http.situations import explain
@@ -87,11 +86,11 @@ class TagsBody(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class MootApi:
-    """The handlers."""
+    """The handlers of /v1/moot."""
 
     def __init__(self, agent: ApiAgent) -> None:
         self._agent = agent
-        self._view_turn = trio.Lock()
+        self._view_lock = trio.Lock()
 
     async def page(self, request: Request) -> Response:
         """A small page with links."""
@@ -122,28 +121,31 @@ class MootApi:
 
     async def join(self, request: Request) -> object:
         """Join a pool, with a result for each address."""
-        results = [
-            {"address": it.target, "ip": it.ip, "status": "failed" if it.cause else "joined", "error": it.cause or ""}
-            for it in await self._agent.node.join(values_of(request, "address", "missing address to join"))
-        ]
-        return {"joined": sum(not it["error"] for it in results), "results": results}
+        results = []
+        for outcome in await self._agent.node.join(values_of(request, "address", "missing address to join")):
+            status = "failed" if outcome.cause else "joined"
+            results.append(
+                {"address": outcome.target, "ip": outcome.ip, "status": status, "error": outcome.cause or ""}
+            )
+        return {"joined": sum(not result["error"] for result in results), "results": results}
 
     async def force_leave(self, request: Request) -> object:
         """Mark failed members as left, and say why nothing changed."""
         names = list(dict.fromkeys(values_of(request, "name", "missing name, the gossip name of a member")))
+        prune = read_switch(request, "prune")
         results: list[dict[str, object]] = [{"name": name} for name in names]
         async with trio.open_nursery() as nursery:
             for result in results:
-                nursery.start_soon(self._force_leave, result, request.query.flag("prune"))
+                nursery.start_soon(self._force_leave, result, prune)
         return {"observer": self._agent.identity.gossip_name, "results": results}
 
     async def _force_leave(self, result: dict[str, object], prune: bool) -> None:
-        """Add the status before and after, whether that is as wanted, and why not."""
+        """Force one member to leave, and add `before`, `after`, `done` and an explaining `note` to its result."""
         name = str(result["name"])
         before = after = self._status(name)
         note = ""
         if name == self._agent.identity.gossip_name:
-            note = "that is the agent you asked; to let it go, have it leave itself (PUT /v1/moot/leave)"
+            note = "that is the agent you asked; make it leave with PUT /v1/moot/leave"
         elif before == "left" and not prune:
             note = "it had left already, so nothing was sent; with prune it is forgotten"
         elif before == GONE:
@@ -177,8 +179,10 @@ class MootApi:
         """Send a user event."""
         body = read_body(request, EventBody)
         payload = payload_of(body)
-        with naming_limits():
+        try:
             self._agent.node.user_event(body.name, payload, coalesce=body.coalesce)
+        except CommandError as error:
+            raise not_sent(error) from error
         return {"coalesce": body.coalesce, "name": body.name, "size": len(payload)}
 
     async def query(self, request: Request) -> Response:
@@ -191,17 +195,20 @@ class MootApi:
             for expression in body.tags.values():
                 expressions.compile(expression)
         except expressions.ExpressionError as error:
-            raise HttpError(400, f"tags: no regular expression: {error}") from None
-        about = {name: getattr(body, name) for name in ("name", "nodes", "tags", "ack", "relay_factor", "timeout")}
-        with ExitStack() as stack:
-            with naming_limits():
-                answers = stack.enter_context(self._agent.node.query(Question(payload=payload_of(body), **about)))
-            stream = Stream(partial(write_replies, answers), stack.pop_all().close)
-            return Response(content_type=LINES, stream=stream)
+            raise HttpError(400, f"tags: invalid regular expression: {error}") from None
+        question = Question(
+            body.name, payload_of(body), body.nodes, body.tags, body.ack, body.relay_factor, body.timeout
+        )
+        stack = ExitStack()
+        try:
+            answers = stack.enter_context(self._agent.node.query(question))
+        except CommandError as error:
+            raise not_sent(error) from error
+        return Response(content_type=LINES, stream=Stream(partial(write_replies, answers), stack.close))
 
     async def keys(self, request: Request) -> object:
         """List the encryption keys and the members that have them."""
-        return await self._agent.pool.keys.listing(show=request.query.flag("show"))
+        return await self._agent.pool.keys.listing(show=read_switch(request, "show"))
 
     async def change_keys(self, operation: KeyOperation, request: Request) -> object:
         """Install, use or remove a key on all members."""
@@ -230,7 +237,7 @@ class MootApi:
         if self._agent.node.member(name) is None:
             raise HttpError(404, f"no member is called {name}")
         if found is None:
-            raise HttpError(404, f"no coordinate of {name} is known yet; it comes with a probe that is answered")
+            raise HttpError(404, f"no coordinate of {name} is known yet; it arrives with the next probe")
         return found
 
     async def view(self, request: Request) -> Response:
@@ -248,7 +255,7 @@ class MootApi:
         }
         rows: list[bytes] = []
         members = sorted(node.members(), key=attrgetter("name"))
-        async with self._view_turn:
+        async with self._view_lock:
             for start in range(0, len(members), SLICE):
                 rows += [encode(self._facts(member)) for member in members[start : start + SLICE]]
                 await trio.lowlevel.checkpoint()
@@ -261,7 +268,7 @@ class MootApi:
         record = node.serf.swim.members.get(name) or member.record
         suspicion = node.serf.swim.member_states.suspicions.get(name)
         packet = node.contacts.get(name, "packet")
-        own, theirs = node.coordinate(), node.coordinate(name)
+        own, other = node.coordinate(), node.coordinate(name)
         is_self = name == self._agent.identity.gossip_name
         return {
             "address": str(record.address),
@@ -271,7 +278,7 @@ class MootApi:
             "ltime": member.ltime,
             "name": name,
             "rtt": {
-                "estimated": distance(own, theirs) if own and theirs and not is_self else None,
+                "estimated": distance(own, other) if own and other and not is_self else None,
                 "measured": packet.rtt if packet else None,
             },
             "status": member.status.value,
@@ -290,7 +297,7 @@ class MootApi:
 
 
 def _contact(contact: Contact | None, is_self: bool) -> dict[str, str | None]:
-    """Whether a member answered the agent itself when it was tried last."""
+    """The result of the agent's last direct contact with a member."""
     if is_self or contact is None:
         return {"answered": None, "reason": "", "state": "self" if is_self else "unknown", "tried": None}
     answered = None if contact.answered_at is None else _instant(contact.answered_at)
@@ -309,18 +316,14 @@ def payload_of(body: EventBody | QueryBody) -> bytes:
         raise HttpError(400, "give either payload (base64) or text, not both")
     try:
         return body.text.encode() or b64decode(body.payload, validate=True)
-    except (Base64Error, ValueError):
+    except ValueError:
         raise HttpError(400, "payload must be base64; a text can be given as text instead") from None
 
 
-@contextmanager
-def naming_limits() -> Iterator[None]:
-    """Raise HttpError in place of CommandError, with a hint if the message is too large."""
-    try:
-        yield
-    except CommandError as error:
-        hint = "; send less, or where to find the rest" if "exceeds" in str(error) else ""
-        raise HttpError(400, f"{error}{hint}") from error
+def not_sent(error: CommandError) -> HttpError:
+    """The response to an event or query that the node refused, with a hint if it is too large."""
+    hint = "; send less, for example a link to the data" if "exceeds" in str(error) else ""
+    return HttpError(400, f"{error}{hint}")
 
 
 async def write_replies(answers: Answers, send: Send) -> None:

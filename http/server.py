@@ -35,22 +35,22 @@ RECEIVE_SIZE: Final = 65_536
 PIPELINED_MAX: Final = 64
 """Requests that a client may send ahead."""
 LINGER_SIZE: Final = 4 * 1024 * 1024
-"""How much of a rejected request is read and ignored, because unread bytes would reset the connection."""
-CLOSED_AT_ONCE: Final = 16
-"""Connections that are closed when one place is needed."""
+"""Bytes of a rejected request that are read and ignored, because unread bytes would reset the connection."""
+SHED_BATCH: Final = 16
+"""Connections that are closed together when the server is full."""
 JOINED_SIZE: Final = 65_536
-"""How much of a body is sent in one write with the headers."""
+"""Bytes of a body that are sent in one write with the headers."""
 PLAIN_TO_TLS: Final = "Client sent an HTTP request to an HTTPS server."
-GONE: Final = (trio.BrokenResourceError, trio.ClosedResourceError)
-"""The client has disconnected."""
+DISCONNECTED: Final = (trio.BrokenResourceError, trio.ClosedResourceError)
+"""Errors that mean that the client has disconnected."""
 
 Phase = Literal["idle", "receiving", "serving", "sending"]
-"""What a connection waits for: a request, the rest of it, the application, or the client to read the response."""
+"""A connection waits for a request, the rest of it, the application, or the client to read the response."""
 
 
 @frozen(kw_only=True)
 class Limits:
-    """Bounds on what clients may use. Durations are in seconds."""
+    """Limits on the resources that clients use. Durations are in seconds."""
 
     connections_max: int = 512
     """At most a quarter of the file descriptors that the process may open."""
@@ -108,7 +108,7 @@ class HttpServer:
         self.limits = limits or Limits()
         self.counters = HttpCounters()
         self.tls: ssl.SSLContext | None = None
-        self.tls_turn = trio.Lock()
+        self.handshake_lock = trio.Lock()
         self.stopping = False
         self.streams: dict[trio.CancelScope, str] = {}
         """Streams in progress, with the IPs of their clients."""
@@ -170,10 +170,10 @@ class HttpServer:
         connection = HttpConnection(self, stream, client)
         per_client_max = self.limits.connections_per_client_max
         if 0 < per_client_max <= self._per_client[client]:
-            await connection.turn_away(429)
+            await connection.refuse(429)
             return
         if not self._has_room():
-            await connection.turn_away(503)
+            await connection.refuse(503)
             return
         self.connections.add(connection)
         self._per_client[client] += 1
@@ -196,20 +196,20 @@ class HttpServer:
         if len(self.connections) < min(self.limits.connections_max, max(1, descriptors // 4)):
             return True
         slow_since = trio.current_time() - self.limits.slow_after
-        waiting = [it for it in self.connections if it.phase in ("idle", "receiving")]
-        waiting += [it for it in self.connections if it.phase == "sending" and it.since <= slow_since]
-        waiting.sort(key=lambda it: (it.phase == "sending", -self._per_client[it.client], it.since))
-        closed = waiting[:CLOSED_AT_ONCE]
+        waiting = [other for other in self.connections if other.phase in ("idle", "receiving")]
+        waiting += [other for other in self.connections if other.phase == "sending" and other.since <= slow_since]
+        waiting.sort(key=lambda other: (other.phase == "sending", -self._per_client[other.client], other.since))
+        closed = waiting[:SHED_BATCH]
         for connection in closed:
             connection.scope.cancel()
         self.connections.difference_update(closed)
         self.counters.connections_shed += len(closed)
         return bool(closed)
 
-    def report_fault(self, what: str, error: Exception) -> None:
+    def report_fault(self, context: str, error: Exception) -> None:
         """Count and report a bug."""
         self.counters.faults += 1
-        self.report(what[:200], error)
+        self.report(context[:200], error)
 
 
 class HttpConnection:
@@ -226,19 +226,13 @@ class HttpConnection:
         self._transport = stream
         self._stream: trio.SocketStream | TlsStream = stream
         self._secure = False
-        self._timeouts = {
-            "idle": self._limits.idle_timeout,
-            "receiving": self._limits.request_timeout,
-            "serving": math.inf,
-            "sending": self._limits.write_timeout,
-        }
         self._parser = httptools.HttpRequestParser(self)
         self._requests: deque[Request] = deque()
         """Parsed and not served yet: more than one if the client sends ahead."""
         self._error: HttpError | None = None
-        """Why nothing after these requests is served."""
+        """The error to send after these requests. It ends the connection."""
         self._begun = self._has_headers = self._expects_continue = False
-        """About the request that is being parsed, as is the rest."""
+        """These and the following attributes describe the request that is being parsed."""
         self._url = b""
         self._headers: dict[str, str] = {}
         self._header_bytes = 0
@@ -246,7 +240,7 @@ class HttpConnection:
 
     async def run(self) -> None:
         """Serve requests until the client disconnects, breaks a rule or is too slow."""
-        with contextlib.suppress(*GONE):
+        with contextlib.suppress(*DISCONNECTED):
             with self.scope:
                 if self._server.tls is not None and not await self._start_tls(self._server.tls):
                     return
@@ -264,17 +258,17 @@ class HttpConnection:
                 with trio.move_on_after(self._limits.linger_timeout):
                     await self._stream.send_eof()
 
-    async def turn_away(self, status: int) -> None:
+    async def refuse(self, status: int) -> None:
         """Reject a connection without reading from it. A client that expects TLS gets no response."""
         self._server.counters.connections_refused += 1
         if self._server.tls is None:
-            with trio.move_on_after(self._limits.linger_timeout), contextlib.suppress(*GONE):
+            with trio.move_on_after(self._limits.linger_timeout), contextlib.suppress(*DISCONNECTED):
                 await self._send(text_response(status, "too many connections"), close=True)
                 await self._stream.send_eof()
 
     async def _start_tls(self, context: ssl.SSLContext) -> bool:
         """Whether the handshake succeeded."""
-        stream = TlsStream(self._transport, context, self._server.tls_turn)
+        stream = TlsStream(self._transport, context, self._server.handshake_lock)
         try:
             with trio.fail_after(self._limits.handshake_timeout):
                 await stream.handshake()
@@ -293,10 +287,10 @@ class HttpConnection:
 
     # ---- receiving
 
-    def _enter(self, phase: Phase) -> None:
-        """Begin to wait for something else. All waits share one scope, since a new one costs a fifth of a request."""
+    def _enter(self, phase: Phase, timeout: float = math.inf) -> None:
+        """Start a phase and its timeout. All waits share one scope, since a new one costs a fifth of a request."""
         self.phase, self.since = phase, trio.current_time()
-        self.scope.deadline = self.since + self._timeouts[phase]
+        self.scope.deadline = self.since + timeout
 
     async def _next_request(self) -> Request | None:
         """None when the client has disconnected or stays idle. Raises HttpError."""
@@ -314,14 +308,17 @@ class HttpConnection:
 
     async def _receive(self) -> None:
         """Receive until a request is complete or wrong, or the client has disconnected."""
-        self._enter("receiving" if self._begun else "idle")
+        if self._begun:
+            self._enter("receiving", self._limits.request_timeout)
+        else:
+            self._enter("idle", self._limits.idle_timeout)
         while not self._requests and self._error is None:
             data = await self._stream.receive_some(RECEIVE_SIZE)
             if not data:
                 return
             self._parse(data)
             if self.phase == "idle" and not self._requests:
-                self._enter("receiving")
+                self._enter("receiving", self._limits.request_timeout)
             if self._expects_continue and self._error is None:
                 self._expects_continue = False
                 await self._stream.send_all(b"HTTP/1.1 100 Continue\r\n\r\n")
@@ -381,8 +378,8 @@ class HttpConnection:
             self._fail(400, "invalid escape in the path")
         if self._error is None:
             method, keep_alive = self._parser.get_method().decode(), self._parser.should_keep_alive()
-            about = (self.client, self._secure, keep_alive)
-            self._requests.append(Request(method, path, query, self._headers, bytes(self._body), *about))
+            connection = (self.client, self._secure, keep_alive)
+            self._requests.append(Request(method, path, query, self._headers, bytes(self._body), *connection))
         self._begun = self._has_headers = self._expects_continue = False
         self._url, self._headers, self._body = b"", {}, bytearray()
 
@@ -390,18 +387,18 @@ class HttpConnection:
 
     async def _serve(self, request: Request) -> bool:
         """Respond. Returns whether the client may send another request."""
-        what = f"{request.method} {request.path}"
+        context = f"{request.method} {request.path}"
         try:
             response = await self._server.app(request)
         except Exception as error:  # a bug of the application costs one request
-            self._server.report_fault(what, error)
+            self._server.report_fault(context, error)
             response = text_response(500, "internal error")
         stream = response.stream
         if stream is not None:
             with contextlib.closing(stream):
                 refusal = self._refuse_stream()
                 if refusal is None:
-                    await self._send_stream(what, response, stream)
+                    await self._send_stream(context, response, stream)
                     return False
                 response = refusal
         keep_alive = request.keep_alive and not self._server.stopping
@@ -422,14 +419,14 @@ class HttpConnection:
             await self._write(memoryview(body)[JOINED_SIZE:])
 
     async def _write(self, data: bytes | memoryview) -> None:
-        if not self._secure:  # usually the kernel takes all at once, which makes a request a sixth cheaper
+        if not self._secure:  # usually the kernel accepts everything, which makes a request a sixth cheaper
             try:
                 with contextlib.suppress(BlockingIOError):
                     data = data[os.write(self._transport.socket.fileno(), data) :]
             except OSError as error:
                 raise trio.BrokenResourceError from error
         if data:
-            self._enter("sending")
+            self._enter("sending", self._limits.write_timeout)
             await self._stream.send_all(data)
 
     def _refuse_stream(self) -> Response | None:
@@ -442,7 +439,7 @@ class HttpConnection:
             return text_response(429, "too many streams of one client at once")
         return None
 
-    async def _send_stream(self, what: str, response: Response, stream: Stream) -> None:
+    async def _send_stream(self, context: str, response: Response, stream: Stream) -> None:
         """Send pieces until the stream ends or the client disconnects. Then the connection ends, too.
 
         Chunks show the client whether it has received everything. HTTP/1.0 has none.
@@ -460,20 +457,20 @@ class HttpConnection:
             self._server.streams[scope] = self.client
             nursery.start_soon(self._watch, scope)
             try:
-                with contextlib.suppress(*GONE):
+                with contextlib.suppress(*DISCONNECTED):
                     coding = b"Transfer-Encoding: chunked\r\n" if chunked else b""
                     await self._write(head_of(response) + coding + b"Connection: close\r\n\r\n")
                     await stream.write(send)
                     await self._write(b"0\r\n\r\n" if chunked else b"")
-            except Exception as error:  # a bug of what writes the stream
-                self._server.report_fault(what, error)
+            except Exception as error:  # a bug in the stream's writer
+                self._server.report_fault(context, error)
             finally:
                 del self._server.streams[scope]
                 scope.cancel()
 
     async def _watch(self, scope: trio.CancelScope) -> None:
-        """End a stream when its client disconnects. What the client sends meanwhile is ignored."""
-        with contextlib.suppress(*GONE):
+        """End a stream when its client disconnects. Further input is ignored."""
+        with contextlib.suppress(*DISCONNECTED):
             while await self._stream.receive_some(RECEIVE_SIZE):
                 pass
         scope.cancel()
@@ -485,7 +482,7 @@ class HttpConnection:
         await self._linger()
 
     async def _linger(self) -> None:
-        """Close our half and read on for a moment: unread bytes would reset the connection and lose the response."""
+        """Send EOF and keep reading briefly: unread bytes would reset the connection and lose the response."""
         with trio.move_on_after(self._limits.linger_timeout):
             await self._stream.send_eof()
             size = 0

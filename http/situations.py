@@ -1,4 +1,4 @@
-"""What can be wrong with a pool: the sentences that commands, the HTTP API and the live page share."""
+"""Descriptions of a pool's problems, shared by the commands, the HTTP API and the live page."""
 
 import json
 from functools import cache
@@ -11,11 +11,11 @@ FILE: Final = Path(__file__).parents[1] / "agent" / "page" / "assets" / "situati
 
 @cache
 def situations() -> dict[str, dict[str, str]]:
-    """By key: what `is` wrong with a member, `why` and what to do, and the command to `run`."""
+    """By problem: the member's state (`is`), the cause and the remedy (`why`), and a command (`run`)."""
     found: dict[str, dict[str, str]] = json.loads(FILE.read_text().partition("=")[2].rstrip(";\n"))
     return found
 
 
 def explain(situation: str) -> str:
-    """What is wrong, and what to do. The name of a member belongs before it."""
+    """The problem and its remedy, as a sentence that follows the name of a member."""
     return "{is}. {why}".format_map(situations()[situation])

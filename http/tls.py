@@ -11,15 +11,15 @@ from typing import Final
 import trio
 
 RECORD_SIZE: Final = 16_640
-"""Of one record of TLS at most."""
+"""Maximum bytes of a TLS record."""
 PIECE_SIZE: Final = 65_536
-"""How much is encrypted before the client has received it."""
+"""Bytes that are encrypted at a time."""
 HANDSHAKE: Final = 22
 """First byte of every TLS connection."""
 
 
 class HandshakeFailed(Exception):
-    """`is_plain` says that the client does not use TLS."""
+    """A TLS handshake failed. `is_plain` is true if the client does not use TLS."""
 
     def __init__(self, reason: str, *, is_plain: bool = False) -> None:
         super().__init__(reason)
@@ -29,13 +29,13 @@ class HandshakeFailed(Exception):
 class TlsStream:
     """The server's side of TLS on `transport`. Call `handshake` first. One task may read while another one writes.
 
-    All connections of a server share `turn`: a handshake is the most expensive computation that a stranger can
+    All connections of a server share `lock`: a handshake is the most expensive computation that a stranger can
     cause, so only one of them continues per round of the event loop.
     """
 
-    def __init__(self, transport: trio.SocketStream, context: ssl.SSLContext, turn: trio.Lock) -> None:
+    def __init__(self, transport: trio.SocketStream, context: ssl.SSLContext, lock: trio.Lock) -> None:
         self._transport = transport
-        self._turn = turn
+        self._handshake_lock = lock
         self._incoming = ssl.MemoryBIO()
         self._outgoing = ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=True)
@@ -49,7 +49,7 @@ class TlsStream:
             raise HandshakeFailed("the client does not use TLS", is_plain=True)
         while data:
             self._incoming.write(data)
-            async with self._turn:
+            async with self._handshake_lock:
                 try:
                     self._tls.do_handshake()
                     is_complete = True
@@ -92,7 +92,7 @@ class TlsStream:
             await self._flush()
 
     async def send_eof(self) -> None:
-        """Send close_notify without waiting for that of the client, and close our half of the connection."""
+        """Send close_notify without waiting for that of the client, and close the sending half of the connection."""
         if not self._is_closed:
             self._is_closed = True
             with contextlib.suppress(ssl.SSLError):

@@ -6,6 +6,7 @@ that has them disabled. Some durations are nanoseconds, others texts, as documen
 
 import os
 import platform
+import time
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import fields
@@ -53,7 +54,7 @@ def nomad_config(agent: "Agent") -> dict[str, object]:
     (rpc,), (serf,) = settings.listen("rpc"), settings.listen("serf")
     return {
         "Addresses": {
-            "HTTP": " ".join(it.host for it in settings.listen("http")),
+            "HTTP": " ".join(address.host for address in settings.listen("http")),
             "RPC": rpc.host,
             "Serf": serf.host,
         },
@@ -152,7 +153,7 @@ def _server(settings: Config) -> dict[str, object]:
 
 
 def start_facts(agent: "Agent") -> dict[str, str]:
-    """Titles and values that people see at start."""
+    """The table that the agent prints at start."""
     settings, member, rpc = agent.settings, agent.member, agent.rpc_server
     bound: dict[str, object] = {"HTTP": ", ".join(map(str, agent.http)), "RPC": rpc.address if rpc else "none"}
     advertised: dict[str, object] = {
@@ -203,8 +204,8 @@ def runtime() -> dict[str, str]:
 def statistics(agent: "Agent") -> dict[str, dict[str, str]]:
     """`stats` in /v1/agent/self. `version` is Python's."""
     client = {} if agent.client is None else {"client": agent.client.stats()}
-    about = {**runtime(), "kernel.name": platform.system().lower(), "version": platform.python_version()}
-    return {**(agent.member.stats() if agent.member else {}), **client, "runtime": about}
+    process = {**runtime(), "kernel.name": platform.system().lower(), "version": platform.python_version()}
+    return {**(agent.member.stats() if agent.member else {}), **client, "runtime": process}
 
 
 def summary(agent: "Agent") -> dict[str, object]:
@@ -219,12 +220,13 @@ def summary(agent: "Agent") -> dict[str, object]:
         "label": agent.settings.moot.label,
         "pid": os.getpid(),
         "profile": agent.settings.moot.profile,
+        "uptime": round(time.monotonic() - agent.started_at, 3),
         "version": __version__,
     }
 
 
 def flat(counters: Counters) -> dict[str, int]:
-    """All counters by name. Those by kind are there as their sum, and as `name.kind`."""
+    """All counters by name. A counter with kinds appears as its sum, and once per kind as `name.kind`."""
     found: dict[str, int] = {}
     for field in fields(counters):
         value = getattr(counters, field.name)

@@ -39,9 +39,9 @@ def node_id(data_dir: Path | None) -> str:
         created = str(uuid.uuid4())
         replace_file(path, f"{created}\n".encode())
     except OSError as error:
-        raise ConfigError(f"data directory {data_dir}: {error.strerror}; give another --data-dir") from None
+        raise _unusable(data_dir, error.strerror) from None
     except ValueError:
-        raise ConfigError(f"{path} holds no UUID; remove the file to get a new one") from None
+        raise ConfigError(f"{path} contains no UUID; remove the file to get a new one") from None
     return created
 
 
@@ -57,12 +57,14 @@ def lock_directory(data_dir: Path | None) -> Iterator[None]:
             try:
                 fcntl.flock(directory, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError:
-                raise ConfigError(
-                    f"data directory {data_dir}: another agent is using it; give each its own --data-dir"
-                ) from None
+                raise _unusable(data_dir, "another agent is using it") from None
         yield
     finally:
         os.close(directory)
+
+
+def _unusable(folder: Path, reason: str | None) -> ConfigError:
+    return ConfigError(f"data directory {folder}: {reason}; give another --data-dir")
 
 
 def keyring_file(settings: Config) -> Path | None:
@@ -102,11 +104,11 @@ def _create_directory(data_dir: str) -> None:
         try:
             folder.mkdir(mode=0o700, exist_ok=True)
         except OSError as error:
-            raise ConfigError(f"data directory {folder}: {error.strerror}; give another --data-dir") from None
+            raise _unusable(folder, error.strerror) from None
 
 
 def advertised_address(settings: Config, service: Service, port: int) -> Address:
-    """The address for others of a service that listens on `port`. Raises ConfigError.
+    """The advertised address of a service that listens on `port`. Raises ConfigError.
 
     Services that listen on all addresses are advertised at the configured address of gossip, if there is one.
     """
@@ -117,6 +119,12 @@ def advertised_address(settings: Config, service: Service, port: int) -> Address
     if gossip is not None and not any(bound.ip):
         return Address(gossip.ip, port)
     return advertised(None, bound)
+
+
+def listen_error(service: str, address: object, error: OSError, options: str) -> ConfigError:
+    """The error for a port that cannot be bound. `options` are those that select another one."""
+    reason = os.strerror(error.errno) if error.errno else str(error)
+    return ConfigError(f"{service} cannot listen on {address}: {reason}; give another {options}")
 
 
 def http_names(settings: Config) -> frozenset[str]:
@@ -146,14 +154,14 @@ def server_tags(settings: Config, rpc: Address, identifier: str) -> dict[str, st
     return {**tags, **settings.moot.tags}
 
 
-def reloaded_tags(held: Mapping[str, str], before: Mapping[str, str], after: Mapping[str, str]) -> dict[str, str]:
+def reloaded_tags(tags: Mapping[str, str], before: Mapping[str, str], after: Mapping[str, str]) -> dict[str, str]:
     """The tags of the member after the configured tags have changed from `before` to `after`.
 
     Tags that were changed at run time and not in the configuration stay. Deviation: Serf returns to the configured
     tags at every reload.
     """
     changed = {name: value for name, value in after.items() if before.get(name) != value}
-    return {name: value for name, value in held.items() if name in after or name not in before} | changed
+    return {name: value for name, value in tags.items() if name in after or name not in before} | changed
 
 
 def node_settings(settings: Config, rpc: Address, identifier: str) -> NodeSettings:

@@ -1,5 +1,5 @@
-"""Serf's client RPC, so that the `serf` command and other clients of Serf work on our agents.
+"""Serf's client RPC, so that the `serf` command and other clients of Serf work on moot agents.
 
-`server` accepts connections, and `session` serves each of them through a `connection`. `protocol` has what client
-and server share. `client` talks to one agent, ours or a real serf agent.
+`server` accepts connections, and `session` serves each of them through a `connection`. `client` talks to a moot agent
+or a serf agent. Both sides use `protocol`.
 """

@@ -1,10 +1,9 @@
-"""A blocking client of Serf's RPC, for our agents and real serf agents."""
+"""A blocking client of Serf's RPC, for moot agents and serf agents."""
 
 import itertools
 import socket
 from collections import deque
 from collections.abc import Iterator, Mapping
-from types import TracebackType
 from typing import Final
 
 from moot.agent.serf_rpc.protocol import (
@@ -93,15 +92,13 @@ class RpcClient:
             raise
 
     def close(self) -> None:
-        """The agent ends the streams of this connection, too."""
+        """Close the connection, which also ends its streams."""
         self._socket.close()
 
     def __enter__(self) -> "RpcClient":
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self.close()
 
     def call(self, command: str, **arguments: object) -> Fields:
@@ -146,7 +143,7 @@ class RpcClient:
             RequestAck=ack,
             Timeout=round(timeout * 1e9),
         )
-        replies = (Reply(text(it, b"Type"), text(it, b"From"), octets(it, b"Payload")) for it in records)
+        replies = (Reply(text(item, b"Type"), text(item, b"From"), octets(item, b"Payload")) for item in records)
         # serf 0.9.4 sends empty replies at the deadline
         return (reply for reply in itertools.takewhile(lambda reply: reply.kind != "done", replies) if reply.sender)
 

@@ -16,8 +16,6 @@ CONTAINERS_MAX: Final = 64
 RECEIVE_BYTES: Final = 16 * 1024
 SEND_BYTES: Final = 16 * 1024
 DRAIN_BYTES_MAX: Final = 1024 * 1024
-
-
 REQUEST_TIMEOUT: Final = 30.0
 """Seconds from the first byte of a header, or from the header of arguments, to the last byte."""
 SEND_TIMEOUT: Final = 600.0

@@ -21,15 +21,9 @@ import trio
 from moot.agent.config.description import runtime
 from moot.agent.event_handlers import Delivery, Event, EventFilter, parse_filter
 from moot.agent.logs import Log, Logs
+from moot.agent.nomad_rpc import rpc_member
 from moot.agent.serf_rpc.connection import RpcConnection
-from moot.agent.serf_rpc.protocol import (
-    AUTH_REQUIRED,
-    COMMANDS,
-    KEY_COMMANDS,
-    VERSION,
-    WITHOUT_ARGUMENTS,
-    texts_of,
-)
+from moot.agent.serf_rpc.protocol import AUTH_REQUIRED, COMMANDS, KEY_COMMANDS, VERSION, WITHOUT_ARGUMENTS, texts_of
 from moot.gossip import expressions
 from moot.gossip.counters import RpcCounters
 from moot.gossip.errors import CommandError, ConfigError, WireError
@@ -54,14 +48,14 @@ HANDSHAKE_TIMEOUT: Final = 10.0
 STREAMS_MAX: Final = 64
 """Streams, monitors and queries that are open on one connection."""
 LEVELS: Final = {"TRACE": "trace", "DEBUG": "debug", "INFO": "info", "WARN": "warn", "ERR": "error"}
-"""Serf's log levels and ours."""
+"""The agent's log levels by Serf's names."""
 LINES_MAX: Final = 512
 """Log lines that a new monitor receives, and that it may lag behind."""
 PENDING_MAX: Final = 512
 """Received queries that a connection may still answer. The oldest are dropped."""
 SLICE: Final = 64
-"""Members that are encoded at once."""
-TURN: Final = 0.002
+"""Members that are encoded at a time."""
+TIME_SLICE: Final = 0.002
 """Seconds that filtering members may take before other tasks run."""
 DONE_DELAY: Final = 0.1
 """Seconds between the last reply to a query and the record that ends it."""
@@ -84,9 +78,9 @@ class LogHistory:
     def follow(self, level: str) -> Iterator[trio.MemoryReceiveChannel[str]]:
         """Lines from a level of LEVELS up. A slow reader loses lines and finds a line that says how many."""
         lower = tuple(LEVELS)[: tuple(LEVELS).index(level)]
-        held = [line for line in self.lines if line.partition("[")[2].partition("]")[0] not in lower]
-        send, receive = trio.open_memory_channel[str](len(held) + LINES_MAX)
-        for line in held:
+        recent = [line for line in self.lines if line.partition("[")[2].partition("]")[0] not in lower]
+        send, receive = trio.open_memory_channel[str](len(recent) + LINES_MAX)
+        for line in recent:
             send.send_nowait(line)
         lost = 0
 
@@ -111,7 +105,7 @@ class LogHistory:
 
 @dataclass(kw_only=True)
 class ServedAgent:
-    """The agent that clients control, and what they need for that.
+    """The parts of an agent that clients of the RPC control.
 
     `end` stops the agent after a leave. `set_tags` replaces its tags; it raises ConfigError or CommandError.
     `handlers` returns the scripts of the event handlers by `EVENT:NAME`.
@@ -151,7 +145,7 @@ class Session:
     async def run(self) -> None:
         """Serve until the client disconnects or has to be disconnected. The caller closes the stream."""
         log, client = self._agent.log, self._client
-        with trio.move_on_after(HANDSHAKE_TIMEOUT) as self._introduction:
+        with trio.move_on_after(HANDSHAKE_TIMEOUT) as self._handshake_scope:
             try:
                 async with trio.open_nursery() as self._nursery:
                     self._nursery.start_soon(self._connection.write)
@@ -166,12 +160,12 @@ class Session:
                 log.debug("client disconnected", client=client)
             except* trio.TooSlowError:
                 log.warn("client does not read, connection closed", client=client)
-        if self._introduction.cancelled_caught:
+        if self._handshake_scope.cancelled_caught:
             log.warn("no handshake or authentication in time, connection closed", client=client)
 
     async def _serve_request(self) -> None:
         if self._has_handshake and self._is_authenticated:
-            self._introduction.deadline = math.inf
+            self._handshake_scope.deadline = math.inf
         header = await self._connection.read_header()
         command, seq = text(header, b"Command"), u64(header, b"Seq")
         if command != "handshake" and not self._has_handshake:
@@ -262,7 +256,7 @@ class Session:
         self._has_handshake = True
 
     def _authenticate(self, key: str) -> None:
-        given, expected = (each.encode("utf-8", "surrogateescape") for each in (key, self._agent.auth_key))
+        given, expected = (secret.encode("utf-8", "surrogateescape") for secret in (key, self._agent.auth_key))
         if not hmac.compare_digest(given, expected):
             raise CommandError("Invalid authentication token")
         self._is_authenticated = True
@@ -274,20 +268,20 @@ class Session:
         try:
             expressions.check_price((name, status, *tags.values()))
             # Serf anchors expressions without grouping them; an empty one matches any name, but only an empty tag
-            wanted = [expressions.compile(f"^{each}$") if each else None for each in (name, status)]
-            wanted += [expressions.compile(f"^{each}$") for each in tags.values()]
+            wanted = [expressions.compile(f"^{pattern}$") if pattern else None for pattern in (name, status)]
+            wanted += [expressions.compile(f"^{pattern}$") for pattern in tags.values()]
         except ExpressionError as error:
             raise Disconnect(f"Failed to compile regex: {error}") from error
         if not any(wanted):
             return self._agent.node.members()
-        found, turn_ends = [], trio.current_time() + TURN
+        found, yield_at = [], trio.current_time() + TIME_SLICE
         for member in self._agent.node.members():
             values = (member.name, member.status.value, *(member.tags.get(tag, "") for tag in tags))
-            if all(each is None or each.search(value) for each, value in zip(wanted, values, strict=True)):
+            if all(regex is None or regex.search(value) for regex, value in zip(wanted, values, strict=True)):
                 found.append(member)
-            if trio.current_time() >= turn_ends:
+            if trio.current_time() >= yield_at:
                 await trio.lowlevel.checkpoint()
-                turn_ends = trio.current_time() + TURN
+                yield_at = trio.current_time() + TIME_SLICE
         return found
 
     async def _join(self, arguments: Fields) -> int:
@@ -369,8 +363,8 @@ class Session:
         """The record of an event. A query gets a number, by which the client may answer it."""
         if isinstance(event, MemberEvents):
             return encode_members(event.members, Event=event.change.value)
-        it = event.event if isinstance(event, UserEventReceived) else event.query
-        record = {"LTime": it.ltime, "Name": it.name, "Payload": it.payload or None}
+        message = event.event if isinstance(event, UserEventReceived) else event.query
+        record = {"LTime": message.ltime, "Name": message.name, "Payload": message.payload or None}
         if isinstance(event, UserEventReceived):
             return [pack_typed({"Coalesce": event.event.coalesce, "Event": "user", **record})]
         if len(self._pending) >= PENDING_MAX:
@@ -414,31 +408,14 @@ def encode_members(members: Sequence[SerfMember], **before: str) -> Iterator[byt
     yield _packer.pack_map_header(len(before) + 1) + fields + pack_typed("Members")
     yield _packer.pack_array_header(len(members))
     for start in range(0, len(members), SLICE):
-        yield b"".join(pack_typed(_member(member)) for member in members[start : start + SLICE])
-
-
-def _member(member: SerfMember) -> dict[str, object]:
-    protocol_min, protocol_max, protocol, delegate_min, delegate_max, delegate = member.versions
-    return {
-        "Addr": member.address.ip,
-        "DelegateCur": delegate,
-        "DelegateMax": delegate_max,
-        "DelegateMin": delegate_min,
-        "Name": member.name,
-        "Port": member.address.port,
-        "ProtocolCur": protocol,
-        "ProtocolMax": protocol_max,
-        "ProtocolMin": protocol_min,
-        "Status": member.status.value,
-        "Tags": dict(member.tags),
-    }
+        yield b"".join(pack_typed(rpc_member(member)) for member in members[start : start + SLICE])
 
 
 def _key_response(report: KeyReport) -> dict[str, object]:
     answers = report.answers
-    held = Counter(key for answer in answers.values() for key in answer.keys)
+    counts = Counter(key for answer in answers.values() for key in answer.keys)
     return {
-        "Keys": dict(held) if report.operation == "list" else None,
+        "Keys": dict(counts) if report.operation == "list" else None,
         "Messages": {name: answer.text for name, answer in answers.items() if answer.text or not answer.result},
         "NumErr": sum(not answer.result for answer in answers.values()),
         "NumNodes": report.asked,
@@ -447,9 +424,9 @@ def _key_response(report: KeyReport) -> dict[str, object]:
 
 
 def _coordinate(found: Coordinate | None) -> dict[str, object]:
-    it = found or Coordinate((), 0.0, 0.0, 0.0)
-    shown = {"Adjustment": it.adjustment, "Error": it.error, "Height": it.height, "Vec": list(it.vec) or None}
-    return {"Coord": shown, "Ok": found is not None}
+    point = found or Coordinate((), 0.0, 0.0, 0.0)
+    fields = {"Adjustment": point.adjustment, "Error": point.error, "Height": point.height}
+    return {"Coord": {**fields, "Vec": list(point.vec) or None}, "Ok": found is not None}
 
 
 def decode_base64(key: str) -> bytes:

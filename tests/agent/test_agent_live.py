@@ -125,7 +125,10 @@ def test_a_join_at_start_needs_one_address_that_works() -> None:
         assert second.wait_for("joined")["target"] == first.started["gossip"]
         assert agrees(second, "alive", 2)
     refused = refused_start(*nobody, "--join", "no-such-host.invalid")
-    assert "nobody joined: Failed to join 127.0.0.1: dial tcp 127.0.0.1:9: connect: connection refused" in refused
+    assert (
+        "could not join any address: Failed to join 127.0.0.1: dial tcp 127.0.0.1:9: connect: connection refused"
+        in refused
+    )
     assert "Failed to resolve no-such-host.invalid" in refused
 
 

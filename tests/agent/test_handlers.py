@@ -89,8 +89,8 @@ def test_a_handler_is_a_filter_and_a_script(spec: str, script: str, kind: str, n
 @pytest.mark.parametrize(
     ("spec", "fault"),
     [
-        ("A=1 ./run", r"'A' is no event filter; write \*=A=1 ./run"),
-        ("member-join, user=./run", "' user' is no event filter"),
+        ("A=1 ./run", r"'A' is not an event filter; write \*=A=1 ./run"),
+        ("member-join, user=./run", "' user' is not an event filter"),
         ("user:deploy=", "names no script"),
         ("a\0b", "contains a NUL byte"),
         ("\ud800", "cannot be encoded"),
@@ -164,7 +164,7 @@ class Desk:
         self.stream = io.StringIO()
         self._log = Logs(level="debug", as_json=False, stream=self.stream).logger("handlers")
         self.delivery = Delivery(Coalescer(0, 0), self._log)
-        self.feed.listeners.append(self.delivery.hear)
+        self.feed.listeners.append(self.delivery.publish)
         self.settings = NodeSettings(name="me")
         self.tags = {"role": "web"}
         self.responses: list[tuple[str, bytes]] = []
@@ -459,7 +459,7 @@ async def test_a_script_receives_the_same_from_our_agent_and_from_a_real_one(
             node = Node(NodeSettings(name="ours", bind_host=Net().host(), tags=TAGS, swim=LOCAL))
             log = Logs(level="info", as_json=False, stream=io.StringIO()).logger("x")
             delivery = Delivery(Coalescer(), log)
-            node.listen(delivery.hear)
+            node.listen(delivery.publish)
             nursery.start_soon(delivery.run)
             await nursery.start(Handlers(node, delivery, log, [parse_handler(spec) for spec in specs]).run)
             await nursery.start(node.run)

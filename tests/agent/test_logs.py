@@ -8,16 +8,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from moot.agent.logs import (
-    MODULES,
-    REPEAT_AFTER,
-    REPEATS_MAX,
-    REPEATS_WITHIN,
-    SUBJECTS_MAX,
-    TEXTS_MAX,
-    EventLog,
-    Logs,
-)
+from moot.agent.logs import MODULES, REPEAT_AFTER, REPEATS_MAX, SUBJECTS_MAX, EventLog, Logs
 from moot.gossip.counters import Counters
 from moot.gossip.net.event_feed import EventsLost, StreamRefused
 from moot.gossip.record import Address, Ticket
@@ -107,14 +98,14 @@ def test_many_warnings_with_one_text_are_held_back_and_counted_later() -> None:
     assert stream.getvalue().count("TLS handshake failed") == REPEATS_MAX
     assert stream.getvalue().count("member joined") == REPEATS_MAX + 500
     assert stream.getvalue().count("something else") == 1
-    now[0] += REPEATS_WITHIN
+    now[0] += REPEAT_AFTER
     for client in ("x", "y"):
         log.warn("TLS handshake failed", client=client)
     assert [line.partition("client=")[2] for line in stream.getvalue().splitlines()[-2:]] == ["x held_back=500", "y"]
     assert made.written["warn"] == REPEATS_MAX + 2
-    for number in range(2 * TEXTS_MAX):
+    for number in range(2 * SUBJECTS_MAX):
         log.warn(f"text {number}")
-    assert len(made._repeats) == TEXTS_MAX
+    assert len(made._repeats.windows) == SUBJECTS_MAX
 
 
 @pytest.mark.parametrize(
@@ -238,7 +229,7 @@ async def test_a_warning_about_a_member_is_repeated_after_a_while(autojump_clock
     for number in range(3000):  # names come from the network
         event_log(MergeRefused(HERE, f"member '{number}' is not a server"))
     assert stream.getvalue().count("refused to merge") == REPEATS_MAX
-    assert len(event_log._warned_at) == SUBJECTS_MAX
+    assert len(event_log._repeats.windows) == SUBJECTS_MAX
 
 
 async def test_refused_messages_are_reported_once_a_minute_by_kind(autojump_clock: trio.testing.MockClock) -> None:

@@ -85,7 +85,7 @@ def test_a_mistake_in_the_new_configuration_keeps_the_old_one(tmp_path: Path) ->
         for settings, reason in (
             ("{", f"{file}: Expecting property name"),
             ("[" * 100_000, f"{file}: "),
-            ({"moot": {"event_handlers": ["quest=x"]}}, "'quest' is no event filter"),
+            ({"moot": {"event_handlers": ["quest=x"]}}, "'quest' is not an event filter"),
             ({"moot": {"tags": {"role": "db"}}}, "agents in nomad pools set the tag role themselves"),
             ({"moot": {"tags": {"big": "x" * 600}}}, "exceeds limit of 512 bytes"),
             ({"tls": {"http": True}}, "tls.http needs tls.cert_file"),

@@ -38,7 +38,7 @@ def test_other_names_are_accepted_only_over_tls_or_if_all_are(host: str) -> None
     "text", ["", "a b", "http://x", "x:80", "*.", "a.*", "**", "-a", "a..b", "x" * 64, "é", "a\n"]
 )
 def test_patterns_are_checked(text: str) -> None:
-    with pytest.raises(ConfigError, match="is no host name"):
+    with pytest.raises(ConfigError, match="is not a host name"):
         host_pattern(text)
 
 

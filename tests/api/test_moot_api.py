@@ -51,8 +51,8 @@ async def test_events_have_payloads_as_base64_or_text() -> None:
         ({"name": ""}, "the body must be a JSON object with name, payload"),
         ({"name": "x", "payload": "?"}, "payload must be base64"),
         ({"name": "x", "payload": "AA==", "text": "x"}, "give either payload (base64) or text, not both"),
-        ({"name": "x"}, "it exceeds 512 bytes; send less, or where to find the rest"),
-        ({"name": "x", "tags": {"role": "("}}, "tags: no regular expression"),
+        ({"name": "x"}, "it exceeds 512 bytes; send less, for example a link to the data"),
+        ({"name": "x", "tags": {"role": "("}}, "tags: invalid regular expression"),
         ({"name": "x", "tags": {str(n): "x" for n in range(64)}}, "a query can have at most 64 filters"),
     ],
 )
@@ -138,6 +138,7 @@ async def test_a_round_trip_needs_two_known_members(query: str, status: int, tex
         ("s1.global", "alive", "alive", False, "that is the agent you asked"),
         ("zzz", "unknown", "unknown", False, "no member of that name is known here, so nothing was sent"),
         ("s3.global", "left", "left", True, "it had left already, so nothing was sent"),
+        ("s3.global&prune=false", "left", "left", True, "it had left already"),
         ("s3.global&prune", "left", "left", False, "timed out; some members may know already"),
     ],
 )

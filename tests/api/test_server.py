@@ -8,7 +8,7 @@ import pytest
 import trio
 import trio.testing
 
-from moot.http.messages import Parameters, Request, Response, Send, Stream, accepts_gzip, parse_target, unescape
+from moot.http.messages import Parameters, Request, Response, Send, Stream, accepts_gzip, parse_target
 from moot.http.server import HttpServer, Limits
 from tests.api.live import HOST, Reader, serving
 from tests.support.pool import until
@@ -139,16 +139,11 @@ def test_targets_are_parsed_as_in_go() -> None:
     assert [parse_target(target)[0] for target in (b"HTTPS://h", b"http://h?x=/y", b"*", b"h:443")] == [
         *("/", "/", "*", "h:443")
     ]
-    assert [Parameters(text).flag("x") for text in ("x", "x=1", "x=false", "x=0", "")] == [
-        True,
-        True,
-        True,
-        False,
-        False,
-    ]
+    flags = [text for text in ("x", "x=1", "x=false", "x=0", "") if Parameters(text).flag("x")]
+    assert flags == ["x", "x=1", "x=false"]
     for wrong in ("%", "%4", "%zz", "a%+1"):
         with pytest.raises(ValueError, match="escape"):
-            unescape(wrong)
+            parse_target(wrong.encode())
 
 
 @pytest.mark.parametrize("value", ["gzip", "deflate, GZip;q=0.5", "gzip;level=1", "identity, gzip"])

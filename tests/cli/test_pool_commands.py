@@ -112,7 +112,7 @@ def test_names_of_members_are_completed(three: list[RunningAgent]) -> None:
         (["force-leave", "n1"], "n1.global: that is the agent you asked"),
         (["force-leave", "n3"], "n3.global: running, so it refuted a force-leave. Stop that agent first"),
         (["event", "big", "x" * 600], "user event exceeds configured limit of 512 bytes before encoding; send less"),
-        (["tags", "--set", "role=x"], "the agent itself sets the tag role in a nomad pool; take another name"),
+        (["tags", "--set", "role=x"], "the agent itself sets the tag role in a nomad pool; use another name"),
         (["keys", "list"], "this agent accepts messages without encryption"),
         (["events", "--since", "yesterday"], "after must be the id of an event, or start"),
         (["events", "--kind", "x"], "there is no kind x"),

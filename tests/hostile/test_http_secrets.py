@@ -93,6 +93,7 @@ def test_no_response_error_or_log_line_contains_a_secret(tmp_path: Path) -> None
                     client.ask("GET", route, headers={"X-Nomad-Token": WRONG_TOKEN})
                     client.ask("GET", route, headers={"Authorization": f"Bearer {WRONG_TOKEN}"})
                     client.ask("PUT", route, headers={"X-Nomad-Token": ""})
+            client.ask("GET", "/v1/moot/keys?show=false")
             broken = f'{{"Key": "{OTHER_KEY}', f'{{"Key": "{OTHER_KEY}"}} {BROKEN_KEY}'
             for operation in ("install", "use", "remove"):
                 for body in (*map(json.dumps, BODIES), *broken):

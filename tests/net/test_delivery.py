@@ -57,7 +57,7 @@ async def test_subscribers_get_the_events_that_match_their_filters(log: io.Strin
         member, deploy, other = joined("a"), user_event("deploy"), user_event("other")
         load = QueryReceived(Query(1, 7, Address(bytes(4), 1), "a", (), 0, 0, 10**9, "load"), deadline=1.0)
         for event in (member, deploy, "something else", other, load):
-            events.hear(event)
+            events.publish(event)
         members = MemberEvents(MemberChange.JOIN, (member.member,))
         assert {text: received(channel) for text, channel in channels.items()} == {
             "*": [members, deploy, other, load],
@@ -76,17 +76,17 @@ async def test_changes_of_members_are_collected_while_other_events_are_not(
     nursery.start_soon(events.run)
     with events.subscribe("test", ALL) as channel:
         for name in "abcd":  # one every 0.8 s, so that no second passes without one
-            events.hear(joined(name))
-            events.hear(user_event(name))
+            events.publish(joined(name))
+            events.publish(user_event(name))
             assert received(channel) == [user_event(name)]
             mock_clock.jump(0.8)
             await wait_all_tasks_blocked()
         (collected,) = received(channel)
         assert isinstance(collected, MemberEvents)
         assert [member.name for member in collected.members] == ["a", "b", "c", "d"]
-        events.hear(joined("e"))
+        events.publish(joined("e"))
         mock_clock.jump(1.0)
-        events.hear(user_event("late"))  # the collected ones come first, also before the task runs
+        events.publish(user_event("late"))  # the collected ones come first, also before the task runs
         assert [type(event) for event in received(channel)] == [MemberEvents, UserEventReceived]
 
 
@@ -94,7 +94,7 @@ async def test_a_slow_subscriber_loses_events_and_the_log_has_a_few_warnings(log
     events = delivery(log)
     with events.subscribe("the slow one", ALL, buffer=1) as slow, events.subscribe("the quick one", ALL) as quick:
         for number in range(BUFFER + 5):
-            events.hear(user_event(f"{number}"))
+            events.publish(user_event(f"{number}"))
             assert received(quick) == [user_event(f"{number}")]
         assert received(slow) == [user_event("0")]
     assert events.dropped_count == BUFFER + 4
@@ -106,7 +106,7 @@ async def test_a_slow_subscriber_loses_events_and_the_log_has_a_few_warnings(log
 async def test_closing_delivers_the_collected_events_and_ends_the_channels(log: io.StringIO) -> None:
     events = delivery(log, 3.0, 1.0)
     with events.subscribe("test", ALL) as channel:
-        events.hear(joined("a"))
+        events.publish(joined("a"))
         events.close()
         assert [type(event) async for event in channel] == [MemberEvents]
     with events.subscribe("late", ALL) as late:

@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 import trio
 
-from moot.agent.keyring import PoolKeys, ask_repeatedly
+from moot.agent.keyring import PoolKeys
 from moot.gossip.config import WireConfig
 from moot.gossip.errors import CommandError, ConfigError, NameTaken
 from moot.gossip.net import Node
@@ -159,9 +159,9 @@ async def test_keys_are_changed_on_all_nodes_and_saved(tmp_path: Path) -> None:
     ) as pool:
         await join_all(pool)
         for name, operation, key in (("a", "install", NEW), ("b", "use", NEW), ("c", "remove", KEY)):
-            report = await ask_repeatedly(pool[name], operation, key)
+            report = await PoolKeys(pool[name]).ask(operation, key)
             assert (report.error, sorted(report.answers), report.silent) == ("", ["a", "b", "c"], ())
-        listed = await ask_repeatedly(pool["a"], "list")
+        listed = await PoolKeys(pool["a"]).ask("list")
         assert {(*answer.keys, answer.primary) for answer in listed.answers.values()} == {(text(NEW), text(NEW))}
     for path in files.values():
         assert json.loads(path.read_text()) == [text(NEW)]

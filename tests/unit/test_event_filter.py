@@ -26,5 +26,5 @@ def test_a_filter_matches_kinds_and_names(text: str, matched: list[tuple[str, st
     "text", ["bogus", "user,", ",", " user", "User", "member-join:x", "*:x", "member", "query:a,frob:b"]
 )
 def test_other_texts_are_refused(text: str) -> None:
-    with pytest.raises(ValueError, match="is no event filter"):
+    with pytest.raises(ValueError, match="is not an event filter"):
         parse_filter(text)
