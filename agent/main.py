@@ -1,4 +1,4 @@
-"""The `moot` command. It imports a command when that runs, so that `moot members` loads neither trio nor the engine.
+"""The `moot` command. Subcommands are imported on demand, so that `moot members` loads neither trio nor the engine.
 
 Exit codes: 0 success, 1 failure, 2 wrong usage, 130 interrupted with Ctrl-C.
 """
@@ -9,89 +9,69 @@ import io
 import os
 import sys
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, NoReturn
+from typing import NoReturn
 
 import click
 
 from moot import __version__
 from moot.gossip.errors import GossipError
 
-if TYPE_CHECKING:
-    from click.shell_completion import CompletionItem
-
 INTERRUPTED = 130
 
 COMMANDS: dict[str, tuple[str, str]] = {
-    "agent": ("agent.agent", "Run an agent."),
-    "members": ("members.members", "List the members of the pool."),
-    "why": ("why.why", "Find out what is wrong with the pool, and which command helps."),
-    "view": ("members.view", "Show what one agent knows about each member."),
-    "events": ("events.events", "Follow what happens in the pool."),
-    "monitor": ("events.monitor", "Follow the log of an agent."),
-    "join": ("join_leave.join", "Make an agent join a pool."),
-    "leave": ("join_leave.leave", "Make an agent leave its pool and exit."),
-    "force-leave": ("join_leave.force_leave", "Mark failed members as left."),
-    "info": ("members.info", "Show the addresses, state and counters of an agent."),
-    "event": ("events.event", "Send a user event to the pool."),
-    "query": ("events.query", "Send a query to the pool, and print the responses."),
-    "keys": ("keys.keys", "List and change the encryption keys of the pool."),
-    "keygen": ("keys.keygen", "Generate an encryption key."),
-    "rtt": ("members.rtt", "Estimate the round-trip time between two members."),
-    "tags": ("members.tags", "Show or change the tags of an agent."),
-    "config": ("agent.config", "Check and show the configuration of an agent."),
-    "cluster": ("cluster.command", "Run a cluster of agents on this machine."),
-    "chaos": ("chaos.command", "Cause faults in a running cluster, and repair them."),
-    "lab": ("lab.command", "Run scenarios on real or simulated agents, and search for failing runs."),
-    "ui": ("ui.command", "Show a running cluster or a recorded run in the browser."),
-    "demo": ("demo.command", "Watch how a pool forms, loses a member, and agrees about it."),
+    "agent": ("agent", "Run an agent."),
+    "members": ("members", "List the members of the pool."),
+    "why": ("why", "Find out what is wrong with the pool, and which command helps."),
+    "view": ("members", "Show what one agent knows about each member."),
+    "events": ("events", "Follow what happens in the pool."),
+    "monitor": ("events", "Follow the log of an agent."),
+    "join": ("members", "Make an agent join a pool."),
+    "leave": ("members", "Make an agent leave its pool and exit."),
+    "force-leave": ("members", "Mark failed members as left."),
+    "info": ("members", "Show the addresses, state and counters of an agent."),
+    "event": ("events", "Send a user event to the pool."),
+    "query": ("events", "Send a query to the pool, and print the responses."),
+    "keys": ("keys", "List and change the encryption keys of the pool."),
+    "keygen": ("keys", "Generate an encryption key."),
+    "rtt": ("members", "Estimate the round-trip time between two members."),
+    "tags": ("members", "Show or change the tags of an agent."),
+    "config": ("agent", "Check and show the configuration of an agent."),
+    "cluster": ("cluster", "Run a cluster of agents on this machine."),
+    "chaos": ("chaos", "Inject faults into a running cluster, and repair them."),
+    "lab": ("lab", "Run chaos tests on real or simulated agents."),
+    "ui": ("ui", "Show a running cluster or a recorded run in the browser."),
+    "demo": ("demo", "Watch how a pool forms, loses a member, and agrees about it."),
 }
-"""For each command, its place in `moot.agent.commands` and a line of help."""
+"""For each command, its module in `moot.agent.commands` and a line of help."""
 
 
 class LazyGroup(click.Group):
-    """The commands of the table above."""
+    """A group with placeholders for help and completion. It imports only the command that runs."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:
-        return list(COMMANDS)
-
-    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        if cmd_name not in COMMANDS:
-            return None
-        module, _, name = COMMANDS[cmd_name][0].partition(".")
-        gc.disable()  # imports create objects that stay, and hardly any garbage
-        try:
-            command: click.Command = getattr(importlib.import_module(f"moot.agent.commands.{module}"), name)
-        finally:
-            gc.enable()
-        return command
+        return list(self.commands)  # unsorted
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
-        try:
-            return super().resolve_command(ctx, args)
-        except click.UsageError as error:
-            from difflib import get_close_matches
+        name, _, rest = super().resolve_command(ctx, args)
+        return name, load_command(name) if name else None, rest
 
-            close = get_close_matches(args[0], COMMANDS, n=1)
-            hint = f" Did you mean {close[0]}?" if close else ""
-            raise click.UsageError(f"{error.format_message()}{hint}", ctx) from None
 
-    def shell_complete(self, ctx: click.Context, incomplete: str) -> "list[CompletionItem]":
-        from click.shell_completion import CompletionItem
-
-        found = [
-            CompletionItem(name, help=line) for name, (_, line) in COMMANDS.items() if name.startswith(incomplete)
-        ]
-        return [*found, *click.Command.shell_complete(self, ctx, incomplete)]
-
-    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        with formatter.section("Commands"):
-            formatter.write_dl([(name, line) for name, (_, line) in COMMANDS.items()])
+def load_command(name: str) -> click.Command:
+    """Import one of COMMANDS."""
+    gc.disable()  # imports create many objects, but hardly any garbage
+    try:
+        module = importlib.import_module(f"moot.agent.commands.{COMMANDS[name][0]}")
+    finally:
+        gc.enable()
+    command: click.Command = getattr(module, name.replace("-", "_"))
+    return command
 
 
 @click.group(
     cls=LazyGroup,
+    commands=[click.Command(name, short_help=summary) for name, (_, summary) in COMMANDS.items()],
     context_settings={
         "help_option_names": ["-h", "--help"],
         "max_content_width": 100,
@@ -106,7 +86,7 @@ def cli() -> None:
 
     Commands that ask an agent take its HTTP address from --address URL, MOOT_ADDR, NOMAD_ADDR or the running local
     cluster; the default is http://127.0.0.1:4646. MOOT_TOKEN is the access token. NOMAD_CACERT and the other
-    variables for TLS are those of Nomad.
+    TLS variables work as in Nomad.
     """
 
 
@@ -140,7 +120,7 @@ def run(arguments: Sequence[str] | None = None) -> int:
     except GossipError as error:
         return _fail(str(error))
     except OSError as error:
-        if sys.stdout is not None:  # or else Python tries to write the rest of the output when it exits
+        if sys.stdout is not None:  # otherwise Python tries to write the rest of the output when it exits
             os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         if isinstance(error, BrokenPipeError):  # as with `| head`
             return 1

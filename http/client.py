@@ -63,16 +63,12 @@ class Unreachable(ApiError):
         super().__init__(0, "", f"no agent answers at {url} ({why}). {advice}")
 
 
-class KeysRefused(ApiError):
-    """A key operation would cut members off, and was not done.
+class KeyChangeRefused(ApiError):
+    """A key operation would cut members off. `details` has `error`, `blockers` (name, status, reason) and `hints`."""
 
-    `blockers` have `name`, `status` and `reason`; `hints` say how to go on.
-    """
-
-    def __init__(self, response: Mapping[str, Any], body: str) -> None:
-        super().__init__(409, body, str(response.get("error", "refused")))
-        self.blockers: list[dict[str, str]] = list(response.get("blockers", ()))
-        self.hints: list[str] = list(response.get("hints", ()))
+    def __init__(self, details: Mapping[str, Any]) -> None:
+        super().__init__(409, json.dumps(details), str(details.get("error", "refused")))
+        self.details: dict[str, Any] = {"hints": [], **details}
 
 
 class ApiClient:
@@ -189,14 +185,9 @@ class ApiClient:
         return self.call("GET", "/v1/moot/keys", {"show": int(show)}, KEYS_TIMEOUT)
 
     def change_keys(self, operation: str, key: str, *, force: bool = False) -> dict[str, Any]:
-        """`operation` is install, use or remove, `key` base64 or an id. Raises KeysRefused."""
-        try:
-            body = {"key": key, "force": force}
-            return self.call("PUT", f"/v1/moot/keys/{operation}", timeout=KEYS_TIMEOUT, body=body)
-        except ApiError as error:
-            if error.status != 409:
-                raise
-            raise KeysRefused(self._parsed(error.body.encode()), error.body) from None
+        """`operation` is install, use or remove, `key` base64 or an id. Raises KeyChangeRefused."""
+        body = {"key": key, "force": force}
+        return self.call("PUT", f"/v1/moot/keys/{operation}", timeout=KEYS_TIMEOUT, body=body)
 
     def request(
         self, method: str, path: str, query: Query = (), timeout: float | None = None, body: object = None
@@ -253,6 +244,8 @@ class ApiClient:
 
     def _error(self, path: str, response: "ClientResponse") -> ApiError:
         status, words = response.status, response.read().decode("utf-8", "replace")
+        if status == 409 and path.startswith("/v1/moot/keys/"):
+            return KeyChangeRefused(self._parsed(words.encode()))
         text = f"{words.strip() or response.phrase} (HTTP {status})"
         if status == 400 and words.startswith("Client sent an HTTP request to an HTTPS server"):
             text = f"the agent at {self.url} speaks TLS: name it as https://"

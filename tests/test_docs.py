@@ -23,7 +23,7 @@ from moot.agent.commands.agent import AgentCommand
 from moot.agent.config import KEYS, OPTIONS, RELOADABLE
 from moot.agent.config.files import load
 from moot.agent.config.values import allowed
-from moot.agent.main import cli
+from moot.agent.main import COMMANDS, cli, load_command
 from moot.http.agent_api import LEADER_TIMEOUT
 from moot.http.api import build_app
 from moot.http.app import Route
@@ -40,6 +40,7 @@ CODE = [path for folder in ("agent", "gossip", "http") for path in (ROOT / folde
 FENCED = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 SPAN = re.compile(r"(`+)(.+?)\1")
 LINK = re.compile(r"\]\(([^)\s]+)\)")
+MOOT = click.Group(params=cli.params, commands={name: load_command(name) for name in COMMANDS})
 INVOKED = re.compile(r"(?<![\w./-])(?<!# )moot ([^|;&>)#`\"…]+)")
 PATH = re.compile(r"/(?:v1|ui)/[\w/-]*(?:\.json)?")
 FILE = re.compile(r"(?<![\w./-])(?:agent|gossip|http|bench|tests|docs|src)/[\w./*-]+")
@@ -96,12 +97,12 @@ class Invocation:
 
 def invocations(snippet: str) -> Iterator[Invocation]:
     """Every `moot …` of a snippet. Raises AssertionError for a command that does not exist."""
-    context = click.Context(cli)
+    context = click.Context(MOOT)
     for found in INVOKED.finditer(snippet):
         words = found[1].replace("[", "").replace("]", "").split()
         if not words or words[0].isupper():  # a placeholder, such as COMMAND
             continue
-        command: click.Command = cli
+        command: click.Command = MOOT
         name = "moot"
         while isinstance(command, click.Group) and words and not words[0].startswith("-"):
             word = words.pop(0)
@@ -145,7 +146,7 @@ def test_every_command_and_flag_that_is_named_exists(page: Path) -> None:
 
 @every_page
 def test_every_flag_that_stands_alone_is_one_of_some_command(page: Path) -> None:
-    known = {"--version", *(name for _, command in all_commands(cli) for name in flags(command))}
+    known = {"--version", *(name for _, command in all_commands(MOOT) for name in flags(command))}
     named = {span.split()[0].partition("=")[0] for span in spans(page.read_text()) if span.startswith("--")}
     assert named <= known
 

@@ -1,13 +1,12 @@
-"""`moot cluster`: start a local cluster, look at it, and end it."""
+"""`moot cluster`: start a local cluster, inspect it, and end it."""
 
-import base64
 import contextlib
 import os
-import secrets
 import signal
 import sys
 import time
 import webbrowser
+from collections import deque
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Literal, NoReturn
@@ -26,47 +25,50 @@ from moot.agent.cluster.model import (
     ClusterError,
     ClusterStatus,
 )
-from moot.agent.commands.cluster_tables import described, matrix, statuses, table
+from moot.agent.commands.cluster_tables import majority, matrix, status_json, table
 from moot.agent.commands.console import (
     STOPPING,
-    Command,
     Interrupted,
+    echo,
     exit_on_signal,
     json_option,
     pairs_of,
+    parsed_by,
     print_json,
     print_table,
+    usage_errors,
 )
+from moot.agent.commands.keys import new_key
 from moot.gossip import text
 from moot.gossip.errors import ConfigError
 from moot.gossip.faults.selectors import select
 
 IGNORED_BY_PYTHON = (signal.SIGPIPE, signal.SIGXFSZ)
-LOOK_INTERVAL = 1.0
-"""Seconds between two looks at a cluster that is shown."""
+POLL_INTERVAL = 1.0
+"""Seconds between status requests while a command watches a cluster."""
 
 
-def _checked_name(_ctx: click.Context, _param: click.Parameter, value: str | None) -> str | None:
-    try:
-        if value is not None:
-            check_name(value)
-    except ConfigError as error:
-        raise click.BadParameter(str(error)) from None
+@parsed_by
+def _cluster_name(value: str) -> str:
+    check_name(value)
     return value
 
 
-def name_option(command: Command) -> Command:
-    """`--name`, for commands about a running cluster."""
-    text = "The cluster; needed only if several are running."
-    return click.option("--name", callback=_checked_name, help=text, shell_complete=_complete_cluster)(command)
+def _complete_cluster(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
+    return [name for name in running_clusters() if name.startswith(incomplete)]
 
 
-def _complete_cluster(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[CompletionItem]:
-    return [CompletionItem(name) for name in running_clusters() if name.startswith(incomplete)]
+name_option = click.option(
+    "--name",
+    metavar="NAME",
+    type=_cluster_name,
+    shell_complete=_complete_cluster,
+    help="The cluster, if several are running.",
+)
 
 
 def complete_agent(ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[CompletionItem]:
-    """Names of a cluster's agents for the shell."""
+    """Complete the name of an agent of the cluster."""
     with contextlib.suppress(ConfigError, ClusterError):
         agents = find(ctx.params.get("name")).status().agents
         return [CompletionItem(agent.name, help=agent.state) for agent in agents if agent.name.startswith(incomplete)]
@@ -84,19 +86,21 @@ def _size_or_file(_ctx: click.Context, _param: click.Parameter, value: str) -> i
 
 
 @click.group("cluster")
-def command() -> None:
+def cluster() -> None:
     """Run N real agents on this machine, each with a loopback address of its own."""
 
 
-@command.command("up")
+@cluster.command("up")
 @click.argument(
     "size",
     metavar="N|FILE",
     callback=_size_or_file,
     shell_complete=lambda ctx, param, incomplete: [CompletionItem(incomplete, type="file")],
 )
-@click.option("--name", default="moot", show_default=True, callback=_checked_name, help="Several clusters may run.")
-@click.option("--profile", type=click.Choice(["lan", "wan", "local"]), help="Timing.  [default: local]")
+@click.option(
+    "--name", default="moot", show_default=True, metavar="NAME", type=_cluster_name, help="The cluster's name."
+)
+@click.option("--profile", type=click.Choice(["lan", "wan", "local"]), help="Protocol timing.  [default: local]")
 @click.option(
     "--pool",
     type=click.Choice(["nomad", "serf"]),
@@ -107,14 +111,14 @@ def command() -> None:
     type=click.IntRange(0, SERF_AGENTS_MAX),
     default=0,
     metavar="K",
-    help="Add K real serf agents, if `serf` is installed.",
+    help="Add K real serf agents.",
 )
 @click.option(
     "--clients",
     type=click.IntRange(0, CLIENTS_MAX),
     default=0,
     metavar="K",
-    help="Add K agents that are only clients.",
+    help="Add K client agents.",
 )
 @click.option("--encrypt", is_flag=True, help="Create a key, and encrypt all gossip with it.")
 @click.option("--label", default="", help="The label of all messages.")
@@ -124,13 +128,13 @@ def command() -> None:
 @click.option(
     "--base-port",
     type=click.IntRange(1024, 65000),
-    help="Use only 127.0.0.1, with three ports for each agent from here on.",
+    help="Use only 127.0.0.1, with ports from this one up.",
 )
 @click.option(
     "--timeout",
     type=click.FloatRange(min=0.1),
     metavar="SECONDS",
-    help="End everything if the agents do not agree by then.  [default: 30, and 1 for each agent]",
+    help="Give up if the agents do not agree in time.  [default: 30 + N]",
 )
 @click.option("--open", "in_browser", is_flag=True, help="Open the live page in the browser.")
 @click.option("--detach", is_flag=True, help="Return when the cluster is ready. `moot cluster down` ends it.")
@@ -138,22 +142,21 @@ def command() -> None:
 def up(timeout: float | None, in_browser: bool, detach: bool, as_json: bool, **options: Any) -> None:
     """Start N agents, and report changes until Ctrl-C ends them.
 
-    FILE is a scenario, or any TOML file with a table [cluster] like that of a scenario (docs/lab.md).
+    FILE is a scenario, or any TOML file with a [cluster] table like that of a scenario (docs/lab.md).
 
-    The exit code is 1 if the cluster does not become ready, and 128 and its number if a signal arrives before that.
+    The exit code is 1 if the cluster does not become ready, or 128 + the signal number if the start is interrupted.
     """
     with exit_on_signal("the cluster has ended"), Cluster.start(_config(**options)) as cluster:
-        took = _await_ready(cluster, timeout, quiet=as_json)
+        elapsed = _await_ready(cluster, timeout, quiet=as_json)
         status = cluster.status()
         agents = text.count(len(status.agents), "agent")
         try:
             if as_json:
-                print_json(described(status) | {"ready_seconds": round(took, 3), "page": cluster.page()})
+                print_json(status_json(status) | {"ready_seconds": round(elapsed, 3), "page": cluster.page()})
             else:
-                click.echo(f"cluster {cluster.name} is ready: {agents}, {took:.1f} s")
+                click.echo(f"cluster {cluster.name} is ready: {agents}, {elapsed:.1f} s")
                 print_table(*table(status))
                 click.echo(f"live page: {cluster.page()}")
-            sys.stdout.flush()
             if in_browser:
                 webbrowser.open(cluster.page())
             if detach:
@@ -164,41 +167,41 @@ def up(timeout: float | None, in_browser: bool, detach: bool, as_json: bool, **o
             click.echo(f"ending {agents}", err=True)
 
 
-ATTACHED = [option for option in up.params if option.name not in ("in_browser", "detach", "as_json")]
-
-
-@command.command("run", params=ATTACHED)
-@click.argument("words", metavar="-- COMMAND...", nargs=-1, required=True)
-def run(timeout: float | None, words: tuple[str, ...], **options: Any) -> None:
+@cluster.command(
+    "run", params=[param for param in up.params if param.name not in ("in_browser", "detach", "as_json")]
+)
+@click.argument("command", metavar="-- COMMAND...", nargs=-1, required=True)
+def run(timeout: float | None, command: tuple[str, ...], **options: Any) -> int:
     """Start a cluster, run COMMAND, and end the cluster. The exit code is that of COMMAND.
 
     COMMAND finds the address of the first agent in NOMAD_ADDR and MOOT_ADDR. Messages about the cluster go to
     stderr. SIGINT, SIGTERM and SIGHUP are passed on to COMMAND.
 
-    The exit code is 128 and its number when a signal ended COMMAND, 127 when COMMAND does not exist, 126 when it
+    The exit code is 128 + the signal number when a signal ended COMMAND, 127 when COMMAND does not exist, 126 when it
     cannot be executed, and 1 when the cluster does not become ready.
     """
     with exit_on_signal("the cluster has ended"), Cluster.start(_config(**options)) as cluster:
-        took = _await_ready(cluster, timeout, quiet=False)
+        elapsed = _await_ready(cluster, timeout, quiet=False)
         status = cluster.status()
         agents = text.count(len(status.agents), "agent")
-        click.echo(f"cluster {cluster.name} is ready: {agents}, {took:.1f} s", err=True)
-        code = exit_code_of(words, _variables(status.agents[0]))
-    raise click.exceptions.Exit(code)
+        click.echo(f"cluster {cluster.name} is ready: {agents}, {elapsed:.1f} s", err=True)
+        return exit_code_of(command, _variables(status.agents[0]))
 
 
-def exit_code_of(words: tuple[str, ...], variables: Mapping[str, str]) -> int:
+def exit_code_of(command: tuple[str, ...], variables: Mapping[str, str]) -> int:
     """Run a command to its end, pass signals on to it, and return its exit code as shells do.
 
-    No other thread may run: it could take the signals. They stay blocked, so that none interrupts the end of the
+    No other thread may run: it could receive the signals. They stay blocked, so that none interrupts the end of the
     cluster.
     """
     watched = {*STOPPING, signal.SIGCHLD}
     before = signal.pthread_sigmask(signal.SIG_BLOCK, watched)
     try:
-        pid = os.posix_spawnp(words[0], words, os.environ | variables, setsigmask=before, setsigdef=IGNORED_BY_PYTHON)
+        pid = os.posix_spawnp(
+            command[0], command, os.environ | variables, setsigmask=before, setsigdef=IGNORED_BY_PYTHON
+        )
     except OSError as error:
-        click.echo(f"moot: {words[0]} cannot be started: {error.strerror}", err=True)
+        click.echo(f"moot: {command[0]} cannot be started: {error.strerror}", err=True)
         return 127 if isinstance(error, FileNotFoundError) else 126
     while True:
         received = signal.sigwaitinfo(watched)
@@ -217,11 +220,11 @@ def _config(
     profile: Literal["lan", "wan", "local"] | None,
     pool: Literal["nomad", "serf"] | None,
     with_serf: int,
-    clients: int,
     encrypt: bool,
+    base_port: int | None,
+    clients: int,
     label: str,
     tags: dict[str, str],
-    base_port: int | None,
 ) -> ClusterConfig:
     """The cluster that the options describe. Raises BadParameter."""
     if isinstance(size, Path):
@@ -230,7 +233,7 @@ def _config(
         for option in [option for option, value in given.items() if value]:
             raise click.BadParameter(f"the file {size} decides this", param_hint=f"'{option}'")
     else:
-        keys = [base64.b64encode(secrets.token_bytes(32)).decode()] if encrypt else []
+        keys = [new_key()] if encrypt else []
         pool = pool or ("serf" if with_serf else "nomad")
         config = ClusterConfig(
             size=size + with_serf, serf=with_serf, name=name, profile=profile or "local", pool=pool, keys=keys
@@ -248,10 +251,8 @@ def _config_of_file(file: Path, name: str) -> ClusterConfig:
     from moot.agent.lab.processes import config_of
     from moot.agent.scenario import load_cluster
 
-    try:
+    with usage_errors():
         config = config_of(load_cluster(library.text(str(file)), str(file)), name)
-    except ConfigError as error:
-        raise click.BadParameter(str(error)) from None
     if config.size > AGENTS_MAX:
         raise click.BadParameter(f"{file}: cluster.size: must be at most {AGENTS_MAX}")
     return config
@@ -263,81 +264,81 @@ def _await_ready(cluster: Cluster, timeout: float | None, *, quiet: bool) -> flo
     cluster.start_agents()
     size = len(cluster.status().members)
     within = timeout or 30.0 + size
-    live = sys.stderr.isatty() and not quiet
+    show_progress = sys.stderr.isatty() and not quiet
     while cluster.wait("agreed", 0.2, starting=True) is None:
-        counts = [sum(each == "alive" for each in view.values()) for view in cluster.status().views.values()]
-        if live:
+        counts = [sum(seen_as == "alive" for seen_as in view.values()) for view in cluster.status().views.values()]
+        if show_progress:
             click.echo(f"\r{counts.count(size)} of {size} agents see all others ", nl=False, err=True)
         if time.monotonic() - began > within:
             raise ClusterError(f"the agents do not agree after {within:g} s; they see {counts} members alive")
-    if live:
+    if show_progress:
         click.echo("\r" + " " * 40 + "\r", nl=False, err=True)
     return time.monotonic() - began
 
 
 def _report_changes(cluster: Cluster, *, quiet: bool) -> NoReturn:
     """Print a line for each member whose status changes, until a signal arrives."""
-    before = statuses(cluster.status())
+    before = majority(cluster.status())
     while True:
-        time.sleep(LOOK_INTERVAL)
-        now = statuses(cluster.status())
-        for name, status in now.items():
-            if before.get(name) != status and not quiet:
-                click.echo(f"{time.strftime('%T')} {text.printable(name)}: {status}")
-        sys.stdout.flush()
+        time.sleep(POLL_INTERVAL)
+        status = cluster.status()
+        now = majority(status)
+        for name, (seen_as, observers) in now.items():
+            if before.get(name) != now[name] and not quiet:
+                echo(f"{time.strftime('%T')} {name}: {seen_as} (seen by {observers} of {len(status.views)})")
         before = now
 
 
-@command.command("status")
+@cluster.command("status")
 @name_option
 @json_option
 def status(name: str | None, as_json: bool) -> None:
     """Show the running clusters: their agents, addresses and faults."""
-    found = [find(each).status() for each in ([name] if name else running_clusters())]
+    statuses = [find(chosen).status() for chosen in ([name] if name else running_clusters())]
     if as_json:
-        print_json([described(each) for each in found])
-    elif not found:
+        print_json([status_json(status) for status in statuses])
+        return
+    if not statuses:
         click.echo("no cluster is running; `moot cluster up 3` starts one")
-    for each in found if not as_json else ():
-        running = sum(agent.state != "ended" for agent in each.agents)
-        secret = "encrypted" if each.encrypted else "not encrypted"
-        agents = f"{running} of {text.count(len(each.agents), 'agent')} running"
-        click.echo(f"cluster {each.name}: {agents}, {each.pool} pool, {each.profile} profile, {secret}")
-        print_table(*table(each))
-        _print_faults(each)
+    for status in statuses:
+        running = sum(agent.state != "ended" for agent in status.agents)
+        encryption = "encrypted" if status.encrypted else "not encrypted"
+        agents = f"{running} of {text.count(len(status.agents), 'agent')} running"
+        click.echo(f"cluster {status.name}: {agents}, {status.pool} pool, {status.profile} profile, {encryption}")
+        print_table(*table(status))
+        _print_faults(status)
 
 
-def _print_faults(found: ClusterStatus) -> None:
-    if found.faults:
-        click.echo(f"faults: {text.printable('; '.join(found.faults))}")
+def _print_faults(status: ClusterStatus) -> None:
+    if status.faults:
+        echo(f"faults: {'; '.join(status.faults)}")
 
 
-@command.command("views")
+@cluster.command("views")
 @name_option
-@click.option("--watch", is_flag=True, help="Print them again whenever they change, until Ctrl-C.")
+@click.option("--watch", is_flag=True, help="Print the views again whenever they change, until Ctrl-C.")
 @json_option
 def views(name: str | None, watch: bool, as_json: bool) -> None:
-    """Show which agent sees which member as what. A row is an agent, a column a member.
+    """Show each agent's view of each member. A row is an agent, a column a member.
 
     Agents with the same view form a group. If there is more than one group, the pool disagrees.
     """
     cluster, before = find(name), ""
     while True:
-        found = cluster.status()
-        now = "\n".join(matrix(found))
+        status = cluster.status()
+        now = "\n".join(matrix(status))
         if as_json:
-            print_json(described(found))
+            print_json(status_json(status))
         elif now != before:
             click.echo(f"{time.strftime('%T')}\n{now}" if watch else now)
-            _print_faults(found)
-        sys.stdout.flush()
+            _print_faults(status)
         if not watch:
             return
         before = now
-        time.sleep(LOOK_INTERVAL)
+        time.sleep(POLL_INTERVAL)
 
 
-@command.command("add")
+@cluster.command("add")
 @click.argument("count", type=click.IntRange(1, 100), metavar="[N]", default=1)
 @click.option("--serf", is_flag=True, help="Add real serf agents.")
 @name_option
@@ -354,40 +355,36 @@ def add(count: int, serf: bool, name: str | None, as_json: bool) -> None:
         click.echo(f"cluster {cluster.name}: added {agent.name}, {agent.gossip}")
 
 
-@command.command("logs")
+@cluster.command("logs")
 @click.argument("members", metavar="[MEMBERS]", default="all", shell_complete=complete_agent)
-@click.option("-f", "--follow", is_flag=True, help="Go on with new lines, until Ctrl-C.")
-@click.option("-n", "--lines", type=click.IntRange(0, 10_000), default=20, show_default=True, help="Lines of each.")
+@click.option("-f", "--follow", is_flag=True, help="Follow the logs until Ctrl-C.")
+@click.option("-n", "--lines", type=click.IntRange(0, 10_000), default=20, show_default=True, help="Lines per log.")
 @name_option
 def logs(members: str, follow: bool, lines: int, name: str | None) -> None:
     """Show the logs of agents. MEMBERS is a name, a number, 1-3, a pattern, or a list of these."""
     status = find(name).status()
-    try:
+    with usage_errors():
         chosen = select(members, [agent.name for agent in status.agents])
-    except ConfigError as error:
-        raise click.BadParameter(str(error)) from None
     files = {agent: (Path(status.directory) / f"{agent}.log").open(errors="replace") for agent in chosen}
-
-    def show(agent: str, found: list[str]) -> None:
-        for line in found:
-            prefix = f"{text.printable(agent)}: " if len(chosen) > 1 else ""
-            click.echo(prefix + text.printable(line.rstrip("\n")))
-
-    for agent, file in files.items():
-        show(agent, file.readlines()[-lines:] if lines else [])
-    while follow:
-        time.sleep(LOOK_INTERVAL / 5)
+    limit: int | None = lines
+    while True:
         for agent, file in files.items():
-            show(agent, file.readlines())
+            prefix = f"{agent}: " if len(chosen) > 1 else ""
+            for line in deque(file, maxlen=limit):
+                echo(prefix + line.rstrip("\n"))
+        if not follow:
+            return
+        limit = None
+        time.sleep(POLL_INTERVAL / 5)
 
 
-@command.command("save")
+@cluster.command("save")
 @click.argument("file", type=click.Path(dir_okay=False, writable=True, path_type=Path))
 @name_option
 def save(file: Path, name: str | None) -> None:
-    """Save what was done to a cluster in FILE.
+    """Save a cluster's operations or history to FILE.
 
-    FILE.toml becomes a scenario, which `moot lab run` plays again. FILE.jsonl becomes a history, which
+    FILE.toml becomes a scenario, which `moot lab run` replays. FILE.jsonl becomes a history, which
     `moot lab judge` and the live page read.
     """
     cluster = find(name)
@@ -406,12 +403,12 @@ def _variables(agent: ClusterAgent) -> dict[str, str]:
     return {"NOMAD_ADDR": agent.url, "MOOT_ADDR": agent.url}
 
 
-@command.command("env")
+@cluster.command("env")
 @name_option
 def env(name: str | None) -> None:
     """Print a shell command that sets NOMAD_ADDR and MOOT_ADDR.
 
-    They lead to the first running agent. Use it in sh, bash or zsh: eval "$(moot cluster env)"
+    They point to the first running agent. Use it in sh, bash or zsh: eval "$(moot cluster env)"
     """
     cluster = find(name)
     agent = next((agent for agent in cluster.status().members if agent.url and agent.state == "running"), None)
@@ -420,7 +417,7 @@ def env(name: str | None) -> None:
     click.echo(f"export {' '.join(f'{key}={value}' for key, value in _variables(agent).items())}")
 
 
-@command.command("down")
+@cluster.command("down")
 @name_option
 @click.option("--all", "everything", is_flag=True, help="End all clusters.")
 @json_option

@@ -1,4 +1,4 @@
-"""Tables and JSON about a cluster."""
+"""The output of `moot cluster status` and `views`: tables and JSON."""
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
@@ -15,12 +15,12 @@ HEAD = ["Name", "Status", "Seen by", "Gossip", "HTTP", "Pid"]
 SYMBOLS = {"alive": "+", "suspect": "s", "leaving": "<", "left": "-", "failed": "x"}
 LEGEND = "+ alive   s suspect   < leaving   - left   x failed   . unknown"
 SPACED_MAX = 30
-"""Members whose columns have a space between them. Of more, the columns stand together, to fit a terminal."""
+"""With more members, the matrix has no spaces between its columns, so that it fits a terminal."""
 NAMES_MAX = 5
-"""Agents that are listed by name. Of more, the numbers are shown."""
+"""Larger groups list their agents by number instead of by name."""
 
 
-def described(status: ClusterStatus) -> dict[str, Any]:
+def status_json(status: ClusterStatus) -> dict[str, Any]:
     """A cluster for `--json`: its agents, each with its view, and the groups of agents with equal views."""
     return {
         "cluster": status.name,
@@ -46,30 +46,28 @@ def described(status: ClusterStatus) -> dict[str, Any]:
     }
 
 
-def statuses(status: ClusterStatus) -> dict[str, str]:
-    """By member: the status in most views, and how many agents see it so."""
-    seen = {name: Counter(view.get(name, "unknown") for view in status.views.values()) for name in _subjects(status)}
-    found = {}
-    for name, counts in seen.items():
-        most, number = counts.most_common(1)[0] if counts else ("unknown", 0)
-        found[name] = f"{most} (seen by {number} of {len(status.views)})"
-    return found
+def majority(status: ClusterStatus) -> dict[str, tuple[str, int]]:
+    """The most common status of each member, and the number of agents that see it."""
+    result = {}
+    for name in _subjects(status):
+        counts = Counter(view.get(name, "unknown") for view in status.views.values())
+        result[name] = counts.most_common(1)[0] if counts else ("unknown", 0)
+    return result
 
 
 def table(status: ClusterStatus) -> tuple[Sequence[str], list[list[str]]]:
-    """The head and the rows of a table with one row for each member or agent."""
+    """The head and the rows of a table of all members, clones and clients."""
     agents = {agent.name: agent for agent in status.agents}
-    rows = []
-    for name, words in statuses(status).items():
-        most, _, seen_by = words.removesuffix(")").partition(" (seen by ")
-        rows.append([name, most, seen_by.replace(" of ", "/"), *_place(agents.pop(name, None))])
-    others = agents.values()
-    return HEAD, rows + [
-        [each.name, "client" if each.kind == "client" else "clone", "", *_place(each)] for each in others
+    rows = [
+        [name, seen_as, f"{observers}/{len(status.views)}", *_process_cells(agents.pop(name, None))]
+        for name, (seen_as, observers) in majority(status).items()
     ]
+    for name, agent in agents.items():
+        rows.append([name, "client" if agent.kind == "client" else "clone", "", *_process_cells(agent)])
+    return HEAD, rows
 
 
-def _place(agent: ClusterAgent | None) -> list[str]:
+def _process_cells(agent: ClusterAgent | None) -> list[str]:
     if agent is None:
         return ["", "", ""]
     process = str(agent.pid) if agent.state == "running" else agent.state
@@ -77,7 +75,7 @@ def _place(agent: ClusterAgent | None) -> list[str]:
 
 
 def _subjects(status: ClusterStatus) -> list[str]:
-    """The members of the cluster, then others that they see. Clones are members that have an agent's name."""
+    """The cluster's members, then outside members that they see. A clone counts as the member that it copies."""
     own = [agent.name for agent in status.members if CLONE not in agent.name]
     others = {name for view in status.views.values() for name in view} - set(own)
     return own + sorted(others, key=natural)
@@ -99,8 +97,8 @@ def matrix(status: ClusterStatus) -> list[str]:
             continue
         lines.append(f"{name:<{label}} {gap.join(_cell(view.get(subject, '')) for subject in subjects)}")
     known = {agent.name for agent in status.members}
-    strangers = [f"{number} {text.printable(name)}" for number, name in enumerate(subjects, 1) if name not in known]
-    return [*lines, *strangers, LEGEND, *_agreement(status)]
+    outsiders = [f"{number} {text.printable(name)}" for number, name in enumerate(subjects, 1) if name not in known]
+    return [*lines, *outsiders, LEGEND, *_agreement(status)]
 
 
 def _cell(status: str) -> str:
@@ -111,31 +109,31 @@ def _cell(status: str) -> str:
 def groups(status: ClusterStatus) -> list[list[str]]:
     """The agents with equal views; the largest group first.
 
-    An agent does not learn of members that had failed or left before it joined. This makes no other view.
+    An agent does not learn of members that had failed or left before it joined. That does not count as a difference.
     """
-    found: list[list[str]] = []
+    result: list[list[str]] = []
     for name, view in status.views.items():
-        group = next((names for names in found if _agree(status.views[names[0]], view)), None)
+        group = next((names for names in result if _agree(status.views[names[0]], view)), None)
         if group is None:
-            found.append([name])
+            result.append([name])
         else:
             group.append(name)
-    return sorted(found, key=len, reverse=True)
+    return sorted(result, key=len, reverse=True)
 
 
 def _agree(view: Mapping[str, str], other: Mapping[str, str]) -> bool:
-    differing = [{view.get(name), other.get(name)} for name in view.keys() | other.keys()]
-    return all(len(each) == 1 or each in ({None, "failed"}, {None, "left"}) for each in differing)
+    pairs = [{view.get(name), other.get(name)} for name in view.keys() | other.keys()]
+    return all(len(pair) == 1 or pair in ({None, "failed"}, {None, "left"}) for pair in pairs)
 
 
 def _agreement(status: ClusterStatus) -> list[str]:
-    found = groups(status)
-    if len(found) == 1:
-        return [f"all {text.count(len(found[0]), 'running agent')} agree"]
+    agreeing = groups(status)
+    if len(agreeing) == 1:
+        return [f"all {text.count(len(agreeing[0]), 'running agent')} agree"]
     numbers = {agent.name: number for number, agent in enumerate(status.members, 1)}
     lines = []
-    for number, names in enumerate(found, 1):
-        alive = sum(each == "alive" for each in status.views[names[0]].values())
-        who = ", ".join(names) if len(names) <= NAMES_MAX else numbered([numbers[name] for name in names])
-        lines.append(f"group {number}: {who}: {alive} alive")
+    for number, names in enumerate(agreeing, 1):
+        alive = sum(seen_as == "alive" for seen_as in status.views[names[0]].values())
+        agents = ", ".join(names) if len(names) <= NAMES_MAX else numbered([numbers[name] for name in names])
+        lines.append(f"group {number}: {agents}: {alive} alive")
     return lines

@@ -1,4 +1,4 @@
-"""Shared by the commands: the connection to an agent, names of members, input, tables and signals."""
+"""Helpers for all commands: common options, the agent's client, member names, output and signals."""
 
 import contextlib
 import json
@@ -6,12 +6,12 @@ import os
 import re
 import signal
 import sys
-import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from functools import wraps
 from shutil import get_terminal_size
 from textwrap import wrap
 from types import FrameType
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
@@ -19,48 +19,66 @@ from moot.agent.cluster.directory import running_clusters
 from moot.gossip.errors import ConfigError
 from moot.gossip.faults.selectors import natural
 from moot.gossip.text import printable
-from moot.http.client import ApiClient, ApiError, reason_of
+from moot.http.client import DEFAULT_URL, ApiClient, ApiError, reason_of
 
 if TYPE_CHECKING:
     import ssl
 
     from click.shell_completion import CompletionItem
 
-Command = TypeVar("Command", bound=Callable[..., object])
 Member = dict[str, Any]
-"""A member as /v1/agent/members has it."""
+"""An entry of /v1/agent/members."""
 
-DEFAULT_ADDRESS: Final = "http://127.0.0.1:4646"
 HINTS: Final = {
     403: ". Hint: the agent requires an access token; set MOOT_TOKEN",
-    501: ". Hint: this agent is a client, which is in no pool; ask one of its servers with --address",
+    501: ". Hint: this agent is a client, not a member of a pool; ask one of its servers with --address",
 }
-"""Advice by the status of an HTTP response."""
+"""Advice by HTTP status."""
 COLOURS: Final = {"alive": "green", "suspect": "yellow", "leaving": "yellow", "left": "bright_black", "failed": "red"}
 STOPPING: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
-
-def address_option(command: Command) -> Command:
-    """`--address URL`, for `connected`."""
-    return click.option("--address", metavar="URL", help="The agent to ask; see `moot --help`.")(command)
+address_option = click.option("--address", metavar="URL", help="The agent to ask; see `moot --help`.")
+json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 
 
-def json_option(command: Command) -> Command:
-    """`--json`, given to the command as `as_json`."""
-    return click.option("--json", "as_json", is_flag=True, help="Print JSON.")(command)
+def client_options(*, changes: bool = False) -> Callable[[Callable[..., None]], Callable[..., None]]:
+    """Add `--address` and `--json` to a command, which receives `client` (see `connected`) and `as_json`."""
+
+    def decorate(command: Callable[..., None]) -> Callable[..., None]:
+        @wraps(command)
+        def run(address: str | None, **options: object) -> None:
+            with connected(address, changes=changes) as client:
+                command(client=client, **options)
+
+        return address_option(json_option(run))
+
+    return decorate
+
+
+@contextlib.contextmanager
+def usage_errors(kind: type[click.UsageError] = click.UsageError) -> Iterator[None]:
+    """Report a ConfigError in the block as wrong usage, with exit code 2."""
+    try:
+        yield
+    except ConfigError as error:
+        raise kind(str(error)) from None
+
+
+def parsed_by(parse: Callable[[str], object]) -> Callable[[str], object]:
+    """Turn a parser that raises ConfigError into the `type` of an option."""
+    return usage_errors(click.BadParameter)(parse)
 
 
 @contextlib.contextmanager
 def connected(address: str | None, *, changes: bool = False) -> Iterator[ApiClient]:
-    """A client for an agent. Errors of the API end the command with a message.
+    """A client for an agent. API errors end the command with a message.
 
-    Before it `changes` an agent that `--address` does not name, the command prints which one that is.
+    Set `changes` if the command modifies the pool: an address that the user did not type is then printed first.
     """
-    place = ""
     if address is None:
-        address, place = find_agent()
-    if changes and place:
-        click.echo(f"agent: {address} ({place})", err=True)
+        address, source = find_agent()
+        if changes and source:
+            click.echo(f"agent: {address} ({source})", err=True)
     try:
         client = client_of(address, timeout=40.0)  # a join may take as long as a stream in the WAN profile
     except ValueError as error:
@@ -80,14 +98,12 @@ def find_agent() -> tuple[str, str]:
         from moot.agent.cluster.client import find  # loads msgspec
 
         if len(running) > 1:
-            names = ", ".join(running)
-            raise ConfigError(
-                f'several clusters are running; choose one by eval "$(moot cluster env --name {names})"'
-            )
+            advice = 'choose one with eval "$(moot cluster env --name NAME)"'
+            raise ConfigError(f"several clusters are running ({', '.join(running)}); {advice}")
         for agent in find().status().members:
             if agent.url and agent.state == "running":
                 return agent.url, f"cluster {running[0]}"
-    return DEFAULT_ADDRESS, ""
+    return DEFAULT_URL, ""
 
 
 def client_of(address: str, timeout: float, variables: Mapping[str, str] = os.environ) -> ApiClient:
@@ -99,7 +115,7 @@ def client_of(address: str, timeout: float, variables: Mapping[str, str] = os.en
 
 
 def tls_context(variables: Mapping[str, str]) -> "ssl.SSLContext":
-    """The settings for TLS of Nomad's command line. Raises ConfigError for files that cannot be used.
+    """A TLS context from Nomad's environment variables. Raises ConfigError for unusable files.
 
     Without NOMAD_CACERT and NOMAD_CAPATH (a folder of such files) the system's authorities are trusted.
     """
@@ -107,10 +123,10 @@ def tls_context(variables: Mapping[str, str]) -> "ssl.SSLContext":
 
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     if path := variables.get("NOMAD_CACERT"):
-        with _naming("NOMAD_CACERT", path):
+        with _file_errors("NOMAD_CACERT", path):
             context.load_verify_locations(path)
     elif path := variables.get("NOMAD_CAPATH"):
-        with _naming("NOMAD_CAPATH", path), os.scandir(path) as entries:
+        with _file_errors("NOMAD_CAPATH", path), os.scandir(path) as entries:
             for entry in filter(os.DirEntry.is_file, entries):
                 context.load_verify_locations(entry.path)
     else:
@@ -120,7 +136,7 @@ def tls_context(variables: Mapping[str, str]) -> "ssl.SSLContext":
         context.verify_mode = ssl.CERT_NONE
     certificate, key = variables.get("NOMAD_CLIENT_CERT"), variables.get("NOMAD_CLIENT_KEY")
     if certificate and key:
-        with _naming("NOMAD_CLIENT_CERT and NOMAD_CLIENT_KEY", f"{certificate} and {key}"):
+        with _file_errors("NOMAD_CLIENT_CERT and NOMAD_CLIENT_KEY", f"{certificate} and {key}"):
             context.load_cert_chain(certificate, key)
     elif certificate or key:
         raise ConfigError("NOMAD_CLIENT_CERT and NOMAD_CLIENT_KEY need each other")
@@ -128,7 +144,7 @@ def tls_context(variables: Mapping[str, str]) -> "ssl.SSLContext":
 
 
 @contextlib.contextmanager
-def _naming(variable: str, path: str) -> Iterator[None]:
+def _file_errors(variable: str, path: str) -> Iterator[None]:
     """Raise ConfigError with the variable and the path in place of OSError."""
     try:
         yield
@@ -138,15 +154,15 @@ def _naming(variable: str, path: str) -> Iterator[None]:
 
 def members_of(client: ApiClient) -> tuple[dict[str, Any], list[Member]]:
     """The agent that was asked (name, region, datacenter, address), and the members that it sees, sorted by name."""
-    answer = client.members()
+    response = client.members()
     try:
         observer = {
-            "name": answer["ServerName"],
-            "region": answer["ServerRegion"],
-            "datacenter": answer["ServerDC"],
+            "name": response["ServerName"],
+            "region": response["ServerRegion"],
+            "datacenter": response["ServerDC"],
             "address": client.url,
         }
-        return observer, sorted(answer["Members"], key=lambda member: natural(member["Name"]))
+        return observer, sorted(response["Members"], key=lambda member: natural(member["Name"]))
     except (KeyError, TypeError):
         raise click.ClickException(f"the server at {client.url} does not speak the agent's API") from None
 
@@ -158,26 +174,26 @@ def names_of(member: Mapping[str, Any]) -> list[str]:
 
 
 def full_names(client: ApiClient, names: Iterable[str]) -> list[str]:
-    """The full names of members. The region can be missing if only one member fits. Raises ClickException."""
+    """The full names of members. The region may be omitted from unambiguous names. Raises ClickException."""
     observer, members = members_of(client)
     return [full_name(observer["name"], members, name) for name in names]
 
 
 def full_name(observer: str, members: Collection[Mapping[str, Any]], name: str) -> str:
     """The full name of one of these members, which `observer` has listed. Raises ClickException."""
-    found = [member["Name"] for member in members if name in names_of(member)]
-    if name in found or len(found) == 1:
-        return name if name in found else str(found[0])
+    matches = [member["Name"] for member in members if name in names_of(member)]
+    if name in matches or len(matches) == 1:
+        return name if name in matches else str(matches[0])
     from difflib import get_close_matches
 
-    known = {each: member["Name"] for member in members for each in names_of(member)}
-    close = found or [known[each] for each in get_close_matches(name, known, n=1)]
+    known = {alias: member["Name"] for member in members for alias in names_of(member)}
+    close = matches or [known[alias] for alias in get_close_matches(name, known, n=1)]
     hint = f"did you mean {' or '.join(close)}?" if close else "`moot members` lists them"
     raise click.ClickException(printable(f"{observer} knows no member {name}; {hint}"))
 
 
 def complete_member(ctx: click.Context, _param: click.Parameter, incomplete: str) -> "list[CompletionItem]":
-    """Names of members for the shell, if an agent answers within a second."""
+    """Complete a member's name, if an agent responds within a second."""
     from click.shell_completion import CompletionItem
 
     with contextlib.suppress(ApiError, ConfigError, ValueError):
@@ -201,13 +217,13 @@ def input_of(text: str) -> bytes:
 
 def pairs_of(_ctx: click.Context, _param: click.Parameter, values: Iterable[str]) -> dict[str, str]:
     """The values of a repeatable option `KEY=VALUE`."""
-    found = {}
+    pairs = {}
     for text in values:
         key, equals, value = text.partition("=")
         if not (key and equals):
             raise click.BadParameter(f"{text!r} must be KEY=VALUE")
-        found[key] = value
-    return found
+        pairs[key] = value
+    return pairs
 
 
 def print_json(value: object) -> None:
@@ -215,42 +231,32 @@ def print_json(value: object) -> None:
     click.echo(json.dumps(value, indent=2 if sys.stdout.isatty() else None))
 
 
-def print_table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> None:
-    """Print aligned columns. On a terminal, a long text in the last one continues below, after a space or comma."""
-    table = [list(head), *(list(map(printable, row)) for row in rows)]
+def echo(line: str, *, err: bool = False) -> None:
+    """Print a line with its control characters escaped, because names and payloads come from the network."""
+    click.echo(printable(line), err=err)
+
+
+def print_wrapped(prefix: str, text: str) -> None:
+    """Print a prefix and a text. On a terminal, long text wraps at spaces and commas, and stays aligned."""
+    indent = len(click.unstyle(prefix))
+    lines = [text]
     if sys.stdout.isatty():
-        *widths, _ = (max(map(len, column)) + 2 for column in zip(*table, strict=True))
-        room = max(12, get_terminal_size().columns - sum(widths))
-        table = [
-            [*(row[:-1] if number == 0 else [""] * len(widths)), part]
-            for row in table
-            for number, part in enumerate(
-                wrap(re.sub(r",(?=\S)", ", ", row[-1]), room, break_on_hyphens=False) or [""]
-            )
-        ]
-    click.echo("\n".join(columns(table[0], table[1:])))
+        width = max(12, get_terminal_size().columns - indent)
+        lines = wrap(re.sub(r",(?=\S)", ", ", text), width, break_on_hyphens=False)
+    click.echo((prefix + f"\n{' ' * indent}".join(lines)).rstrip())
 
 
-def columns(head: Sequence[str], rows: Iterable[Sequence[str]]) -> list[str]:
-    """The lines of a table. A status has a colour, which `click.echo` removes unless it writes to a terminal."""
-    table = [list(head), *([printable(cell) for cell in row] for row in rows)]
-    widths = [max(map(len, column)) for column in zip(*table, strict=True)]
+def print_table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> None:
+    """Print aligned columns. On a terminal, statuses are coloured and the last column wraps."""
+    table = [head, *([printable(cell) for cell in row] for row in rows)]
+    widths = [max(map(len, column)) + 2 for column in zip(*table, strict=True)]
 
-    def padded(cell: str, width: int) -> str:
+    def pad(cell: str, width: int) -> str:
         text = click.style(cell, fg=COLOURS[cell]) if cell in COLOURS else cell
         return text + " " * (width - len(cell))
 
-    return ["  ".join(map(padded, row, widths)).rstrip() for row in table]
-
-
-def wait_until(check: Callable[[], bool], timeout: float, pause: float = 0.1) -> bool:
-    """Call `check` every `pause` seconds until it returns True; False after `timeout` seconds."""
-    deadline = time.monotonic() + timeout
-    while not check():
-        if time.monotonic() >= deadline:
-            return False
-        time.sleep(pause)
-    return True
+    for *cells, last in table:
+        print_wrapped("".join(map(pad, cells, widths)), last)
 
 
 class Interrupted(KeyboardInterrupt):
@@ -259,25 +265,25 @@ class Interrupted(KeyboardInterrupt):
 
 @contextlib.contextmanager
 def exit_on_signal(result: str) -> Iterator[None]:
-    """Let SIGINT, SIGTERM and SIGHUP raise Interrupted in the block. If that leaves the block, the command exits.
+    """Raise Interrupted in the block on SIGINT, SIGTERM or SIGHUP. Unless the block catches it, the command exits.
 
-    The exit code is then 128 + the number of the signal, and the message has `result`, such as "the cluster has
+    The exit code is then 128 + the signal number, and the message includes `result`, such as "the cluster has
     ended". Only the first signal counts, so that another one does not interrupt the cleanup. Under nohup SIGHUP stays
     ignored.
     """
 
     def interrupt(number: int, _frame: FrameType | None) -> None:
-        for each in before:
-            signal.signal(each, signal.SIG_IGN)
+        for handled in previous:
+            signal.signal(handled, signal.SIG_IGN)
         raise Interrupted(number)
 
-    before = {
+    previous = {
         number: signal.getsignal(number)
         for number in STOPPING
         if number != signal.SIGHUP or signal.getsignal(number) is not signal.SIG_IGN
     }
     try:
-        for number in before:
+        for number in previous:
             signal.signal(number, interrupt)
         yield
     except Interrupted as error:
@@ -285,5 +291,5 @@ def exit_on_signal(result: str) -> Iterator[None]:
         click.echo(f"moot: interrupted by {number.name}; {result}", err=True)
         raise click.exceptions.Exit(128 + number) from None
     finally:
-        for number, handler in before.items():
+        for number, handler in previous.items():
             signal.signal(number, handler)

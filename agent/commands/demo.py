@@ -1,15 +1,15 @@
-"""`moot demo`."""
+"""`moot demo`: a join, a crash and a force-leave in a real pool."""
 
 import shutil
-import sys
 import time
+from collections.abc import Callable
 
 import click
 
 from moot.agent.cluster.client import Cluster
 from moot.agent.cluster.model import ClusterAgent, ClusterConfig, ClusterError
 from moot.agent.commands.cluster_tables import groups, table
-from moot.agent.commands.console import columns, exit_on_signal, json_option, print_json, wait_until
+from moot.agent.commands.console import exit_on_signal, json_option, print_json, print_table
 from moot.agent.serf_rpc.client import RpcClient
 from moot.gossip.errors import GossipError
 from moot.http.client import ApiClient, ApiError
@@ -21,87 +21,91 @@ TIMEOUT = 60.0
 
 @click.command("demo")
 @json_option
-def command(as_json: bool) -> None:
+def demo(as_json: bool) -> None:
     """Watch a pool of real agents form, lose a member, and agree about it. This takes a few seconds.
 
     Five agents form a pool, and another one joins it over HTTP. One is killed: all agents see it as failed, and after
-    a force-leave as left. If `serf` is installed, a real serf agent is in the same pool, and must list the same. The
-    exit code is 1 if anything does not hold.
+    a force-leave as left. If `serf` is installed, a real serf agent takes part and must agree with the others. The
+    exit code is 1 if a step fails.
     """
-    steps: list[dict[str, object]] = []
+    session = _Demo(quiet=as_json)
     reason = ""
     with exit_on_signal("the cluster has ended"):
         try:
-            _Demo(steps, quiet=as_json).run()
+            session.run()
         except (GossipError, ApiError) as error:
             reason = str(error)
     if as_json:
-        print_json({"ok": not reason, "reason": reason, "steps": steps})
+        print_json({"ok": not reason, "reason": reason, "steps": session.steps})
     if reason:
         raise click.ClickException(f"the demo failed: {reason}")
 
 
 class _Demo:
-    """One run. It appends what holds to `steps`."""
+    """One run of the demo. `steps` lists the steps that have passed."""
 
-    def __init__(self, steps: list[dict[str, object]], *, quiet: bool) -> None:
-        self._steps = steps
+    def __init__(self, *, quiet: bool) -> None:
+        self.steps: list[dict[str, object]] = []
         self._quiet = quiet
         self._began = time.monotonic()
 
     def run(self) -> None:
-        """Raises ClusterError when something does not hold."""
-        real = 1 if shutil.which("serf") else 0
-        config = ClusterConfig(size=AGENTS + real, serf=real, name="demo", numbered=True, pool="serf", prefix="demo")
-        self._say(f"starting {AGENTS} agents{' and a real serf agent' * real}, each with its own address")
+        """Raises ClusterError when a step fails."""
+        serf_agents = 1 if shutil.which("serf") else 0
+        config = ClusterConfig(
+            size=AGENTS + serf_agents, serf=serf_agents, name="demo", numbered=True, pool="serf", prefix="demo"
+        )
+        self._log(f"starting {AGENTS} agents{' and a real serf agent' * serf_agents}, each with its own address")
         with Cluster.start(config) as cluster:
             cluster.start_agents()
-            size = AGENTS + real
+            size = AGENTS + serf_agents
             self._await(cluster, "form", dict.fromkeys([f"demo-{number + 1}" for number in range(size)], "alive"))
             self._show(cluster)
 
             (name,) = cluster.do("add 1 alone").agents
-            first, *_, late = cluster.status().agents
-            self._say(f"PUT {late.url}/v1/agent/join?address={first.gossip}")
-            ApiClient(late.url).join([first.gossip])
+            first, *_, newcomer = cluster.status().agents
+            self._log(f"PUT {newcomer.url}/v1/agent/join?address={first.gossip}")
+            ApiClient(newcomer.url).join([first.gossip])
             self._await(cluster, "join", {name: "alive"})
 
-            self._say("kill -9 of demo-3")
+            self._log("kill -9 of demo-3")
             cluster.do("kill 3")
             self._await(cluster, "crash", {"demo-3": "failed"})
 
-            self._say(f"PUT {first.url}/v1/agent/force-leave?node=demo-3")
+            self._log(f"PUT {first.url}/v1/agent/force-leave?node=demo-3")
             ApiClient(first.url).force_leave("demo-3")
             self._await(cluster, "force-leave", {"demo-3": "left"})
             self._show(cluster)
-        self._say(f"everything held, in {time.monotonic() - self._began:.1f} s")
+        self._log(f"all steps passed in {time.monotonic() - self._began:.1f} s")
 
     def _await(self, cluster: Cluster, step: str, expected: dict[str, str]) -> None:
-        """Wait until all running agents answer so, ours over HTTP and the real serf agent over its RPC."""
+        """Wait until all running agents report the expected statuses, over HTTP or Serf's RPC."""
         agents = [agent for agent in cluster.status().agents if agent.state == "running"]
         began = time.monotonic()
-
-        def agree() -> bool:
-            return all(expected.items() <= _members(agent).items() for agent in agents)
-
         (status,) = set(expected.values())
         names = next(iter(expected)) if len(expected) == 1 else f"all {len(expected)}"
-        what = f"{names} {status} in the answers of all {len(agents)} agents"
-        if not wait_until(agree, TIMEOUT, 0.02):
-            raise ClusterError(f"after {TIMEOUT:g} s this is not true: {what}")
-        took = time.monotonic() - began
-        self._steps.append({"step": step, "what": what, "took": round(took, 3)})
-        self._say(f"  ok: {what}, {took:.1f} s later")
+        claim = f"{names} {status} in the answers of all {len(agents)} agents"
+        _wait_until(claim, lambda: all(expected.items() <= _members(agent).items() for agent in agents))
+        elapsed = time.monotonic() - began
+        self.steps.append({"step": step, "what": claim, "took": round(elapsed, 3)})
+        self._log(f"  ok: {claim}, {elapsed:.1f} s later")
 
-    def _say(self, line: str) -> None:
+    def _log(self, line: str) -> None:
         if not self._quiet:
             click.echo(f"[{time.monotonic() - self._began:5.1f} s] {line}")
-            sys.stdout.flush()
 
     def _show(self, cluster: Cluster) -> None:
-        wait_until(lambda: len(groups(cluster.status())) == 1, TIMEOUT, 0.02)  # the table has views of its own
+        _wait_until("the supervisor has all views", lambda: len(groups(cluster.status())) == 1)
         if not self._quiet:
-            click.echo("\n".join(f"  {line}" for line in columns(*table(cluster.status()))))
+            print_table(*table(cluster.status()))
+
+
+def _wait_until(claim: str, check: Callable[[], bool]) -> None:
+    deadline = time.monotonic() + TIMEOUT
+    while not check():
+        if time.monotonic() >= deadline:
+            raise ClusterError(f"after {TIMEOUT:g} s this is not true: {claim}")
+        time.sleep(0.02)
 
 
 def _members(agent: ClusterAgent) -> dict[str, str]:

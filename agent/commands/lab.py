@@ -1,63 +1,80 @@
-"""`moot lab`: run scenarios on real agents or simulated ones, judge the runs, and search for failing ones."""
+"""`moot lab`: run scenarios on real or simulated agents, judge the runs, and trace their messages."""
 
-import os
 import shlex
+import shutil
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from math import inf
 from pathlib import Path
-from typing import Any, NoReturn
+from typing import Any, Final, NoReturn
 
 import click
 import msgspec
 from msgspec.structs import replace
 
 from moot.agent.cluster.model import AGENTS_MAX
-from moot.agent.commands import lab_search
-from moot.agent.commands.console import json_option, print_json, print_table
-from moot.agent.commands.lab_options import scenario_argument, scenarios_argument, scenarios_of, seed_option
+from moot.agent.commands.console import echo, json_option, parsed_by, print_json, print_table, usage_errors
+from moot.agent.commands.lab_search import (
+    CORES,
+    all_option,
+    explore,
+    scenario_argument,
+    scenario_of,
+    scenarios_argument,
+    scenarios_of,
+    seed_option,
+    shrink,
+    size_of,
+    sweep,
+)
+from moot.agent.history import FaultBegan, FaultEnded, Life, Record, Refuted, Seen, Waited
 from moot.agent.lab import library
 from moot.agent.lab.processes import Ran, Task, run_on_agents, simulate
-from moot.agent.lab.simulation import Result
+from moot.agent.lab.simulation import Result, Simulation
 from moot.agent.lab.verdicts import Outcome
 from moot.agent.page.report import write_report
 from moot.agent.scenario import Expect, Scenario, load
 from moot.gossip import text
 from moot.gossip.errors import ConfigError
+from moot.gossip.faults.amounts import seconds, seconds_text
+from moot.gossip.faults.selectors import select
+from moot.gossip.record import frozen
+from moot.gossip.sim.trace import Sent, words
 
-EVIDENCE_SHOWN = 5
+EVIDENCE_MAX = 5
 COLOURS = {Outcome.HOLDS: "green", Outcome.VIOLATED: "red", Outcome.UNKNOWN: "yellow"}
+ROWS_MAX: Final = 400
+WIDTH_IN_PIPES: Final = 160
+TIME_WIDTH: Final = 11
+TEXT_WIDTH: Final = 48
+"""Columns of a trace that are reserved for the text of messages."""
+LANE_MIN, LANE_MAX = 3, 16
 report_option = click.option(
     "--report", type=click.Path(file_okay=False, path_type=Path), metavar="DIR", help="Write a report to this folder."
 )
 
 
-@click.group("lab")
-def command() -> None:
-    """Run scenarios: a pool, what is done to it, and what must hold. `moot lab list` shows the library.
+@click.group(commands=[explore, shrink, sweep])
+def lab() -> None:
+    """Run scenarios: a pool, a sequence of faults, and the expected results. `moot lab list` shows the library.
 
     Exit codes: 0 when every run came out as its scenario expects, 1 when one did not, 2 when it is unknown.
     """
 
 
-for searching in (lab_search.explore, lab_search.shrink, lab_search.sweep, lab_search.trace):
-    command.add_command(searching)
-
-
-@command.command("run")
+@lab.command("run")
 @scenarios_argument
+@all_option
 @seed_option
 @click.option("--repeat", type=click.IntRange(min=1), default=1, metavar="N", help="Run each N times, with N seeds.")
 @click.option("--sim", "simulated", is_flag=True, help="Simulate the agents, in virtual time.")
-@click.option(
-    "--serf", type=click.IntRange(0, AGENTS_MAX), metavar="K", help="Let K of the agents be real serf agents."
-)
+@click.option("--serf", type=click.IntRange(0, AGENTS_MAX), metavar="K", help="Replace K agents by real serf.")
 @click.option("--quick", is_flag=True, help="Random faults for at most 24 s, and at most 5 s after the last step.")
 @click.option(
     "--jobs",
     type=click.IntRange(1, 256),
     metavar="N",
-    help="Runs side by side.  [default: four for each core, one with --sim]",
+    help="Parallel runs.  [default: 4 per core, 1 per core with --sim]",
 )
 @report_option
 @click.option("--keep", is_flag=True, help="Leave the agents running: `moot cluster status` lists them.")
@@ -82,7 +99,7 @@ def run(
 ) -> None:
     """Run scenarios, and judge what happened. Progress goes to stderr, verdicts to stdout.
 
-    Each run has agents and addresses of its own, which end with it, also after Ctrl-C (exit code 130).
+    Each run has its own agents and addresses. The agents end with the run, even after Ctrl-C (exit code 130).
     """
     scenarios = scenarios_of(names, everything)
     if simulated and (serf or keep):
@@ -93,31 +110,30 @@ def run(
     tasks = []
     for name, scenario in scenarios.items():
         for number in range(seed, seed + repeat):
-            words = ["moot", "lab", "run", name, "--sim", "--seed", str(number), *(["--quick"] if quick else [])]
-            replay = shlex.join(words) if simulated else ""
-            tasks.append(Task(_changed(scenario, serf, quick=quick), number, driver, replay))
+            command = ["moot", "lab", "run", name, "--sim", "--seed", str(number), *(["--quick"] if quick else [])]
+            replay = shlex.join(command) if simulated else ""
+            tasks.append(Task(_adapt(scenario, serf, quick=quick), number, driver, replay))
 
-    def tell(task: Task, words: str) -> None:
-        click.echo(f"{task}: {words}" if len(tasks) > 1 else words, err=True)
+    def progress(task: Task, line: str) -> None:
+        click.echo(f"{task}: {line}" if len(tasks) > 1 else line, err=True)
 
-    cores = len(os.sched_getaffinity(0))
     if simulated:
-        runs = simulate(tasks, jobs or cores)
+        runs = simulate(tasks, jobs or CORES)
     else:
         logs = report and report / "logs"
-        runs = run_on_agents(tasks, jobs or 4 * cores, tell, keep=keep, logs=logs, timeout=timeout)
-    found = []
+        runs = run_on_agents(tasks, jobs or 4 * CORES, progress, keep=keep, logs=logs, timeout=timeout)
+    finished = []
     for ran in runs:
-        found.append(ran)
+        finished.append(ran)
         if not as_json:
             _show(ran)
-    _conclude(found, report, as_json=as_json)
+    _conclude(finished, report, as_json=as_json)
 
 
-def _changed(scenario: Scenario, serf: int | None, *, quick: bool) -> Scenario:
-    """The scenario as `--quick` and `--serf` ask for it.
+def _adapt(scenario: Scenario, serf: int | None, *, quick: bool) -> Scenario:
+    """Apply `--quick` and `--serf` to a scenario.
 
-    If most agents are real serf agents, only what the scenario says about serf is expected.
+    If most agents are real serf agents, only the scenario's expectations for serf apply.
     """
     if quick:
         scenario = library.quick(scenario)
@@ -134,55 +150,54 @@ def _changed(scenario: Scenario, serf: int | None, *, quick: bool) -> Scenario:
 
 def _show(ran: Ran) -> None:
     if ran.result is None:
-        word, outcome = ("crash", Outcome.VIOLATED) if ran.crashed else ("could not be run", Outcome.UNKNOWN)
-        _show_line(word, outcome, f"{ran.task}: {ran.error.splitlines()[-1]}")
+        label, outcome = ("crash", Outcome.VIOLATED) if ran.crashed else ("could not be run", Outcome.UNKNOWN)
+        _show_line(label, outcome, f"{ran.task}: {ran.error.splitlines()[-1]}")
     else:
         _show_verdicts(str(ran.task), ran.result)
         if ran.result.digest:
             click.echo(f"     digest  {ran.result.digest}")
     if ran.exit_code and ran.task.replay:
-        click.echo(f"     replay  {text.printable(ran.task.replay)}")
-    sys.stdout.flush()
+        echo(f"     replay  {ran.task.replay}")
 
 
 def _show_verdicts(title: str, result: Result) -> None:
     """Print a line for each verdict, and evidence for those that are not as expected."""
     as_expected = "as expected" if result.as_expected else f"not as expected ({result.outcome.value})"
     outcome = as_expected if result.verdicts else "nothing was asked"
-    click.echo(f"{text.printable(title)}, {result.history.source}: {outcome}")
+    echo(f"{title}, {result.history.source}: {outcome}")
     for expect, verdict in result.verdicts:
-        expected, found = result.expected(expect), verdict.outcome.value
+        expected, actual = result.expected(expect), verdict.outcome.value
         if not expected:
-            note = "" if found == "holds" else " (nothing is expected)"
-        elif expected != found:
+            note = "" if actual == "holds" else " (nothing is expected)"
+        elif expected != actual:
             note = f" (expected: {expected})"
         else:
-            note = " (as expected)" if found == "violated" else ""
-        _show_line(f"{found}{note}", verdict.outcome, f"{expect.check}: {verdict.summary}")
-        if found != expected:
-            for each in verdict.evidence[:EVIDENCE_SHOWN]:
-                click.echo(f"             at {each.at:.1f}s: {text.printable(each.text)}")
-            if verdict.evidence_count > EVIDENCE_SHOWN:
-                click.echo(f"             and {verdict.evidence_count - EVIDENCE_SHOWN} more")
+            note = " (as expected)" if actual == "violated" else ""
+        _show_line(f"{actual}{note}", verdict.outcome, f"{expect.check}: {verdict.summary}")
+        if actual != expected:
+            for evidence in verdict.evidence[:EVIDENCE_MAX]:
+                echo(f"             at {evidence.at:.1f}s: {evidence.text}")
+            if verdict.evidence_count > EVIDENCE_MAX:
+                click.echo(f"             and {verdict.evidence_count - EVIDENCE_MAX} more")
 
 
-def _show_line(word: str, outcome: Outcome, words: str) -> None:
-    click.echo(f"  {click.style(f'{word:>9}', fg=COLOURS[outcome])}  {text.printable(words)}")
+def _show_line(label: str, outcome: Outcome, detail: str) -> None:
+    click.echo(f"  {click.style(f'{label:>9}', fg=COLOURS[outcome])}  {text.printable(detail)}")
 
 
-def _conclude(found: Sequence[Ran], report: Path | None, *, as_json: bool) -> NoReturn:
-    """Print the JSON or the sum, write the report, and end with the exit code."""
-    good = sum(ran.exit_code == 0 for ran in found)
+def _conclude(runs: Sequence[Ran], report: Path | None, *, as_json: bool) -> NoReturn:
+    """Print the JSON or a summary, write the report, and exit."""
+    good = sum(ran.exit_code == 0 for ran in runs)
     if as_json:
-        print_json({"as_expected": good == len(found), "runs": [_as_json(ran) for ran in found]})
-    elif len(found) > 1:
-        click.echo(f"{good} of {text.count(len(found), 'run')} as expected")
+        print_json({"as_expected": good == len(runs), "runs": [_run_json(ran) for ran in runs]})
+    elif len(runs) > 1:
+        click.echo(f"{good} of {text.count(len(runs), 'run')} as expected")
     if report is not None:
-        click.echo(f"report: {write_report(found, report)}", err=True)
-    raise click.exceptions.Exit(max((ran.exit_code for ran in found), key=(0, 2, 1).index))
+        click.echo(f"report: {write_report(runs, report)}", err=True)
+    raise click.exceptions.Exit(max((ran.exit_code for ran in runs), key=(0, 2, 1).index))
 
 
-def _as_json(ran: Ran) -> dict[str, Any]:
+def _run_json(ran: Ran) -> dict[str, Any]:
     head = {"scenario": ran.task.scenario.name, "seed": ran.task.seed}
     result = ran.result
     if result is None:
@@ -208,7 +223,7 @@ def _as_json(ran: Ran) -> dict[str, Any]:
     }
 
 
-@command.command("judge")
+@lab.command("judge")
 @click.argument(
     "files",
     nargs=-1,
@@ -216,40 +231,38 @@ def _as_json(ran: Ran) -> dict[str, Any]:
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
     metavar="HISTORY...",
 )
-@click.option("--scenario", metavar="NAME|FILE", help="Judge by this one.  [default: the one that a history names]")
+@click.option("--scenario", metavar="NAME|FILE", help="The expectations to check.  [default: the history's scenario]")
 @report_option
 @json_option
 def judge(files: tuple[Path, ...], scenario: str | None, report: Path | None, as_json: bool) -> None:
-    """Judge the saved histories of runs; a report contains them. Exit codes are those of `moot lab run`."""
-    found = []
+    """Judge saved histories, such as those in a report. Exit codes are those of `moot lab run`."""
+    runs = []
     for file in files:
-        try:
+        with usage_errors():
             result = library.judged(file, scenario)
-        except ConfigError as error:
-            raise click.UsageError(str(error)) from None
         history = result.history
-        found.append(Ran(Task(result.scenario, history.seed, history.source), result, logs=library.logs_beside(file)))
+        runs.append(Ran(Task(result.scenario, history.seed, history.source), result, logs=library.logs_beside(file)))
         if not as_json:
-            _show(found[-1])
-    _conclude(found, report, as_json=as_json)
+            _show(runs[-1])
+    _conclude(runs, report, as_json=as_json)
 
 
-@command.command("list")
+@lab.command("list")
 @json_option
 def list_(as_json: bool) -> None:
     """List the scenarios of the library. Some come out differently with real serf agents."""
-    found = [_described(library.scenario(name)) for name in library.names()]
+    entries = [_scenario_json(library.scenario(name)) for name in library.names()]
     if as_json:
-        print_json(found)
+        print_json(entries)
     else:
         rows = [
-            [each["name"], str(each["members"]), "yes" if each["serf_differs"] else "", each["line"]]
-            for each in found
+            [entry["name"], str(entry["members"]), "yes" if entry["serf_differs"] else "", entry["line"]]
+            for entry in entries
         ]
         print_table(["Name", "Members", "Serf differs", "Story"], rows)
 
 
-def _described(scenario: Scenario) -> dict[str, Any]:
+def _scenario_json(scenario: Scenario) -> dict[str, Any]:
     first, _, _ = " ".join(scenario.story.split()).partition(". ")
     return {
         "name": scenario.name,
@@ -261,39 +274,166 @@ def _described(scenario: Scenario) -> dict[str, Any]:
     }
 
 
-@command.command("show")
+@lab.command("show")
 @scenario_argument
 @json_option
 def show(name: str, as_json: bool) -> None:
     """Show the file of a scenario: its story, its source and its steps."""
-    found = library.text(name)
+    source = library.text(name)
     if as_json:
-        scenario = load(found, name)
-        print_json(_described(scenario) | {"story": scenario.story, "text": found})
+        scenario = load(source, name)
+        print_json(_scenario_json(scenario) | {"story": scenario.story, "text": source})
     else:
-        click.echo(found, nl=not found.endswith("\n"))
+        click.echo(source, nl=not source.endswith("\n"))
 
 
-@command.command("check")
+@lab.command("check")
 @click.argument("files", nargs=-1, required=True, metavar="FILE...")
 @json_option
 def check(files: tuple[str, ...], as_json: bool) -> None:
     """Check scenario files. Errors name the line and the key; exit code 1 if there are any."""
-    found = []
+    entries = []
     for name in files:
         error = ""
         try:
             scenario = library.scenario(name)
-        except ConfigError as wrong:
-            error = str(wrong)
+        except ConfigError as problem:
+            error = str(problem)
             for line in error.splitlines():
-                click.echo(f"moot: {text.printable(line)}", err=True)
+                echo(f"moot: {line}", err=True)
         else:
             if not as_json:
                 expects = text.count(len(scenario.expects), "expectation")
-                click.echo(text.printable(f"{name}: {scenario.name}, {lab_search.size_of(scenario)}, {expects}"))
-        found.append({"file": name, "error": error})
+                echo(f"{name}: {scenario.name}, {size_of(scenario)}, {expects}")
+        entries.append({"file": name, "error": error})
     if as_json:
-        print_json(found)
-    if any(each["error"] for each in found):
+        print_json(entries)
+    if any(entry["error"] for entry in entries):
         raise click.exceptions.Exit(1)
+
+
+@frozen
+class TraceEvent:
+    """A row of a trace that is not a message. `member` is empty if the event concerns all members."""
+
+    at: float
+    member: str
+    text: str
+
+
+@lab.command("trace")
+@scenario_argument
+@seed_option
+@click.option("--from", "since", type=parsed_by(seconds), metavar="TIME", help="[default: the beginning]")
+@click.option("--to", "until", type=parsed_by(seconds), metavar="TIME", help="[default: the end]")
+@click.option("--member", "selector", metavar="MEMBERS", help="Only messages from or to these, such as 3 or 1-2.")
+@json_option
+def trace(
+    name: str, seed: int, since: float | None, until: float | None, selector: str | None, as_json: bool
+) -> None:
+    """Show the messages of a simulated run.
+
+    Each column is a member, and time runs downwards. The text on the right shows each message and whether it
+    arrived. As in verdicts, times are seconds since the run began, such as 12.5s.
+    """
+    scenario = scenario_of(name)
+    try:
+        members = frozenset(select(selector, scenario.cluster.names)) if selector else frozenset[str]()
+    except ConfigError as error:
+        raise click.BadParameter(str(error), param_hint="'--member'") from None
+    first, last = since or 0.0, inf if until is None else until
+    if last <= first:
+        raise click.BadParameter("it must be later than --from", param_hint="'--to'")
+    simulation, sent = Simulation(scenario, seed), list[Sent]()
+
+    def keep(message: Sent) -> None:
+        if first <= message.at <= last and (not members or members & {message.source, message.to}):
+            sent.append(message)
+
+    simulation.cluster.network.trace = keep
+    records = [record for record in simulation.play().records if first <= record.at <= last]
+    events = [event for event in _events(records) if not members or event.member in {"", *members}]
+    if as_json:
+        print_json(_trace_json(sent, events))
+        return
+    rows: list[Sent | TraceEvent] = sorted([*sent, *events], key=lambda row: row.at)
+    if not rows:
+        click.echo("nothing happened then", err=True)
+        return
+    for line in _diagram(rows[:ROWS_MAX], list(simulation.cluster.addresses)):
+        echo(line)
+    if len(rows) > ROWS_MAX:
+        click.echo(f"{len(rows) - ROWS_MAX} more lines; narrow it with --from, --to or --member", err=True)
+
+
+def _events(records: Sequence[Record]) -> list[TraceEvent]:
+    """Records that explain messages; those of one member at one instant become one event."""
+    details: dict[tuple[float, str], list[str]] = {}
+    for record in records:
+        match record:
+            case Life(agent=member, what=detail):
+                pass
+            case Refuted(agent=member, incarnation=incarnation):
+                detail = f"refuted, incarnation {incarnation}"
+            case Seen(observer=member, subject=subject, before=before, status=status) if before != status:
+                detail = f"{subject} {before} → {status}"
+            case FaultBegan():
+                member, detail = "", f"fault begins: {record.words}"
+            case FaultEnded():
+                member, detail = "", f"fault ends: {record.words}"
+            case Waited(reached=reached, seconds=waited):
+                result = "" if reached else "timed out after "
+                member, detail = "", f"waited for {record.words}, {result}{seconds_text(waited)}"
+            case _:
+                continue
+        details.setdefault((record.at, member), []).append(detail)
+    return [TraceEvent(at, member, "; ".join(texts)) for (at, member), texts in details.items()]
+
+
+def _diagram(rows: Sequence[Sent | TraceEvent], agents: Sequence[str]) -> Iterator[str]:
+    """A line for the names, then one for each message or event. Lines are truncated to a terminal's width.
+
+    Unknown addresses share the column `?`.
+    """
+    ends = {name for row in rows for name in ([row.source, row.to] if isinstance(row, Sent) else [row.member])} - {""}
+    lanes = [*(name for name in agents if name in ends), *(["?"] if ends.difference(agents) else [])]
+    width = shutil.get_terminal_size().columns if sys.stdout.isatty() else WIDTH_IN_PIPES
+    room = (width - TIME_WIDTH - TEXT_WIDTH) // max(1, len(lanes))
+    lane_width = max(LANE_MIN, min(LANE_MAX, room, max(map(len, lanes), default=0) + 2))
+    columns = {name: number * lane_width + lane_width // 2 for number, name in enumerate(lanes)}
+    # in narrow lanes, `moot-12` is shortened to `12`
+    titles = (name if len(name) < lane_width else name.rpartition("-")[2][: lane_width - 1] for name in lanes)
+    yield " " * TIME_WIDTH + "".join(title.center(lane_width) for title in titles).rstrip()
+    for row in rows:
+        cells = ["│" if column in columns.values() else " " for column in range(lane_width * len(lanes))]
+        if isinstance(row, TraceEvent):
+            for name in [row.member] if row.member else lanes:
+                cells[columns[name]] = "◆"
+            caption = f"{row.member}: {row.text}" if row.member else row.text
+        else:
+            start, end = (columns.get(name, columns.get("?", 0)) for name in (row.source, row.to))
+            low, high = min(start, end), max(start, end)
+            cells[low : high + 1] = "─" * (high - low + 1)
+            cells[end] = "✗" if not row.delays else "▶" if end > start else "◀"
+            cells[start] = "●"
+            caption = str(row)
+        line = f"{row.at:9.4f}s {''.join(cells)}  {caption}".rstrip()
+        yield f"{line[: width - 1]}…" if sys.stdout.isatty() and len(line) > width else line
+
+
+def _trace_json(sent: Sequence[Sent], events: Sequence[TraceEvent]) -> dict[str, Any]:
+    return {
+        "messages": [
+            {
+                "at": round(packet.at, 6),
+                "from": packet.source,
+                "to": packet.to,
+                "protocol": packet.protocol,
+                "messages": [words(message) for message in packet.messages],
+                "delays": [round(delay, 6) for delay in packet.delays],
+                "fate": packet.fate or "arrives",
+            }
+            for packet in sent
+        ],
+        "events": [{"at": event.at, "member": event.member, "text": event.text} for event in events],
+    }

@@ -1,60 +1,69 @@
-"""Simulated runs: `moot lab explore`, `shrink` and `sweep` for many, and `trace` for the messages of one."""
+"""`moot lab explore`, `shrink` and `sweep`, which simulate many runs, and the options that all lab commands share."""
 
+import os
 import shlex
-import shutil
-import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from functools import partial
 from itertools import chain, product
-from math import inf
 from pathlib import Path
 from typing import Any, Final
 
 import click
 from msgspec.structs import replace
 
-from moot.agent.commands.console import json_option, print_json, print_table
-from moot.agent.commands.lab_options import (
-    scenario_argument,
-    scenario_of,
-    scenarios_argument,
-    scenarios_of,
-    seed_option,
-    workers_options,
-)
-from moot.agent.history import FaultBegan, FaultEnded, Life, Record, Refuted, Seen, Waited
+from moot.agent.commands.console import echo, json_option, parsed_by, print_json, print_table, usage_errors
 from moot.agent.lab import library
 from moot.agent.lab.draws import DRAWS
 from moot.agent.lab.finding import Finding, findings
 from moot.agent.lab.search import axis, measure, results_of, summarize, with_settings, workers
 from moot.agent.lab.shrink import Trial, smaller_trials
-from moot.agent.lab.simulation import Simulation
 from moot.agent.lab.variations import drawn, varied
 from moot.agent.scenario import Scenario, Setting, Step, dump
 from moot.gossip import text
-from moot.gossip.errors import ConfigError
-from moot.gossip.faults.amounts import seconds, seconds_text
-from moot.gossip.faults.selectors import select
-from moot.gossip.record import frozen
-from moot.gossip.sim.trace import Sent, words
 
-ROWS_MAX: Final = 400
-WIDTH_IN_PIPES: Final = 160
-TIME_WIDTH: Final = 11
-TEXT_WIDTH: Final = 48
-"""Columns that the members leave for the messages."""
-LANE_MIN, LANE_MAX = 3, 16
+
+def _complete(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
+    return [name for name in library.names() if name.startswith(incomplete)]
+
+
+CORES: Final = len(os.sched_getaffinity(0))
+scenario_argument = click.argument("name", metavar="NAME|FILE", shell_complete=_complete)
+scenarios_argument = click.argument("names", nargs=-1, metavar="NAME|FILE...", shell_complete=_complete)
+all_option = click.option("--all", "everything", is_flag=True, help="All scenarios of the library.")
+seed_option = click.option("--seed", type=int, default=1, show_default=True, help="Seed for all random choices.")
+jobs_option = click.option(
+    "--jobs",
+    type=click.IntRange(1, 256),
+    default=min(CORES, 256),
+    metavar="N",
+    help="Processes.  [default: one per core]",
+)
+dask_option = click.option("--dask", metavar="ADDRESS", help="Use the workers of this Dask scheduler instead.")
+
+
+def scenarios_of(names: tuple[str, ...], everything: bool) -> dict[str, Scenario]:
+    """Load the named scenarios, or the whole library. Raises UsageError."""
+    if everything == bool(names):
+        raise click.UsageError("give a scenario's name or file, or --all; `moot lab list` has the names")
+    return {name: scenario_of(name) for name in names or library.names()}
+
+
+def scenario_of(name: str) -> Scenario:
+    """Load a scenario from the library or a file. Raises UsageError."""
+    with usage_errors():
+        return library.scenario(name)
 
 
 def _faults(_ctx: click.Context, _param: click.Parameter, value: str) -> tuple[str, ...]:
-    found = tuple(filter(None, value.split(",")))
-    if unknown := set(found) - set(DRAWS):
+    kinds = tuple(filter(None, value.split(",")))
+    if unknown := set(kinds) - set(DRAWS):
         raise click.BadParameter(f"{unknown.pop()} cannot be drawn; there are {', '.join(DRAWS)}")
-    return found
+    return kinds
 
 
 @click.command("explore")
 @scenarios_argument
+@all_option
 @click.option("--seeds", type=click.IntRange(min=1), default=1000, show_default=True, help="Number of seeds to try.")
 @click.option("--from", "first", type=int, default=1, show_default=True, metavar="SEED", help="The first seed.")
 @click.option("--faults", default="", callback=_faults, metavar="KIND,KIND", help="Begin with random faults.")
@@ -66,7 +75,8 @@ def _faults(_ctx: click.Context, _param: click.Parameter, value: str) -> tuple[s
     metavar="DIR",
     help="Folder for failing runs.  [default: the current one]",
 )
-@workers_options
+@jobs_option
+@dask_option
 @json_option
 def explore(
     names: tuple[str, ...],
@@ -79,68 +89,67 @@ def explore(
     jobs: int,
     dask: str | None,
     as_json: bool,
-) -> None:
+) -> int:
     """Simulate scenarios with many seeds, and find failing runs.
 
-    Each seed gives the members other roles, moves the steps a little, and draws random faults. For each checker, the
+    Each seed shuffles the members' roles, shifts the steps slightly, and draws random faults. For each checker, the
     first run that fails is written to a scenario file, which `moot lab run --sim`, `shrink` and `trace` can play.
     Exit code 1 if there is one.
     """
     scenarios = scenarios_of(names, everything)
     out.mkdir(parents=True, exist_ok=True)
     tried = range(first, first + seeds)
-    found = []
+    reports = []
     with workers(jobs, dask) as executor:
         for name, scenario in scenarios.items():
             runs = 0
             violations: dict[str, list[tuple[int, Finding]]] = {}
             results = results_of(executor, partial(_explore, scenario, faults), tried, text.printable(name))
-            for seed, wrong in zip(tried, results, strict=True):
+            for seed, failures in zip(tried, results, strict=True):
                 runs += 1
-                for finding in wrong:
+                for finding in failures:
                     violations.setdefault(finding.check, []).append((seed, finding))
-                if wrong and not keep_going:
+                if failures and not keep_going:
                     break
-            failing = [_write(scenario, seen, faults, out) for seen in violations.values()]
-            found.append({"scenario": name, "runs": runs, "violations": failing})
+            failing = [_save_failure(scenario, seen, faults, out) for seen in violations.values()]
+            reports.append({"scenario": name, "runs": runs, "violations": failing})
             if not as_json:
-                _show(name, runs, failing)
+                _print_violations(name, runs, failing)
             if failing and not keep_going:
                 break
     if as_json:
-        print_json(found)
-    if any(scenario["violations"] for scenario in found):
-        raise click.exceptions.Exit(1)
+        print_json(reports)
+    return int(any(report["violations"] for report in reports))
 
 
 def _explore(scenario: Scenario, faults: tuple[str, ...], seed: int) -> tuple[Finding, ...]:
     return findings(varied(scenario, seed, faults), seed)
 
 
-def _write(
-    scenario: Scenario, seen: Sequence[tuple[int, Finding]], faults: tuple[str, ...], folder: Path
+def _save_failure(
+    scenario: Scenario, failures: Sequence[tuple[int, Finding]], faults: tuple[str, ...], folder: Path
 ) -> dict[str, Any]:
     """Write the first run in which a checker failed to a scenario file, and describe it."""
-    seed, finding = seen[0]
+    seed, finding = failures[0]
     file = folder / f"{library.file_name(scenario.name)}-{seed}.toml"
     file.write_text(dump(varied(scenario, seed, faults)), encoding="utf-8")
-    words = {"check": finding.check, "summary": finding.summary, "evidence": finding.evidence}
-    return {**words, "seeds": [seed for seed, _ in seen], "file": str(file)}
+    details = {"check": finding.check, "summary": finding.summary, "evidence": finding.evidence}
+    return {**details, "seeds": [seed for seed, _ in failures], "file": str(file)}
 
 
-def _show(name: str, runs: int, failing: Sequence[dict[str, Any]]) -> None:
-    click.echo(f"{text.printable(name)}: {text.count(runs, 'run')}, {'violations' if failing else 'no violation'}")
-    for kind in failing:
-        seed, *others = kind["seeds"]
+def _print_violations(name: str, runs: int, failing: Sequence[dict[str, Any]]) -> None:
+    echo(f"{name}: {text.count(runs, 'run')}, {'violations' if failing else 'no violation'}")
+    for violation in failing:
+        seed, *others = violation["seeds"]
         more = f" and {text.count(len(others), 'other')}" if others else ""
-        click.echo(f"   violated  {kind['check']}: {text.printable(kind['summary'])} (seed {seed}{more})")
-        click.echo(f"             {text.printable(kind['evidence'])}")
-        click.echo(f"  reproduce  {_command('run', '--sim', kind['file'], seed=seed)}")
-        click.echo(f"     shrink  {_command('shrink', kind['file'], '--check', kind['check'], seed=seed)}")
+        echo(f"   violated  {violation['check']}: {violation['summary']} (seed {seed}{more})")
+        echo(f"             {violation['evidence']}")
+        click.echo(f"  reproduce  {_command('run', '--sim', violation['file'], seed=seed)}")
+        click.echo(f"     shrink  {_command('shrink', violation['file'], '--check', violation['check'], seed=seed)}")
 
 
-def _command(*words: str, seed: int) -> str:
-    return shlex.join(["moot", "lab", *words, "--seed", str(seed)])
+def _command(*arguments: str, seed: int) -> str:
+    return shlex.join(["moot", "lab", *arguments, "--seed", str(seed)])
 
 
 @click.command("shrink")
@@ -150,18 +159,19 @@ def _command(*words: str, seed: int) -> str:
 @click.option(
     "--out", type=click.Path(dir_okay=False, path_type=Path), metavar="FILE", help="[default: NAME-small.toml]"
 )
-@workers_options
+@jobs_option
+@dask_option
 @json_option
 def shrink(
     name: str, seed: int, check: str | None, out: Path | None, jobs: int, dask: str | None, as_json: bool
 ) -> None:
     """Make a failing simulated run as small as possible.
 
-    Leaves out steps, members, operations, settings and time, as long as the same expectation is violated in the same
-    way. Each smaller run is written to the file at once, so that Ctrl-C keeps the smallest one so far.
+    Removes steps, members, operations, settings and time, as long as the same expectation is violated in the same
+    way. Each smaller run is written to the file immediately, so that Ctrl-C keeps the smallest one so far.
     """
     scenario = drawn(scenario_of(name), seed)
-    finding = next((each for each in findings(scenario, seed) if check in (None, each.check)), None)
+    finding = next((candidate for candidate in findings(scenario, seed) if check in (None, candidate.check)), None)
     if finding is None:
         raise click.ClickException(f"{name} with seed {seed} does not violate {check or 'any expectation'}")
     story = f"The smallest run of {scenario.name} that violates {finding.check}: {finding.summary}."
@@ -178,8 +188,7 @@ def shrink(
         for smallest in chain([start], smaller_trials(start, first_failing)):
             file.write_text(dump(smallest.scenario), encoding="utf-8")
     if as_json:
-        words = {"check": finding.check, "summary": finding.summary}
-        print_json({**words, "file": str(file), "seed": smallest.seed})
+        print_json({"check": finding.check, "summary": finding.summary, "file": str(file), "seed": smallest.seed})
     else:
         click.echo(f"{file}: {size_of(smallest.scenario)}")
         click.echo(f"reproduce  {_command('run', '--sim', str(file), seed=smallest.seed)}")
@@ -196,31 +205,24 @@ def size_of(scenario: Scenario) -> str:
     return ", ".join(text.count(number, noun) for number, noun in parts)
 
 
-def _axes(_ctx: click.Context, _param: click.Parameter, values: Sequence[str]) -> dict[str, list[Setting]]:
-    try:
-        return dict(map(axis, values))
-    except ConfigError as error:
-        raise click.BadParameter(str(error)) from None
-
-
 @click.command("sweep")
 @scenario_argument
 @click.option(
     "--vary",
-    "axes",
     multiple=True,
     required=True,
-    callback=_axes,
+    type=parsed_by(axis),
     metavar="SETTING=VALUES",
     help="`size`, `loss` or a setting of the engine, with values such as 2..8 or 0%,10%; repeatable.",
 )
 @click.option("--seeds", type=click.IntRange(min=1), default=20, show_default=True, help="Runs for each combination.")
 @click.option("--figures", metavar="NAME,NAME", help="The columns, such as detection.last.  [default: all]")
-@workers_options
+@jobs_option
+@dask_option
 @json_option
 def sweep(
     name: str,
-    axes: dict[str, list[Setting]],
+    vary: Sequence[tuple[str, list[Setting]]],
     seeds: int,
     figures: str | None,
     jobs: int,
@@ -229,28 +231,27 @@ def sweep(
 ) -> None:
     """Simulate a scenario with several settings, and compare.
 
-    The table has what its checkers measure with each combination of settings, as medians over all seeds. `--json`
-    adds the least and the greatest values.
+    The table shows the checkers' measurements for each combination of settings, as medians over all seeds. `--json`
+    adds the minimum and the maximum.
 
     \b
     moot lab sweep dark-host --vary suspicion_mult=2..6 --vary loss=0%,10%
     """
     scenario = scenario_of(name)
+    axes = dict(vary)
     points = [dict(zip(axes, values, strict=True)) for values in product(*axes.values())]
-    try:
+    with usage_errors():
         scenarios = [with_settings(scenario, point) for point in points]
-    except ConfigError as error:
-        raise click.UsageError(str(error)) from None
     tasks = [(changed, seed) for changed in scenarios for seed in range(1, seeds + 1)]
     with workers(jobs, dask) as executor:
         runs = list(results_of(executor, measure, tasks, text.printable(name)))
-    found: list[dict[str, Any]] = []
+    reports: list[dict[str, Any]] = []
     for number, point in enumerate(points):
         of_point = runs[number * seeds : (number + 1) * seeds]
         expected = sum(run.as_expected for run in of_point)
-        found.append({"settings": point, "as_expected": expected, "figures": summarize(of_point)})
+        reports.append({"settings": point, "as_expected": expected, "figures": summarize(of_point)})
     if as_json:
-        print_json({"seeds": seeds, "points": found})
+        print_json({"seeds": seeds, "points": reports})
         return
     columns = figures.split(",") if figures else list(dict.fromkeys(name for run in runs for name in run.figures))
     table = [[*axes, "as expected", *columns]]
@@ -260,7 +261,7 @@ def sweep(
             f"{point['as_expected']}/{seeds}",
             *(_median(point["figures"].get(column)) for column in columns),
         ]
-        for point in found
+        for point in reports
     ]
     if len(table) < len(table[0]):  # more figures than combinations: one column for each combination
         table = list(map(list, zip(*table, strict=True)))
@@ -271,139 +272,3 @@ def _median(figure: dict[str, float | None] | None) -> str:
     if figure is None:
         return "-"
     return "never" if figure["median"] is None else f"{figure['median']:.3g}"
-
-
-@frozen
-class Event:
-    """Something other than a message. `member` is empty if it was about all."""
-
-    at: float
-    member: str
-    text: str
-
-
-def _seconds(_ctx: click.Context, _param: click.Parameter, value: str | None) -> float | None:
-    try:
-        return None if value is None else seconds(value)
-    except ConfigError as error:
-        raise click.BadParameter(str(error)) from None
-
-
-@click.command("trace")
-@scenario_argument
-@seed_option
-@click.option("--from", "since", callback=_seconds, metavar="TIME", help="[default: the beginning]")
-@click.option("--to", "until", callback=_seconds, metavar="TIME", help="[default: the end]")
-@click.option("--member", "selector", metavar="MEMBERS", help="Only messages from or to these, such as 3 or 1-2.")
-@json_option
-def trace(
-    name: str, seed: int, since: float | None, until: float | None, selector: str | None, as_json: bool
-) -> None:
-    """Show the messages of a simulated run.
-
-    Members stand side by side, and time runs downwards. The text at the right has the contents and the fate of each
-    message. Times are those of verdicts: seconds since the run began, such as 12.5s.
-    """
-    scenario = scenario_of(name)
-    try:
-        members = frozenset(select(selector, scenario.cluster.names)) if selector else frozenset[str]()
-    except ConfigError as error:
-        raise click.BadParameter(str(error), param_hint="'--member'") from None
-    first, last = since or 0.0, inf if until is None else until
-    if last <= first:
-        raise click.BadParameter("it must be later than --from", param_hint="'--to'")
-    simulation, sent = Simulation(scenario, seed), list[Sent]()
-
-    def keep(message: Sent) -> None:
-        if first <= message.at <= last and (not members or members & {message.source, message.to}):
-            sent.append(message)
-
-    simulation.cluster.network.trace = keep
-    records = [record for record in simulation.play().records if first <= record.at <= last]
-    events = [event for event in _events(records) if not members or event.member in {"", *members}]
-    if as_json:
-        print_json(_as_json(sent, events))
-        return
-    rows: list[Sent | Event] = sorted([*sent, *events], key=lambda row: row.at)
-    if not rows:
-        click.echo("nothing happened then", err=True)
-        return
-    for line in _diagram(rows[:ROWS_MAX], list(simulation.cluster.addresses)):
-        click.echo(text.printable(line))
-    if len(rows) > ROWS_MAX:
-        click.echo(f"{len(rows) - ROWS_MAX} more lines; narrow it with --from, --to or --member", err=True)
-
-
-def _events(records: Sequence[Record]) -> list[Event]:
-    """Records that explain messages; those of one member at one instant become one event."""
-    found: dict[tuple[float, str], list[str]] = {}
-    for record in records:
-        match record:
-            case Life(agent=member, what=words):
-                pass
-            case Refuted(agent=member, incarnation=incarnation):
-                words = f"refuted, incarnation {incarnation}"
-            case Seen(observer=member, subject=subject, before=before, status=status) if before != status:
-                words = f"{subject} {before} → {status}"
-            case FaultBegan():
-                member, words = "", f"fault begins: {record.words}"
-            case FaultEnded():
-                member, words = "", f"fault ends: {record.words}"
-            case Waited(reached=reached, seconds=waited):
-                member, words = (
-                    "",
-                    f"waited for {record.words}, {'' if reached else 'in vain, '}{seconds_text(waited)}",
-                )
-            case _:
-                continue
-        found.setdefault((record.at, member), []).append(words)
-    return [Event(at, member, "; ".join(texts)) for (at, member), texts in found.items()]
-
-
-def _diagram(rows: Sequence[Sent | Event], agents: Sequence[str]) -> Iterator[str]:
-    """A line for the names, then one for each message or event. A terminal cuts them off at its width.
-
-    Addresses that no member has share the column `?`.
-    """
-    ends = {name for row in rows for name in ([row.source, row.to] if isinstance(row, Sent) else [row.member])} - {""}
-    lanes = [*(name for name in agents if name in ends), *(["?"] if ends.difference(agents) else [])]
-    width = shutil.get_terminal_size().columns if sys.stdout.isatty() else WIDTH_IN_PIPES
-    room = (width - TIME_WIDTH - TEXT_WIDTH) // max(1, len(lanes))
-    wide = max(LANE_MIN, min(LANE_MAX, room, max(map(len, lanes), default=0) + 2))
-    places = {name: number * wide + wide // 2 for number, name in enumerate(lanes)}
-    # of `moot-12`, the number says most
-    titles = (name if len(name) < wide else name.rpartition("-")[2][: wide - 1] for name in lanes)
-    yield " " * TIME_WIDTH + "".join(title.center(wide) for title in titles).rstrip()
-    for row in rows:
-        cells = ["│" if place in places.values() else " " for place in range(wide * len(lanes))]
-        if isinstance(row, Event):
-            for name in [row.member] if row.member else lanes:
-                cells[places[name]] = "◆"
-            words = f"{row.member}: {row.text}" if row.member else row.text
-        else:
-            start, end = (places.get(name, places.get("?", 0)) for name in (row.source, row.to))
-            low, high = min(start, end), max(start, end)
-            cells[low : high + 1] = "─" * (high - low + 1)
-            cells[end] = "✗" if not row.delays else "▶" if end > start else "◀"
-            cells[start] = "●"
-            words = str(row)
-        line = f"{row.at:9.4f}s {''.join(cells)}  {words}".rstrip()
-        yield f"{line[: width - 1]}…" if sys.stdout.isatty() and len(line) > width else line
-
-
-def _as_json(sent: Sequence[Sent], events: Sequence[Event]) -> dict[str, Any]:
-    return {
-        "messages": [
-            {
-                "at": round(each.at, 6),
-                "from": each.source,
-                "to": each.to,
-                "protocol": each.protocol,
-                "messages": [words(message) for message in each.messages],
-                "delays": [round(delay, 6) for delay in each.delays],
-                "fate": each.fate or "arrives",
-            }
-            for each in sent
-        ],
-        "events": [{"at": event.at, "member": event.member, "text": event.text} for event in events],
-    }

@@ -1,8 +1,9 @@
-"""Views of members and agents: `moot members`, `view`, `info`, `rtt` and `tags`."""
+"""Commands about members: `moot members`, `view`, `info`, `rtt`, `tags`, `join`, `leave` and `force-leave`."""
 
 import json
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections import Counter
+from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any
 
@@ -10,8 +11,10 @@ import click
 
 from moot.agent.commands.console import (
     address_option,
+    client_options,
     complete_member,
     connected,
+    echo,
     full_names,
     json_option,
     members_of,
@@ -21,15 +24,15 @@ from moot.agent.commands.console import (
     print_table,
 )
 from moot.gossip.faults.selectors import natural
-from moot.gossip.text import address_of, count, printable, tag_text
+from moot.gossip.text import address_of, count, join_hint, printable, tag_text
+from moot.http.client import ApiClient
 
 VIEW_HEAD = ("Name", "Status", "Inc", "Flaps", "UDP", "TCP", "RTT", "Last change")
+SERVER_COLUMNS = {"Build": "build", "Datacenter": "dc", "Region": "region"}
+"""The tags that `moot members` shows for Nomad servers, by column title."""
 
-Row = Mapping[str, Any]
-"""A member as /v1/moot/view has it."""
 
-
-def _expression(_ctx: click.Context, _param: click.Parameter, value: str) -> re.Pattern[str]:
+def _expression(value: str) -> re.Pattern[str]:
     try:
         return re.compile(value)
     except re.error as error:
@@ -37,38 +40,36 @@ def _expression(_ctx: click.Context, _param: click.Parameter, value: str) -> re.
 
 
 def _expressions(ctx: click.Context, param: click.Parameter, values: Sequence[str]) -> dict[str, re.Pattern[str]]:
-    return {key: _expression(ctx, param, value) for key, value in pairs_of(ctx, param, values).items()}
+    return {key: _expression(value) for key, value in pairs_of(ctx, param, values).items()}
 
 
 @click.command("members")
-@click.option("--status", metavar="RE", default=".*", callback=_expression, help="Only members whose status matches.")
-@click.option("--name", metavar="RE", default=".*", callback=_expression, help="Only members whose name matches.")
+@click.option("--status", metavar="RE", default=".*", type=_expression, help="Filter by status.")
+@click.option("--name", metavar="RE", default=".*", type=_expression, help="Filter by name.")
 @click.option(
     "--tag",
     "tags",
     metavar="KEY=RE",
     multiple=True,
     callback=_expressions,
-    help="Only members whose tag matches; repeatable.",
+    help="Filter by tag; repeatable.",
 )
 @click.option("--detailed", is_flag=True, help="Show all tags.")
-@address_option
-@json_option
+@client_options()
 def members(
     status: re.Pattern[str],
     name: re.Pattern[str],
     tags: Mapping[str, re.Pattern[str]],
     detailed: bool,
-    address: str | None,
+    client: ApiClient,
     as_json: bool,
 ) -> None:
     """List the members of the pool, as one agent sees them.
 
-    RE is a regular expression for the whole value. Names match with or without their region.
+    RE is a regular expression that must match the whole value. Names match with or without their region.
     """
-    with connected(address) as client:
-        observer, known = members_of(client)
-    found = [
+    observer, known = members_of(client)
+    matches = [
         member
         for member in known
         if status.fullmatch(member["Status"])
@@ -76,51 +77,48 @@ def members(
         and all(expression.fullmatch((member["Tags"] or {}).get(key, "")) for key, expression in tags.items())
     ]
     if as_json:
-        print_json({"observer": observer, "members": found})
+        print_json({"observer": observer, "members": matches})
         return
-    statuses = [member["Status"] for member in found]
-    counts = [f"{statuses.count(each)} {each}" for each in dict.fromkeys(sorted(statuses))]
-    click.echo(f"{printable(observer['name'])} ({observer['address']}) sees {', '.join(counts) or 'no such member'}")
-    head = ["Tags"]
-    if not detailed and all((member["Tags"] or {}).get("role") == "nomad" for member in known):
-        head = ["Build", "Datacenter", "Region"]
+    statuses = Counter(member["Status"] for member in matches)
+    summary = ", ".join(f"{statuses[key]} {key}" for key in sorted(statuses))
+    echo(f"{observer['name']} ({observer['address']}) sees {summary or 'no such member'}")
+    as_servers = not detailed and all((member["Tags"] or {}).get("role") == "nomad" for member in known)
     rows = []
-    for member in found:
-        found_tags = member["Tags"] or {}
-        last = (
-            [tag_text(found_tags)] if head == ["Tags"] else [found_tags.get(k, "") for k in ("build", "dc", "region")]
-        )
-        rows.append([member["Name"], address_of(member), member["Status"], *last])
-    print_table(["Name", "Address", "Status", *head], rows)
+    for member in matches:
+        own_tags = member["Tags"] or {}
+        details = [own_tags.get(key, "") for key in SERVER_COLUMNS.values()] if as_servers else [tag_text(own_tags)]
+        rows.append([member["Name"], address_of(member), member["Status"], *details])
+    print_table(["Name", "Address", "Status", *(SERVER_COLUMNS if as_servers else ["Tags"])], rows)
 
 
 @click.command("view")
 @click.argument("names", metavar="[NAME]...", nargs=-1, shell_complete=complete_member)
-@address_option
-@json_option
-def view(names: Sequence[str], address: str | None, as_json: bool) -> None:
-    """Show what one agent knows about each member, or about those named.
+@client_options()
+def view(names: Sequence[str], client: ApiClient, as_json: bool) -> None:
+    """Show what one agent knows about each member, or only about NAME.
 
-    Inc is the incarnation. Flaps counts how often the member failed and soon came back. UDP and TCP tell whether it
-    answered when this agent contacted it last. --json has more, such as the protocol versions.
+    Inc is the incarnation. Flaps counts how often the member failed and soon came back. UDP and TCP show whether it
+    answered when this agent last contacted it. --json adds details, such as the protocol versions.
     """
-    with connected(address) as client:
-        answer = client.view()
-        wanted = full_names(client, names) if names else [row["name"] for row in answer["members"]]
-    rows = [row for row in answer["members"] if row["name"] in wanted]
+    response = client.view()
+    wanted = full_names(client, names) if names else [row["name"] for row in response["members"]]
+    rows = [row for row in response["members"] if row["name"] in wanted]
     rows.sort(key=lambda row: natural(row["name"]))
     if as_json:
-        print_json({**answer, "members": rows})
+        print_json({**response, "members": rows})
         return
-    name, score, now = printable(answer["name"]), answer["health_score"], _seconds(answer["time"])
+    name, score, now = printable(response["name"]), response["health_score"], _seconds(response["time"])
     health = f"slow (health score {score}), so it waits longer for answers" if score else "healthy"
     click.echo(f"{name} sees {count(len(rows), 'member')}, and is {health}")
     print_table(VIEW_HEAD, [_view_row(row, now) for row in rows])
-    for line in _suspicions(rows, now):
-        click.echo(line)
+    for row in rows:
+        if suspicion := row["suspicion"]:
+            accusers = ", ".join(suspicion["accusers"])
+            remaining = max(0.0, _seconds(suspicion["until"]) - now)
+            echo(f"{row['name']} is suspected by {accusers}, and has {remaining:.1f} s left to refute")
 
 
-def _view_row(row: Row, now: float) -> list[str]:
+def _view_row(row: Mapping[str, Any], now: float) -> list[str]:
     states = {"self": "-", "unknown": "?"}
     rtt, change = row["rtt"]["measured"], row["change"]
     return [
@@ -128,19 +126,10 @@ def _view_row(row: Row, now: float) -> list[str]:
         "suspect" if row["suspicion"] else row["status"],
         str(row["incarnation"]),
         str(row["flaps"]),
-        *(states.get(row[way]["state"], row[way]["state"]) for way in ("udp", "tcp")),
+        *(states.get(row[protocol]["state"], row[protocol]["state"]) for protocol in ("udp", "tcp")),
         "" if rtt is None else f"{1000 * rtt:.1f} ms",
         f"{change['kind']} {_age(now - _seconds(change['time']))}" if change else "",
     ]
-
-
-def _suspicions(rows: Sequence[Row], now: float) -> Iterator[str]:
-    """Lines about suspected members."""
-    for row in rows:
-        if suspicion := row["suspicion"]:
-            accusers = ", ".join(map(printable, suspicion["accusers"]))
-            left = max(0.0, _seconds(suspicion["until"]) - now)
-            yield f"{printable(row['name'])} is suspected by {accusers}, and has {left:.1f} s left to refute"
 
 
 def _seconds(time: str) -> float:
@@ -155,64 +144,119 @@ def _age(seconds: float) -> str:
 
 
 @click.command("info")
-@address_option
-@json_option
-def info(address: str | None, as_json: bool) -> None:
+@client_options()
+def info(client: ApiClient, as_json: bool) -> None:
     """Show the addresses, state and counters of an agent.
 
-    Counters that are 0 are left out. docs/monitoring.md explains them.
+    Counters that are 0 are omitted. docs/monitoring.md explains them.
     """
-    with connected(address) as client:
-        agent, stats = client.agent(), client.self_()["stats"]
+    agent, stats = client.agent(), client.self_()["stats"]
     if as_json:
         print_json({"agent": agent, "stats": stats})
         return
     blocks = {key: value for key, value in agent.items() if isinstance(value, dict)}
-    facts = {key: value for key, value in agent.items() if key not in blocks}
-    for title, block in {"agent": facts, **blocks, **stats}.items():
+    scalars = {key: value for key, value in agent.items() if key not in blocks}
+    for title, block in {"agent": scalars, **blocks, **stats}.items():
         click.echo(title)
         for key, value in sorted(block.items()):
             if value != 0 or title == "agent":
-                click.echo(printable(f"  {key} = {value if isinstance(value, str) else json.dumps(value)}"))
+                echo(f"  {key} = {value if isinstance(value, str) else json.dumps(value)}")
 
 
 @click.command("rtt")
 @click.argument("start", metavar="A", shell_complete=complete_member)
 @click.argument("end", metavar="[B]", required=False, shell_complete=complete_member)
-@address_option
-@json_option
-def rtt(start: str, end: str | None, address: str | None, as_json: bool) -> None:
+@client_options()
+def rtt(start: str, end: str | None, client: ApiClient, as_json: bool) -> None:
     """Estimate the round-trip time between members A and B from their network coordinates.
 
-    Without B, it is the time between A and the agent that is asked. Estimates are good after some tens of probes.
+    Without B, it is the time between A and the agent that is asked. Estimates are good after a few dozen probes.
     """
-    with connected(address) as client:
-        names = full_names(client, filter(None, (start, end)))
-        found = client.call("GET", "/v1/moot/rtt", list(zip(("from", "to"), names, strict=False)))
+    names = full_names(client, filter(None, (start, end)))
+    response = client.call("GET", "/v1/moot/rtt", list(zip(("from", "to"), names, strict=False)))
     if as_json:
-        print_json(found)
+        print_json(response)
     else:
-        click.echo(printable(f"{found['from']} <-> {found['to']}: {1000 * found['seconds']:.3f} ms estimated"))
+        echo(f"{response['from']} <-> {response['to']}: {1000 * response['seconds']:.3f} ms estimated")
 
 
 @click.command("tags")
-@click.option("--set", "changed", metavar="KEY=VALUE", multiple=True, callback=pairs_of, help="Repeatable.")
-@click.option("--delete", "deleted", metavar="KEY", multiple=True, help="Repeatable.")
+@click.option(
+    "--set", "changed", metavar="KEY=VALUE", multiple=True, callback=pairs_of, help="Set a tag; repeatable."
+)
+@click.option("--delete", "deleted", metavar="KEY", multiple=True, help="Delete a tag; repeatable.")
 @address_option
 @json_option
 def tags(changed: Mapping[str, str], deleted: Sequence[str], address: str | None, as_json: bool) -> None:
     """Show the tags of an agent, or change them until it restarts.
 
-    All tags together have at most 512 bytes. Tags that a Nomad server sets itself, such as role and region, cannot be
-    changed.
+    All tags together are limited to 512 bytes. Tags that a Nomad server sets itself, such as role and region, cannot
+    be changed.
     """
     with connected(address, changes=bool(changed or deleted)) as client:
         if changed or deleted:
-            found = client.call("PUT", "/v1/moot/tags", body={"set": changed, "delete": deleted})
+            response = client.call("PUT", "/v1/moot/tags", body={"set": changed, "delete": deleted})
         else:
-            found = client.call("GET", "/v1/moot/tags")
+            response = client.call("GET", "/v1/moot/tags")
     if as_json:
-        print_json(found)
+        print_json(response)
         return
-    lines = [printable(f"{key}={value}") for key, value in sorted(found["tags"].items())]
-    click.echo("\n".join(lines) or f"{printable(found['name'])} has no tags")
+    lines = [printable(f"{key}={value}") for key, value in sorted(response["tags"].items())]
+    click.echo("\n".join(lines) or f"{printable(response['name'])} has no tags")
+
+
+@click.command("join")
+@click.argument("targets", metavar="ADDR...", nargs=-1, required=True)
+@client_options(changes=True)
+def join(targets: Sequence[str], client: ApiClient, as_json: bool) -> None:
+    """Make an agent join the pool of the agent at ADDR, which is HOST[:PORT].
+
+    PORT is the gossip port; it defaults to the agent's own. Exit code 1 if none of the addresses can be
+    joined.
+    """
+    response = client.call("PUT", "/v1/moot/join", {"address": targets})
+    if as_json:
+        print_json(response)
+    lines = []
+    for result in response["results"]:
+        reason = f": {result['error']}" if result["error"] else ""
+        advice = f". Hint: {hint}" if (hint := join_hint(result["error"])) else ""
+        lines.append(printable(f"{result['address']}: {result['status']}{reason}{advice}"))
+    if not response["joined"]:
+        raise click.ClickException("\n  ".join(lines))
+    if not as_json:
+        click.echo("\n".join(lines))
+
+
+@click.command("leave")
+@client_options(changes=True)
+def leave(client: ApiClient, as_json: bool) -> None:
+    """Make an agent leave its pool and exit. The other members then list it as left."""
+    name = client.agent()["gossip_name"]
+    client.leave()
+    if as_json:
+        print_json({"name": name})
+    else:
+        echo(f"{name} has left")
+
+
+@click.command("force-leave")
+@click.argument("names", metavar="NAME...", nargs=-1, required=True, shell_complete=complete_member)
+@click.option("--prune", is_flag=True, help="Also remove the members from the lists of all agents.")
+@client_options(changes=True)
+def force_leave(names: Sequence[str], prune: bool, client: ApiClient, as_json: bool) -> None:
+    """Mark failed members as left, on every agent of the pool.
+
+    A member that is alive refutes this and stays. Exit code 1 if a member has not left afterwards.
+    """
+    response = client.call("PUT", "/v1/moot/force-leave", {"name": full_names(client, names), "prune": int(prune)})
+    if as_json:
+        print_json(response)
+    else:
+        for result in response["results"]:
+            echo(f"{result['name']}: {result['before']} -> {result['after']}, as {response['observer']} sees it")
+    problems = [
+        printable(f"{result['name']}: {result['note']}") for result in response["results"] if not result["done"]
+    ]
+    if problems:
+        raise click.ClickException("\n  ".join(problems))

@@ -1,7 +1,6 @@
 """`moot ui`: the live page, for a running cluster or for recorded runs."""
 
 import signal
-import sys
 import webbrowser
 from collections.abc import Sequence
 from contextlib import ExitStack
@@ -21,19 +20,19 @@ from moot.agent.page.server import Page, listen
 @click.argument("path", required=False, type=click.Path(exists=True, path_type=Path), metavar="[FILE|FOLDER]")
 @click.option("--name", metavar="NAME", help="The cluster, when several are running.")
 @click.option("--address", "addresses", metavar="URL", multiple=True, help="Follow this agent instead; repeatable.")
-@click.option("--port", type=click.IntRange(1, 65_535), help="Where the page listens.  [default: 4640, or the next]")
+@click.option("--port", type=click.IntRange(1, 65_535), help="The page's port.  [default: first free from 4640]")
 @click.option("--open", "in_browser", is_flag=True, help="Open the page in the browser.")
 @json_option
-def command(
+def ui(
     path: Path | None, name: str | None, addresses: Sequence[str], port: int | None, in_browser: bool, as_json: bool
 ) -> None:
-    """Show a pool in the browser: a running cluster, recorded runs of a file or folder, or agents elsewhere.
+    """Show a pool in the browser: a running cluster, recorded runs from a file or folder, or remote agents.
 
-    The page breaks and repairs the cluster, replays what happened at any speed, and explains why the members see
-    each other as they do. Of agents elsewhere it shows the views. Their access token is taken from MOOT_TOKEN.
+    On the page you can inject and repair faults, replay the past at any speed, and see why a member has its status.
+    For remote agents it only shows their views; their access token is taken from MOOT_TOKEN.
     """
     if sum(map(bool, (path, name, addresses))) > 1:
-        raise click.UsageError("give a path, --name or --address")
+        raise click.UsageError("give only one of a path, --name and --address")
     if path is not None:
         trio.run(_serve, RecordedRuns(find_histories(path)), port or 0, in_browser, as_json)
     elif addresses:
@@ -45,7 +44,7 @@ def command(
 
 
 async def _serve(source: RecordedRuns | RemotePool, port: int, in_browser: bool, as_json: bool) -> None:
-    """Serve the page until a signal."""
+    """Serve the page until SIGINT or SIGTERM."""
     page = Page(source.handlers)
     server, address = await listen(page, port=port)
     with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM) as signals:
@@ -63,6 +62,5 @@ def _show(url: str, in_browser: bool, as_json: bool) -> None:
         print_json({"url": url})
     else:
         click.echo(url)
-    sys.stdout.flush()
     if in_browser:
         webbrowser.open(url)

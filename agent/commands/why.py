@@ -14,6 +14,7 @@ from moot.agent.commands.console import (
     address_option,
     complete_member,
     connected,
+    echo,
     full_name,
     json_option,
     members_of,
@@ -73,7 +74,7 @@ def why(member: str | None, address: str | None, as_json: bool) -> int:
         print_json({"observer": facts.observer, "findings": listing, "unchecked": unchecked})
     else:
         sight = f"{count(len(facts.members), 'member')} and {count(len(found), 'problem') if found else 'no problem'}"
-        click.echo(printable(f"{facts.observer} sees {sight}{f' with {name}' if name else ''}"))
+        echo(f"{facts.observer} sees {sight}{f' with {name}' if name else ''}")
         _print(facts, found, unchecked)
     return int(bool(found))
 

@@ -12,7 +12,7 @@ import trio
 from trio.testing import MockClock
 
 from moot.agent import keyring
-from moot.agent.commands.keys import TRIES, Rotation, RotationStopped
+from moot.agent.commands.keys import TRIES, KeyChangeFailed, Rotation
 from moot.agent.keyring import ATTEMPTS, RECENT, KeyHolder, PoolKeys, key_id
 from moot.gossip.errors import ConfigError
 from moot.gossip.net.event_feed import PeerUnreadable, StreamRefused
@@ -23,7 +23,7 @@ from moot.gossip.serf.members import MemberStatus
 from moot.gossip.serf.messages import KeyResponse
 from moot.gossip.wire.keyring import Keyring
 from moot.http.agent import KeyOperation
-from moot.http.client import KeysRefused
+from moot.http.client import KeyChangeRefused
 from tests.api.scripted import NEW, OLD, OTHER, ScriptedNode, made, text_of
 
 OLD_ID, NEW_ID, OTHER_ID = map(key_id, (OLD, NEW, OTHER))
@@ -224,7 +224,7 @@ def rotate(
     keep_old: bool = False,
 ) -> str:
     """The names of the steps. `before` may change the pool before an operation, whose name it gets."""
-    pool_keys, steps = over(node), []
+    pool_keys = over(node)
 
     def keys() -> object:
         return msgspec.to_builtins(trio.run(pool_keys.listing))
@@ -234,17 +234,18 @@ def rotate(
         try:
             return msgspec.to_builtins(trio.run(partial(pool_keys.change, operation, key, force=force)))
         except keyring.UnsafeKeyChange as refusal:
-            raise KeysRefused({"error": str(refusal), "blockers": [], "hints": refusal.hints}, "") from None
+            raise KeyChangeRefused({"error": str(refusal), "blockers": [], "hints": refusal.hints}) from None
 
     client: Any = SimpleNamespace(keys=keys, change_keys=change_keys)
-    Rotation(client, force=force, keep_old=keep_old, report=lambda step: steps.append(step.name)).run(new)
-    return " ".join(steps)
+    rotation = Rotation(client, force=force, keep_old=keep_old)
+    rotation.run(new)
+    return " ".join(step["step"] for step in rotation.steps)
 
 
 def stopped(
     node: ScriptedNode, before: Callable[[str], object] = no_change, *, force: bool = False
-) -> RotationStopped:
-    with pytest.raises(RotationStopped) as caught:
+) -> KeyChangeFailed:
+    with pytest.raises(KeyChangeFailed) as caught:
         rotate(node, before=before, force=force)
     return caught.value
 

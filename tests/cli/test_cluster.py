@@ -21,7 +21,7 @@ from moot.agent.cluster.addresses import is_free
 from moot.agent.cluster.client import Cluster, find
 from moot.agent.cluster.directory import claim, clusters_directory, running_clusters
 from moot.agent.cluster.model import ClusterAgent, ClusterConfig, ClusterStatus, Kind, State
-from moot.agent.commands.cluster_tables import described, matrix, statuses, table
+from moot.agent.commands.cluster_tables import majority, matrix, status_json, table
 from moot.agent.scenario import Step, load
 from moot.gossip.errors import ConfigError
 from moot.http.client import ApiClient
@@ -99,7 +99,7 @@ def test_the_matrix_shows_each_view_and_who_agrees() -> None:
         "group 1: a-1: 1 alive",
         "group 2: a-3: 1 alive",
     ]
-    assert described(found)["groups"] == [["a-1"], ["a-3"]]
+    assert status_json(found)["groups"] == [["a-1"], ["a-3"]]
     late = {"a-1": {"a-1": "alive", "a-2": "failed", "a-3": "alive"}, "a-3": {"a-1": "alive", "a-3": "alive"}}
     assert matrix(cluster(late, *found.agents))[-1] == "all 2 running agents agree"
 
@@ -114,7 +114,7 @@ def test_the_table_has_a_row_for_each_member_clone_and_client() -> None:
         ["a-client-1", "client", ""],
     ]
     assert rows[2][3:] == ["", "http://127.1.1.1:2", "ended"]
-    assert statuses(found) == {"a-1": "alive (seen by 2 of 2)"}
+    assert majority(found) == {"a-1": ("alive", 2)}
 
 
 # wrong usage
@@ -358,7 +358,7 @@ def test_the_demo_holds_without_serf(own_runtime_dir: Path) -> None:
         "demo-6 alive in the answers of all 6 agents",
         "demo-3 failed in the answers of all 5 agents",
         "demo-3 left in the answers of all 5 agents",
-        "everything held",
+        "all steps passed",
     ):
         assert line in done.stdout
     assert list(own_runtime_dir.iterdir()) == []

@@ -49,7 +49,7 @@ def test_commands_that_ask_an_agent_load_neither_the_engine_nor_large_libraries(
 @pytest.mark.parametrize(
     ("arguments", "words"),
     [
-        ("membrs", "No such command 'membrs'. Did you mean members?"),
+        ("membrs", "No such command 'membrs'. Did you mean 'members'?"),
         ("zzzzz", "No such command 'zzzzz'."),
         ("join", "Missing argument 'ADDR...'"),
         ("members --status (", "is not a regular expression"),
