@@ -26,7 +26,7 @@ from moot.gossip.swim.messages import Ack, Alive, PacketMessage, Ping, PushPull,
 from moot.gossip.wire import lzw
 from moot.gossip.wire.codec import decode, encode, size_of
 from moot.gossip.wire.keyring import Keyring
-from moot.gossip.wire.packet import DecodedPacket, PacketCodec, decode_news
+from moot.gossip.wire.packet import DecodedPacket, PacketCodec, gossip_cache
 from moot.gossip.wire.stream import StreamReader, frame
 from tests.support.swim import Desk
 
@@ -65,7 +65,7 @@ def single_cases() -> Iterator[Case]:
 
 def open_fresh(codec: PacketCodec, data: bytes) -> DecodedPacket:
     """Open a packet whose news was never heard before."""
-    decode_news.cache_clear()
+    gossip_cache.clear()
     return codec.decode(data)
 
 

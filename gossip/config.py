@@ -60,7 +60,7 @@ class SwimConfig:
     packet_size_max: int = 1400
     """Maximum size of a packet in bytes, before label, encryption and checksum (memberlist's UDPBufferSize)."""
     packet_overhead: int = 0
-    """Bytes that label and encryption add to a packet. Set it to `wire.packet.overhead_of`."""
+    """Bytes that label and encryption add to a packet. Set it to `PacketCodec.overhead`."""
     join_parallel_max: int = 8
     """Addresses of one join that are tried at the same time."""
     crash_evidence: str = "fail"

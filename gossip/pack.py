@@ -1,4 +1,4 @@
-"""msgpack as Go's libraries write and read it. No other module imports msgpack.
+"""msgpack as Go's libraries write and read it.
 
 Encoding: structures become maps with sorted keys, strings and byte strings become "raw" (never str8 or bin, which old
 peers refuse), unsigned integers take the shortest form, and floats always have 64 bits.
@@ -10,13 +10,12 @@ bytes again.
 
 Any input gives a value or a WireError, in time proportional to its size. The C decoder blocks all threads, and
 allocates an array as soon as it reads its header, at every level of nesting. Therefore arrays are limited to
-`ARRAY_MAX`, and the decoder receives at most 64 KiB at once: use `unpack` for what fits into a packet, and `Cursor`
-to read larger input in small objects.
+`ARRAY_MAX`, and the decoder receives at most 64 KiB per call: use `unpack` for the contents of a packet, and
+`Cursor` to split larger input into small objects.
 """
 
 import math
-import sys
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Mapping, Sequence
 from typing import Any, Final, TypeAlias, TypeVar
 
 import msgpack
@@ -26,20 +25,27 @@ from moot.gossip.errors import CommandError, LimitExceeded, WireError
 T = TypeVar("T")
 Fields: TypeAlias = Mapping[bytes, object]
 """A decoded structure by Go's field names. Both strings and byte strings are bytes."""
+Slices: TypeAlias = Generator[None, None, T]
+"""A long computation. It yields every few milliseconds, so that other tasks can run, and returns the result."""
 
 ARRAY_MAX: Final = 64
 """Longest array within one object. Allocating a longer one takes more time than reading as many bytes."""
 FIELDS_MAX: Final = 64
 """Maximum number of fields in a structure that a cursor reads. Real structures have up to 11."""
 OBJECT_MAX: Final = 16 * 1024
-"""Default limit for the bytes of one object that a cursor reads. A member in a push/pull has less than 1 KiB."""
+"""Maximum size in bytes of one decoded object of a stream. A member in a push/pull has less than 1 KiB."""
 PIECE: Final = 16 * 1024
-"""Bytes that a cursor passes to the decoder at once. Decoding them usually takes half a millisecond."""
-
+"""Bytes that a cursor reads per slice."""
+SLICE_OBJECTS: Final = 1024
+"""Objects that a cursor reads per slice."""
 READ_SIZE: Final = 4096
 """Initial buffer of a cursor's decoder. The default of 1 MiB would be allocated for every open stream."""
 
-_FAULTS: Final = (ValueError, TypeError, OverflowError, RecursionError, msgpack.UnpackException)
+_MAP_TYPES: Final = frozenset({*range(0x80, 0x90), 0xDE, 0xDF})
+_ARRAY_TYPES: Final = frozenset({*range(0x90, 0xA0), 0xDC, 0xDD})
+_STRING_HEADERS: Final = {0xC5: 3, 0xC6: 5, 0xDA: 3, 0xDB: 5}
+"""Header sizes of long strings and byte strings, by msgpack's type byte."""
+_DECODER_ERRORS: Final = (ValueError, TypeError, OverflowError, RecursionError, msgpack.UnpackException)
 
 pack: Final[Callable[[object], bytes]] = msgpack.Packer(use_bin_type=False, unicode_errors="surrogateescape").pack
 """Encode a value. Maps keep their order, so pass them with sorted keys."""
@@ -50,31 +56,26 @@ pack_typed: Final[Callable[[object], bytes]] = msgpack.Packer(
 """Encode a value for Serf's client RPC, which uses the newer types: str (including str8) and bin."""
 
 
-class Incomplete(WireError):
-    """The input ends within a value. Feed the cursor and repeat the call."""
-
-    def __init__(self) -> None:
-        super().__init__("truncated", "the bytes end inside a value")
-
-
 def unpack(data: bytes) -> object:
-    """Decode the first object in `data` and ignore the rest, like the reference. Raises WireError."""
-    try:
-        return msgpack.unpackb(data, raw=True, max_array_len=ARRAY_MAX)
-    except msgpack.ExtraData as exc:
-        return exc.unpacked
-    except _FAULTS as exc:
-        raise WireError("malformed", str(exc)) from exc
+    """Decode the first object in `data` and ignore the rest, as memberlist does. Raises WireError."""
+    return unpack_first(data)[0]
+
+
+def unpack_small(data: bytes) -> object:
+    """Like `unpack`, but raises LimitExceeded for more than `OBJECT_MAX` bytes."""
+    if len(data) > OBJECT_MAX:
+        raise LimitExceeded("size", f"an object above {OBJECT_MAX} bytes")
+    return unpack(data)
 
 
 def unpack_first(data: bytes) -> tuple[object, bytes]:
     """Decode the first object in `data` and return it with the remaining bytes. Raises WireError."""
     try:
         return msgpack.unpackb(data, raw=True, max_array_len=ARRAY_MAX), b""
-    except msgpack.ExtraData as exc:
-        return exc.unpacked, bytes(exc.extra)
-    except _FAULTS as exc:
-        raise WireError("malformed", str(exc)) from exc
+    except msgpack.ExtraData as error:
+        return error.unpacked, bytes(error.extra)
+    except _DECODER_ERRORS as error:
+        raise WireError("malformed", str(error)) from error
 
 
 # ---- fields of structures. All readers raise WireError for a wrong type or range, and accept a missing field.
@@ -91,44 +92,32 @@ def as_fields(value: object, keys: Sequence[bytes]) -> Fields:
     raise _mismatch("structure", value)
 
 
-def _mismatch(wanted: str, value: object, key: bytes = b"") -> WireError:
+def _mismatch(expected: str, value: object, key: bytes = b"") -> WireError:
     where = f" in {key.decode()}" if key else ""
-    return WireError("field", f"{type(value).__name__} instead of {wanted}{where}")
+    return WireError("field", f"{type(value).__name__} instead of {expected}{where}")
 
 
-def _uint(bits: int) -> Callable[[Fields, bytes], int]:
-    """Returns a reader for unsigned fields of this width."""
-    top = (1 << bits) - 1
+def _integer(minimum: int, maximum: int) -> Callable[[Fields, bytes], int]:
+    """A reader for integer fields with this range."""
 
     def read(fields: Fields, key: bytes) -> int:
         value = fields.get(key)
-        if type(value) is int:
-            if 0 <= value <= top:
-                return value
-            raise WireError("field", f"{key.decode()} does not fit into {bits} unsigned bits")
         if value is None:
             return 0
-        raise _mismatch("integer", value, key)
+        if type(value) is not int:
+            raise _mismatch("integer", value, key)
+        if not minimum <= value <= maximum:
+            raise WireError("field", f"{key.decode()} must be from {minimum} to {maximum}")
+        return value
 
     return read
 
 
-u8: Final = _uint(8)
-u16: Final = _uint(16)
-u32: Final = _uint(32)
-u64: Final = _uint(64)
-
-
-def i64(fields: Fields, key: bytes) -> int:
-    """A signed 64-bit field."""
-    value = fields.get(key)
-    if value is None:
-        return 0
-    if type(value) is not int:
-        raise _mismatch("integer", value, key)
-    if not -(1 << 63) <= value < 1 << 63:
-        raise WireError("field", f"{key.decode()} does not fit into 64 signed bits")
-    return value
+u8: Final = _integer(0, 2**8 - 1)
+u16: Final = _integer(0, 2**16 - 1)
+u32: Final = _integer(0, 2**32 - 1)
+u64: Final = _integer(0, 2**64 - 1)
+i64: Final = _integer(-(2**63), 2**63 - 1)
 
 
 def flag(fields: Fields, key: bytes) -> bool:
@@ -162,8 +151,7 @@ def real_of(value: object) -> float:
 
 def octets(fields: Fields, key: bytes) -> bytes:
     """A byte string field."""
-    value = fields.get(key)
-    return value if type(value) is bytes else octets_of(value)
+    return octets_of(fields.get(key))
 
 
 def octets_of(value: object) -> bytes:
@@ -179,21 +167,16 @@ def octets_of(value: object) -> bytes:
 
 def text(fields: Fields, key: bytes) -> str:
     """A string field."""
-    value = fields.get(key)
+    return text_of(fields.get(key), key)
+
+
+def text_of(value: object, key: bytes = b"") -> str:
+    """A string; nil is the empty string. `key` names the field in errors."""
     if type(value) is bytes:
         return value.decode("utf-8", "surrogateescape")
     if value is None:
         return ""
     raise _mismatch("string", value, key)
-
-
-def text_of(value: object) -> str:
-    """A string; nil is the empty string."""
-    if type(value) is bytes:
-        return value.decode("utf-8", "surrogateescape")
-    if value is None:
-        return ""
-    raise _mismatch("string", value)
 
 
 def text_size(value: str) -> int:
@@ -202,12 +185,12 @@ def text_size(value: str) -> int:
 
 
 def check_text(*texts: str) -> None:
-    """Raises CommandError for text that cannot be encoded: with a surrogate that is not an escaped byte."""
+    """Raises CommandError if a text cannot be encoded, because it has a surrogate that is not an escaped byte."""
     for text in texts:
         try:
             text_size(text)
         except UnicodeEncodeError:
-            raise CommandError(f"{ascii(text)[:60]} is no text: it holds a lone surrogate") from None
+            raise CommandError(f"{ascii(text)[:60]} is not valid text: it contains a lone surrogate") from None
 
 
 def list_of(value: object, read: Callable[[object], T]) -> list[T]:
@@ -219,205 +202,190 @@ def list_of(value: object, read: Callable[[object], T]) -> list[T]:
     return [read(item) for item in value]
 
 
-# ---- sizes of encoded values, so that packets can be filled without encoding messages twice
+# ---- repeated, large or incomplete input
 
 
-def uint_size(value: int) -> int:
-    """Size of an encoded unsigned integer in bytes."""
-    if value < 0x80:
-        return 1
-    if value < 0x100:
-        return 2
-    if value < 0x10000:
-        return 3
-    return 5 if value < 0x100000000 else 9
+class DecodeCache(dict[bytes, T]):
+    """`cache[data]` is `decode(data)`, computed once. The results are shared, so they must never be changed.
+
+    The cache starts again when its entries take more than about `size_max` bytes. Errors are not cached.
+    """
+
+    def __init__(self, decode: Callable[[bytes], T], size_max: int) -> None:
+        self._decode = decode
+        self._size_max = size_max
+        self._size = 0
+
+    def __missing__(self, data: bytes) -> T:
+        value = self[data] = self._decode(data)
+        self._size += 3 * len(data) + 400  # the key, its copies in the value, and Python's objects
+        if self._size > self._size_max:
+            self.clear()
+            self._size = 0
+        return value
 
 
-def raw_size(length: int) -> int:
-    """Size of an encoded string or byte string of `length` bytes."""
-    if length < 32:
-        return length + 1
-    return length + 3 if length < 0x10000 else length + 5
-
-
-# ---- large or incomplete input
+def run_slices(work: Slices[T]) -> T:
+    """Run all slices without a pause and return the result."""
+    while True:
+        try:
+            next(work)
+        except StopIteration as stop:
+            result: T = stop.value
+            return result
 
 
 class Cursor:
-    """Reads one object after another from input that may arrive in pieces.
+    """Reads one object after another, in slices. The methods that read raise WireError.
 
-    Each method either returns and advances, or raises and stays where it is. After Incomplete, call `feed` and then
-    **the same method** again; the decoder continues within the object without reading it twice. With `closed` the
-    input is complete, and announced counts are checked against the remaining bytes.
+    A scanner first finds the end of an object without building it, so its size is known before it is decoded. With
+    `waits`, the end of the input is not an error: the method sets `needs_data` and yields until `feed` is called.
     """
 
-    __slots__ = ("_at", "_closed", "_given", "_mark", "_past", "_pending", "_unpacker", "tired")
+    def __init__(self, data: bytes = b"", *, waits: bool = False) -> None:
+        self.needs_data = False
+        self.received = len(data)
+        """Bytes of input so far."""
+        self.overhead = 0
+        """Bytes that the decoded objects take in addition to their encoded size."""
+        self._waits = waits
+        self._unread = bytearray(data)
+        self._restart_scanner()
 
-    def __init__(self, data: bytes = b"", *, closed: bool = False) -> None:
-        self._unpacker: Any = msgpack.Unpacker(raw=True, max_array_len=ARRAY_MAX, read_size=READ_SIZE)
-        self._pending: bytes | bytearray = data if closed else bytearray(data)
-        self._at = 0  # bytes of _pending that were passed on
-        self._given = 0  # bytes passed on, to the decoder or around it
-        self._past = 0  # bytes that bypassed the decoder
-        self._mark = 0  # where the current object begins
-        self._closed = closed
-        self.tired = False
-        """Set when the decoder receives another piece, as a sign that other tasks should run. The caller resets it.
-        """
-
-    @property
-    def closed(self) -> bool:
-        """Whether the input is complete."""
-        return self._closed
+    def _restart_scanner(self) -> None:
+        self._scanner = msgpack.Unpacker(read_size=READ_SIZE)
+        self._fed = 0  # bytes that the scanner has received
+        self._start = 0  # the scanner's position of the first unread byte
 
     @property
-    def position(self) -> int:
-        """Number of bytes read so far."""
-        return self._mark
-
-    @property
-    def held(self) -> int:
-        """Bytes in memory: the unread input, or for a closed cursor all input."""
-        return self._given - self._mark + len(self._pending)
+    def memory_used(self) -> int:
+        """Approximate bytes taken by the input, the scanner's copy of it, and the decoded objects."""
+        return self.received + self._fed - self._start + self.overhead
 
     def feed(self, data: bytes) -> None:
-        """Add input. Takes time proportional to `data`, not to the unread input."""
-        assert isinstance(self._pending, bytearray), "a closed cursor is given nothing more"
-        begun = self._given - self._mark
-        done = self._at - begun if begun <= OBJECT_MAX + PIECE else self._at
-        del self._pending[:done]
-        self._at -= done
-        self._pending += data
+        """Add input."""
+        self._unread += data
+        self.received += len(data)
 
-    def _pull(self) -> None:
-        if self._at >= len(self._pending):
-            raise Incomplete
-        self.tired = self._given > 0
-        piece = self._pending[self._at : self._at + PIECE]
-        self._unpacker.feed(piece)
-        self._at += len(piece)
-        self._given += len(piece)
+    def expect(self, count: int, size_min: int = 1) -> None:
+        """Raises LimitExceeded if the input is complete and too short for `count` objects of `size_min` bytes."""
+        if not self._waits and count * size_min > len(self._unread):
+            raise LimitExceeded("count", f"{count} values announced in fewer bytes than they need")
 
-    def _run(self, step: Callable[[], T], size_max: int) -> T:
-        """Run one step of the decoder and give it input while it asks for more.
+    def take(self, count: int) -> Slices[bytes]:
+        """The next `count` bytes, not decoded."""
+        yield from self._wait_for(count)
+        data = bytes(memoryview(self._unread)[:count])
+        del self._unread[:count]
+        self._restart_scanner()
+        return data
 
-        An object above `size_max` bytes is refused whether it is complete or not, so that the result does not depend
-        on how the input was split. At most `size_max` bytes and one piece are decoded.
+    def raw(self) -> Slices[bytes]:
+        """The next object, of any size, not decoded."""
+        yield from self._scan(self._scanner.skip)
+        return self._take_scanned()
+
+    def value(self) -> Slices[object]:
+        """Decode the next object, of at most `OBJECT_MAX` bytes."""
+        for _ in self._scan(self._scanner.skip):
+            if self._fed - self._start > OBJECT_MAX:
+                raise LimitExceeded("size", f"an object above {OBJECT_MAX} bytes")
+            yield
+        return unpack_small(self._take_scanned())
+
+    def byte_string(self) -> Slices[bytes]:
+        """Decode a byte string of any length."""
+        raw = yield from self.raw()
+        return raw[_STRING_HEADERS[raw[0]] :] if raw[0] in _STRING_HEADERS else octets_of(unpack_small(raw))
+
+    def structure(self, readers: Mapping[bytes, Callable[[], Slices[object]]]) -> Slices[dict[bytes, Any]]:
+        """Decode a structure with large fields. `readers` has the reader of each field, in declaration order.
+
+        Unknown fields are skipped. So are repeated ones, which would otherwise multiply the limits of their readers.
         """
-        while True:
-            try:
-                result = step()
-            except msgpack.OutOfData:
-                end, done = self._given, False
-            except _FAULTS as exc:
-                raise WireError("malformed", str(exc)) from exc
+        count, is_map = yield from self._header(FIELDS_MAX)
+        fields: dict[bytes, object] = {}
+        keys = iter(readers)
+        for _ in range(count):
+            key = (yield from self.value()) if is_map else next(keys, b"")
+            if type(key) is not bytes:
+                raise _mismatch("string key", key)
+            if key in readers and key not in fields:
+                fields[key] = yield from readers[key]()
             else:
-                end, done = self._past + self._unpacker.tell(), True
-            if end - self._mark > size_max:
-                self._go_back()
-                raise LimitExceeded("size", f"an object above {size_max} bytes")
-            if done:
-                self._mark = end
-                return result
-            self._pull()
+                yield from self.raw()
+        return fields
 
-    def _go_back(self) -> None:
-        """Return to the start of the object, so that it can be skipped, if its input is still in memory."""
-        begun = self._given - self._mark
-        if begun <= self._at:
-            self._at -= begun
-            self._given = self._past = self._mark
-            self._unpacker = msgpack.Unpacker(raw=True, max_array_len=ARRAY_MAX, read_size=READ_SIZE)
-
-    def value(self, size_max: int = OBJECT_MAX) -> object:
-        """Decode the next object, of at most `size_max` encoded bytes.
-
-        After LimitExceeded the object can be skipped, if `size_max` is at most OBJECT_MAX.
-        """
-        step: Callable[[], object] = self._unpacker.unpack
-        return self._run(step, size_max)
-
-    def skip(self) -> None:
-        """Skip the next object, of any size, without decoding it."""
-        step: Callable[[], None] = self._unpacker.skip
-        self._run(step, sys.maxsize)
-
-    def raw(self) -> bytes:
-        """The next object, of any size, as encoded bytes. For closed cursors only.
-
-        An error in such an object does not affect the objects after it.
-        """
-        start = self._mark
-        self.skip()
-        return bytes(self._pending[start : self._mark])
-
-    def _header(self) -> tuple[int, bool]:
-        """Read the header of a container. Returns its number of entries and whether it is a map."""
-        for step, is_map in ((self._unpacker.read_map_header, True), (self._unpacker.read_array_header, False)):
-            try:
-                return step(), is_map
-            except msgpack.OutOfData:
-                raise
-            except ValueError:
-                continue
-        value = self._unpacker.unpack()
-        if value is not None:
-            raise _mismatch("map or array", value)
-        return 0, False
-
-    def structure(self) -> tuple[int, bool]:
-        """Start reading a structure. Returns the number of entries and whether they are key-value pairs."""
-        count, is_map = self._run(self._header, OBJECT_MAX)
-        if count > FIELDS_MAX:
-            raise LimitExceeded("count", f"a structure of {count} fields")
-        self._check_remaining(count * (2 if is_map else 1))
-        return count, is_map
-
-    def entries(self, count_max: int, *, pairs: bool) -> int:
-        """Start reading a map (`pairs`) or an array. Returns the number of entries; 0 for nil."""
-        count, is_map = self._run(self._header, OBJECT_MAX)
+    def length(self, count_max: int, *, pairs: bool = False) -> Slices[int]:
+        """Read the header of an array, or with `pairs` of a map. Returns the number of entries; 0 for nil."""
+        count, is_map = yield from self._header(count_max)
         if is_map is not pairs and count:
             raise WireError("field", "array instead of map" if pairs else "map instead of array")
-        if count > count_max:
-            raise LimitExceeded("count", f"{count} entries, more than {count_max}")
-        self._check_remaining(count * (2 if pairs else 1))
         return count
 
-    def _check_remaining(self, least: int) -> None:
-        if self._closed and least > self._given - self._mark + len(self._pending) - self._at:
-            raise LimitExceeded("count", f"{least} values announced in fewer bytes")
+    def for_each(
+        self, count: int, handle: Callable[[bytes], None], overhead: int = 0, *, pairs: bool = False
+    ) -> Slices[None]:
+        """Call `handle` with the bytes of each of the next objects, or with `pairs` of each key and its value.
 
-    def fields(self, keys: Sequence[bytes]) -> Iterator[bytes]:
-        """Yield the keys of the next structure. Read or skip each value before continuing.
-
-        `keys` are the field names in declaration order, in case the structure is an array; surplus elements are
-        skipped. For closed cursors only, since a generator cannot continue after Incomplete.
+        `overhead` is the memory in bytes that a decoded entry takes in addition to its encoded size.
         """
-        count, is_map = self.structure()
-        for index in range(count):
-            if is_map:
-                key = self.value()
-                if type(key) is not bytes:
-                    raise _mismatch("string key", key)
-                yield key
-            elif index < len(keys):
-                yield keys[index]
-            else:
-                self.skip()
+        skip, width = self._scanner.skip, 2 if pairs else 1
+        for number in range(1, count * width + 1):
+            try:
+                skip()  # most objects need no further input, and a generator for each would double the time
+            except msgpack.OutOfData:
+                yield from self._scan(skip)
+            except _DECODER_ERRORS as error:
+                raise WireError("malformed", str(error)) from error
+            if number % width == 0:
+                handle(self._take_scanned())
+                self.overhead += overhead
+                if number % SLICE_OBJECTS == 0:
+                    yield
 
-    def available(self) -> int:
-        """Number of unread bytes."""
-        return self._given - self._mark + len(self._pending) - self._at
+    def _header(self, count_max: int) -> Slices[tuple[int, bool]]:
+        """Read the header of a map or array. Returns its number of entries and whether it is a map."""
+        yield from self._wait_for(1)
+        is_map = self._unread[0] in _MAP_TYPES
+        if not is_map and self._unread[0] not in _ARRAY_TYPES:
+            if (value := (yield from self.value())) is not None:
+                raise _mismatch("map or array", value)
+            return 0, False
+        count = yield from self._scan(self._scanner.read_map_header if is_map else self._scanner.read_array_header)
+        self._take_scanned()
+        if count > count_max:
+            raise LimitExceeded("count", f"{count} entries, more than {count_max}")
+        self.expect(2 * count if is_map else count)
+        return count, is_map
 
-    def take(self, count: int) -> bytes:
-        """The next `count` bytes, not decoded. Raises Incomplete if fewer are available."""
-        if self.available() < count:
-            raise Incomplete
-        known: bytes = self._unpacker.read_bytes(min(count, self._given - self._mark))
-        rest = count - len(known)
-        result = known + self._pending[self._at : self._at + rest]
-        self._at += rest
-        self._given += rest
-        self._past += rest
-        self._mark += count
-        return result
+    def _scan(self, method: Callable[[], T]) -> Slices[T]:
+        """Call a method of the scanner until it has enough input. Each call continues where the last one stopped."""
+        while True:
+            try:
+                return method()
+            except msgpack.OutOfData:
+                offset = self._fed - self._start
+            except _DECODER_ERRORS as error:
+                raise WireError("malformed", str(error)) from error
+            if self._fed:
+                yield
+            yield from self._wait_for(offset + 1)
+            piece = self._unread[offset : offset + PIECE]
+            self._scanner.feed(piece)
+            self._fed += len(piece)
+
+    def _take_scanned(self) -> bytes:
+        size = self._scanner.tell() - self._start
+        data = bytes(self._unread[:size])
+        del self._unread[:size]
+        self._start += size
+        return data
+
+    def _wait_for(self, count: int) -> Slices[None]:
+        while len(self._unread) < count:
+            if not self._waits:
+                raise WireError("truncated", "the input ends inside a value")
+            self.needs_data = True
+            yield
+        self.needs_data = False

@@ -201,7 +201,7 @@ class Streams:
         except WireError as error:
             # as in memberlist, a request that cannot be decrypted or decompressed gets an error reply; other errors
             # do not
-            if not reader.unwrapped and error.kind != "label":
+            if reader.kind is None and error.kind != "label":
                 await self._send(stream, served, ErrorReply(error_text(error)), reader.label)
             raise
         if isinstance(message, PushPull):
@@ -274,7 +274,7 @@ def count_messages(counts: Counter[str], messages: Iterable[PacketMessage | Stre
         counts[_KINDS[kind]] += 1
 
 
-def _unexpected(request: StreamMessage, kind: int, peer: Address) -> str:
+def _unexpected(request: StreamMessage, kind: int | None, peer: Address) -> str:
     """memberlist's error for a reply of the wrong type."""
     return f"received invalid msgType ({kind}), expected {_REPLIES[type(request)][1]} from={peer}"
 

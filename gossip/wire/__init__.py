@@ -5,6 +5,6 @@ layers of a datagram, and `stream` those of a TCP stream, which may arrive in pi
 their arguments; the keyring receives its source of nonces.
 
 Any input gives messages or a WireError. Lengths are checked before they are used, and the decompressed size is
-limited to 16 KiB for a packet and 20 MiB for a stream. Streams are decoded in `slices`, so that large ones do not
+limited to 16 KiB for a packet and 20 MiB for a stream. Streams are decoded in slices, so that large ones do not
 block other tasks, and report how much memory they use.
 """

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 NONCE_SIZE: Final = 12
 TAG_SIZE: Final = 16
 BLOCK_SIZE: Final = 16
-SEAL_SIZE: Final = {0: 1 + NONCE_SIZE + BLOCK_SIZE + TAG_SIZE, 1: 1 + NONCE_SIZE + TAG_SIZE}
+OVERHEAD: Final = {0: 1 + NONCE_SIZE + BLOCK_SIZE + TAG_SIZE, 1: 1 + NONCE_SIZE + TAG_SIZE}
 """Maximum number of bytes that encryption adds, by version: 45 with padding, 29 without."""
 
 
@@ -24,7 +24,7 @@ class Keyring:
     """The keys for packets and streams; at least one.
 
     `nonce` returns 12 random bytes at each call (`os.urandom` in an agent, a seeded generator in a simulation). A
-    nonce must never repeat under the same key. The texts of KeyringError are those of the reference.
+    nonce must never repeat under the same key. The texts of KeyringError match memberlist's.
     """
 
     save: Callable[[list[bytes]], None] | None = None
@@ -36,7 +36,7 @@ class Keyring:
         from cryptography.exceptions import InvalidTag
         from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-        self._make, self._wrong_key = AESGCM, InvalidTag
+        self._new_cipher, self._wrong_key = AESGCM, InvalidTag
         self._nonce = nonce
         self._ciphers: dict[bytes, AESGCM] = {}  # by key, the primary first; decryption tries them in this order
         for key in keys:
@@ -59,7 +59,7 @@ class Keyring:
         if key not in self._ciphers:
             if len(self._ciphers) >= KEYS_MAX:
                 raise KeyringError(f"the keyring is full with {KEYS_MAX} keys")
-            self._replace({**self._ciphers, key: self._make(key)})
+            self._replace({**self._ciphers, key: self._new_cipher(key)})
 
     def use(self, key: bytes) -> None:
         """Make an installed key the primary one."""
@@ -91,25 +91,25 @@ class Keyring:
         cipher = self._ciphers[self.primary]
         return bytes((version,)) + nonce + cipher.encrypt(nonce, plaintext, aad)
 
-    def decrypt(self, sealed: bytes, aad: bytes = b"") -> bytes:
+    def decrypt(self, encrypted: bytes, aad: bytes = b"") -> bytes:
         """Decrypt with the first key that fits. Raises CryptoError.
 
         For large messages only the first keys are tried, see `TRIED_BYTES_MAX`. Deviation: the padding of version 0
         is verified. The reference trusts its last byte, and may crash.
         """
-        if not sealed or sealed[0] not in SEAL_SIZE:
+        if not encrypted or encrypted[0] not in OVERHEAD:
             raise CryptoError("crypto", "unknown encryption version")
-        version = sealed[0]
-        if len(sealed) < SEAL_SIZE[version]:
-            raise CryptoError("crypto", f"{len(sealed)} bytes are too few to be sealed")
-        nonce, body = sealed[1 : 1 + NONCE_SIZE], sealed[1 + NONCE_SIZE :]
-        for cipher in islice(self._ciphers.values(), TRIED_BYTES_MAX // len(sealed)):
+        version = encrypted[0]
+        if len(encrypted) < OVERHEAD[version]:
+            raise CryptoError("crypto", f"{len(encrypted)} bytes are too few for an encrypted message")
+        nonce, body = encrypted[1 : 1 + NONCE_SIZE], encrypted[1 + NONCE_SIZE :]
+        for cipher in islice(self._ciphers.values(), TRIED_BYTES_MAX // len(encrypted)):
             try:
                 plaintext = cipher.decrypt(nonce, body, aad)
             except self._wrong_key:
                 continue
             return plaintext if version == 1 else _unpadded(plaintext)
-        raise CryptoError("no-key", "no installed key opens it")
+        raise CryptoError("no-key", "no installed key decrypts the message")
 
 
 def _unpadded(plaintext: bytes) -> bytes:

@@ -16,11 +16,15 @@ PARTS_MAX: Final = COMPOUND_MAX
 COMPRESS_MAX: Final = 1
 """Compressed layers in a packet. Real senders compress the whole packet; each layer costs as much as a packet."""
 REQUESTS_MAX: Final = 8
-"""Pings in a packet. Real senders send one; answering many would make us an amplifier."""
+"""Pings in a packet. Real senders send one; answering many would amplify an attack."""
 PACKET_FAULTS_MAX: Final = 8
 """Invalid messages in a packet before the rest is ignored. Rejecting a message costs as much as decoding one."""
 PART_MAX: Final = 0xFFFF
 """Size of a message in a compound, whose length field has two bytes."""
+GOSSIP_CACHE_MAX: Final = 2 * 1024 * 1024
+"""Cache of decoded gossip. Each message arrives about a dozen times, in identical bytes."""
+CACHED_MESSAGE_MAX: Final = 768
+"""A message in that cache."""
 
 STREAM_MAX: Final = 20 * 1024 * 1024
 """Content of a stream: encrypted, compressed and plain size alike. The reference has the same limit
@@ -37,12 +41,16 @@ ENTRY_SIZE: Final = 200
 """Memory for an entry of Serf's state in addition to its encoded size."""
 FAULTS_MAX: Final = 64
 """Errors that are reported per push/pull. Further invalid members and names are left out silently."""
+MEMBER_CACHE_MAX: Final = 16 * 1024 * 1024
+"""Cache of decoded members, which rarely change between two push/pulls. About 18,000 members fit."""
 
 USER_MAX: Final = PACKET_MAX
 """A user message on a stream. Neither memberlist nor Serf sends any."""
 
 NAME_MAX: Final = 1024
 """A member's name. The protocol has no limit, but alive messages with longer names do not fit into a packet."""
+FILTER_NAMES_MAX: Final = 2048
+"""Names in the filter of a query. By default, a whole query has at most 1,024 bytes."""
 VERSIONS_MAX: Final = 16
 """The version vector: six bytes, and room for extensions."""
 ERROR_TEXT_MAX: Final = 4096
@@ -54,14 +62,12 @@ share a time."""
 SLOT_EVENTS_MAX: Final = 1024
 """Events in a slot."""
 EVENTS_MAX: Final = 80_000
-"""Events in all slots together. Our own buffer has fewer."""
+"""Events in all slots together. The local buffer has fewer."""
 
-LABEL_MAX: Final = 255
-"""A label, whose length is one byte."""
 KEY_SIZES: Final = (16, 24, 32)
 """Keys for AES-128, AES-192 and AES-256."""
 KEYS_MAX: Final = 256
-"""Keys in a keyring. All are tried for each packet that none decrypts. The reference has no limit."""
+"""Keys in a keyring. An undecryptable packet is tried with every key. The reference has no limit."""
 TRIED_BYTES_MAX: Final = 4 * STREAM_MAX
 """Bytes that are decrypted to find the key of one message: 4 keys for the largest push/pull, all keys for messages
 below 320 KiB. The reference always tries all, so strangers can block an agent with many keys for seconds."""

@@ -3,13 +3,12 @@
 `compress` returns the same bytes as Go. `decompress` stops before its output exceeds a limit.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from functools import cache
 from struct import Struct
 from typing import Final
 
 from moot.gossip.errors import LimitExceeded, WireError
-from moot.gossip.wire.slices import Slices, finished
 
 CLEAR: Final = 256
 END: Final = 257
@@ -27,8 +26,8 @@ _BATCH: Final = 256
 _FEW: Final = 36
 """Up to this number it is faster to unpack codes one by one."""
 _SHORTS: Final = Struct(f"<{_BATCH}H")
-_SLICE: Final = 8192
-"""Number of codes per slice of work."""
+_CHUNK: Final = 8192
+"""Number of codes per chunk of output."""
 _CLEAR_EVERY: Final = 40_000
 """Minimum input between two clear codes in bits, rounded down. Go clears a full table, after 43,255 bits."""
 _LITERALS: Final = [bytes((value,)) for value in range(256)] + [b"", b""]
@@ -40,13 +39,12 @@ def decompress(data: bytes, limit: int) -> bytes:
     Bytes after the end code are ignored. Uses twice the memory of the output, while its pieces are joined, and at
     most `TABLE_SIZE_MAX` for the table.
     """
-    return finished(decompress_slices(data, limit))
+    return b"".join(decompress_chunks(data, limit))
 
 
-def decompress_slices(data: bytes, limit: int) -> Slices[bytes]:
-    """Like `decompress`, in slices."""
+def decompress_chunks(data: bytes, limit: int) -> Iterator[bytes]:
+    """Like `decompress`, but yields the output in chunks that take a few milliseconds each."""
     table = _LITERALS.copy()
-    done: list[bytes] = []  # output of finished slices
     pieces: list[bytes] = []
     size = at = clears = 0  # bytes of output, bits of input, clear codes
     bit_count = len(data) << 3
@@ -58,31 +56,31 @@ def decompress_slices(data: bytes, limit: int) -> Slices[bytes]:
             count = min(count, (1 << width) - len(table))
         count = min(count, (bit_count - at) // width)
         if count == 0:
-            raise WireError("truncated", "compressed data without an end")
+            raise WireError("truncated", "compressed data without an end code")
         known = len(pieces)
         control = _expand(_codes(data, at, count, width), table, last, pieces)
-        fresh = pieces[known:]
-        size += sum(map(len, fresh))
+        added = pieces[known:]
+        size += sum(map(len, added))
         if size > limit:
             raise LimitExceeded("size", f"decompresses to more than {limit} bytes")
         if control == END:
-            return b"".join((*done, *pieces))
-        if len(pieces) >= _SLICE:
-            done.append(b"".join(pieces))
+            yield b"".join(pieces)
+            return
+        if len(pieces) >= _CHUNK:
+            yield b"".join(pieces)
             pieces.clear()
-            yield size
         if control == CLEAR:
-            # a clear code produces no output, so neither the limit nor the slices would stop a long run of them
+            # a clear code produces no output, so neither the limit nor the chunks would stop a long run of them
             clears += 1
             if clears > 1 + at // _CLEAR_EVERY:
-                raise WireError("malformed", "compressed data that clear their table for nothing")
-            at += (len(fresh) + 1) * width
+                raise WireError("malformed", "too many clear codes in compressed data")
+            at += (len(added) + 1) * width
             del table[_FIRST:]
             width, last = WIDTH_MIN, b""
             continue
         at += count * width
         if len(table) < CODES_MAX:
-            last = fresh[-1]
+            last = added[-1]
             width += len(table) == 1 << width
         else:
             last = b""
@@ -121,20 +119,20 @@ def _expand(codes: Sequence[int], table: list[bytes], last: bytes, pieces: list[
 
     Returns that code, or 0 if there was none. Adds nothing to the table while `last` is empty. Raises WireError.
     """
-    learn, put = table.append, pieces.append
-    learning = bool(last)
+    add_entry, emit = table.append, pieces.append
+    is_growing = bool(last)
     for code in codes:
         try:
             entry = table[code]
         except IndexError:
-            if code != len(table) or not learning:
-                raise WireError("malformed", "a compression code before its time") from None
+            if code != len(table) or not is_growing:
+                raise WireError("malformed", "an undefined compression code") from None
             entry = last + last[:1]
         if not entry:
             return code
-        if learning:
-            learn(last + entry[:1])
-        put(entry)
+        if is_growing:
+            add_entry(last + entry[:1])
+        emit(entry)
         last = entry
     return 0
 

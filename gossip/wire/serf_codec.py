@@ -1,12 +1,16 @@
 """Serf's messages as bytes: a type byte and a msgpack body. They travel in user messages and push/pulls."""
 
-from collections.abc import Callable, Mapping
-from typing import Any, Final
+from collections.abc import Callable
+from functools import partial
+from typing import Final
 
 from moot.gossip.errors import LimitExceeded, WireError
 from moot.gossip.pack import (
+    PIECE,
     Cursor,
+    DecodeCache,
     Fields,
+    Slices,
     as_fields,
     flag,
     i64,
@@ -14,6 +18,9 @@ from moot.gossip.pack import (
     octets,
     octets_of,
     pack,
+    real,
+    real_of,
+    run_slices,
     text,
     text_of,
     u8,
@@ -22,11 +29,13 @@ from moot.gossip.pack import (
     u64,
     unpack,
     unpack_first,
+    unpack_small,
 )
 from moot.gossip.record import Address
 from moot.gossip.serf.messages import (
     ConflictMember,
     ConflictResponse,
+    Coordinate,
     EventSlot,
     Filter,
     JoinIntent,
@@ -43,241 +52,190 @@ from moot.gossip.serf.messages import (
     Unknown,
     UserEvent,
 )
-from moot.gossip.wire.coordinate_codec import decode_coordinate as decode_coordinate
-from moot.gossip.wire.coordinate_codec import encode_coordinate as encode_coordinate
-from moot.gossip.wire.limits import (
-    ENTRY_SIZE,
-    EVENT_SLOT_MAX,
-    EVENT_SLOTS_MAX,
-    EVENTS_MAX,
-    FAULTS_MAX,
-    NAME_MAX,
-    NODES_MAX,
-    SLOT_EVENTS_MAX,
-)
-from moot.gossip.wire.slices import Slices
+from moot.gossip.wire import limits
 
-PUSH_PULL: Final = 2
-"""The type byte of Serf's state in a push/pull."""
+LEAVE: Final = 0
+JOIN: Final = 1
+STATE: Final = 2
+USER_EVENT: Final = 3
+QUERY: Final = 4
+QUERY_RESPONSE: Final = 5
+CONFLICT_RESPONSE: Final = 6
+KEY_REQUEST: Final = 7
+KEY_RESPONSE: Final = 8
+RELAY: Final = 9
+
+COORDINATE_VERSION: Final = b"\x01"
+COORDINATE_DIMENSIONS: Final = 8
+
+_VERSION_KEYS = (b"ProtocolMin", b"ProtocolMax", b"ProtocolCur", b"DelegateMin", b"DelegateMax", b"DelegateCur")
+_KEYS: Final = {
+    LEAVE: (b"LTime", b"Node", b"Prune"),
+    JOIN: (b"LTime", b"Node"),
+    USER_EVENT: (b"LTime", b"Name", b"Payload", b"CC"),
+    QUERY: (
+        *(b"LTime", b"ID", b"Addr", b"Port", b"SourceNode", b"Filters"),
+        *(b"Flags", b"RelayFactor", b"Timeout", b"Name", b"Payload"),
+    ),
+    QUERY_RESPONSE: (b"LTime", b"ID", b"From", b"Flags", b"Payload"),
+    CONFLICT_RESPONSE: (b"Name", b"Addr", b"Port", b"Tags", b"Status", *_VERSION_KEYS),
+    KEY_REQUEST: (b"Key",),
+    KEY_RESPONSE: (b"Result", b"Message", b"Keys", b"PrimaryKey"),
+    RELAY: (b"DestAddr", b"DestName"),
+}
+"""The field names of each message type, in the order of Go's declaration."""
+_NIL: Final = pack(None)
+
+
+# ---- decoding
+
+
+def read_address(fields: Fields, ip_key: bytes, port_key: bytes = b"Port") -> Address:
+    """An IP address as received, empty if it is missing, and the port. Raises WireError."""
+    ip = octets(fields, ip_key)
+    if len(ip) not in (0, 4, 16):
+        raise WireError("address", f"an address of {len(ip)} bytes")
+    return Address(ip, u16(fields, port_key))
+
+
+def read_name(fields: Fields, key: bytes) -> str:
+    """A member's name. Raises WireError."""
+    return _name_of(fields.get(key))
+
+
+def _name_of(value: object) -> str:
+    if type(value) is bytes and len(value) > limits.NAME_MAX:
+        raise LimitExceeded("name", f"a name of more than {limits.NAME_MAX} bytes")
+    return text_of(value)
+
+
+def decode_serf(data: bytes) -> SerfMessage:
+    """Decode a Serf message that starts with its type byte. Raises WireError.
+
+    Returns Unknown for other types, and for the state of a push/pull, which only `read_state` decodes.
+    """
+    if not data:
+        raise WireError("empty", "an empty user message")
+    kind = data[0]
+    if kind not in _KEYS:
+        return Unknown(kind)
+    body, rest = unpack_first(data[1:])
+    fields = as_fields(body, _KEYS[kind])
+    if kind == LEAVE:
+        return LeaveIntent(u64(fields, b"LTime"), read_name(fields, b"Node"), flag(fields, b"Prune"))
+    if kind == JOIN:
+        return JoinIntent(u64(fields, b"LTime"), read_name(fields, b"Node"))
+    if kind == USER_EVENT:
+        name, payload = text(fields, b"Name"), octets(fields, b"Payload")
+        return UserEvent(u64(fields, b"LTime"), name, payload, flag(fields, b"CC"))
+    if kind == QUERY:
+        return Query(
+            ltime=u64(fields, b"LTime"),
+            id=u32(fields, b"ID"),
+            source=read_address(fields, b"Addr"),
+            source_node=read_name(fields, b"SourceNode"),
+            filters=list_of(fields.get(b"Filters"), octets_of),
+            flags=u32(fields, b"Flags"),
+            relay_factor=u8(fields, b"RelayFactor"),
+            timeout_ns=i64(fields, b"Timeout"),
+            name=text(fields, b"Name"),
+            payload=octets(fields, b"Payload"),
+        )
+    if kind == QUERY_RESPONSE:
+        sender, payload = read_name(fields, b"From"), octets(fields, b"Payload")
+        return QueryResponse(u64(fields, b"LTime"), u32(fields, b"ID"), sender, u32(fields, b"Flags"), payload)
+    if kind == CONFLICT_RESPONSE:
+        return ConflictResponse(None if body is None else _read_conflict_member(fields))
+    if kind == KEY_REQUEST:
+        return KeyRequest(octets(fields, b"Key"))
+    if kind == KEY_RESPONSE:
+        keys = list_of(fields.get(b"Keys"), text_of)
+        return KeyResponse(flag(fields, b"Result"), text(fields, b"Message"), keys, text(fields, b"PrimaryKey"))
+    if not rest:
+        raise WireError("empty", "a relay request without a message")
+    destination = as_fields(fields.get(b"DestAddr"), (b"IP", b"Port", b"Zone"))
+    return Relay(read_address(destination, b"IP"), read_name(fields, b"DestName"), rest)
+
+
+def _read_conflict_member(fields: Fields) -> ConflictMember:
+    tags = fields.get(b"Tags")
+    if not isinstance(tags, dict | None):
+        raise WireError("field", "the tags are not a map")
+    return ConflictMember(
+        name=read_name(fields, b"Name"),
+        address=read_address(fields, b"Addr"),
+        tags={text_of(key): text_of(value) for key, value in (tags or {}).items()},
+        status=u8(fields, b"Status"),
+        versions=bytes(u8(fields, key) for key in _VERSION_KEYS),
+    )
+
+
+# ---- encoding. Keys are in sorted order, as Go writes them.
 
 
 def encode_serf(message: object) -> bytes:
     """Encode a Serf message: type byte and body."""
-    kind, write = _WRITE[type(message)]
-    return kind + write(message)
+    kind, fields = _kind_and_fields(message)
+    return kind.to_bytes() + pack(fields) + (message.inner if isinstance(message, Relay) else b"")
 
 
-def decode_serf(data: bytes) -> SerfMessage:
-    """Decode a Serf message from its type byte on. Raises WireError.
-
-    Returns Unknown for other types, and for the state of a push/pull, which only `read_push_pull` decodes.
-    """
-    if not data:
-        raise WireError("empty", "a user message without bytes")
-    read = _READ.get(data[0])
-    if read is None:
-        return Unknown(data[0])
-    message: SerfMessage = read(data[1:])
-    return message
-
-
-def _address(fields: Fields, ip_key: bytes) -> Address:
-    """An IP address as received, and the port. Raises WireError if the length of the address is invalid."""
-    ip = octets(fields, ip_key)
-    if len(ip) not in (0, 4, 16):
-        raise WireError("address", f"an address of {len(ip)} bytes")
-    return Address(ip, u16(fields, b"Port"))
-
-
-def _name_of(value: object) -> str:
-    if type(value) is bytes and len(value) > NAME_MAX:
-        raise LimitExceeded("name", f"a name of more than {NAME_MAX} bytes")
-    return text_of(value)
-
-
-def _name(fields: Fields, key: bytes) -> str:
-    return _name_of(fields.get(key))
-
-
-# ---- intents and events
-
-
-def _read_leave(body: bytes) -> LeaveIntent:
-    fields = as_fields(unpack(body), (b"LTime", b"Node", b"Prune"))
-    return LeaveIntent(u64(fields, b"LTime"), _name(fields, b"Node"), flag(fields, b"Prune"))
-
-
-def _write_leave(message: LeaveIntent) -> bytes:
-    return pack({b"LTime": message.ltime, b"Node": message.node, b"Prune": message.prune})
-
-
-def _read_join(body: bytes) -> JoinIntent:
-    fields = as_fields(unpack(body), (b"LTime", b"Node"))
-    return JoinIntent(u64(fields, b"LTime"), _name(fields, b"Node"))
-
-
-def _write_join(message: JoinIntent) -> bytes:
-    return pack({b"LTime": message.ltime, b"Node": message.node})
-
-
-def _read_user_event(body: bytes) -> UserEvent:
-    fields = as_fields(unpack(body), (b"LTime", b"Name", b"Payload", b"CC"))
-    return UserEvent(u64(fields, b"LTime"), text(fields, b"Name"), octets(fields, b"Payload"), flag(fields, b"CC"))
+def _kind_and_fields(message: object) -> tuple[int, Fields | None]:
+    match message:
+        case LeaveIntent():
+            return LEAVE, {b"LTime": message.ltime, b"Node": message.node, b"Prune": message.prune}
+        case JoinIntent():
+            return JOIN, {b"LTime": message.ltime, b"Node": message.node}
+        case UserEvent(ltime, name, payload, coalesce):
+            return USER_EVENT, {b"CC": coalesce, b"LTime": ltime, b"Name": name, b"Payload": payload or None}
+        case Query():
+            return QUERY, {
+                b"Addr": message.source.ip or None,
+                b"Filters": list(message.filters) or None,
+                b"Flags": message.flags,
+                b"ID": message.id,
+                b"LTime": message.ltime,
+                b"Name": message.name,
+                b"Payload": message.payload or None,
+                b"Port": message.source.port,
+                b"RelayFactor": message.relay_factor,
+                b"SourceNode": message.source_node,
+                b"Timeout": message.timeout_ns,
+            }
+        case QueryResponse():
+            return QUERY_RESPONSE, {
+                b"Flags": message.flags,
+                b"From": message.sender,
+                b"ID": message.id,
+                b"LTime": message.ltime,
+                b"Payload": message.payload or None,
+            }
+        case ConflictResponse(member):
+            return CONFLICT_RESPONSE, _conflict_fields(member) if member else None
+        case KeyRequest():
+            return KEY_REQUEST, {b"Key": message.key}
+        case KeyResponse():
+            return KEY_RESPONSE, {
+                b"Keys": list(message.keys) or None,
+                b"Message": message.text,
+                b"PrimaryKey": message.primary,
+                b"Result": message.result,
+            }
+        case Relay((ip, port), name):
+            return RELAY, {b"DestAddr": {b"IP": ip or None, b"Port": port, b"Zone": ""}, b"DestName": name}
+        case SerfPushPull():
+            return STATE, {
+                b"EventLTime": message.event_ltime,
+                b"Events": [slot and _slot_fields(slot) for slot in message.events],
+                b"LTime": message.ltime,
+                b"LeftMembers": list(message.left_members),
+                b"QueryLTime": message.query_ltime,
+                b"StatusLTimes": dict(message.status_ltimes.items()),
+            }
+    raise AssertionError(f"not a Serf message: {message!r}")
 
 
-def _write_user_event(message: UserEvent) -> bytes:
-    return pack(
-        {
-            b"CC": message.coalesce,
-            b"LTime": message.ltime,
-            b"Name": message.name,
-            b"Payload": message.payload or None,
-        }
-    )
-
-
-# ---- queries
-
-_QUERY_KEYS: Final = (
-    *(b"LTime", b"ID", b"Addr", b"Port", b"SourceNode", b"Filters"),
-    *(b"Flags", b"RelayFactor", b"Timeout", b"Name", b"Payload"),
-)
-
-
-def _read_query(body: bytes) -> Query:
-    fields = as_fields(unpack(body), _QUERY_KEYS)
-    return Query(
-        ltime=u64(fields, b"LTime"),
-        id=u32(fields, b"ID"),
-        source=_address(fields, b"Addr"),
-        source_node=_name(fields, b"SourceNode"),
-        filters=list_of(fields.get(b"Filters"), octets_of),
-        flags=u32(fields, b"Flags"),
-        relay_factor=u8(fields, b"RelayFactor"),
-        timeout_ns=i64(fields, b"Timeout"),
-        name=text(fields, b"Name"),
-        payload=octets(fields, b"Payload"),
-    )
-
-
-def _write_query(message: Query) -> bytes:
-    return pack(
-        {
-            b"Addr": message.source.ip or None,
-            b"Filters": list(message.filters) or None,
-            b"Flags": message.flags,
-            b"ID": message.id,
-            b"LTime": message.ltime,
-            b"Name": message.name,
-            b"Payload": message.payload or None,
-            b"Port": message.source.port,
-            b"RelayFactor": message.relay_factor,
-            b"SourceNode": message.source_node,
-            b"Timeout": message.timeout_ns,
-        }
-    )
-
-
-def _read_query_response(body: bytes) -> QueryResponse:
-    fields = as_fields(unpack(body), (b"LTime", b"ID", b"From", b"Flags", b"Payload"))
-    return QueryResponse(
-        u64(fields, b"LTime"),
-        u32(fields, b"ID"),
-        _name(fields, b"From"),
-        u32(fields, b"Flags"),
-        octets(fields, b"Payload"),
-    )
-
-
-def _write_query_response(message: QueryResponse) -> bytes:
-    return pack(
-        {
-            b"Flags": message.flags,
-            b"From": message.sender,
-            b"ID": message.id,
-            b"LTime": message.ltime,
-            b"Payload": message.payload or None,
-        }
-    )
-
-
-def _read_relay(body: bytes) -> Relay:
-    head, inner = unpack_first(body)
-    fields = as_fields(head, (b"DestAddr", b"DestName"))
-    if not inner:
-        raise WireError("empty", "a relay of nothing")
-    address = as_fields(fields.get(b"DestAddr"), (b"IP", b"Port", b"Zone"))
-    return Relay(_address(address, b"IP"), _name(fields, b"DestName"), inner)
-
-
-def _write_relay(message: Relay) -> bytes:
-    ip, port = message.destination
-    address = {b"IP": ip or None, b"Port": port, b"Zone": ""}
-    return pack({b"DestAddr": address, b"DestName": message.destination_name}) + message.inner
-
-
-def encode_filter(wanted: Filter) -> bytes:
-    """Encode an element of Query.filters."""
-    if isinstance(wanted, NodeFilter):
-        return b"\x00" + pack(list(wanted.names))
-    return b"\x01" + pack({b"Expr": wanted.expr, b"Tag": wanted.tag})
-
-
-def decode_filter(data: bytes) -> Filter:
-    """Decode an element of Query.filters. Raises WireError; the query then does not apply to us."""
-    if not data:
-        raise WireError("empty", "a filter without bytes")
-    if data[0] == 0:
-        cursor = Cursor(data[1:], closed=True)
-        return NodeFilter([text_of(cursor.value()) for _ in range(cursor.entries(len(data), pairs=False))])
-    if data[0] == 1:
-        fields = as_fields(unpack(data[1:]), (b"Tag", b"Expr"))
-        return TagFilter(text(fields, b"Tag"), text(fields, b"Expr"))
-    raise WireError("unsupported", f"filter type {data[0]}")
-
-
-# ---- name conflicts and keys
-
-_VERSION_KEYS: Final = (
-    b"ProtocolMin",
-    b"ProtocolMax",
-    b"ProtocolCur",
-    b"DelegateMin",
-    b"DelegateMax",
-    b"DelegateCur",
-)
-_CONFLICT_KEYS: Final = (b"Name", b"Addr", b"Port", b"Tags", b"Status", *_VERSION_KEYS)
-
-
-def _tags(value: object) -> Mapping[str, str]:
-    if value is None:
-        return {}
-    if not isinstance(value, dict):
-        raise WireError("field", "tags that are no map")
-    return {text_of(key): text_of(item) for key, item in value.items()}
-
-
-def _read_conflict(body: bytes) -> ConflictResponse:
-    found = unpack(body)
-    if found is None:
-        return ConflictResponse(None)
-    fields = as_fields(found, _CONFLICT_KEYS)
-    return ConflictResponse(
-        ConflictMember(
-            name=_name(fields, b"Name"),
-            address=_address(fields, b"Addr"),
-            tags=_tags(fields.get(b"Tags")),
-            status=u8(fields, b"Status"),
-            versions=bytes(u8(fields, key) for key in _VERSION_KEYS),
-        )
-    )
-
-
-def _write_conflict(message: ConflictResponse) -> bytes:
-    member = message.member
-    if member is None:
-        return pack(None)
-    fields: dict[bytes, object] = {
+def _conflict_fields(member: ConflictMember) -> Fields:
+    fields: Fields = {
         b"Addr": member.address.ip or None,
         b"Name": member.name,
         b"Port": member.address.port,
@@ -285,200 +243,153 @@ def _write_conflict(message: ConflictResponse) -> bytes:
         b"Tags": dict(sorted(member.tags.items())),
         **dict(zip(_VERSION_KEYS, member.versions[:6].ljust(6, b"\0"), strict=True)),
     }
-    return pack(dict(sorted(fields.items())))
+    return dict(sorted(fields.items()))
 
 
-def _read_key_request(body: bytes) -> KeyRequest:
-    return KeyRequest(octets(as_fields(unpack(body), (b"Key",)), b"Key"))
+def _slot_fields(slot: EventSlot) -> Fields:
+    events = [{b"Name": name, b"Payload": payload or None} for name, payload in slot.events]
+    return {b"Events": events, b"LTime": slot.ltime}
 
 
-def _write_key_request(message: KeyRequest) -> bytes:
-    return pack({b"Key": message.key})
+# ---- filters and coordinates
 
 
-def _read_key_response(body: bytes) -> KeyResponse:
-    fields = as_fields(unpack(body), (b"Result", b"Message", b"Keys", b"PrimaryKey"))
-    return KeyResponse(
-        flag(fields, b"Result"),
-        text(fields, b"Message"),
-        list_of(fields.get(b"Keys"), text_of),
-        text(fields, b"PrimaryKey"),
-    )
+def encode_filter(condition: Filter) -> bytes:
+    """Encode an element of Query.filters."""
+    if isinstance(condition, NodeFilter):
+        return b"\x00" + pack(list(condition.names))
+    return b"\x01" + pack({b"Expr": condition.expr, b"Tag": condition.tag})
 
 
-def _write_key_response(message: KeyResponse) -> bytes:
-    return pack(
-        {
-            b"Keys": list(message.keys) or None,
-            b"Message": message.text,
-            b"PrimaryKey": message.primary,
-            b"Result": message.result,
-        }
-    )
+def decode_filter(data: bytes) -> Filter:
+    """Decode an element of Query.filters. Raises WireError."""
+    if not data:
+        raise WireError("empty", "an empty filter")
+    if data[0] == 0:
+        cursor, names = Cursor(data[1:]), list[str]()
+        count = run_slices(cursor.length(limits.FILTER_NAMES_MAX))
+        run_slices(cursor.for_each(count, lambda raw: names.append(text_of(unpack_small(raw)))))
+        return NodeFilter(names)
+    if data[0] == 1:
+        fields = as_fields(unpack(data[1:]), (b"Tag", b"Expr"))
+        return TagFilter(text(fields, b"Tag"), text(fields, b"Expr"))
+    raise WireError("unsupported", f"filter type {data[0]}")
 
 
-# ---- push/pull state
-
-_STATE_KEYS: Final = (b"LTime", b"StatusLTimes", b"LeftMembers", b"EventLTime", b"Events", b"QueryLTime")
-
-
-def _ltime_of(value: object) -> int:
-    return u64({b"LTime": value}, b"LTime")
-
-
-_SLICE: Final = 1024
-"""Events per slice of work."""
-_NIL: Final = b"\xc0"
-"""An unused slot of the event buffer."""
+def encode_coordinate(coordinate: Coordinate) -> bytes:
+    """The payload of an ack: a version byte and the coordinate."""
+    fields = {
+        b"Adjustment": float(coordinate.adjustment),
+        b"Error": float(coordinate.error),
+        b"Height": float(coordinate.height),
+        b"Vec": list(map(float, coordinate.vec)),
+    }
+    return COORDINATE_VERSION + pack(fields)
 
 
-def _event_of(value: object) -> tuple[str, bytes]:
-    fields = as_fields(value, (b"Name", b"Payload"))
-    return text(fields, b"Name"), octets(fields, b"Payload")
-
-
-def _read_slot(data: bytes, entries: int, events: list[tuple[str, bytes]]) -> Slices[int]:
-    """Decode a slot of the event buffer in slices: append its events to `events` and return its Lamport time.
-
-    `entries` is the number of entries of the state that were read before.
-    """
-    cursor = Cursor(data, closed=True)
-    ltime = 0
-    for key in cursor.fields((b"LTime", b"Events")):
-        if key == b"LTime":
-            ltime = _ltime_of(cursor.value())
-        elif key == b"Events":
-            for _ in range(cursor.entries(SLOT_EVENTS_MAX, pairs=False)):
-                events.append(_event_of(cursor.value()))
-                entries += 1
-                if cursor.tired or not entries % _SLICE:
-                    cursor.tired = False
-                    yield ENTRY_SIZE * entries
-        else:
-            cursor.skip()
-    return ltime
-
-
-def _read_slots(cursor: Cursor, entries: int, faults: list[WireError]) -> Slices[list[EventSlot | None]]:
-    """Decode the event buffer in slices. Invalid slots are left out, and the first error is added to `faults`.
-
-    `entries` is the number of entries of the state that were read before.
-    """
-    slots: list[EventSlot | None] = []
-    first: WireError | None = None
-    most = entries + EVENTS_MAX
-    for _ in range(cursor.entries(EVENT_SLOTS_MAX, pairs=False)):
-        raw = cursor.raw()
-        if raw == _NIL:
-            slots.append(None)
-        elif len(raw) > EVENT_SLOT_MAX or entries > most:
-            first = first or LimitExceeded("slot", f"an event slot of {len(raw)} bytes after {len(slots)} others")
-        else:
-            events: list[tuple[str, bytes]] = []
-            try:
-                ltime = yield from _read_slot(raw, entries, events)
-                slots.append(EventSlot(ltime, events))
-            except WireError as fault:
-                first = first or fault
-            entries += len(events)
-        if cursor.tired:
-            cursor.tired = False
-            yield ENTRY_SIZE * entries
-    if first is not None:
-        faults.append(first)
-    return slots
-
-
-_NAME_HEAD: Final = 3
-"""Size of the msgpack header of a name."""
-
-
-def _listed_name(cursor: Cursor, faults: list[WireError]) -> str | None:
-    """The next name, or None if it is too long. The reference accepts names of any length."""
+def decode_coordinate(payload: bytes) -> Coordinate | None:
+    """The coordinate in the payload of an ack; None if it is invalid or has an unknown version."""
+    if not payload.startswith(COORDINATE_VERSION):
+        return None
     try:
-        return text_of(cursor.value(NAME_MAX + _NAME_HEAD))
-    except LimitExceeded as fault:
-        cursor.skip()
-        if len(faults) < FAULTS_MAX:
-            faults.append(fault)
+        fields = as_fields(unpack(payload[1:]), (b"Vec", b"Error", b"Adjustment", b"Height"))
+        vec = list_of(fields.get(b"Vec"), real_of)
+        if len(vec) != COORDINATE_DIMENSIONS:
+            return None
+        return Coordinate(vec, real(fields, b"Error"), real(fields, b"Adjustment"), real(fields, b"Height"))
+    except WireError:
         return None
 
 
-def read_push_pull(data: bytes, faults: list[WireError]) -> Slices[SerfPushPull]:
-    """Decode Serf's state of a push/pull from its type byte on, in slices. Raises WireError.
+# ---- the state in a push/pull
 
-    The state may have 20 MiB and is read in small pieces, so that wrong lengths do no harm. Invalid event slots and
-    names are left out, and the first errors are added to `faults`.
+
+def read_state(cursor: Cursor, on_error: Callable[[WireError], None]) -> Slices[SerfPushPull]:
+    """Decode Serf's part of a push/pull, which starts with its type byte and may have 20 MiB. Raises WireError.
+
+    Invalid event slots and overlong names, which Serf accepts, are left out and reported to `on_error`.
     """
-    cursor = Cursor(data, closed=True)
-    cursor.take(1)
-    clocks = {b"LTime": 0, b"EventLTime": 0, b"QueryLTime": 0}
-    status_ltimes: dict[str, int] = {}
+    if (yield from cursor.take(1))[0] != STATE:
+        raise WireError("state", "the user state is not in Serf's format")
+    ltimes: dict[str, int] = {}
     left: list[str] = []
-    events: list[EventSlot | None] = []
-    for key in cursor.fields(_STATE_KEYS):
-        if key in clocks:
-            clocks[key] = _ltime_of(cursor.value())
-        elif key == b"StatusLTimes":
-            for _ in range(cursor.entries(NODES_MAX, pairs=True)):
-                name, ltime = _listed_name(cursor, faults), _ltime_of(cursor.value())
-                if name is not None:
-                    status_ltimes[name] = ltime
-                if cursor.tired:
-                    cursor.tired = False
-                    yield ENTRY_SIZE * (len(status_ltimes) + len(left))
-        elif key == b"LeftMembers":
-            for _ in range(cursor.entries(NODES_MAX, pairs=False)):
-                name = _listed_name(cursor, faults)
-                if name is not None:
-                    left.append(name)
-                if cursor.tired:
-                    cursor.tired = False
-                    yield ENTRY_SIZE * (len(status_ltimes) + len(left))
-        elif key == b"Events":
-            events = yield from _read_slots(cursor, len(status_ltimes) + len(left), faults)
-        else:
-            cursor.skip()
-    return SerfPushPull(clocks[b"LTime"], status_ltimes, left, clocks[b"EventLTime"], events, clocks[b"QueryLTime"])
 
+    def add_ltime(raw: bytes) -> None:
+        try:
+            name, ltime = _ltime_cache[raw]
+            ltimes[name] = ltime
+        except LimitExceeded as error:
+            on_error(error)
 
-def _write_push_pull(message: SerfPushPull) -> bytes:
-    events = [
-        None
-        if slot is None
-        else {
-            b"Events": [{b"Name": name, b"Payload": payload or None} for name, payload in slot.events],
-            b"LTime": slot.ltime,
-        }
-        for slot in message.events
-    ]
-    return pack(
+    def add_left(raw: bytes) -> None:
+        try:
+            left.append(_name_of(unpack_small(raw)))
+        except LimitExceeded as error:
+            on_error(error)
+
+    def read_entries(add: Callable[[bytes], None], pairs: bool) -> Slices[None]:
+        count = yield from cursor.length(limits.NODES_MAX, pairs=pairs)
+        yield from cursor.for_each(count, add, limits.ENTRY_SIZE, pairs=pairs)
+
+    fields = yield from cursor.structure(
         {
-            b"EventLTime": message.event_ltime,
-            b"Events": events,
-            b"LTime": message.ltime,
-            b"LeftMembers": list(message.left_members),
-            b"QueryLTime": message.query_ltime,
-            b"StatusLTimes": dict(message.status_ltimes.items()),
+            b"LTime": cursor.value,
+            b"StatusLTimes": partial(read_entries, add_ltime, pairs=True),
+            b"LeftMembers": partial(read_entries, add_left, pairs=False),
+            b"EventLTime": cursor.value,
+            b"Events": partial(_read_slots, cursor, on_error),
+            b"QueryLTime": cursor.value,
         }
     )
+    ltime, event_ltime, query_ltime = (u64(fields, key) for key in (b"LTime", b"EventLTime", b"QueryLTime"))
+    return SerfPushPull(ltime, ltimes, left, event_ltime, fields.get(b"Events", []), query_ltime)
 
 
-# ---- the table of message types
+def _decode_ltime(pair: bytes) -> tuple[str, int]:
+    """Decode a member's name and the Lamport time that follows it."""
+    fields = as_fields(unpack_small(b"\x92" + pair), (b"Name", b"LTime"))  # 0x92 starts an array of two
+    return read_name(fields, b"Name"), u64(fields, b"LTime")
 
-_TABLE: Final[tuple[tuple[int, type, Callable[[bytes], Any], Callable[[Any], bytes]], ...]] = (
-    (0, LeaveIntent, _read_leave, _write_leave),
-    (1, JoinIntent, _read_join, _write_join),
-    (3, UserEvent, _read_user_event, _write_user_event),
-    (4, Query, _read_query, _write_query),
-    (5, QueryResponse, _read_query_response, _write_query_response),
-    (6, ConflictResponse, _read_conflict, _write_conflict),
-    (7, KeyRequest, _read_key_request, _write_key_request),
-    (8, KeyResponse, _read_key_response, _write_key_response),
-    (9, Relay, _read_relay, _write_relay),
-)
-_READ: Final = {kind: read for kind, _, read, _ in _TABLE}
-_WRITE: Final[dict[type, tuple[bytes, Callable[[Any], bytes]]]] = {
-    SerfPushPull: (bytes((PUSH_PULL,)), _write_push_pull),
-    **{cls: (bytes((kind,)), write) for kind, cls, _, write in _TABLE},
-}
+
+_ltime_cache = DecodeCache(_decode_ltime, limits.MEMBER_CACHE_MAX // 2)
+
+
+def _read_slots(cursor: Cursor, on_error: Callable[[WireError], None]) -> Slices[list[EventSlot | None]]:
+    """Decode the event buffer. Invalid slots are left out, and the first one is reported to `on_error`."""
+    encoded: list[bytes] = []
+    yield from cursor.for_each((yield from cursor.length(limits.EVENT_SLOTS_MAX)), encoded.append)
+    slots: list[EventSlot | None] = []
+    event_count = work = 0
+    for index, raw in enumerate(encoded):
+        if raw == _NIL:
+            slots.append(None)
+            continue
+        events: list[tuple[str, bytes]] = []
+        try:
+            if len(raw) > limits.EVENT_SLOT_MAX or event_count > limits.EVENTS_MAX:
+                raise LimitExceeded("slot", f"an event slot of {len(raw)} bytes after {event_count} events")
+            slots.append((yield from _read_slot(Cursor(raw), events)))
+        except WireError as error:
+            if len(slots) == index:
+                on_error(error)
+        event_count += len(events)
+        cursor.overhead += limits.ENTRY_SIZE * (1 + len(events))
+        work += len(raw) + limits.ENTRY_SIZE * (1 + len(events))
+        if work > PIECE:
+            work = 0
+            yield
+    return slots
+
+
+def _read_slot(cursor: Cursor, events: list[tuple[str, bytes]]) -> Slices[EventSlot]:
+    """Decode one slot. Its events are appended to `events`, so that the caller can count them after an error."""
+
+    def add(raw: bytes) -> None:
+        event = as_fields(unpack_small(raw), (b"Name", b"Payload"))
+        events.append((text(event, b"Name"), octets(event, b"Payload")))
+
+    def read_events() -> Slices[None]:
+        yield from cursor.for_each((yield from cursor.length(limits.SLOT_EVENTS_MAX)), add)
+
+    fields = yield from cursor.structure({b"LTime": cursor.value, b"Events": read_events})
+    return EventSlot(u64(fields, b"LTime"), events)

@@ -158,7 +158,7 @@ def test_a_captured_dead_message_on_a_stream_is_refused_where_the_listener_was_s
     reader = StreamReader(WireConfig(), None, expect_label=True)
     with pytest.raises(WireError, match="type 5 on a stream"):
         reader.feed(bytes.fromhex(stream["dialer_sent_hex"]))
-    assert reader.unwrapped
+    assert reader.kind == 5
     assert not stream["listener_sent_hex"]
 
 

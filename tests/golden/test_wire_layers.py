@@ -11,7 +11,7 @@ from moot.gossip.swim.messages import ErrorReply, Ping, PushPull, StreamMessage,
 from moot.gossip.wire import lzw
 from moot.gossip.wire.codec import decode, encode
 from moot.gossip.wire.keyring import Keyring
-from moot.gossip.wire.packet import PacketCodec, compressed, squeezed
+from moot.gossip.wire.packet import PacketCodec, compressed, lzw_data
 from moot.gossip.wire.stream import StreamReader, frame
 from tests.golden.wire_vectors import assert_same, describe, vectors
 
@@ -65,7 +65,7 @@ def test_a_user_message_under_crc_and_compression_is_read_and_written_like_the_r
 @pytest.mark.parametrize("name", sorted(LZW))
 def test_lzw_expands_and_gives_the_bytes_of_go(name: str) -> None:
     body, plain = unpack(bytes.fromhex(LZW[name]["hex"])[1:]), bytes.fromhex(LZW[name]["plaintext_hex"])
-    assert lzw.decompress(squeezed(body), len(plain)) == plain
+    assert lzw.decompress(lzw_data(body), len(plain)) == plain
     assert isinstance(body, dict)
     assert lzw.compress(plain) == body[b"Buf"]
 

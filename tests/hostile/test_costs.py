@@ -18,9 +18,9 @@ from moot.gossip.swim.messages import Alive, PushPull
 from moot.gossip.wire.codec import encode
 from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.limits import KEYS_MAX, PACKET_MAX, STREAM_MAX
-from moot.gossip.wire.packet import PacketCodec, compressed, decode_news
+from moot.gossip.wire.packet import PacketCodec, compressed, gossip_cache
 from moot.gossip.wire.serf_codec import encode_filter
-from moot.gossip.wire.stream import StreamReader, frame
+from moot.gossip.wire.stream import StreamReader, frame, member_cache
 from tests.support.serf import SerfDesk
 from tests.support.swim import member
 
@@ -87,7 +87,7 @@ def opening(packet: bytes) -> Callable[[], None]:
     codec = PacketCodec(WIRE, None)
 
     def run() -> None:
-        decode_news.cache_clear()
+        gossip_cache.clear()
         with suppress(WireError):
             codec.decode(packet)
 
@@ -125,17 +125,19 @@ def test_queries_with_expensive_expressions_take_no_longer_than_others() -> None
 def longest_step(data: bytes) -> float:
     """The CPU time of the longest step while reading a stream. Other tasks run between the steps."""
     reader = StreamReader(WIRE, None, expect_label=True)
+    member_cache.clear()
     longest = 0.0
     with suppress(WireError):
         for start in range(0, len(data), 65536):
             reader.add(data[start : start + 65536])
-            reader.needs_data = False
-            while not reader.needs_data:
+            while True:
                 before = time.process_time()
                 message = reader.parse()
                 longest = max(longest, time.process_time() - before)
                 if message is not None:
                     return longest
+                if reader.needs_data:
+                    break
     return longest
 
 

@@ -9,11 +9,11 @@ import pytest
 
 from moot.gossip.config import WireConfig
 from moot.gossip.errors import LimitExceeded, WireError
-from moot.gossip.pack import PIECE, pack
+from moot.gossip.pack import PIECE, Cursor, pack, run_slices
 from moot.gossip.record import Address
 from moot.gossip.serf.messages import SerfPushPull
 from moot.gossip.swim.messages import IndirectPing, PushPull, StreamMessage, User, short_ping
-from moot.gossip.wire import lzw, stream
+from moot.gossip.wire import limits, lzw
 from moot.gossip.wire.codec import encode
 from moot.gossip.wire.limits import (
     DEPTH_MAX,
@@ -27,8 +27,7 @@ from moot.gossip.wire.limits import (
     STREAM_MAX,
 )
 from moot.gossip.wire.packet import DecodedPacket, PacketCodec, compressed
-from moot.gossip.wire.serf_codec import decode_coordinate, decode_filter, decode_serf, read_push_pull
-from moot.gossip.wire.slices import finished
+from moot.gossip.wire.serf_codec import decode_coordinate, decode_filter, decode_serf, read_state
 from moot.gossip.wire.stream import StreamReader
 
 MIB = 1 << 20
@@ -40,7 +39,7 @@ USER = b"\x08\xee"
 @pytest.fixture
 def small_streams(monkeypatch: pytest.MonkeyPatch) -> None:
     """Limit streams to 2 MiB instead of 20."""
-    monkeypatch.setattr(stream, "STREAM_MAX", 2 * MIB)
+    monkeypatch.setattr(limits, "STREAM_MAX", 2 * MIB)
 
 
 @contextmanager
@@ -164,7 +163,7 @@ def test_decompression_stops_at_its_limit() -> None:
 def test_the_table_is_not_cleared_more_often_than_by_a_real_sender(codes: list[int]) -> None:
     times = 20_000 // len(codes)
     bits = sum(code << 9 * number for number, code in enumerate([*codes * times, lzw.END]))
-    with pytest.raises(WireError, match="clear their table"):
+    with pytest.raises(WireError, match="too many clear codes"):
         lzw.decompress(bits.to_bytes(23_000, "little"), MIB)
 
 
@@ -253,7 +252,8 @@ def test_only_the_first_errors_of_a_stream_are_listed() -> None:
 )
 def test_a_large_state_is_read_in_slices_and_its_entries_are_counted(tail: bytes) -> None:
     errors: list[WireError] = []
-    slices = list(read_push_pull(b"\x02\x81" + tail, errors))
+    cursor = Cursor(b"\x02\x81" + tail)
+    slices = [cursor.overhead for _ in read_state(cursor, errors.append)]
     assert not errors
     assert len(slices) >= len(tail) // PIECE
     assert slices == sorted(slices)
@@ -277,7 +277,7 @@ def test_a_large_state_is_read_in_slices_and_its_entries_are_counted(tail: bytes
 def test_a_state_with_false_lengths_is_left_out(tail: bytes) -> None:
     body = b"\x02\x82\xa5LTime\x01" + tail
     with memory_below(12 * MIB), pytest.raises(WireError):
-        finished(read_push_pull(body, []))
+        run_slices(read_state(Cursor(body), lambda error: None))
     message, reader = read(push_pull(1, len(body)) + NODE + body)
     assert isinstance(message, PushPull)
     assert message.state is None

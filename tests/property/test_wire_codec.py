@@ -8,12 +8,11 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from moot.gossip.errors import ConfigError, WireError
-from moot.gossip.pack import pack
+from moot.gossip.pack import as_fields, pack, unpack
 from moot.gossip.serf.members import decode_tags, encode_tags
 from moot.gossip.serf.messages import Coordinate, Filter, SerfMessage
 from moot.gossip.swim.messages import Ack, ErrorReply, Message, PacketMessage, PushPull, User
-from moot.gossip.wire.codec import TABLE, decode, encode, size_of
-from moot.gossip.wire.coordinate_codec import decode_any_coordinate, encode_any_coordinate
+from moot.gossip.wire.codec import KEYS, decode, encode, size_of
 from moot.gossip.wire.serf_codec import (
     decode_coordinate,
     decode_filter,
@@ -23,8 +22,6 @@ from moot.gossip.wire.serf_codec import (
 )
 from tests.property import wire_strategies as wire
 from tests.support.serf import decode_any_serf
-
-ROWS = {row.cls: row for row in TABLE}
 
 
 @given(wire.packet_messages)
@@ -40,23 +37,23 @@ def test_the_size_of_a_message_is_the_length_of_its_bytes(message: Message) -> N
 
 @given(wire.messages_of_swim | st.builds(ErrorReply, wire.texts))
 def test_a_structure_has_its_keys_sorted_and_may_come_as_an_array(message: PacketMessage | ErrorReply) -> None:
-    row = ROWS[type(message)]
-    fields = row.write(message)
+    data = encode(message)
+    fields = as_fields(unpack(data[1:]), ())
     assert list(fields) == sorted(fields)
-    assert set(fields) <= set(row.keys)
-    kind = bytes((row.kind,))
-    assert decode(kind + pack([fields.get(key) for key in row.keys])) == message
-    assert decode(kind + pack([*(fields.get(key) for key in row.keys), "surplus"])) == message
+    assert set(fields) <= set(KEYS[data[0]])
+    kind = data[:1]
+    assert decode(kind + pack([fields.get(key) for key in KEYS[data[0]]])) == message
+    assert decode(kind + pack([*(fields.get(key) for key in KEYS[data[0]]), "surplus"])) == message
 
 
 @given(wire.messages_of_swim, st.binary(max_size=5))
 def test_what_newer_peers_write_means_the_same(message: PacketMessage, rest: bytes) -> None:
-    row = ROWS[type(message)]
-    fields = {key: value for key, value in row.write(message).items() if value}
+    data = encode(message)
+    fields = {key: value for key, value in as_fields(unpack(data[1:]), ()).items() if value}
     unsorted = {b"Unheard": [1, {"of": None}], **dict(reversed(fields.items()))}
     with_bin = msgpack.packb(unsorted, use_bin_type=True, unicode_errors="surrogateescape")
     # bytes keys become bin too, which the newer library reads as well
-    assert decode(bytes((row.kind,)) + with_bin + rest) == message
+    assert decode(data[:1] + with_bin + rest) == message
 
 
 @given(wire.messages_of_serf)
@@ -129,17 +126,7 @@ def test_any_bytes_are_a_filter_or_a_wire_error(data: bytes) -> None:
 @given(wire.coordinates)
 def test_a_coordinate_survives_the_way_to_bytes_and_back(coordinate: Coordinate) -> None:
     payload = encode_coordinate(coordinate)
-    assert payload == encode_any_coordinate(coordinate)
-    assert decode_coordinate(payload) == decode_any_coordinate(payload) == coordinate
-
-
-@given(wire.coordinates, st.integers(0, 118), st.integers(0, 255))
-def test_a_coordinate_that_was_changed_on_the_way_is_read_as_by_msgpack(
-    coordinate: Coordinate, at: int, byte: int
-) -> None:
-    payload = bytearray(encode_coordinate(coordinate))
-    payload[at] = byte
-    assert decode_coordinate(bytes(payload)) == decode_any_coordinate(bytes(payload))
+    assert decode_coordinate(payload) == coordinate
 
 
 @given(st.binary(), st.lists(st.floats() | wire.u64s, max_size=9), st.floats())

@@ -73,7 +73,9 @@ pings = st.builds(Ping, u32s, texts, sources, texts)
 acks = st.builds(Ack, u32s, st.one_of(blobs, st.just(b"p" * 16_000)))
 messages_of_swim: st.SearchStrategy[PacketMessage] = st.one_of(
     pings.filter(lambda ping: len(ping.node) > 2),  # packets carry no pings that are shorter than their acks
-    st.builds(IndirectPing, u32s, addresses, texts, st.booleans(), sources, texts),
+    st.builds(IndirectPing, u32s, addresses, texts, st.booleans(), sources, texts).filter(
+        lambda ping: ping.source or not ping.nack
+    ),
     st.builds(Ack, u32s, blobs),
     st.builds(Nack, u32s),
     st.builds(Suspect, u32s, texts, texts),

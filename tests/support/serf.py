@@ -6,6 +6,7 @@ from typing import Any
 
 from moot.gossip.config import LAN, SerfConfig, SwimConfig
 from moot.gossip.errors import WireError
+from moot.gossip.pack import Cursor, run_slices
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.context import SerfState
 from moot.gossip.serf.core import Serf
@@ -17,7 +18,6 @@ from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.members import Member
 from moot.gossip.swim.messages import Alive, Dead, PacketMessage, PushPull, StreamMessage, User
 from moot.gossip.wire import serf_codec
-from moot.gossip.wire.slices import finished
 from tests.support.swim import PEER, Recorder, address, member
 
 ASKER = address(9, 7946)
@@ -26,7 +26,7 @@ ASKER = address(9, 7946)
 def decode_any_serf(data: bytes, faults: list[WireError] | None = None) -> SerfMessage:
     """A Serf message or Serf's part of a push/pull, wherever it stands."""
     if data[:1] == b"\x02":
-        return finished(serf_codec.read_push_pull(data, [] if faults is None else faults))
+        return run_slices(serf_codec.read_state(Cursor(data), ([] if faults is None else faults).append))
     return serf_codec.decode_serf(data)
 
 

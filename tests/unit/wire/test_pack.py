@@ -2,16 +2,16 @@
 
 import math
 from collections.abc import Callable
-from contextlib import suppress
 
 import pytest
 
 from moot.gossip.errors import LimitExceeded, WireError
 from moot.gossip.pack import (
+    OBJECT_MAX,
     PIECE,
     Cursor,
     Fields,
-    Incomplete,
+    Slices,
     as_fields,
     flag,
     i64,
@@ -19,6 +19,7 @@ from moot.gossip.pack import (
     octets,
     pack,
     real,
+    run_slices,
     text,
     text_of,
     u8,
@@ -125,72 +126,37 @@ def test_the_first_object_is_told_from_what_follows() -> None:
             unpack_first(broken)
 
 
-def test_a_cursor_goes_on_where_it_stopped_for_want_of_bytes() -> None:
-    cursor = Cursor(b"\x92\x01\xa3a")
-    with pytest.raises(Incomplete):
-        cursor.value()
-    cursor.feed(b"bc\x07rest")
-    assert cursor.value() == [1, b"abc"]
-    assert cursor.value() == 7
-    assert cursor.available() == 4
-    assert cursor.take(4) == b"rest"
-
-
-@pytest.mark.parametrize("cut", [1, 500, 999, 1000])
-def test_an_object_above_its_limit_is_refused_however_its_bytes_are_cut(cut: int) -> None:
-    data = pack("x" * 997)
-
-    def read(limit: int) -> object:
-        cursor = Cursor()
-        for piece in (data[:cut], data[cut:]):
-            cursor.feed(piece)
-            with suppress(Incomplete):
-                return cursor.value(limit)
-        raise AssertionError("all bytes were there")
-
-    assert read(1000) == b"x" * 997
-    with pytest.raises(LimitExceeded, match="above 999 bytes"):
-        read(999)
-
-
 @pytest.mark.parametrize("cut", [1, 7, 999, PIECE, 3 * PIECE])
-def test_an_object_above_its_limit_may_be_skipped_instead(cut: int) -> None:
-    great = pack("x" * (2 * PIECE))
-    data = pack(1) + great + pack(2)
-    cursor = Cursor()
-    found: list[object] = []
-    for start in range(0, len(data), cut):
-        cursor.feed(data[start : start + cut])
-        with suppress(Incomplete):
-            while True:
-                try:
-                    if found == [1, "refused"]:
-                        cursor.skip()
-                        found.append("skipped")
-                    found.append(cursor.value())
-                except LimitExceeded:
-                    found.append("refused")
-    assert found == [1, "refused", "skipped", 2]
+def test_a_cursor_reads_the_same_however_its_input_is_split(cut: int) -> None:
+    largest, long = b"x" * (OBJECT_MAX - 3), bytes(range(256)) * (PIECE // 128)
+    data = pack([1, b"abc"]) + pack(largest) + pack(long) + long + pack(largest + b"x")
+    pieces = (data[start : start + cut] for start in range(0, len(data), cut))
+    cursor = Cursor(waits=True)
+
+    def read() -> Slices[None]:
+        assert (yield from cursor.value()) == [1, b"abc"]
+        assert (yield from cursor.value()) == largest
+        assert (yield from cursor.raw()) == pack(long)
+        assert (yield from cursor.take(len(long))) == long
+        with pytest.raises(LimitExceeded, match=f"above {OBJECT_MAX} bytes"):
+            yield from cursor.value()
+
+    for _ in read():
+        if cursor.needs_data:
+            cursor.feed(next(pieces))
 
 
-def test_a_cursor_takes_bytes_across_slices() -> None:
-    data = bytes(range(256)) * (PIECE // 64)
-    cursor = Cursor(b"\x01" + data)
-    assert cursor.value() == 1
-    assert cursor.take(len(data)) == data
-    with pytest.raises(Incomplete):
-        cursor.take(1)
-
-
-def test_a_cursor_checks_counts_against_what_remains() -> None:
-    with pytest.raises(LimitExceeded, match="announced in fewer bytes"):
-        Cursor(b"\xdc\x00\x05\x01\x01\x01\x01", closed=True).entries(10, pairs=False)
-    with pytest.raises(LimitExceeded, match="more than 3"):
-        Cursor(b"\x94\x01\x01\x01\x01", closed=True).entries(3, pairs=False)
-    assert Cursor(b"\xc0", closed=True).entries(3, pairs=True) == 0
-    for data, pairs in ((b"\x91\x01", True), (b"\x81\xa1a\x01", False), (b"\x05", False)):
-        with pytest.raises(WireError, match="field"):
-            Cursor(data, closed=True).entries(3, pairs=pairs)
+def test_a_cursor_checks_counts_against_the_remaining_input() -> None:
+    assert run_slices(Cursor(b"\xc0").length(3, pairs=True)) == 0
+    for data, pairs, error in (
+        (b"\xdc\x00\x03\x01\x01", False, "announced in fewer bytes"),
+        (b"\x94\x01\x01\x01\x01", False, "more than 3"),
+        (b"\x91\x01", True, "array instead of map"),
+        (b"\x81\xa1a\x01", False, "map instead of array"),
+        (b"\x05", False, "int instead of map or array"),
+    ):
+        with pytest.raises(WireError, match=error):
+            run_slices(Cursor(data).length(3, pairs=pairs))
 
 
 def test_the_state_of_serf_may_come_as_an_array_and_with_unheard_fields() -> None:

@@ -8,7 +8,7 @@ from moot.gossip.record import Address
 from moot.gossip.swim.messages import Ack, IndirectPing, Nack, PacketMessage, Ping, User, short_ping
 from moot.gossip.wire.codec import encode, size_of
 from moot.gossip.wire.keyring import Keyring
-from moot.gossip.wire.packet import PacketCodec, overhead_of
+from moot.gossip.wire.packet import PacketCodec
 
 PING = Ping(1, "moot")
 NACK = Nack(2)
@@ -158,11 +158,11 @@ def test_compression_is_used_only_where_it_makes_a_packet_shorter() -> None:
 
 def test_the_overhead_is_that_of_label_and_encryption() -> None:
     keys = Keyring([bytes(16)], lambda: bytes(12))
-    assert overhead_of(WireConfig(), None) == 0
-    assert overhead_of(WireConfig(label=b"blue"), None) == 6
-    assert overhead_of(WireConfig(label=b"blue"), keys) == 6 + 29
-    assert overhead_of(WireConfig(encryption_version=0), keys) == 45
-    assert overhead_of(WireConfig(verify_outgoing=False), keys) == 0
+    assert PacketCodec(WireConfig(), None).overhead == 0
+    assert PacketCodec(WireConfig(label=b"blue"), None).overhead == 6
+    assert PacketCodec(WireConfig(label=b"blue"), keys).overhead == 6 + 29
+    assert PacketCodec(WireConfig(encryption_version=0), keys).overhead == 45
+    assert PacketCodec(WireConfig(verify_outgoing=False), keys).overhead == 0
 
 
 def test_another_compression_algorithm_is_unsupported() -> None:
