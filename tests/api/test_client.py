@@ -75,7 +75,7 @@ def test_a_token_that_cannot_be_sent_is_refused(token: str) -> None:
 
 
 def test_a_name_that_cannot_be_sent_is_refused() -> None:
-    with pytest.raises(ValueError, match=r"'a\\ud800' cannot be sent: it holds a lone surrogate"):
+    with pytest.raises(ValueError, match=r"'a\\ud800' cannot be sent: it contains a lone surrogate"):
         ApiClient("http://127.0.0.1:1").force_leave("a\ud800")
 
 

@@ -77,7 +77,7 @@ def test_processes_are_stopped_killed_and_leave(mixed: Cluster) -> None:
 def test_a_flood_reaches_members_until_it_is_ended(mixed: Cluster) -> None:
     log = Path(mixed.status().directory) / "moot-2.log"
     assert mixed.do("flood 1,2").faults == ["flood moot-1", "flood moot-2"]
-    until(lambda: "plain where encryption is required" in log.read_text(), "a refusal")
+    until(lambda: "the stream is not encrypted" in log.read_text(), "a refusal")
     assert mixed.do("flood 1 off").faults == ["flood moot-2"]
     assert mixed.do("clear").faults == []
     reach(mixed, "agreed")

@@ -74,7 +74,7 @@ FOUND: dict[str, tuple[Facts, list[tuple[str, str, str]]]] = {
         [("name", "b", "")],
     ),
     "another label": (
-        facts([{"kind": "refused", "name": "10.0.0.9", "reason": "the label is not ours"}]),
+        facts([{"kind": "refused", "name": "10.0.0.9", "reason": "the label does not match"}]),
         [("label", "10.0.0.9", "moot info")],
     ),
     "another key": (

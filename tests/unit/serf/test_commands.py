@@ -210,7 +210,7 @@ def test_text_that_cannot_be_encoded_is_refused(where: str) -> None:
         "force-leave": lambda: desk.serf.force_leave(0.0, lone),
         "tag": lambda: desk.serf.set_tags(0.0, {"a": lone}),
     }
-    with pytest.raises((CommandError, ConfigError), match="holds a lone surrogate"):
+    with pytest.raises((CommandError, ConfigError), match="contains a lone surrogate"):
         commands[where]()
     assert desk.gossip() == []
     desk.serf.user_events.send(0.0, "a\udcff")  # bytes that are no UTF-8 are allowed
