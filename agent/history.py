@@ -9,13 +9,13 @@ A file has one JSON object per line. The first is the heading, and each other on
 {"t":"fault-began","at":2.6,"words":"partition moot-1 moot-2"}
 ```
 
-Times are seconds since the run began, by one clock. Fields that have their defaults are left out. A `Recorder` makes
-the records from the events of agents.
+Times are seconds since the run began, by one clock. Fields that have their defaults are left out. A `Recorder`
+creates the records from the events of agents.
 """
 
 import json
 import sys
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from hashlib import blake2b
 from typing import Annotated, Any, Literal, TypeAlias, TypeVar
 
@@ -25,17 +25,19 @@ from msgspec.structs import replace
 from moot.gossip.errors import ConfigError
 from moot.gossip.faults.conditions import Conditions
 from moot.gossip.faults.operations import active
+from moot.gossip.faults.selectors import CLONE
 from moot.gossip.serf.events import MemberChange, MemberEvent, MemberLeaving, UserEventReceived
 from moot.gossip.serf.members import SerfMember
 from moot.gossip.swim import events as swim
 
 FORMAT = 1
+UNANSWERED = -2.0
 Seconds: TypeAlias = Annotated[float, Meta(ge=-sys.float_info.max, le=sys.float_info.max)]
 """A finite number."""
 
 
 class Record(Struct, frozen=True, forbid_unknown_fields=True, tag_field="t"):
-    """Something that happened at that time."""
+    """The base class of records."""
 
     at: Seconds
 
@@ -43,7 +45,7 @@ class Record(Struct, frozen=True, forbid_unknown_fields=True, tag_field="t"):
 class Seen(Record, frozen=True, tag="seen"):
     """An observer's view of a subject changed, or the observer learned of a newer incarnation.
 
-    Statuses are `alive suspect leaving left failed none`; `none` means "not listed". The `accuser` said that the
+    Statuses are `alive suspect leaving left failed none`; `none` means "not listed". The `accuser` reported that the
     subject is suspect or failed, and `confirmed` others agreed, as far as the observer knows.
     """
 
@@ -72,19 +74,19 @@ class Life(Record, frozen=True, tag="life"):
 
 
 class FaultBegan(Record, frozen=True, tag="fault-began"):
-    """A fault began: the words of the operation that causes it, with the names of members."""
+    """A fault began. `words` is the operation that causes it, with the names of members."""
 
     words: str
 
 
 class FaultEnded(Record, frozen=True, tag="fault-ended"):
-    """The fault of these words ended."""
+    """A fault ended. `words` is the same as in its FaultBegan."""
 
     words: str
 
 
 class Command(Record, frozen=True, tag="command"):
-    """An operation ended now, after so many seconds. Without an `agent`, the driver carried it out itself.
+    """An operation ended, after `seconds`. Without an `agent`, the driver carried it out itself.
 
     `error` is empty if it succeeded.
     """
@@ -97,7 +99,7 @@ class Command(Record, frozen=True, tag="command"):
 
 
 class Waited(Record, frozen=True, tag="waited"):
-    """A step waited for a goal for so many seconds, and reached it or not."""
+    """A step waited for a goal for `seconds`."""
 
     words: str
     seconds: Seconds
@@ -105,7 +107,7 @@ class Waited(Record, frozen=True, tag="waited"):
 
 
 class EventSent(Record, frozen=True, tag="event-sent"):
-    """An agent was told to send a user event."""
+    """An agent was asked to send a user event."""
 
     agent: str
     name: str
@@ -122,7 +124,7 @@ class EventDelivered(Record, frozen=True, tag="event-delivered"):
 
 
 class Refuted(Record, frozen=True, tag="refuted"):
-    """An agent contradicted an accusation, with a new incarnation."""
+    """An agent refuted an accusation, with a new incarnation."""
 
     agent: str
     incarnation: int
@@ -137,10 +139,10 @@ class KeyState(Record, frozen=True, tag="keys"):
 
 
 class Sample(Record, frozen=True, tag="sample"):
-    """Measurements of an agent; -1 is none.
+    """Measurements of an agent; -1 means not measured.
 
     `bytes` and `messages` were sent since its start, `health` is its health score, and `ltime` its Lamport time. Its
-    HTTP API answered within `http` seconds, or not at all if that is -2.
+    HTTP API answered within `http` seconds, or not at all if that is UNANSWERED.
     """
 
     agent: str
@@ -173,7 +175,7 @@ R = TypeVar("R")
 
 
 class History(Struct, tag_field="moot-history", tag=FORMAT):
-    """The records of a run, and what it was a run of. `names` are those of the members.
+    """The records of a run. `names` lists the members.
 
     `began` is the Unix time at which a run of processes began, to compare with their logs.
     """
@@ -192,6 +194,14 @@ class History(Struct, tag_field="moot-history", tag=FORMAT):
     def of(self, kind: type[R]) -> list[R]:
         """All records of one kind."""
         return [record for record in self.records if isinstance(record, kind)]
+
+    def digest(self) -> str:
+        """A hash of all changes of views. For a simulated run it depends only on the scenario and the seed."""
+        lines = (
+            f"{seen.at:.6f} {seen.observer} {seen.subject} {seen.status} {seen.incarnation}\n"
+            for seen in self.of(Seen)
+        )
+        return blake2b("".join(lines).encode(), digest_size=8).hexdigest()
 
     def dump(self) -> Iterator[str]:
         """The lines of the file, without line feeds."""
@@ -218,7 +228,7 @@ def line_of(record: Record) -> str:
 
 def record_of(line: str) -> Record:
     """The record of a line. Raises ConfigError."""
-    return _read(line, AnyRecord)  # type: ignore[arg-type]  # a union is no type to mypy
+    return _read(line, AnyRecord)  # type: ignore[arg-type]  # mypy does not accept a union as a type object
 
 
 def load(lines: Iterable[str]) -> History:
@@ -248,22 +258,17 @@ def _read(line: str, kind: type[R]) -> R:
         raise ConfigError("not JSON") from None
 
 
-def in_order(parts: Sequence[Iterable[Record]]) -> list[Record]:
-    """Records of several sources in the order of time; of one instant, in the order of the sources."""
-    return sorted((record for part in parts for record in part), key=lambda record: record.at)
-
-
 class Recorder:
-    """Adds records to a history from the events of agents and from changed conditions. Times come first."""
+    """Creates records from the events of agents and from changed conditions, and passes them to `add`."""
 
-    def __init__(self, history: History) -> None:
-        self.history = history
+    def __init__(self, add: Callable[[Record], None]) -> None:
+        self._add = add
         self._views: dict[str, dict[str, Seen]] = {}
         self._faults: list[str] = []
         self._keys: dict[str, tuple[str, ...]] = {}
 
     def event(self, at: float, observer: str, event: object) -> None:
-        """An event of an observer's protocol engine. Many events make no record."""
+        """Record an event of an observer's protocol engine, unless histories omit its kind."""
         match event:
             case MemberEvent(change=change, member=member, source=accuser):
                 status = "none" if change is MemberChange.REAP else member.status.value
@@ -279,38 +284,35 @@ class Recorder:
                 votes = {"accuser": self._last(observer, record.name).accuser, "confirmed": confirmed}
                 self._see(at, observer, record.name, "suspect", record.incarnation, **votes)
             case swim.Refutation(incarnation=incarnation, source=accuser):
-                self.history.add(Refuted(at, observer, incarnation, accuser))
-            case UserEventReceived(event=heard):
-                payload = heard.payload.decode(errors="replace")
-                self.history.add(EventDelivered(at, observer, heard.name, payload, heard.ltime))
+                self._add(Refuted(at, observer, incarnation, accuser))
+            case UserEventReceived(event=received):
+                payload = received.payload.decode(errors="replace")
+                self._add(EventDelivered(at, observer, received.name, payload, received.ltime))
 
-    def life(self, at: float, agent: str, what: str, member: str = "", address: str = "") -> None:
-        """An agent started, stopped and so on. One that starts knows no members."""
+    def life(self, at: float, agent: str, what: str, address: str = "") -> None:
+        """Record a change of an agent's process. A start resets its view."""
         if what == "started":
             self._views.pop(agent, None)
             self._keys.pop(agent, None)
-        self.history.add(Life(at, agent, what, "" if member == agent else member, address))
+        self._add(Life(at, agent, what, agent.partition(CLONE)[0] if CLONE in agent else "", address))
 
-    def conditions(self, at: float, conditions: Conditions, more: Sequence[str] = ()) -> None:
-        """Record which faults began or ended since the last call. `more` are words of faults besides the conditions.
-
-        Stopped members are no faults here, since `life` records them.
-        """
-        now = [words for words in (*active(conditions), *more) if not words.startswith("stop ")]
-        for words in self._faults:
-            if words not in now:
-                self.history.add(FaultEnded(at, words))
-        for words in now:
-            if words not in self._faults:
-                self.history.add(FaultBegan(at, words))
-        self._faults = now
+    def conditions(self, at: float, conditions: Conditions, floods: Sequence[str] = ()) -> None:
+        """Record which faults began or ended since the last call. Stopped members are recorded by `life`."""
+        current = [fault for fault in (*active(conditions), *floods) if not fault.startswith("stop ")]
+        for fault in self._faults:
+            if fault not in current:
+                self._add(FaultEnded(at, fault))
+        for fault in current:
+            if fault not in self._faults:
+                self._add(FaultBegan(at, fault))
+        self._faults = current
 
     def keys(self, at: float, agent: str, keys: Sequence[bytes]) -> None:
-        """The keys of an agent, the primary one first. Recorded if they changed."""
+        """Record the keys of an agent, the primary one first, if they have changed."""
         hashes = tuple(blake2b(key, digest_size=6).hexdigest() for key in keys)
         if self._keys.get(agent) != hashes:
             self._keys[agent] = hashes
-            self.history.add(KeyState(at, agent, hashes))
+            self._add(KeyState(at, agent, hashes))
 
     def _last(self, observer: str, subject: str) -> Seen:
         """The last record of an observer's view of a subject."""
@@ -334,7 +336,7 @@ class Recorder:
         last = self._last(observer, subject)
         changes = {"accuser": "", "confirmed": 0} | more
         seen = replace(last, at=at, before=last.status, status=status, incarnation=incarnation, **changes)
-        self.history.add(seen)
+        self._add(seen)
         self._views.setdefault(observer, {})[subject] = seen
         if status == "none":
             del self._views[observer][subject]

@@ -22,8 +22,8 @@ def moot_blocking_cluster(request: pytest.FixtureRequest) -> "Iterator[BlockingC
     """A `moot.testing.BlockingCluster` whose agents have all seen each other."""
     from moot.agent.testing import BlockingCluster
 
-    wanted = request.node.get_closest_marker("moot")
-    with BlockingCluster(*wanted.args, **wanted.kwargs) if wanted else BlockingCluster() as cluster:
+    marker = request.node.get_closest_marker("moot")
+    with BlockingCluster(*marker.args, **marker.kwargs) if marker else BlockingCluster() as cluster:
         yield cluster
 
 

@@ -1,4 +1,4 @@
-"""Scenarios: a cluster, what is done to it and when, and what must hold. A file and the structs below say the same.
+"""Scenarios: a cluster, timed steps, and expectations. The structs below mirror the file format.
 
 ```toml
 name = "partition"
@@ -51,18 +51,22 @@ from moot.gossip.faults.selectors import CLONE, check, select
 
 T = TypeVar("T")
 Setting: TypeAlias = float | int | bool | str
+SETTING_TYPES: Final[dict[str, Any]] = {
+    info.name: Seconds if info.type is float else info.type
+    for info in (*dataclasses.fields(SwimConfig), *dataclasses.fields(SerfConfig))
+}
 _LISTS: Final = ("source", "keys", "islands", "labels", "do", "random")
-"""Keys of lists, for which a file may have a single text."""
+"""Keys of lists, for which a file may have a single string."""
 
 
 class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The members of a cluster.
 
-    `keys` are words, each of which stands for a key that encrypts gossip, the primary one first. The last `serf` are
+    `keys` are names from which the gossip encryption keys are derived, the primary one first. The last `serf` are
     real serf agents when agents are processes. `islands` are selectors of members that form a pool of their own at
     first, `labels` the labels of their packets. With `snapshots` a member that restarts has its snapshot. `settings`
     are fields of SwimConfig and SerfConfig. Without `latency` the simulator has that of a LAN, and processes have
-    none; in a file it stands in a table of its own, `[network]`.
+    none; in a file it is in the table `[network]`.
     """
 
     size: Annotated[int, Meta(ge=1, le=10_000)] = 5
@@ -115,29 +119,29 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
     def configs(self) -> tuple[SwimConfig, SerfConfig]:
         """The profile's configuration, changed by `settings`. Raises ConfigError."""
         serf: dict[str, Any] = dict(self.settings or {})
-        swim = {each.name: serf.pop(each.name) for each in dataclasses.fields(SwimConfig) if each.name in serf}
+        swim = {info.name: serf.pop(info.name) for info in dataclasses.fields(SwimConfig) if info.name in serf}
         return dataclasses.replace(PROFILES[self.profile], **swim), SerfConfig(**serf)
 
 
 class Goal(str):
-    """The goal of a step that waits. Raises ConfigError for other words.
+    """The goal of a step that waits. Raises ConfigError for invalid text.
 
-    `agreed`: each running agent sees all running agents alive, and nobody else. `MEMBERS alive|failed|left`: each
-    sees these members so; `MEMBERS gone`: none lists them. `groups 2`: the agents form so many pools by their views.
+    `agreed`: each running agent sees all running agents alive, and no others. `MEMBERS alive|failed|left`: each
+    sees them with this status; `MEMBERS gone`: none lists them. `groups 2`: the agents form two pools.
     """
 
-    what: str
+    kind: str
     members: str
     number: int
 
     def __new__(cls, text: str) -> "Goal":
         self = super().__new__(cls, text)
-        found = re.fullmatch(r"(agreed)|(groups) ([1-9]\d{0,4})|(\S+) (alive|failed|left|gone)", text)
-        if found is None:
-            raise ConfigError(f"{text!r} is no goal; write agreed, NAME alive|failed|left|gone, or groups N")
-        self.what = found[1] or found[2] or found[5]
-        self.number = int(found[3] or 0)
-        self.members = check(found[4]) if found[4] else ""
+        match = re.fullmatch(r"(agreed)|(groups) ([1-9]\d{0,4})|(\S+) (alive|failed|left|gone)", text)
+        if match is None:
+            raise ConfigError(f"{text!r} is not a goal; write agreed, NAME alive|failed|left|gone, or groups N")
+        self.kind = match[1] or match[2] or match[5]
+        self.number = int(match[3] or 0)
+        self.members = check(match[4]) if match[4] else ""
         return self
 
     def is_reached(
@@ -150,25 +154,27 @@ class Goal(str):
         if self.members:
             wanted = select(self.members, names)
             statuses = (seen.get(name, "gone") for seen in map(view, running) for name in wanted)
-            return bool(running) and all(self.what == ("alive" if it == "suspect" else it) for it in statuses)
+            return bool(running) and all(
+                self.kind == ("alive" if status == "suspect" else status) for status in statuses
+            )
         members = {name.partition(CLONE)[0] for name in running}
         alive = ("alive", "suspect", "leaving")
         views = (frozenset(name for name, status in view(agent).items() if status in alive) for agent in running)
-        if self.what == "agreed":
+        if self.kind == "agreed":
             return bool(running) and all(seen == members for seen in views)
         groups = set(views)
         return len(groups) == self.number and sum(map(len, groups)) == len(members)
 
 
 class _AnyStep(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A step is taken `at` so many seconds since the members first agreed, or `after` the step before."""
+    """A step is taken `at` seconds after the members first agreed, or `after` seconds after the previous step."""
 
     at: Seconds | None = None
     after: Seconds = 0.0
 
     def __post_init__(self) -> None:
         if self.at is not None and self.after:
-            raise ConfigError("after: must not be beside at")
+            raise ConfigError("after: cannot be combined with at")
 
 
 class Step(_AnyStep, frozen=True, kw_only=True, tag=True):
@@ -192,7 +198,7 @@ class Wait(_AnyStep, frozen=True, kw_only=True, tag=True):
 class Chance(_AnyStep, frozen=True, kw_only=True, tag=True):
     """Cause one of `faults` at random `every` few seconds, on one of `members`. The next one ends it.
 
-    The same `seed` draws the same faults; without one that of the run counts.
+    The same `seed` draws the same faults; it defaults to the seed of the run.
     """
 
     faults: Annotated[tuple[str, ...], Meta(min_length=1)] = field(name="random")
@@ -213,7 +219,7 @@ AnyStep: TypeAlias = Step | Wait | Chance
 
 
 class Expect(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A checker and its bounds, which are keys of the same table in files. With `on` only that driver asks it.
+    """A checker and its bounds, which are keys of the same table in files. With `on` only that driver runs it.
 
     `verdict` is the outcome that is expected, `serf` the one expected if most members are real serf agents.
     """
@@ -230,7 +236,7 @@ class _Network(Struct, forbid_unknown_fields=True):
 
 
 class Scenario(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """All of a file. The run goes on for `settle` seconds after the last step."""
+    """The contents of a scenario file. The run continues for `settle` seconds after the last step."""
 
     name: str
     story: str = ""
@@ -267,7 +273,7 @@ def load_cluster(text: str, path: str = "cluster") -> ClusterSpec:
 
 
 class _File:
-    """The tables of a file, and errors that say where in it something is wrong."""
+    """The tables of a file, and errors with line numbers."""
 
     def __init__(self, text: str, name: str) -> None:
         self._lines = text.splitlines()
@@ -278,21 +284,21 @@ class _File:
             line = re.search(r"at line (\d+)", str(error))
             raise ConfigError(f"{name}:{line[1] if line else len(self._lines)}: {error}") from None
 
-    def read(self, kind: type[T], held: object, *path: str | int) -> T:
+    def read(self, kind: type[T], value: object, *path: str | int) -> T:
         """The value at a path as that type. Raises ConfigError."""
-        if isinstance(held, dict):
-            held = {key: [each] if key in _LISTS and isinstance(each, str) else each for key, each in held.items()}
+        if isinstance(value, dict):
+            value = {key: [item] if key in _LISTS and isinstance(item, str) else item for key, item in value.items()}
         try:
-            return msgspec.convert(held, kind, dec_hook=from_text)
+            return msgspec.convert(value, kind, dec_hook=from_text)
         except msgspec.ValidationError as error:
             text, _, place = str(error).partition(" - at `$")
             text = text.replace("Object missing required field", "needs the key")
             inner = [int(key) if key.isdecimal() else key for key in re.findall(r"[\w-]+", place)]
             if unknown := re.fullmatch("Object contains unknown field `(.*)`", text):
-                text = f"unknown{_instead(unknown[1], [] if inner else list(_types(kind)))}"
+                text = f"unknown{_suggestion(unknown[1], [] if inner else list(_types(kind)))}"
                 inner.append(unknown[1])
             elif invalid := re.fullmatch("Invalid (?:enum )?value '(.*)'", text):
-                text = f"invalid value '{invalid[1]}'{_instead(invalid[1], _words(_types(kind)[inner[0]]))}"
+                text = f"invalid value '{invalid[1]}'{_suggestion(invalid[1], _choices(_types(kind)[inner[0]]))}"
             elif own := re.fullmatch(r"([\w-]+): (.*)", text):
                 inner, text = [*inner, own[1]], own[2]
             raise self.error(text, *path, *inner) from None
@@ -301,12 +307,12 @@ class _File:
         """A table of which each key has a type of its own. Raises ConfigError."""
         for key in table:
             if key not in types:
-                raise self.error(f"unknown{_instead(key, list(types))}", *path, key)
+                raise self.error(f"unknown{_suggestion(key, list(types))}", *path, key)
         return {key: self.read(types[key], value, *path, key) for key, value in table.items()}
 
     def error(self, text: str, *path: str | int) -> ConfigError:
         """An error at a path, which has keys, and numbers from 0 in lists."""
-        key = ".".join(str(each + 1 if isinstance(each, int) else each) for each in path)
+        key = ".".join(str(part + 1 if isinstance(part, int) else part) for part in path)
         return ConfigError(f"{self._name}:{self._line_of(path)}: {key}{': ' * bool(key)}{text}")
 
     def _line_of(self, path: Sequence[str | int]) -> int:
@@ -322,16 +328,16 @@ class _File:
 
 def _types(kind: type) -> dict[str | int, Any]:
     """The types of a struct's fields, by their keys in files."""
-    return {each.encode_name: each.type for each in msgspec.structs.fields(kind)}
+    return {info.encode_name: info.type for info in msgspec.structs.fields(kind)}
 
 
-def _words(kind: Any) -> list[str]:  # noqa: ANN401  # a Literal or a union is no type to mypy
-    """The words of a Literal, or the tags of a union of structs."""
-    found = [each for each in get_args(kind) if each not in ("", NoneType)]
-    return [each if isinstance(each, str) else each.__struct_config__.tag for each in found]
+def _choices(kind: Any) -> list[str]:  # noqa: ANN401  # mypy has no type for Literals and unions
+    """The values of a Literal, or the tags of a union of structs."""
+    choices = [choice for choice in get_args(kind) if choice not in ("", NoneType)]
+    return [choice if isinstance(choice, str) else choice.__struct_config__.tag for choice in choices]
 
 
-def _instead(wrong: str, choices: Sequence[Any]) -> str:
+def _suggestion(wrong: str, choices: Sequence[Any]) -> str:
     if near := get_close_matches(wrong, choices, n=1):
         return f"; did you mean {near[0]}?"
     return f"; choose {', '.join(choices[:-1])} or {choices[-1]}" if choices else ""
@@ -353,10 +359,8 @@ def _cluster(file: _File) -> ClusterSpec:
     if isinstance(table.get("encryption"), bool):
         table["keys"] = table.get("keys", ["first"]) if table.pop("encryption") else []
     if "settings" in table:
-        of_engine = (*dataclasses.fields(SwimConfig), *dataclasses.fields(SerfConfig))
-        types = {each.name: Seconds if each.type is float else each.type for each in of_engine}
         settings = file.read(dict[str, Any], table["settings"], "cluster", "settings")
-        table["settings"] = file.read_keys(types, settings, "cluster", "settings")
+        table["settings"] = file.read_keys(SETTING_TYPES, settings, "cluster", "settings")
     if "network" in file.tables:
         table["latency"] = file.read(_Network, file.tables.pop("network"), "network").latency
     return file.read(ClusterSpec, table, "cluster")
@@ -374,7 +378,7 @@ def _expect(file: _File, table: dict[str, Any], number: int) -> Expect:
     path = ("expect", number)
     name = str(table.get("check"))
     if name not in CHECKERS:
-        raise file.error(f"there is no checker {name!r}{_instead(name, list(CHECKERS))}", *path, "check")
+        raise file.error(f"there is no checker {name!r}{_suggestion(name, list(CHECKERS))}", *path, "check")
     types = {key: bool if isinstance(default, bool) else Seconds for key, default in bounds_of(name).items()}
     bounds = {key: table.pop(key) for key in list(table) if key not in ("check", "on", "verdict", "serf")}
     return file.read(Expect, table | {"bounds": file.read_keys(types, bounds, *path)}, *path)
@@ -384,7 +388,9 @@ def _check_members(file: _File, scenario: Scenario) -> None:
     """Raises ConfigError for a step about members that do not exist."""
     members = scenario.cluster.names
     operations = [operation for step in scenario.steps if isinstance(step, Step) for operation in step.do]
-    agents = members + [f"{CLONE}{number}" for number in range(sum(each.verb == "clone" for each in operations))]
+    agents = members + [
+        f"{CLONE}{number}" for number in range(sum(operation.verb == "clone" for operation in operations))
+    ]
     for number, step in enumerate(scenario.steps):
         key = "do" if isinstance(step, Step) else "until" if isinstance(step, Wait) else "members"
         try:
@@ -409,7 +415,7 @@ def check_operation(operation: Operation, agents: Sequence[str]) -> None:
 
 
 def dump(scenario: Scenario) -> str:
-    """A file that says the same."""
+    """The text of a scenario's file."""
     heading, cluster = _keys(scenario), _keys(scenario.cluster)
     for key in ("cluster", "step", "expect"):
         heading.pop(key, None)
@@ -429,7 +435,7 @@ def dump(scenario: Scenario) -> str:
 def _keys(part: Struct) -> dict[str, Any]:
     """The keys and values of a struct, without those that have their defaults."""
     fields = msgspec.structs.fields(part)
-    return {each.encode_name: getattr(part, each.name) for each in fields if getattr(part, each.name) != each.default}
+    return {info.encode_name: getattr(part, info.name) for info in fields if getattr(part, info.name) != info.default}
 
 
 def _toml(value: object) -> str:
@@ -441,7 +447,7 @@ def _toml(value: object) -> str:
         case list() | tuple():
             return f"[{', '.join(map(_toml, value))}]"
         case dict():
-            return f"{{ {', '.join(f'{key} = {_toml(each)}' for key, each in value.items())} }}"
+            return f"{{ {', '.join(f'{key} = {_toml(item)}' for key, item in value.items())} }}"
         case Struct():
             return _toml(msgspec.to_builtins(value))
     return repr(value)

@@ -1,4 +1,4 @@
-"""Pools of real agents for tests: what the module `moot.testing` exports.
+"""Pools of real agents for tests. The module `moot.testing` exports these classes.
 
 `BlockingCluster` is for plain tests, `LocalCluster` for tests on trio or asyncio. The agents are processes, which end
 with the test's process, however it ends.
@@ -19,7 +19,7 @@ except ModuleNotFoundError as error:
     raise ModuleNotFoundError("moot.testing needs anyio: pip install 'moot[testing]'", name=error.name) from None
 
 from moot.agent.cluster.client import Cluster
-from moot.agent.cluster.model import ClusterAgent, ClusterConfig, ClusterError, Outcome, Views
+from moot.agent.cluster.model import ClusterAgent, ClusterConfig, ClusterError, OperationResult, Views
 from moot.agent.history import Record, Sample, record_of
 from moot.agent.scenario import Goal
 from moot.gossip.errors import ConfigError
@@ -27,11 +27,11 @@ from moot.gossip.faults.selectors import select
 from moot.http.client import ApiClient
 
 TIMEOUT: Final = 60.0
-"""Seconds that a test waits at most, unless it says otherwise."""
+"""The default timeout of waits, in seconds."""
 RECONNECT_INTERVAL: Final = 2.0
 """Seconds between two attempts to reach a failed member. Serf waits 30, which would slow down tests."""
-LOOK_INTERVAL: Final = 0.05
-Wanted: TypeAlias = str | Callable[[Views], bool]
+POLL_INTERVAL: Final = 0.05
+Condition: TypeAlias = str | Callable[[Views], bool]
 """A goal as in scenarios, such as `agreed`, `3 failed` or `groups 2`, or a function of the views."""
 
 
@@ -121,7 +121,7 @@ class BlockingCluster:
         path = Path(self.cluster.status().directory) / f"{self.agent(member).name}.log"
         return path.read_text(errors="replace")
 
-    def do(self, operation: str) -> Outcome:
+    def do(self, operation: str) -> OperationResult:
         """Carry out an operation of `moot chaos`, such as `kill 3`. Its effect is in force on return."""
         return self.cluster.do(operation)
 
@@ -129,21 +129,21 @@ class BlockingCluster:
         """The status of each member as each running agent sees it."""
         return self.cluster.status().views
 
-    def until(self, wanted: Wanted, within: float = TIMEOUT) -> float:
-        """Wait until the agents see what is wanted; returns the seconds it took. Raises NotReached."""
+    def until(self, condition: Condition, within: float = TIMEOUT) -> float:
+        """Wait until the views meet a condition; returns the seconds it took. Raises NotReached."""
         __tracebackhide__ = True  # a failed test shows its own line
         began = time.monotonic()
-        if isinstance(wanted, str):
-            reached = self.cluster.wait(Goal(wanted), within) is not None
+        if isinstance(condition, str):
+            reached = self.cluster.wait(Goal(condition), within) is not None
         else:
-            while not (reached := wanted(self.views())) and time.monotonic() - began < within:
-                time.sleep(LOOK_INTERVAL)
+            while not (reached := condition(self.views())) and time.monotonic() - began < within:
+                time.sleep(POLL_INTERVAL)
         if not reached:
             status = self.cluster.status()
             views = [f"  {name}: {view}" for name, view in status.views.items()]
             faults = f"  faults: {'; '.join(status.faults) or 'none'}"
-            what = f"`{wanted}`" if isinstance(wanted, str) else "what was wanted"
-            raise NotReached("\n".join([f"not within {within:g} s: {what}", *views, faults]))
+            label = f"`{condition}`" if isinstance(condition, str) else "the condition"
+            raise NotReached("\n".join([f"not within {within:g} s: {label}", *views, faults]))
         return time.monotonic() - began
 
     @contextmanager
@@ -156,14 +156,14 @@ class BlockingCluster:
 
 
 def _is_by(name: str, record: Record) -> bool:
-    """Whether an agent reported a record, other than its figures."""
+    """Whether an agent reported a record, other than a sample."""
     return not isinstance(record, Sample) and name in (getattr(record, "observer", ""), getattr(record, "agent", ""))
 
 
 class LocalCluster:
     """A BlockingCluster for async tests: `async with LocalCluster(5) as c: await c.do("kill 3")`.
 
-    It takes the same arguments. `blocking` has what needs no waiting: agents, clients, logs.
+    It takes the same arguments. `blocking` gives access to agents, clients and logs.
     """
 
     def __init__(self, size: int = 3, **options: Any) -> None:
@@ -171,13 +171,13 @@ class LocalCluster:
 
     @classmethod
     def of(cls, blocking: BlockingCluster) -> "LocalCluster":
-        """The async side of a cluster that has started."""
+        """Wrap a cluster that has started."""
         cluster = cls.__new__(cls)
         cluster.blocking = blocking
         return cluster
 
     async def __aenter__(self) -> Self:
-        with anyio.CancelScope(shield=True):  # the thread would go on, and leave agents
+        with anyio.CancelScope(shield=True):  # the thread would continue, and leave agents behind
             await to_thread.run_sync(self.blocking.__enter__)
         return self
 
@@ -185,7 +185,7 @@ class LocalCluster:
         with anyio.CancelScope(shield=True):
             await to_thread.run_sync(self.blocking.__exit__)
 
-    async def do(self, operation: str) -> Outcome:
+    async def do(self, operation: str) -> OperationResult:
         """See BlockingCluster."""
         return await to_thread.run_sync(self.blocking.do, operation)
 
@@ -193,10 +193,10 @@ class LocalCluster:
         """See BlockingCluster."""
         return await to_thread.run_sync(self.blocking.views)
 
-    async def until(self, wanted: Wanted, within: float = TIMEOUT) -> float:
-        """See BlockingCluster. A cancelled wait ends at once."""
+    async def until(self, condition: Condition, within: float = TIMEOUT) -> float:
+        """See BlockingCluster. The wait can be cancelled."""
         __tracebackhide__ = True
-        return await to_thread.run_sync(self.blocking.until, wanted, within, abandon_on_cancel=True)
+        return await to_thread.run_sync(self.blocking.until, condition, within, abandon_on_cancel=True)
 
     @asynccontextmanager
     async def events(self, by: str | int = 1) -> AsyncIterator[AsyncIterator[Record]]:

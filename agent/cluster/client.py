@@ -1,4 +1,4 @@
-"""Starts local clusters, finds them, and asks their supervisors. Everything here blocks."""
+"""Starts local clusters, finds them, and sends requests to their supervisors. All calls block."""
 
 import socket
 import subprocess
@@ -11,11 +11,11 @@ from msgspec import convert
 from msgspec.json import decode, encode
 
 from moot.agent.cluster import directory
-from moot.agent.cluster.model import ClusterConfig, ClusterError, ClusterStatus, Outcome
+from moot.agent.cluster.model import ClusterConfig, ClusterError, ClusterStatus, OperationResult
 from moot.gossip.errors import ConfigError
 
 SERVER: Final = (sys.executable, "-P", "-m", "moot.agent.cluster.server")
-"""-P: no modules from the directory in which the user happens to be."""
+"""-P prevents imports from the current directory."""
 
 
 class Cluster:
@@ -37,14 +37,14 @@ class Cluster:
         try:
             supervisor.stdin.write(encode(config) + b"\n")
             supervisor.stdin.flush()
-            said: dict[str, str] = decode(supervisor.stdout.readline() or b"{}")
+            response: dict[str, str] = decode(supervisor.stdout.readline() or b"{}")
         except KeyboardInterrupt:
             supervisor.communicate()  # it ends when its standard input does
             raise
-        if "name" not in said:
+        if "name" not in response:
             supervisor.communicate()
-            raise ClusterError(said.get("error", "the supervisor ended at once"))
-        return cls(said["name"], supervisor)
+            raise ClusterError(response.get("error", "the supervisor ended during its start"))
+        return cls(response["name"], supervisor)
 
     def __enter__(self) -> Self:
         return self
@@ -61,16 +61,16 @@ class Cluster:
         """The cluster at this moment."""
         return convert(self._ask("status"), ClusterStatus)
 
-    def do(self, words: str) -> Outcome:
+    def do(self, operation: str) -> OperationResult:
         """Carry out an operation such as `kill 3` or `loss 10%`. Its effect is in force on return."""
-        return convert(self._ask("do", words=str(words)), Outcome)
+        return convert(self._ask("do", operation=str(operation)), OperationResult)
 
-    def begin(self, words: str) -> None:
-        """Carry out an operation in the background. `status` tells whether any are under way."""
-        self._ask("begin", words=str(words))
+    def begin(self, operation: str) -> None:
+        """Carry out an operation in the background. The cluster's status is `busy` until it ends."""
+        self._ask("begin", operation=str(operation))
 
     def wait(self, goal: str, within: float, *, starting: bool = False) -> float | None:
-        """Wait until the members see what a goal says, such as `agreed`; returns the seconds it took.
+        """Wait until a goal such as `agreed` is reached; returns the seconds it took.
 
         Returns None after `within` seconds. While the cluster is `starting`, an agent that ends raises ClusterError.
         """
@@ -89,12 +89,12 @@ class Cluster:
 
     @contextmanager
     def history(self, *, follow: bool = False) -> Iterator[Iterator[str]]:
-        """The lines of the history: the heading, then a record each. With `follow` they go on until the end."""
+        """The lines of the history: the heading, then a record each. `follow` adds new records as they arrive."""
         with self._request("history", follow=follow) as lines:
             yield _until_result(lines)
 
     def detach(self) -> None:
-        """Let the cluster go on when this process ends."""
+        """Keep the cluster running after this process ends."""
         self._ask("detach")
         if self._supervisor is not None:
             self._close(self._supervisor)

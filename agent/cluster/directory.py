@@ -1,7 +1,7 @@
-"""Where local clusters are found: `$XDG_RUNTIME_DIR/moot/NAME/`, else `moot-UID/NAME/` in the temporary directory.
+"""Directories of clusters: `$XDG_RUNTIME_DIR/moot/NAME/`, else `moot-UID/NAME/` in the temporary directory.
 
 The directory of a cluster has its supervisor's socket, and the logs, snapshots and keyrings of its agents. A socket
-that nobody listens on shows that the supervisor was killed; the next command removes what it left.
+without a listener means that the supervisor was killed; the next command removes the directory.
 """
 
 import fcntl
@@ -32,26 +32,26 @@ def clusters_directory() -> Path:
         path.mkdir(mode=0o700, parents=True, exist_ok=True)
     except OSError as error:
         raise ConfigError(f"cannot create {path}: {error.strerror}; set XDG_RUNTIME_DIR to another place") from None
-    found = path.lstat()
-    if not stat.S_ISDIR(found.st_mode) or found.st_uid != os.getuid() or found.st_mode & 0o077:
+    info = path.lstat()
+    if not stat.S_ISDIR(info.st_mode) or info.st_uid != os.getuid() or info.st_mode & 0o077:
         raise ConfigError(f"{path} must be your own directory with mode 0700; remove it or set XDG_RUNTIME_DIR")
     return path
 
 
 def check_name(name: str) -> None:
-    """Raises ConfigError for a name that no cluster can have."""
+    """Raises ConfigError for an invalid cluster name."""
     if not NAME.fullmatch(name):
         raise ConfigError(f"{name!r} cannot be the name of a cluster; use up to 40 letters, digits, - and _")
 
 
 def running_clusters() -> list[str]:
-    """The names of the clusters that run. Removes what killed supervisors left."""
+    """The names of the running clusters. Removes the directories of killed supervisors."""
     with _locked() as directory:
-        return [path.name for path in sorted(directory.iterdir()) if NAME.fullmatch(path.name) and _runs(path)]
+        return [path.name for path in sorted(directory.iterdir()) if NAME.fullmatch(path.name) and _is_running(path)]
 
 
 def claim(name: str, *, numbered: bool) -> tuple[Path, socket.socket]:
-    """Create the directory of a new cluster, and its socket, which listens.
+    """Create the directory of a new cluster, and its listening socket.
 
     If the name is taken, `numbered` uses the first free one of `NAME-2`, `NAME-3` and so on. Raises ConfigError.
     """
@@ -59,7 +59,7 @@ def claim(name: str, *, numbered: bool) -> tuple[Path, socket.socket]:
     with _locked() as directory:
         path = directory / name
         numbers = itertools.count(2)
-        while path.exists() and _runs(path):
+        while path.exists() and _is_running(path):
             if not numbered:
                 end = f"`moot cluster down --name {name}` ends it"
                 raise ConfigError(f"cluster {name} is running; {end}, or choose another --name")
@@ -90,7 +90,7 @@ def _locked() -> Iterator[Path]:
         os.close(lock)
 
 
-def _runs(directory: Path) -> bool:
+def _is_running(directory: Path) -> bool:
     """Whether a supervisor listens in this directory, which is removed if none does."""
     with socket.socket(socket.AF_UNIX) as probe, socket_path(directory) as path:
         try:
@@ -104,8 +104,8 @@ def _runs(directory: Path) -> bool:
 @contextmanager
 def socket_path(directory: Path) -> Iterator[str]:
     """A path to the socket that is short enough for the kernel, which takes at most 107 bytes. Raises OSError."""
-    held = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
-        yield f"/proc/self/fd/{held}/{SOCKET}"
+        yield f"/proc/self/fd/{descriptor}/{SOCKET}"
     finally:
-        os.close(held)
+        os.close(descriptor)

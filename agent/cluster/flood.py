@@ -1,6 +1,6 @@
-"""A hostile stranger without the key: it sends forged claims, garbage, false lengths and bombs to members.
+"""An attacker without the key: it sends forged messages, garbage, false lengths and compression bombs to members.
 
-It uses UDP and TCP, and also opens connections on which it says nothing. Everything stays on this machine.
+It uses UDP and TCP, and also opens idle connections. All traffic stays on this machine.
 """
 
 import socket
@@ -48,13 +48,11 @@ async def flood(host: str, members: Sequence[str], victims: Callable[[], Sequenc
                 draw = rng.random()
                 if draw < 0.8:
                     packet = codec.encode([forged_claim(rng, members, source)], rng.random() < 0.5)
+                elif draw < 0.9:
+                    packet = rng.randbytes(rng.randrange(GARBAGE_MAX))
                 else:
-                    packet = (
-                        rng.randbytes(rng.randrange(GARBAGE_MAX))
-                        if draw < 0.9
-                        else rng.choice((BOMB, *FALSE_LENGTHS))
-                    )
-                with suppress(OSError):  # nobody listens there, or the buffer is full
+                    packet = rng.choice((BOMB, *FALSE_LENGTHS))
+                with suppress(OSError):  # the port is closed, or the buffer is full
                     packets.sendto(packet, target)
                 if sent % PACKETS_PER_CONNECTION == 0:
                     with suppress(OSError, trio.BrokenResourceError), trio.move_on_after(CONNECT_TIMEOUT):

@@ -8,6 +8,7 @@ No process outlives the supervisor: the kernel kills the fork server when its pa
 the agents for the same reason. SIGKILL also ends stopped processes.
 """
 
+import array
 import contextlib
 import ctypes
 import encodings.idna  # noqa: F401  # needed by the first socket that is bound
@@ -18,13 +19,18 @@ import signal
 import socket
 import sys
 import traceback
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, Final, NoReturn
 
+import trio
 from msgspec import Struct
 from msgspec.json import Decoder, encode
 
 from moot.agent.cluster.member import run_agent
+from moot.agent.cluster.model import ClusterAgent, ClusterError, State
+from moot.agent.cluster.records import Records
+from moot.agent.history import Life
 
 MESSAGE_MAX: Final = 128 * 1024
 CHANGES: Final = os.WEXITED | os.WSTOPPED | os.WCONTINUED | os.WNOHANG
@@ -33,10 +39,14 @@ DESCRIPTORS_MAX: Final = 1024
 PR_SET_PDEATHSIG: Final = 1
 PR_SET_MEMORY_MERGE: Final = 67
 """Lets the kernel merge equal pages, which reference counts have copied, where its administrator allows that."""
+SIGNAL_TIMEOUT: Final = 30.0
+"""Seconds that a process may take to react to a signal."""
+END_TIMEOUT: Final = 3.0
+"""Seconds that an agent may take to end after SIGTERM."""
 
 
-class Order(Struct, omit_defaults=True):
-    """An order to the fork server: send `signal` to the processes `to`, or start the agent `name`."""
+class ForkRequest(Struct, omit_defaults=True):
+    """A request to the fork server: send `signal` to the processes `to`, or start the agent `name`."""
 
     to: list[str] = []
     signal: int = 0
@@ -48,34 +58,34 @@ class Order(Struct, omit_defaults=True):
     engine: dict[str, Any] = {}
 
 
-class Change(Struct):
+class ProcessChange(Struct):
     """A change of a process: `started` (with its pid), `stopped`, `continued`, `exited` (with its exit code) or
     `killed` (with the signal)."""
 
     name: str
-    what: str
+    event: str
     number: int
 
 
 def start_fork_server() -> socket.socket:
-    """Fork the fork server; returns the socket for its orders. Call this in the main thread, before any other starts.
+    """Fork the fork server; returns its control socket. Call this in the main thread, before any other starts.
 
-    A start order comes with file descriptors: the agent's channel to the supervisor, and the two ends of a pipe that
-    the agents hold until all that start together are listening.
+    A start request comes with file descriptors: the agent's channel to the supervisor, and the two ends of a pipe
+    that the agents hold until all that start together are listening.
     """
-    ours, orders = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+    supervisor_end, control = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     supervisor = os.getpid()
     gc.collect()
     gc.freeze()  # the collector would write to pages that all processes share
     if os.fork():
-        orders.close()
-        return ours
+        control.close()
+        return supervisor_end
     try:
         die_with(supervisor)
-        os.closerange(3, orders.fileno())  # the rest belongs to the supervisor
-        os.closerange(orders.fileno() + 1, DESCRIPTORS_MAX)
+        os.closerange(3, control.fileno())  # the rest belongs to the supervisor
+        os.closerange(control.fileno() + 1, DESCRIPTORS_MAX)
         ctypes.CDLL(None).prctl(PR_SET_MEMORY_MERGE, 1, 0, 0, 0)
-        ForkServer(orders).run()
+        ForkServer(control).run()
     except BaseException:  # the outermost frame of a process
         traceback.print_exc()
     finally:
@@ -90,12 +100,12 @@ def die_with(parent: int) -> None:
 
 
 class ForkServer:
-    """Follows orders until the supervisor closes the socket."""
+    """Handles requests until the supervisor closes the socket."""
 
-    def __init__(self, orders: socket.socket) -> None:
-        self._orders = orders
+    def __init__(self, control: socket.socket) -> None:
+        self._control = control
         self._pids: dict[str, int] = {}
-        self._decoder = Decoder(Order)
+        self._decoder = Decoder(ForkRequest)
 
     def run(self) -> None:
         woken, wake = os.pipe()
@@ -103,63 +113,143 @@ class ForkServer:
         signal.signal(signal.SIGCHLD, lambda *_: None)
         signal.set_wakeup_fd(wake, warn_on_full_buffer=False)
         while True:
-            ready, _, _ = select.select([self._orders.fileno(), woken], [], [])
+            ready, _, _ = select.select([self._control.fileno(), woken], [], [])
             if woken in ready:
                 os.read(woken, 4096)
                 self._report_changes()
-            if self._orders.fileno() in ready:
-                data, fds, _, _ = socket.recv_fds(self._orders, MESSAGE_MAX, 3)
+            if self._control.fileno() in ready:
+                data, fds, _, _ = socket.recv_fds(self._control, MESSAGE_MAX, 3)
                 if not data:
                     return
-                order = self._decoder.decode(data)
-                for name in self._pids.keys() & order.to:
-                    os.kill(self._pids[name], order.signal)  # not waited for yet, so the pid is still its own
-                if order.name:
-                    self._start(order, fds)
+                request = self._decoder.decode(data)
+                for name in self._pids.keys() & request.to:
+                    os.kill(self._pids[name], request.signal)  # not waited for yet, so the pid is still its own
+                if request.name:
+                    self._start(request, fds)
 
     def _report_changes(self) -> None:
         while self._pids and (change := os.waitid(os.P_ALL, 0, CHANGES)) is not None:
             name = next(name for name, pid in self._pids.items() if pid == change.si_pid)
-            what = NAMES.get(change.si_code, "killed")
-            if what in ("exited", "killed"):
+            event = NAMES.get(change.si_code, "killed")
+            if event in ("exited", "killed"):
                 del self._pids[name]
-            self._report(Change(name, what, change.si_status))
+            self._report(ProcessChange(name, event, change.si_status))
 
-    def _report(self, change: Change) -> None:
+    def _report(self, change: ProcessChange) -> None:
         with contextlib.suppress(BrokenPipeError):  # the supervisor ends
-            self._orders.send(encode(change))
+            self._control.send(encode(change))
 
-    def _start(self, order: Order, fds: list[int]) -> None:
+    def _start(self, request: ForkRequest, fds: list[int]) -> None:
         server = os.getpid()
         pid = os.fork()
         if pid == 0:
-            self._become(order, fds, server)
+            self._run_child(request, fds, server)
         for fd in fds:
             os.close(fd)
-        self._pids[order.name] = pid
-        self._report(Change(order.name, "started", pid))
+        self._pids[request.name] = pid
+        self._report(ProcessChange(request.name, "started", pid))
 
-    def _become(self, order: Order, fds: list[int], server: int) -> NoReturn:
-        """The whole life of an agent."""
+    def _run_child(self, request: ForkRequest, fds: list[int], server: int) -> NoReturn:
+        """Run an agent in the forked process, and exit with its code."""
         code = 1
         try:
             die_with(server)
             signal.set_wakeup_fd(-1)
             signal.signal(signal.SIGCHLD, signal.SIG_DFL)
             os.setsid()  # Ctrl-C in the terminal is for the supervisor's client
-            self._orders.close()
-            log = os.open(order.log, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
+            self._control.close()
+            log = os.open(request.log, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
             os.dup2(log, 1)
             os.dup2(log, 2)
             os.close(log)
-            if order.command:
-                os.execvp(order.command[0], order.command)
-            Path("/proc/self/comm").write_text(order.name)  # the name in `ps` and `top`
+            if request.command:
+                os.execvp(request.command[0], request.command)
+            Path("/proc/self/comm").write_text(request.name)  # the name in `ps` and `top`
             channel, *gate = fds
-            code = run_agent(order.name, order.settings, order.engine, socket.socket(fileno=channel), gate)
+            code = run_agent(request.name, request.settings, request.engine, socket.socket(fileno=channel), gate)
         except BaseException:  # the outermost frame of a process
             traceback.print_exc()
         finally:
             sys.stdout.flush()
             sys.stderr.flush()
             os._exit(code)
+
+
+class Processes:
+    """The supervisor's side: sends requests to the fork server, and records the changes of the processes."""
+
+    def __init__(self, control: socket.socket, agents: dict[str, ClusterAgent], records: Records) -> None:
+        self._control = trio.socket.from_stdlib_socket(control)
+        self._agents = agents
+        self._records = records
+        self._changed = trio.Event()
+        self._expected: dict[str, tuple[str, float]] = {}
+        """The event to record for the next change of a process, and the time of its request."""
+
+    async def until(self, condition: Callable[[], bool]) -> None:
+        """Wait until a condition holds. It is checked when a process has changed, and after `notify`."""
+        while not condition():
+            await self._changed.wait()
+
+    def notify(self) -> None:
+        """Check the conditions that `until` waits for."""
+        self._changed.set()
+        self._changed = trio.Event()
+
+    async def start(self, request: ForkRequest, fds: Sequence[int] = ()) -> None:
+        """Let the fork server start an agent, which inherits these file descriptors."""
+        rights = [(socket.SOL_SOCKET, socket.SCM_RIGHTS, array.array("i", fds))] if fds else []
+        await self._control.sendmsg([encode(request)], rights)
+
+    async def follow(self) -> None:
+        """Record the changes of the processes. Raises ClusterError if the fork server ends."""
+        decoder = Decoder(ProcessChange)
+        while data := await self._control.recv(MESSAGE_MAX):
+            change = decoder.decode(data)
+            agent, now = self._agents[change.name], self._records.now()
+            if change.event == "started":
+                agent.pid, agent.state = change.number, "running"
+            else:
+                event, at = self._expected.pop(agent.name, ("", now))
+                if change.event == "continued":
+                    agent.state, event, at = "running", "continued", now
+                elif change.event == "stopped":
+                    agent.state, event = "stopped", "stopped"
+                else:
+                    agent.state = "ended"
+                    event = event or ("killed" if change.event == "killed" else "ended")
+                self._records.add(Life(at, agent.name, event))
+            self.notify()
+        raise ClusterError("the fork server has ended, and with it all agents")
+
+    def expect(self, agents: Sequence[ClusterAgent], event: str) -> None:
+        """Record the next change of these processes as `event`, at the present time."""
+        self._expected |= {agent.name: (event, self._records.now()) for agent in agents}
+
+    async def send_signal(
+        self, agents: Sequence[ClusterAgent], number: signal.Signals, state: State, event: str
+    ) -> None:
+        """Send a signal, and wait until the processes have this state. Raises ClusterError."""
+        if ended := [agent.name for agent in agents if agent.state == "ended"]:
+            raise ClusterError(f"{', '.join(ended)} is not running")
+        agents = [agent for agent in agents if agent.state != state]
+        self.expect(agents, event)
+        await self._send(agents, number)
+        with trio.move_on_after(SIGNAL_TIMEOUT) as scope:
+            await self.until(lambda: all(agent.state == state for agent in agents))
+        if scope.cancelled_caught:
+            raise ClusterError(f"{number.name} has had no effect after {SIGNAL_TIMEOUT:g} s")
+
+    async def end(self, agents: Sequence[ClusterAgent]) -> None:
+        """End agents by SIGTERM, without a leave, and those that take too long by SIGKILL."""
+        agents = [agent for agent in agents if agent.state in ("running", "stopped")]
+        self.expect(agents, "killed")
+        await self._send(agents, signal.SIGTERM)
+        await self._send(agents, signal.SIGCONT)  # a stopped process handles SIGTERM when it continues
+        with trio.move_on_after(END_TIMEOUT):
+            await self.until(lambda: all(agent.state == "ended" for agent in agents))
+        if remaining := [agent for agent in agents if agent.state != "ended"]:
+            await self.send_signal(remaining, signal.SIGKILL, "ended", "killed")
+
+    async def _send(self, agents: Sequence[ClusterAgent], number: signal.Signals) -> None:
+        await self._control.send(encode(ForkRequest(to=[agent.name for agent in agents], signal=number)))

@@ -1,21 +1,32 @@
-"""How the agents of a cluster are configured: ours by keys of the configuration, real serf agents by options."""
+"""The addresses and settings with which the agents of a cluster start."""
 
+import contextlib
+import itertools
 import json
 import shutil
+import socket
 from base64 import b64decode
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from moot.agent.cluster.model import ClusterAgent, ClusterConfig
+from moot.agent.cluster.model import ClusterAgent, ClusterConfig, Kind
 from moot.gossip.errors import ConfigError
 from moot.gossip.faults.selectors import CLONE
 from moot.gossip.net.files import save_keys
 
 LOCAL_TIMING: Final = {"retransmit_mult": 4, "push_pull_interval": "5s"}
-"""With memberlist's local profile, a member tells news to only two others. One member in five then learns it from
+"""With memberlist's local profile, a member gossips an update to only two others. One in five then learns it from
 the next push/pull, up to 15 s later. On one machine more messages are cheap."""
 RETRY_INTERVAL: Final = "1s"
+NETWORKS: Final = [f"127.{77 + number // 250}.{number % 250}" for number in range(500)]
+PORTS: Final = ((4646, 4647, 4648), (24646, 24647, 24648))
+"""HTTP, RPC and gossip. The second set is for machines on which a service already uses a port of the first."""
+LAST_HOST: Final = 252
+STRANGER_HOST: Final = 253
+"""The host number from which `flood` sends."""
+CLAIM_HOST: Final = 254
+"""A socket bound to this host number keeps other clusters out of the network."""
 
 
 def snapshot_of(directory: Path, agent: ClusterAgent) -> Path:
@@ -82,7 +93,64 @@ def serf_command(directory: Path, agent: ClusterAgent, config: ClusterConfig, jo
 
 def serf_program() -> str:
     """The path of the real `serf`. Raises ConfigError if it is not installed."""
-    found = shutil.which("serf")
-    if found is None:
+    path = shutil.which("serf")
+    if path is None:
         raise ConfigError("`serf` is not installed; Debian's package is called serf")
-    return found
+    return path
+
+
+class AddressAllocator:
+    """Allocates a host of a 127.x.y.0/24 network for each agent, or three ports of 127.0.0.1."""
+
+    def __init__(self, config: ClusterConfig) -> None:
+        self._config = config
+        self._next = 1
+        if not config.base_port:
+            self._network, self._ports, self._claim = _claim_network()
+
+    @property
+    def stranger(self) -> str:
+        """An address that no agent has."""
+        return "127.0.0.1" if self._config.base_port else f"{self._network}.{STRANGER_HOST}"
+
+    def next(self, name: str, member: str, kind: Kind, label: str = "") -> ClusterAgent:
+        """An agent at the next free address. Raises ConfigError."""
+        while True:
+            number, self._next = self._next, self._next + 1
+            if self._config.base_port:
+                host, first = "127.0.0.1", self._config.base_port + 3 * (number - 1)
+                ports = (first, first + 1, first + 2)
+                if ports[-1] > 65535:
+                    break
+            else:
+                host, ports = f"{self._network}.{number}", self._ports
+                if number > LAST_HOST:
+                    break
+            if all(is_free(host, port) for port in ports):
+                return ClusterAgent(name, member, kind, host, *ports, label)
+        raise ConfigError("this cluster has no free address left")
+
+
+def _claim_network() -> tuple[str, tuple[int, int, int], socket.socket]:
+    """The first network without a cluster, its free ports, and the socket that reserves it. Raises ConfigError."""
+    for ports, network in itertools.product(PORTS, NETWORKS):
+        claim = socket.socket()
+        with contextlib.suppress(OSError):
+            claim.bind((f"{network}.{CLAIM_HOST}", ports[-1]))
+            if all(is_free(f"{network}.1", port) for port in ports):
+                return network, ports, claim
+        claim.close()
+    raise ConfigError("no free addresses in 127.0.0.0/8; try --base-port 24000, which needs only 127.0.0.1")
+
+
+def is_free(host: str, port: int) -> bool:
+    """Whether a port can be bound, for UDP and TCP."""
+    for kind in (socket.SOCK_STREAM, socket.SOCK_DGRAM):
+        with socket.socket(socket.AF_INET, kind) as probe:
+            if kind == socket.SOCK_STREAM:
+                probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            try:
+                probe.bind((host, port))
+            except OSError:
+                return False
+    return True

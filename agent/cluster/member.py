@@ -1,10 +1,12 @@
-"""An agent of a cluster: it learns the faults from its supervisor, and reports what it observes."""
+"""An agent of a cluster: it learns the faults from its supervisor, and reports what it observes.
+
+The supervisor sends `Faults` as lines of JSON. The agent sends a line with the version of the faults that it has
+applied, and lines with history records.
+"""
 
 import contextlib
-import json
 import os
 import socket
-import struct
 import sys
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
@@ -17,7 +19,7 @@ from msgspec.json import decode
 
 from moot.agent.agent import Agent
 from moot.agent.config.files import load
-from moot.agent.history import History, Recorder, Sample, line_of
+from moot.agent.history import Record, Recorder, Sample, line_of
 from moot.agent.logs import Logs
 from moot.gossip.errors import CommandError, GossipError
 from moot.gossip.faults.conditions import Conditions
@@ -26,30 +28,27 @@ from moot.gossip.net.node import Node
 from moot.gossip.record import Address
 
 SAMPLE_INTERVAL: Final = 1.0
-"""Seconds between two samples of an agent's figures."""
-GATHER_TIME: Final = 0.005
-"""Seconds in which records are gathered: when a pool starts, hundreds arise at once."""
+"""Seconds between two samples of an agent's metrics."""
+BATCH_TIME: Final = 0.005
+"""Seconds for which records are batched, because a starting pool produces hundreds of them."""
 
 Send = Callable[[str], Awaitable[None]]
 
 
 class Faults(Struct):
-    """The faults of a cluster as the supervisor tells them to each agent. A higher `version` is newer."""
+    """The faults of a cluster as the supervisor sends them to each agent. A higher `version` is newer."""
 
     version: int
     conditions: Conditions
-    addresses: dict[str, list[str]]
-    """The gossip addresses of each agent."""
+    addresses: dict[str, list[tuple[str, int]]]
+    """The gossip addresses of each agent, as host and port."""
     serf_pids: dict[str, int] = {}
     """The processes of real serf agents, which apply no faults themselves."""
 
 
 def apply_faults(injector: FaultInjector, faults: Faults) -> None:
-    """Let these faults be in force from now on."""
-    addresses = {
-        name: [Address.parse(host, int(port)) for host, _, port in (text.rpartition(":") for text in texts)]
-        for name, texts in faults.addresses.items()
-    }
+    """Replace the injector's faults."""
+    addresses = {name: [Address.parse(*pair) for pair in pairs] for name, pairs in faults.addresses.items()}
     injector.owner = lambda source, here: dialling_process(source, here, faults.serf_pids)
     injector.update(faults.conditions, addresses, frozenset(faults.serf_pids))
 
@@ -87,7 +86,7 @@ async def _run(agent: Agent, injector: FaultInjector, channel: socket.socket) ->
             faults = decode(lines[-1], type=Faults)
             apply_faults(injector, faults)
             ready.set()
-            await send(json.dumps({"applied": faults.version}))
+            await send(str(faults.version))
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(follow_faults)
@@ -103,11 +102,11 @@ async def _run(agent: Agent, injector: FaultInjector, channel: socket.socket) ->
 
 
 async def read_lines(stream: trio.SocketStream) -> AsyncIterator[list[bytes]]:
-    """The lines that arrive, as many at a time as there are."""
-    held = b""
+    """The complete lines of a stream, in batches as they arrive."""
+    partial = b""
     with contextlib.suppress(trio.BrokenResourceError):  # a killed process has not read everything
         async for data in stream:
-            *lines, held = (held + data).split(b"\n")
+            *lines, partial = (partial + data).split(b"\n")
             if lines:
                 yield lines
 
@@ -119,8 +118,8 @@ class Reporter:
         self._node = node
         self._me = me
         self._send = send
-        self._waiting = History()
-        self._recorder = Recorder(self._waiting)
+        self._waiting: list[Record] = []
+        self._recorder = Recorder(self._waiting.append)
         self._arrived = trio.Event()
         node.listen(self._observe)
 
@@ -129,24 +128,24 @@ class Reporter:
         self._arrived.set()
 
     async def run(self) -> None:
-        """Send records soon after they arise, and the agent's figures every second."""
+        """Send records soon after they arise, and the agent's metrics every second."""
         sample_at = trio.current_time()
         while True:
             with trio.move_on_at(sample_at):
                 await self._arrived.wait()
-                await trio.sleep(GATHER_TIME)
+                await trio.sleep(BATCH_TIME)
             if trio.current_time() >= sample_at:
-                sample_at += SAMPLE_INTERVAL
+                sample_at = trio.current_time() + SAMPLE_INTERVAL
                 with contextlib.suppress(CommandError):  # the node has not started yet
-                    self._waiting.add(_sample(self._node, self._me))
+                    self._waiting.append(_sample(self._node, self._me))
                 self._recorder.keys(time.monotonic(), self._me, self._node.keys)
             await self.send_records()
 
     async def send_records(self) -> None:
         """Send the records that are waiting."""
         self._arrived = trio.Event()
-        lines = [line_of(record) for record in self._waiting.records]
-        self._waiting.records.clear()
+        lines = [line_of(record) for record in self._waiting]
+        self._waiting.clear()
         if lines:
             await self._send("\n".join(lines))
 
@@ -163,48 +162,24 @@ def _sample(node: Node, me: str) -> Sample:
     )
 
 
-TABLES = (Path("/proc/net/tcp"), Path("/proc/net/tcp6"))
-_MAPPED = bytes(10) + b"\xff\xff"
-
-
 def dialling_process(source: Address, here: Address, pids: Mapping[str, int]) -> str | None:
     """The name in `pids` of the process that connected from `source` to `here`; None if it was another one."""
-    inode = _inode(source, here)
-    if inode is None:
-        return None
-    link = f"socket:[{inode}]"
-    return next((name for name, pid in pids.items() if link in _files(pid)), None)
-
-
-def _inode(source: Address, here: Address) -> str | None:
-    for table in TABLES:
-        try:
-            lines = table.read_text().splitlines()[1:]
-        except OSError:
-            continue
-        for line in lines:
-            fields = line.split()
-            if _address(fields[1]) == source and _address(fields[2]) == here:
-                return fields[9]
+    ends = [_proc_address(source), _proc_address(here)]
+    for fields in map(str.split, Path("/proc/net/tcp").read_text().splitlines()):
+        if fields[1:3] == ends:
+            link = f"socket:[{fields[9]}]"
+            return next((name for name, pid in pids.items() if link in _open_files(pid)), None)
     return None
 
 
-def _address(text: str) -> Address:
-    """Parse `0100007F:1F90`: words of four bytes in the byte order of this machine, and the port."""
-    ip, _, port = text.partition(":")
-    words = (int(ip[at : at + 8], 16) for at in range(0, len(ip), 8))
-    raw = b"".join(struct.pack("=I", word) for word in words)
-    return Address(raw.removeprefix(_MAPPED), int(port, 16))
+def _proc_address(address: Address) -> str:
+    """An IPv4 address as in /proc/net/tcp, such as `0100007F:1F90`."""
+    return f"{int.from_bytes(address.ip, sys.byteorder):08X}:{address.port:04X}"
 
 
-def _files(pid: int) -> Iterator[str]:
+def _open_files(pid: int) -> Iterator[str]:
     """The link target of each open file of a process; none if the process has ended or belongs to another user."""
-    try:
-        with os.scandir(f"/proc/{pid}/fd") as entries:
-            for entry in entries:
-                try:
-                    yield os.readlink(entry.path)
-                except OSError:  # it was closed meanwhile
-                    continue
-    except OSError:
-        return
+    with contextlib.suppress(OSError):
+        for path in Path(f"/proc/{pid}/fd").iterdir():
+            with contextlib.suppress(OSError):  # the file was closed meanwhile
+                yield os.readlink(path)

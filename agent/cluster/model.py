@@ -18,7 +18,7 @@ Views = dict[str, dict[str, str]]
 
 
 class ClusterError(GossipError):
-    """A cluster did not start, has ended, or could not do what was asked; the text says why."""
+    """A cluster did not start, has ended, or could not carry out a request."""
 
 
 class ClusterConfig(Struct, kw_only=True, omit_defaults=True):
@@ -27,12 +27,12 @@ class ClusterConfig(Struct, kw_only=True, omit_defaults=True):
     size: int
     serf: int = 0
     clients: int = 0
-    """Agents besides that are only clients."""
+    """Additional agents that are only clients."""
     name: str = "moot"
     numbered: bool = False
     """If the name is taken, use `NAME-2` and so on."""
     prefix: str = ""
-    """The cluster's name, unless given."""
+    """Defaults to the cluster's name."""
     profile: Literal["local", "lan", "wan"] = "local"
     pool: Literal["nomad", "serf"] = "nomad"
     keys: list[str] = []
@@ -42,7 +42,7 @@ class ClusterConfig(Struct, kw_only=True, omit_defaults=True):
     base_port: int = 0
     """The first of three ports for each agent on 127.0.0.1; 0 gives each agent an address of its own."""
     timing: dict[str, Any] | None = None
-    """The block `moot.timing` of the configuration; None takes what suits many agents on one machine."""
+    """The block `moot.timing` of the configuration; None selects values for many agents on one machine."""
     engine: dict[str, Any] = {}
     """Fields of SwimConfig and SerfConfig that have no key in the configuration."""
     latency: Model | None = None
@@ -54,10 +54,10 @@ class ClusterConfig(Struct, kw_only=True, omit_defaults=True):
     restart_with: Literal["snapshot", "peers", "both"] = "both"
     """How a restarted agent finds its pool."""
     measure_http: bool = False
-    """Record every second how soon each agent answers HTTP."""
+    """Record the HTTP response time of each agent every second."""
 
 
-class ClusterAgent(Struct, kw_only=True):
+class ClusterAgent(Struct):
     """An agent and its process."""
 
     name: str
@@ -79,7 +79,7 @@ class ClusterAgent(Struct, kw_only=True):
 
     @property
     def gossip(self) -> str:
-        """Where other members reach it, `ip:port`. For a real serf agent this is the address of its proxy."""
+        """Its advertised address, `ip:port`. For a real serf agent this is the address of its proxy."""
         return f"{self.host}:{self.gossip_port}"
 
     @property
@@ -89,7 +89,7 @@ class ClusterAgent(Struct, kw_only=True):
 
     @property
     def own_gossip(self) -> str:
-        """Where a real serf agent itself listens, behind its proxy. It uses the port that others have for HTTP."""
+        """The address of a real serf agent behind its proxy. It uses the port that moot agents use for HTTP."""
         return f"{self.host}:{self.http_port}"
 
     @property
@@ -108,7 +108,7 @@ class ClusterStatus(Struct, kw_only=True):
     pid: int
     """The supervisor."""
     directory: str
-    """The logs are there, as `AGENT.log`."""
+    """Contains the logs, as `AGENT.log`."""
     agents: list[ClusterAgent]
     views: Views
     """The views of members that run and are not stopped."""
@@ -125,10 +125,11 @@ class ClusterStatus(Struct, kw_only=True):
         return [agent for agent in self.agents if agent.kind != "client"]
 
 
-class Outcome(Struct, kw_only=True):
+class OperationResult(Struct, kw_only=True):
     """The effect of an operation."""
 
     did: str
+    """The text of the operation."""
     agents: list[str] = []
     """The agents whose processes it changed."""
     faults: list[str] = []

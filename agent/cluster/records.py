@@ -9,15 +9,14 @@ import trio
 from msgspec.structs import replace
 
 from moot.agent.cluster.model import ClusterStatus, Views
-from moot.agent.history import Command, FaultBegan, FaultEnded, History, Life, Record, Recorder, Refuted, Seen
+from moot.agent.history import Command, FaultBegan, FaultEnded, History, Life, Record, Refuted, Seen
 from moot.agent.scenario import ClusterSpec, Expect, Goal, Scenario, Step, Wait, check_operation, dump
 from moot.gossip.errors import ConfigError
-from moot.gossip.faults.conditions import Conditions
 from moot.gossip.faults.operations import Operation
 from moot.gossip.faults.selectors import CLONE
 
 RECORDS_MAX: Final = 200_000
-"""Beyond that, the older half loses what later records have replaced."""
+"""Beyond this number, the older half is compacted."""
 SETTLE: Final = 20.0
 """Seconds that a saved scenario continues after its last step, to show whether the pool stays in agreement."""
 
@@ -31,11 +30,10 @@ class Records:
         self.views: Views = {}
         self.records: list[Record] = []
         self.position = 0
-        """How many records there have been."""
+        """The number of records so far, including those that were dropped."""
         self.agents: dict[str, str] = {}
         """The name of the agent, by its name in the pool."""
-        self._news = trio.Event()
-        self._recorder = Recorder(History())
+        self._added = trio.Event()
 
     def now(self) -> float:
         """Seconds since the cluster began."""
@@ -49,7 +47,7 @@ class Records:
     async def wait(self, position: int) -> None:
         """Wait until there are records after a position."""
         while self.position <= position:
-            await self._news.wait()
+            await self._added.wait()
 
     def add(self, record: Record) -> None:
         """Append a record."""
@@ -57,12 +55,12 @@ class Records:
         self.position += 1
         if len(self.records) > RECORDS_MAX:
             middle = RECORDS_MAX // 2
-            self.records[:middle] = still_true(self.records[:middle])
-        self._news.set()
-        self._news = trio.Event()
+            self.records[:middle] = _compact(self.records[:middle])
+        self._added.set()
+        self._added = trio.Event()
 
     def add_observed(self, record: Record) -> None:
-        """Append what an agent reported: it uses the machine's clock, and names from the pool."""
+        """Append a record from an agent, which uses the machine's clock, and names from the pool."""
         record = replace(record, at=round(record.at - self.began, 6))
         if isinstance(record, Refuted):
             record = replace(record, accuser=self._agent(record.accuser))
@@ -78,22 +76,13 @@ class Records:
     def _agent(self, member: str) -> str:
         return self.agents.get(member, member)
 
-    def add_faults(self, at: float, conditions: Conditions, others: Sequence[str]) -> None:
-        """Record which faults have begun or ended. `others` are the words of faults that are no conditions."""
-        self._recorder.conditions(at, conditions, others)
-        for record in self._recorder.history.records:
-            self.add(record)
-        self._recorder.history.records.clear()
-
     def since(self, position: int) -> list[Record]:
         """The records after a position; all that are left if some of these have been dropped."""
-        missing = self.position - position
-        return (
-            self.records[len(self.records) - missing :] if 0 <= missing <= len(self.records) else list(self.records)
-        )
+        first = len(self.records) - (self.position - position)
+        return self.records[first:] if 0 <= first <= len(self.records) else list(self.records)
 
 
-def still_true(records: Sequence[Record]) -> list[Record]:
+def _compact(records: Sequence[Record]) -> list[Record]:
     """The records that describe the state at the end: the last view of each member, the lives, and active faults."""
     latest: dict[Hashable, Record] = {}
     for record in records:

@@ -1,4 +1,4 @@
-"""Requests to running agents: operations that they carry out, and how soon they answer HTTP."""
+"""Requests to running agents: operations that they carry out, and measurements of their HTTP response time."""
 
 from base64 import b64encode
 from collections.abc import Iterable, Mapping
@@ -10,7 +10,7 @@ import trio
 
 from moot.agent.cluster.model import ClusterAgent
 from moot.agent.cluster.records import Records
-from moot.agent.history import Sample
+from moot.agent.history import UNANSWERED, Sample
 from moot.agent.serf_rpc.client import RpcClient
 from moot.gossip.errors import CommandError, GossipError
 from moot.gossip.faults.operations import Operation, key_of
@@ -22,37 +22,38 @@ HTTP_INTERVAL: Final = 1.0
 HTTP_TIMEOUT: Final = 10.0
 HTTP_START_TIME: Final = 15.0
 """Seconds that an agent may take after its start until it answers for the first time."""
-UNANSWERED: Final = -2.0
 
 
-def carry_out(agent: ClusterAgent, operation: Operation, agents: Mapping[str, ClusterAgent]) -> str:
-    """Let an agent carry out an operation that names single agents; returns what it reports.
+def carry_out(agent: ClusterAgent, operation: Operation) -> str:
+    """Let an agent carry out an operation, and return its result. This blocks.
 
-    This blocks. Raises CommandError with the agent's message.
+    MEMBER must be a name in the pool, and TARGETS must be addresses. Raises CommandError with the agent's message.
     """
     try:
-        return _by_serf(agent, operation, agents) if agent.kind == "serf" else _by_http(agent, operation, agents)
+        return _by_serf(agent, operation) if agent.kind == "serf" else _by_http(agent, operation)
     except (ApiError, GossipError, OSError) as error:
         raise CommandError(str(error)) from error
 
 
-def _by_http(agent: ClusterAgent, operation: Operation, agents: Mapping[str, ClusterAgent]) -> str:
+def _by_http(agent: ClusterAgent, operation: Operation) -> str:
     api, parts = ApiClient(agent.url, timeout=TIMEOUT), operation.parts
     match operation.verb:
         case "leave":
             api.leave(timeout=TIMEOUT)
         case "join":
-            results = api.call("PUT", "/v1/moot/join", {"address": _targets(operation, agents)})["results"]
+            results = api.call("PUT", "/v1/moot/join", {"address": parts["TARGETS"].split(",")})["results"]
             errors = [str(result["error"]) for result in results if result["error"]]
             return _joined(len(results) - len(errors), len(results), errors[0] if errors else "")
         case "force-leave" | "prune":
-            api.force_leave(_member(parts["MEMBER"], agents), prune=operation.verb == "prune")
+            api.force_leave(parts["MEMBER"], prune=operation.verb == "prune")
         case "event":
             api.event(parts["NAME"], parts["PAYLOAD"].encode())
         case "query":
             return f"{sum(reply['type'] == 'response' for reply in api.query(parts['NAME']))} responses"
         case "key" if parts["KEY"] == "list":
-            _check_missing(it["name"] for it in api.keys()["members"] if it["state"] in ("silent", "refused"))
+            _check_missing(
+                member["name"] for member in api.keys()["members"] if member["state"] in ("silent", "refused")
+            )
         case "key":
             change, word = parts["KEY"].split()
             done = api.change_keys(change, b64encode(key_of(word)).decode(), force=True)
@@ -60,17 +61,17 @@ def _by_http(agent: ClusterAgent, operation: Operation, agents: Mapping[str, Clu
     return ""
 
 
-def _by_serf(agent: ClusterAgent, operation: Operation, agents: Mapping[str, ClusterAgent]) -> str:
+def _by_serf(agent: ClusterAgent, operation: Operation) -> str:
     parts = operation.parts
     with RpcClient(agent.rpc, timeout=TIMEOUT) as client:
         match operation.verb:
             case "leave":
                 client.call("leave")
             case "join":
-                addresses = _targets(operation, agents)
+                addresses = parts["TARGETS"].split(",")
                 return _joined(i64(client.call("join", Existing=addresses, Replay=False), b"Num"), len(addresses), "")
             case "force-leave" | "prune":
-                client.call("force-leave", Node=_member(parts["MEMBER"], agents), Prune=operation.verb == "prune")
+                client.call("force-leave", Node=parts["MEMBER"], Prune=operation.verb == "prune")
             case "event":
                 client.call("event", Name=parts["NAME"], Payload=parts["PAYLOAD"].encode(), Coalesce=False)
             case "query":
@@ -83,17 +84,6 @@ def _by_serf(agent: ClusterAgent, operation: Operation, agents: Mapping[str, Clu
     return ""
 
 
-def _targets(operation: Operation, agents: Mapping[str, ClusterAgent]) -> list[str]:
-    """The addresses to join. A target that is no agent of this cluster is an address itself."""
-    names = operation.parts["TARGETS"].split(",")
-    return [agents[name].gossip if name in agents else name for name in names]
-
-
-def _member(name: str, agents: Mapping[str, ClusterAgent]) -> str:
-    """The name of a member in the pool. A name that no agent of this cluster has is used as it is."""
-    return agents[name].member if name in agents else name
-
-
 def _joined(count: int, asked: int, error: str) -> str:
     if not count:
         raise CommandError(error or "no member could be joined")
@@ -101,9 +91,9 @@ def _joined(count: int, asked: int, error: str) -> str:
 
 
 def _check_missing(names: Iterable[str]) -> None:
-    """Raises CommandError if some members have not done what was asked."""
+    """Raises CommandError if some members have not confirmed a key operation."""
     if missing := ", ".join(names):
-        raise CommandError(f"not done by {missing}")
+        raise CommandError(f"not confirmed by {missing}")
 
 
 async def measure_http(agents: Mapping[str, ClusterAgent], records: Records) -> None:

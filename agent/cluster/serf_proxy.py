@@ -1,8 +1,7 @@
-"""A real serf agent in a cluster: a proxy applies the faults to it, and its client RPC tells what it observes.
+"""A real serf agent in a cluster: a proxy applies the faults to it, and its client RPC reports what it observes.
 
-The agent advertises the proxy's address as its own. Messages of other
-members pass the proxy, and so do the responses. Messages that the agent sends by itself go straight to the others,
-which apply the faults when they receive them.
+The agent advertises the proxy's address as its own. Messages of other members pass the proxy, and so do the
+responses. The agent's own messages go straight to the others, which apply the faults when they receive them.
 """
 
 import contextlib
@@ -16,7 +15,7 @@ from typing import Final
 import trio
 
 from moot.agent.cluster.model import ClusterAgent
-from moot.agent.history import EventDelivered, History, Record, Recorder, Sample, Seen
+from moot.agent.history import EventDelivered, Record, Recorder, Sample, Seen
 from moot.agent.serf_rpc.client import RpcClient
 from moot.gossip.errors import GossipError
 from moot.gossip.net.faulty import FaultyTransport
@@ -30,14 +29,14 @@ STREAMS_MAX: Final = 256
 STREAM_TIME: Final = 120.0
 """Seconds that a connection may last: six times the longest timeout of its ends."""
 READ_SIZE: Final = 65_536
-LOOK_INTERVAL: Final = 0.2
+POLL_INTERVAL: Final = 0.2
 """Seconds between two requests for the agent's members."""
 SAMPLE_INTERVAL: Final = 1.0
 RPC_TIMEOUT: Final = 30.0
 
 
 class SerfProxy:
-    """Carries packets and streams between `transport` and the agent at `to`."""
+    """Forwards packets and streams between `transport` and the agent at `to`."""
 
     def __init__(self, transport: FaultyTransport, to: Address) -> None:
         self._transport = transport
@@ -47,7 +46,7 @@ class SerfProxy:
         self._streams = 0
 
     async def run(self) -> None:
-        """Carry them until cancelled."""
+        """Forward traffic until cancelled."""
         async with trio.open_nursery() as self._nursery:
             self._nursery.start_soon(self._transport.receive_packets, self._forward)
             self._nursery.start_soon(self._transport.accept_streams, self._serve, self._nursery)
@@ -55,7 +54,8 @@ class SerfProxy:
     def _forward(self, data: bytes, source: Address) -> None:
         route = self._routes.get(source)
         if route is None:
-            route = self._routes[source] = self._open_route()
+            route = self._routes[source] = socket.socket(socket.AF_INET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
+            route.connect((self._to.host, self._to.port))
             self._nursery.start_soon(self._return, route, source)
             if len(self._routes) > ROUTES_MAX:
                 _, oldest = self._routes.popitem(last=False)
@@ -65,23 +65,13 @@ class SerfProxy:
         with contextlib.suppress(OSError):  # the buffer is full, or the agent has ended: the packet is lost
             route.send(data)
 
-    def _open_route(self) -> socket.socket:
-        route = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-        route.setblocking(False)
-        route.connect((self._to.host, self._to.port))
-        return route
-
     async def _return(self, route: socket.socket, peer: Address) -> None:
-        """Carry responses back to a peer."""
-        try:
+        """Forward responses to a peer."""
+        with route, contextlib.suppress(trio.ClosedResourceError):
             while route.fileno() >= 0:
                 await trio.lowlevel.wait_readable(route)
-                with contextlib.suppress(OSError):  # the kernel's report of a packet that nobody received
+                with contextlib.suppress(OSError):  # port unreachable
                     self._transport.send_packet(route.recv(PACKET_MAX), peer)
-        except trio.ClosedResourceError:
-            return
-        finally:
-            route.close()
 
     async def _serve(self, stream: ByteStream) -> None:
         if self._streams >= STREAMS_MAX:
@@ -96,18 +86,18 @@ class SerfProxy:
             self._streams -= 1
 
 
-async def _connect(one: ByteStream, other: ByteStream) -> None:
-    """Carry bytes both ways until one end closes. No stream of the protocol continues after that."""
+async def _connect(first: ByteStream, second: ByteStream) -> None:
+    """Copy bytes both ways until one end closes. No stream of the protocol continues after that."""
     async with trio.open_nursery() as nursery:
 
-        async def carry(source: ByteStream, to: ByteStream) -> None:
+        async def copy(source: ByteStream, to: ByteStream) -> None:
             with contextlib.suppress(OSError, trio.BrokenResourceError, trio.ClosedResourceError):
                 while data := await source.receive_some(READ_SIZE):
                     await to.send_all(data)
             nursery.cancel_scope.cancel()
 
-        nursery.start_soon(carry, one, other)
-        nursery.start_soon(carry, other, one)
+        nursery.start_soon(copy, first, second)
+        nursery.start_soon(copy, second, first)
 
 
 Report = Callable[[Record], None]
@@ -121,7 +111,7 @@ def observe_members(agent: ClusterAgent, keyring: Path, report: Report) -> None:
     Times are seconds on the machine's monotonic clock.
     """
     known: dict[str, Seen] = {}
-    keys = Recorder(History())
+    recorder = Recorder(report)
     sample_at = 0.0
     while not agent.has_ended:
         with (
@@ -145,12 +135,9 @@ def observe_members(agent: ClusterAgent, keyring: Path, report: Report) -> None:
                     health, ltime = int(stats["health_score"]), int(stats["member_time"])
                     report(Sample(now, agent.name, health=health, ltime=ltime))
                     if keyring.exists():
-                        keys.keys(now, agent.name, load_keys(keyring))
-                    for record in keys.history.records:
-                        report(record)
-                    keys.history.records.clear()
-                time.sleep(LOOK_INTERVAL)
-        time.sleep(LOOK_INTERVAL)
+                        recorder.keys(now, agent.name, load_keys(keyring))
+                time.sleep(POLL_INTERVAL)
+        time.sleep(POLL_INTERVAL)
 
 
 def observe_events(agent: ClusterAgent, report: Report) -> None:
@@ -163,4 +150,4 @@ def observe_events(agent: ClusterAgent, report: Report) -> None:
             for event in client.events("user"):
                 payload = event.payload.decode(errors="replace")
                 report(EventDelivered(time.monotonic(), agent.name, event.name, payload, event.ltime))
-        time.sleep(LOOK_INTERVAL)
+        time.sleep(POLL_INTERVAL)

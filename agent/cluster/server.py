@@ -6,7 +6,7 @@ The first line of standard input describes the cluster (`ClusterConfig`). The fi
 `{"name": ...}` when the socket is ready, else `{"error": ...}`. The cluster ends when standard input ends, unless a
 client has asked for `detach`.
 
-On the socket, a request is a line of JSON such as `{"call": "do", "words": "kill 3"}`, and so is the response:
+On the socket, a request is a line of JSON such as `{"call": "do", "operation": "kill 3"}`, and so is the response:
 `{"result": ...}` or `{"error": ...}`.
 """
 
@@ -36,10 +36,10 @@ from moot.agent.scenario import Goal
 from moot.gossip.errors import ConfigError, GossipError
 
 SETTINGS_PREFIX: Final = "MOOT_"
-"""Environment variables of this kind are settings of an agent. A cluster does not take them from its user."""
+"""Environment variables with this prefix configure an agent. The agents of a cluster do not inherit them."""
 
 
-class Server:
+class ControlServer:
     """Serves the clients of a supervisor until the cluster ends."""
 
     def __init__(self, supervisor: Supervisor, nursery: trio.Nursery) -> None:
@@ -69,16 +69,11 @@ class Server:
                 await supervisor.start_all()
             case {"call": "status"}:
                 return supervisor.status()
-            case {"call": "do", "words": str(words)}:
-                return await supervisor.do(words)
-            case {"call": "begin", "words": str(words)}:
-                supervisor.begin(words)
-            case {
-                "call": "wait",
-                "until": str(goal),
-                "within": float() | int() as within,
-                "starting": bool(starting),
-            }:
+            case {"call": "do", "operation": str(operation)}:
+                return await supervisor.do(operation)
+            case {"call": "begin", "operation": str(operation)}:
+                supervisor.begin(operation)
+            case {"call": "wait", "until": str(goal), "within": within, "starting": bool(starting)}:
                 return await supervisor.wait(Goal(goal), within, starting=starting)
             case {"call": "history", "follow": bool(follow)}:
                 await self._send_history(stream, follow=follow)
@@ -105,7 +100,7 @@ class Server:
         return self._page
 
     async def _send_history(self, stream: trio.SocketStream, *, follow: bool) -> None:
-        """Send all records so far, a line each, after the heading. With `follow`, send those to come, too."""
+        """Send all records so far, a line each, after the heading. With `follow`, also send new records."""
         records = self._supervisor.records
         history = records.history([agent.name for agent in self._supervisor.members])
         # checkers would take clients for members that no view lists
@@ -133,32 +128,32 @@ class Server:
             self.ending.set()
 
 
-async def supervise(config: ClusterConfig, path: Path, listener: socket.socket, orders: socket.socket) -> None:
+async def supervise(config: ClusterConfig, path: Path, listener: socket.socket, control: socket.socket) -> None:
     """Run a cluster until a client, a signal or the end of standard input ends it."""
     listener.setblocking(False)
     with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM, signal.SIGHUP) as signals:
         async with trio.open_nursery() as nursery:
             try:
-                supervisor = Supervisor(config, path, orders, nursery)
+                supervisor = Supervisor(config, path, control, nursery)
             except GossipError as error:
                 directory.release(path)
-                say({"error": str(error)})
+                _report_start({"error": str(error)})
                 return
-            server = Server(supervisor, nursery)
+            server = ControlServer(supervisor, nursery)
             nursery.start_soon(supervisor.processes.follow)
             nursery.start_soon(server.end_with_input)
             nursery.start_soon(server.end_with_signal, signals)
             clients = trio.SocketListener(trio.socket.from_stdlib_socket(listener))
             nursery.start_soon(trio.serve_listeners, server.serve, [clients])
-            say({"name": path.name})
+            _report_start({"name": path.name})
             await server.ending.wait()
             await supervisor.processes.end(list(supervisor.agents.values()))
             directory.release(path)  # if the supervisor fails, its log remains until the next command
             nursery.cancel_scope.cancel()
 
 
-def say(message: Mapping[str, str]) -> None:
-    """Tell the process that started the cluster."""
+def _report_start(message: Mapping[str, str]) -> None:
+    """Send the cluster's name, or an error, to the process that started it."""
     print(encode(message).decode(), flush=True)
 
 
@@ -173,7 +168,7 @@ def main() -> None:
     try:
         path, listener = directory.claim(config.name, numbered=config.numbered)
     except GossipError as error:
-        say({"error": str(error)})
+        _report_start({"error": str(error)})
         return
     log = os.open(path / directory.LOG, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
     os.dup2(log, 2)

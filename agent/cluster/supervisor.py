@@ -5,18 +5,18 @@ import re
 import signal
 import socket
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 
 import trio
 from msgspec.json import encode
 from msgspec.structs import replace
 
 from moot.agent.cluster import launch
-from moot.agent.cluster.addresses import Addresses
 from moot.agent.cluster.flood import flood
-from moot.agent.cluster.fork_server import Order
+from moot.agent.cluster.fork_server import ForkRequest, Processes
 from moot.agent.cluster.member import Faults, apply_faults, read_lines
 from moot.agent.cluster.model import (
     AGENTS_MAX,
@@ -25,44 +25,46 @@ from moot.agent.cluster.model import (
     ClusterError,
     ClusterStatus,
     Kind,
-    Outcome,
+    OperationResult,
 )
-from moot.agent.cluster.processes import Processes
 from moot.agent.cluster.records import Records
 from moot.agent.cluster.requests import carry_out, measure_http
 from moot.agent.cluster.serf_proxy import SerfProxy, observe_events, observe_members
-from moot.agent.history import Command, EventSent, Life, Record, record_of
+from moot.agent.history import Command, EventSent, Life, Record, Recorder, record_of
 from moot.agent.scenario import Goal
 from moot.gossip.counters import Counters
 from moot.gossip.errors import CommandError, ConfigError, GossipError
 from moot.gossip.faults.conditions import Conditions
 from moot.gossip.faults.latency import placed
-from moot.gossip.faults.operations import Operation, active, apply
+from moot.gossip.faults.operations import PROCESS_VERBS, Operation, active, apply
 from moot.gossip.faults.selectors import CLONE, select, select_one
 from moot.gossip.net.faulty import FaultInjector, FaultyTransport
 from moot.gossip.record import Address
 
+T = TypeVar("T")
 ADD: Final = re.compile(r"add(?: (?P<count>\d{1,3}))?(?: (?P<kind>serf))?(?: (?P<alone>alone))?")
-"""`add 2` starts two more agents, which join the others. With `alone` they join nobody."""
+"""`add 2` starts two more agents, which join the others. With `alone` they do not join."""
 FAULTS_TIMEOUT: Final = 30.0
 """Seconds that the agents may take to apply new faults, and to listen after their start."""
 PEERS_MAX: Final = 3
 """How many members a restarted agent tries to join."""
-LOOK_INTERVAL: Final = 0.02
-"""Seconds between two looks at whether a goal is reached."""
+POLL_INTERVAL: Final = 0.02
+"""Seconds between two checks whether a goal is reached."""
 
 
 class Supervisor:
-    """Owns the agents. Its tasks run in `nursery`, and `orders` leads to the fork server. Raises ConfigError."""
+    """Owns the agents. Its tasks run in `nursery`, and `control` leads to the fork server. Raises ConfigError."""
 
-    def __init__(self, config: ClusterConfig, directory: Path, orders: socket.socket, nursery: trio.Nursery) -> None:
+    def __init__(self, config: ClusterConfig, directory: Path, control: socket.socket, nursery: trio.Nursery) -> None:
         self.config = config
         self.directory = directory
         self.agents: dict[str, ClusterAgent] = {}
         self.records = Records()
-        self.processes = Processes(orders, self.agents, self.records)
+        self.processes = Processes(control, self.agents, self.records)
+        self._recorder = Recorder(self.records.add)
         self._nursery = nursery
-        self._addresses = Addresses(config)
+        self._addresses = launch.AddressAllocator(config)
+        self._prefix = config.prefix or directory.name
         self._conditions = Conditions()
         self._faults_version = 0
         self._applied: dict[str, int] = {}
@@ -75,7 +77,7 @@ class Supervisor:
         if config.measure_http:
             nursery.start_soon(measure_http, self.agents, self.records)
 
-    # what clients ask for
+    # requests of clients
 
     def status(self) -> ClusterStatus:
         """The cluster at this moment."""
@@ -100,6 +102,10 @@ class Supervisor:
         return [agent for agent in self.agents.values() if agent.kind != "client"]
 
     @property
+    def _member_names(self) -> list[str]:
+        return [member.name for member in self.members]
+
+    @property
     def _names(self) -> list[str]:
         """The names of all agents. Clients come last, so that a number means the same member in every operation."""
         return sorted(self.agents, key=lambda name: self.agents[name].kind == "client")
@@ -107,67 +113,63 @@ class Supervisor:
     def faults(self) -> list[str]:
         """The operations that cause the present faults."""
         stopped = [f"stop {agent.name}" for agent in self.agents.values() if agent.state == "stopped"]
-        return [*active(self._conditions), *stopped, *self._flood_words()]
+        return [*active(self._conditions), *stopped, *self._floods()]
 
-    async def do(self, words: str) -> Outcome:
+    async def do(self, text: str) -> OperationResult:
         """Carry out an operation or `add`, and record it. The effect is in force on return. Raises GossipError."""
         began, result = self.records.now(), ""
-        if added := ADD.fullmatch(words):
+        if added := ADD.fullmatch(text):
             kind: Kind = "serf" if added["kind"] else "moot"
             agents = await self._add(int(added["count"] or 1), kind, alone=added["alone"] is not None)
             undo = f"leave {','.join(agents)}"
         else:
-            operation = Operation(words)
+            operation = Operation(text)
             agents, result = await self._carry_out(operation)
             undo = str(operation.undoing or "")
         now = self.records.now()
-        self.records.add(Command(now, words, "", now - began, "", result))
-        return Outcome(did=words, agents=agents, faults=self.faults(), result=result, undo=undo)
+        self.records.add(Command(now, text, "", now - began, "", result))
+        return OperationResult(did=text, agents=agents, faults=self.faults(), result=result, undo=undo)
 
-    def begin(self, words: str) -> None:
+    def begin(self, text: str) -> None:
         """Carry out an operation in the background. It is recorded when it ends, with the error if it fails."""
         self._in_background += 1
-        self._nursery.start_soon(self._do_in_background, words)
+        self._nursery.start_soon(self._do_in_background, text)
 
-    async def _do_in_background(self, words: str) -> None:
+    async def _do_in_background(self, text: str) -> None:
         began = self.records.now()
         try:
-            await self.do(words)
+            await self.do(text)
         except GossipError as error:
             now = self.records.now()
-            self.records.add(Command(now, words, "", now - began, str(error)))
+            self.records.add(Command(now, text, "", now - began, str(error)))
         self._in_background -= 1
 
     async def wait(self, goal: Goal, within: float, *, starting: bool = False) -> float | None:
-        """Wait until the members see what a goal says; returns the seconds it took, or None after `within` seconds.
+        """Wait until a goal is reached; returns the seconds it took, or None after `within` seconds.
 
         While the cluster is `starting`, an agent that ends by itself raises ClusterError.
         """
         began = trio.current_time()
-        while not self.is_reached(goal):
+        while not self._is_reached(goal):
             ended = next((agent for agent in self.agents.values() if agent.state == "ended"), None)
             if starting and ended is not None:
-                raise ClusterError("\n  ".join([f"{ended.name} has ended:", *self.last_words(ended)]))
+                last_lines = self.log_of(ended).read_text(errors="replace").splitlines()[-5:]
+                raise ClusterError("\n  ".join([f"{ended.name} has ended:", *last_lines]))
             if trio.current_time() - began > within:
                 return None
-            await trio.sleep(LOOK_INTERVAL)
+            await trio.sleep(POLL_INTERVAL)
         return trio.current_time() - began
 
-    def is_reached(self, goal: Goal) -> bool:
-        """Whether the members that run, and are not stopped, see what a goal says."""
+    def _is_reached(self, goal: Goal) -> bool:
+        """Whether a goal is reached in the views of all running members."""
         if any(agent.state == "new" for agent in self.agents.values()):
             return False
         running = [agent.name for agent in self.members if agent.state == "running"]
-        names, views = [agent.name for agent in self.members], self.records.views
-        return goal.is_reached(names, running, lambda name: views.get(name, {}))
+        return goal.is_reached(self._member_names, running, lambda name: self.records.views.get(name, {}))
 
     def log_of(self, agent: ClusterAgent) -> Path:
         """The file with an agent's output."""
         return self.directory / f"{agent.name}.log"
-
-    def last_words(self, agent: ClusterAgent) -> list[str]:
-        """The last lines of an agent's log."""
-        return self.log_of(agent).read_text(errors="replace").splitlines()[-5:]
 
     # starting agents
 
@@ -184,11 +186,7 @@ class Supervisor:
         for number in range(1, config.clients + 1):
             self._create(f"{self._prefix}-client-{number}", "client", config.label)
         if config.latency is not None:
-            self._conditions.latency = placed(config.latency, [agent.name for agent in self.members])
-
-    @property
-    def _prefix(self) -> str:
-        return self.config.prefix or self.directory.name
+            self._conditions.latency = placed(config.latency, self._member_names)
 
     def _create(self, name: str, kind: Kind, label: str) -> ClusterAgent:
         """Give an agent a name and addresses."""
@@ -215,12 +213,13 @@ class Supervisor:
     async def _start(self, joins: Mapping[str, Sequence[str]]) -> None:
         """Start agents, each with the addresses that it joins. Returns when all of them are listening."""
         agents = [self.agents[name] for name in joins]
-        listening, held = os.pipe()  # it ends when all agents have closed their ends
+        listening, write_end = os.pipe()  # it ends when all agents have closed their ends
         for agent in agents:
+            launch.write_keyring(self.directory, agent, self.config)
             if agent.kind != "serf":
-                await self._start_ours(agent, joins[agent.name], [listening, held])
-        os.close(held)
-        await self._tell_faults()
+                await self._start_moot(agent, joins[agent.name], [listening, write_end])
+        os.close(write_end)
+        await self._distribute_faults()
         with trio.move_on_after(FAULTS_TIMEOUT):
             await trio.lowlevel.wait_readable(listening)
         os.close(listening)
@@ -229,25 +228,27 @@ class Supervisor:
                 await self._start_serf(agent, joins[agent.name])
         await self.processes.until(lambda: all(agent.state != "new" for agent in agents))
 
-    async def _start_ours(self, agent: ClusterAgent, join: Sequence[str], gate: Sequence[int]) -> None:
-        launch.write_keyring(self.directory, agent, self.config)
+    async def _start_moot(self, agent: ClusterAgent, join: Sequence[str], gate: Sequence[int]) -> None:
         settings = launch.agent_settings(self.directory, agent, self.config, join)
-        order = Order(name=agent.name, log=str(self.log_of(agent)), settings=settings, engine=self.config.engine)
-        ours, theirs = socket.socketpair()
-        with theirs:
+        request = ForkRequest(
+            name=agent.name, log=str(self.log_of(agent)), settings=settings, engine=self.config.engine
+        )
+        supervisor_end, agent_end = socket.socketpair()
+        with agent_end:
             self._record_start(agent)
-            await self.processes.start(order, [theirs.fileno(), *gate])
-        self._nursery.start_soon(self._follow, agent, trio.SocketStream(trio.socket.from_stdlib_socket(ours)))
+            await self.processes.start(request, [agent_end.fileno(), *gate])
+        self._nursery.start_soon(
+            self._follow, agent, trio.SocketStream(trio.socket.from_stdlib_socket(supervisor_end))
+        )
 
     async def _start_serf(self, agent: ClusterAgent, join: Sequence[str]) -> None:
-        launch.write_keyring(self.directory, agent, self.config)
         command = launch.serf_command(self.directory, agent, self.config, join)
         injector = self._proxies[agent.name] = FaultInjector(agent.name, relays=True)
         transport = FaultyTransport.bind(agent.host, agent.gossip_port, Counters(), injector)
         self._record_start(agent)
-        await self.processes.start(Order(name=agent.name, log=str(self.log_of(agent)), command=command))
+        await self.processes.start(ForkRequest(name=agent.name, log=str(self.log_of(agent)), command=command))
         await self.processes.until(lambda: agent.state != "new")
-        await self._tell_faults()  # the others must know its process, to apply the faults of its connections
+        await self._distribute_faults()  # the others must know its process, to apply the faults of its connections
         self._nursery.start_soon(self._run_proxy, agent, transport)
 
         def report(record: Record) -> None:
@@ -259,22 +260,18 @@ class Supervisor:
 
     def _record_start(self, agent: ClusterAgent) -> None:
         self.records.views.pop(agent.name, None)
-        node = agent.name.partition(CLONE)[0]
-        member = node if node != agent.name else ""
-        self.records.add(Life(self.records.now(), agent.name, "started", member, agent.gossip))
+        self._recorder.life(self.records.now(), agent.name, "started", agent.gossip)
 
-    async def _run_in_thread(self, work: Callable[[], None]) -> None:
-        await trio.to_thread.run_sync(work, abandon_on_cancel=True, limiter=self._threads)
+    async def _run_in_thread(self, work: Callable[[], T]) -> T:
+        return await trio.to_thread.run_sync(work, abandon_on_cancel=True, limiter=self._threads)
 
     async def _run_proxy(self, agent: ClusterAgent, transport: FaultyTransport) -> None:
         own = Address.parse(agent.host, agent.http_port)
-        try:
+        with closing(transport):
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(SerfProxy(transport, own).run)
                 await self.processes.until(lambda: agent.state == "ended")
                 nursery.cancel_scope.cancel()
-        finally:
-            transport.close()
 
     # reports of agents, and their faults
 
@@ -284,8 +281,8 @@ class Supervisor:
             nursery.start_soon(self._send_faults, stream)
             async for lines in read_lines(stream):
                 for line in lines:
-                    if line.startswith(b'{"applied"'):
-                        self._applied[agent.name] = int(line.split(b":")[1].strip(b" }"))
+                    if line.isdigit():
+                        self._applied[agent.name] = int(line)
                         self.processes.notify()
                     else:
                         self.records.add_observed(record_of(line.decode()))
@@ -294,31 +291,32 @@ class Supervisor:
     async def _send_faults(self, stream: trio.SocketStream) -> None:
         """Send the faults whenever they change. A stopped agent blocks this task only, and gets the newest later."""
         sent = 0
-        try:
+        with suppress(trio.BrokenResourceError):  # the agent has ended
             while True:
                 await self.processes.until(lambda: self._faults_version > sent)  # noqa: B023  # it is awaited here
                 sent = self._faults_version
-                await stream.send_all(encode(self._present_faults()) + b"\n")
-        except trio.BrokenResourceError:  # the agent has ended
-            return
+                await stream.send_all(encode(self._current_faults()) + b"\n")
 
-    def _present_faults(self) -> Faults:
-        addresses = {agent.name: [agent.gossip] for agent in self.members}
+    def _current_faults(self) -> Faults:
+        addresses = {agent.name: [(agent.host, agent.gossip_port)] for agent in self.members}
         real = [agent for agent in self.members if agent.kind == "serf"]
-        addresses |= {agent.name: [agent.gossip, agent.own_gossip] for agent in real}
+        for agent in real:
+            addresses[agent.name].append((agent.host, agent.http_port))  # behind its proxy
         pids = {agent.name: agent.pid for agent in real}
         return Faults(self._faults_version, self._conditions, addresses, pids)
 
-    async def _tell_faults(self) -> None:
-        """Tell all agents the present faults. Returns when those that run have applied them. Raises ClusterError."""
+    async def _distribute_faults(self) -> None:
+        """Send the faults to all agents. Returns when the running ones have applied them. Raises ClusterError."""
         self._faults_version = version = self._faults_version + 1
         self.processes.notify()
         for injector in self._proxies.values():
-            apply_faults(injector, self._present_faults())
-        told = [agent for agent in self.agents.values() if agent.kind != "serf" and agent.state == "running"]
+            apply_faults(injector, self._current_faults())
+        running = [agent for agent in self.agents.values() if agent.kind != "serf" and agent.state == "running"]
         with trio.move_on_after(FAULTS_TIMEOUT) as scope:
             await self.processes.until(
-                lambda: all(agent.state != "running" or self._applied.get(agent.name, 0) >= version for agent in told)
+                lambda: all(
+                    agent.state != "running" or self._applied.get(agent.name, 0) >= version for agent in running
+                )
             )
         if scope.cancelled_caught:
             raise ClusterError(f"some agents have not applied the faults after {FAULTS_TIMEOUT:g} s")
@@ -326,45 +324,41 @@ class Supervisor:
     # operations
 
     async def _carry_out(self, operation: Operation) -> tuple[list[str], str]:
-        """The agents whose processes have changed, and what an agent reported. Raises GossipError."""
+        """The agents whose processes have changed, and the result of a command. Raises GossipError."""
         parts = operation.parts
         match operation.verb:
-            case "kill" | "stop" | "cont" | "leave" | "start" | "restart" | "move" | "clone":
+            case verb if verb in PROCESS_VERBS:
                 agents = [self.agents[name] for name in select(parts["MEMBERS"], self._names)]
                 return await self._change_processes(operation, agents), ""
             case "join":
                 return [], await self._join(operation)
             case "force-leave" | "prune" | "event" | "query" | "key":
-                names = self._names
-                asked = select(parts["BY"] or "all", [agent.name for agent in self.members])
+                asked = select(parts["BY"] or "all", self._member_names)
                 by = next((name for name in asked if self.agents[name].state == "running"), None)
                 if by is None:
                     raise CommandError("no such agent is running")
                 if "MEMBER" in parts:
-                    operation = operation.having(MEMBER=select_one(parts["MEMBER"], names))
+                    name = select_one(parts["MEMBER"], self._names)
+                    operation = operation.having(MEMBER=self.agents[name].member if name in self.agents else name)
                 if operation.verb == "event":
                     self.records.add(EventSent(self.records.now(), by, parts["NAME"], parts["PAYLOAD"]))
                 return [], await self._ask(self.agents[by], operation)
             case "flood":
-                await self._flood(
-                    select(parts["MEMBERS"], [agent.name for agent in self.members]), on=not parts["off"]
-                )
+                await self._flood(select(parts["MEMBERS"], self._member_names), on=not parts["off"])
             case _:
                 await self._change_conditions(operation)
         return [], ""
 
     async def _ask(self, agent: ClusterAgent, operation: Operation) -> str:
-        """Let an agent carry out an operation."""
-        agents = dict(self.agents)
-        return await trio.to_thread.run_sync(
-            partial(carry_out, agent, operation, agents), abandon_on_cancel=True, limiter=self._threads
-        )
+        return await self._run_in_thread(partial(carry_out, agent, operation))
 
     async def _join(self, operation: Operation) -> str:
-        names, results = [agent.name for agent in self.members], []
+        names, results = self._member_names, []
         for name in select(operation.parts["MEMBERS"], names):
             try:
-                targets = [other for other in select(operation.parts["TARGETS"], names) if other != name]
+                targets = [
+                    self.agents[other].gossip for other in select(operation.parts["TARGETS"], names) if other != name
+                ]
             except ConfigError:  # it is an address outside of this cluster
                 targets = [operation.parts["TARGETS"]]
             single = operation.having(MEMBERS=name, TARGETS=",".join(targets))
@@ -372,7 +366,7 @@ class Supervisor:
         return "; ".join(results)
 
     async def _change_conditions(self, operation: Operation) -> None:
-        names = [agent.name for agent in self.members]
+        names = self._member_names
         if operation.verb in ("clock", "disk-full"):
             chosen = select(operation.parts["MEMBERS"], names)
             if real := [agent.name for agent in self.members if agent.kind == "serf" and agent.name in chosen]:
@@ -384,18 +378,18 @@ class Supervisor:
             self._flooded = []
             stopped = [agent for agent in self.agents.values() if agent.state == "stopped"]
             await self.processes.send_signal(stopped, signal.SIGCONT, "running", "")
-        await self._tell_faults()
+        await self._distribute_faults()
         # a fault begins when the first agent applies it, and ends when the last one does
         at = self.records.now() if operation.verb in ("clear", "heal") else began
-        self.records.add_faults(at, self._conditions, self._flood_words())
+        self._recorder.conditions(at, self._conditions, self._floods())
 
-    def _flood_words(self) -> list[str]:
+    def _floods(self) -> list[str]:
         return [f"flood {name}" for name in self._flooded]
 
     async def _flood(self, names: Sequence[str], *, on: bool) -> None:
         idle = not self._flooded
         self._flooded = [name for name in self._flooded if name not in names] + (list(names) if on else [])
-        self.records.add_faults(self.records.now(), self._conditions, self._flood_words())
+        self._recorder.conditions(self.records.now(), self._conditions, self._floods())
         if idle and self._flooded:
             members = [agent.member for agent in self.members]
             self._nursery.start_soon(flood, self._addresses.stranger, members, self._victims)
@@ -412,7 +406,7 @@ class Supervisor:
                 await self.processes.send_signal(agents, signal.SIGSTOP, "stopped", "stopped")
             case "cont":
                 await self.processes.send_signal(agents, signal.SIGCONT, "running", "")
-                await self._tell_faults()
+                await self._distribute_faults()
             case "leave":
                 try:
                     async with trio.open_nursery() as nursery:
@@ -443,7 +437,7 @@ class Supervisor:
             if running and verb == "start":
                 raise ConfigError(f"{running[0].name} is running; use `restart`")
             await self.processes.end(running)
-            started = [self._again(agent, moved=verb == "move") for agent in agents]
+            started = [self._renew(agent, moved=verb == "move") for agent in agents]
         fresh = bool(parts["fresh"]) or self.config.restart_with == "peers"
         joins = {}
         for agent in started:
@@ -454,7 +448,7 @@ class Supervisor:
         await self._start(joins)
         return list(joins)
 
-    def _again(self, agent: ClusterAgent, *, moved: bool) -> ClusterAgent:
+    def _renew(self, agent: ClusterAgent, *, moved: bool) -> ClusterAgent:
         """The agent before its next start. Tasks that still follow the ended one keep the old object."""
         if moved:
             agent = self._addresses.next(agent.name, agent.member, agent.kind, agent.label)

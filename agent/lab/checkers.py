@@ -1,7 +1,7 @@
 """Checkers: each asks one question about a history and answers with a verdict, for simulated and real runs alike.
 
 A checker is a function of a timeline. Its keyword arguments are its bounds: durations in seconds, counts, or
-switches. Scenario files write them with hyphens. The first line of its docstring is shown beside its verdict.
+switches. Scenario files write them with hyphens. The first line of its docstring appears next to its verdict.
 """
 
 import inspect
@@ -23,7 +23,7 @@ Bound: TypeAlias = float | bool
 
 
 def detections(run: Timeline, gone: Lifetime, window: float) -> Iterator[tuple[str, float, float]]:
-    """Each observer of the end of a member, after how many seconds it saw that, and until when it watched.
+    """For each observer of a member's end: its name, its detection latency, and the end of its observation.
 
     The latency is `inf` for an observer that did not see it in the window. Observers listed the member when it ended,
     and from then on they ran and could reach others.
@@ -44,15 +44,15 @@ def detections(run: Timeline, gone: Lifetime, window: float) -> Iterator[tuple[s
 def completeness(run: Timeline, *, within: float = 30.0) -> Verdict:
     """Each crashed member is failed, left or not listed in every view, `within` seconds after the crash.
 
-    Until then others send it requests that nobody answers. Observers do not count if they were stopped or isolated.
+    Until then others send it requests that get no response. Observers do not count if they were stopped or isolated.
     """
     missed = []
-    judged = short = 0
+    judged = undecided = 0
     for crash in run.crashes():
         deadline = crash.ended + within
         for observer, latency, until in detections(run, crash, within):
             if latency == inf and until < deadline:
-                short += 1
+                undecided += 1
                 continue
             judged += 1
             if latency == inf:
@@ -60,14 +60,9 @@ def completeness(run: Timeline, *, within: float = 30.0) -> Verdict:
                 text = f"{observer} sees {crash.member} {status}, {took(within)} after it crashed"
                 missed.append(Evidence(deadline, text, (observer, crash.member)))
     if missed:
-        return violated(
-            f"{count(len(missed), 'view')} missed a crash",
-            missed,
-            missed=len(missed),
-            judged=judged,
-        )
-    if short:
-        return unknown(f"{count(short, 'view')} had less than {took(within)} to show a crash", judged=judged)
+        return violated(f"{count(len(missed), 'view')} missed a crash", missed, missed=len(missed), judged=judged)
+    if undecided:
+        return unknown(f"{count(undecided, 'view')} had less than {took(within)} to show a crash", judged=judged)
     if not judged:
         return unknown("no crash was observed")
     return holds(f"{count(judged, 'view')} showed a crash within {took(within)}", judged=judged)
@@ -81,14 +76,14 @@ def detection(run: Timeline, *, last: float = inf, window: float = 120.0) -> Ver
     """
     figures = {"first": 0.0, "median": 0.0, "p99": 0.0, "last": 0.0}
     late = []
-    short = judged = 0
+    undecided = judged = 0
     for crash in run.crashes():
-        found = list(detections(run, crash, window))
-        if any(latency == inf and until < crash.ended + window for _, latency, until in found):
-            short += 1
-        elif found:
+        observations = list(detections(run, crash, window))
+        if any(latency == inf and until < crash.ended + window for _, latency, until in observations):
+            undecided += 1
+        elif observations:
             judged += 1
-            latencies = sorted(latency for _, latency, _ in found)
+            latencies = sorted(latency for _, latency, _ in observations)
             for which, part in (("first", 0.0), ("median", 0.5), ("p99", 0.99), ("last", 1.0)):
                 figures[which] = max(figures[which], quantile(latencies, part))
             if latencies[-1] > last:
@@ -96,8 +91,8 @@ def detection(run: Timeline, *, last: float = inf, window: float = 120.0) -> Ver
                 late.append(Evidence(crash.ended, text, (crash.member,)))
     if late:
         return violated("a crash was detected late", late, **figures)
-    if short or not judged:
-        why = "the run ended too early after a crash" if short else "no crash was observed"
+    if undecided or not judged:
+        why = "the run ended too early after a crash" if undecided else "no crash was observed"
         return unknown(why, **figures)
     return holds(f"detected after {took(figures['first'])}, by all after {took(figures['last'])}", **figures)
 
@@ -138,12 +133,12 @@ def accuracy(
     }
     if not watched:
         return unknown("no agent observed another one")
-    told = count(len(failures), "false failure")
-    besides = f", {count(len(suspected), 'false suspicion')}" if suspected else ""
+    summary = count(len(failures), "false failure")
+    suffix = f", {count(len(suspected), 'false suspicion')}" if suspected else ""
     evidence = (failures if len(failures) > most else []) + (suspected if len(suspected) > suspicions else [])
     if evidence:
-        return violated(f"{told}{besides}", evidence, **figures)
-    return holds(f"{told} in {count(watched, 'view')}{besides}", **figures)
+        return violated(f"{summary}{suffix}", evidence, **figures)
+    return holds(f"{summary} in {count(watched, 'view')}{suffix}", **figures)
 
 
 def flaps(run: Timeline, *, most: float = 0.0, total: float = inf, grace: float = 30.0) -> Verdict:
@@ -151,27 +146,27 @@ def flaps(run: Timeline, *, most: float = 0.0, total: float = inf, grace: float 
 
     Each flap moves work away from a member and back. Causes are those of `accuracy`, in the `grace` seconds before.
     """
-    backs: dict[tuple[str, str], list[Seen]] = {}
+    returns: dict[tuple[str, str], list[Seen]] = {}
     for pair, views in run.views.items():
         failure = None
         for seen in views:
             if seen.status == "alive" and failure and _is_false(run, failure, grace):
-                backs.setdefault(pair, []).append(seen)
+                returns.setdefault(pair, []).append(seen)
             if seen.status in ("alive", "failed", "none"):
                 failure = seen if seen.status == "failed" else None
     if not run.views:
         return unknown("no agent observed another one")
-    number = sum(map(len, backs.values()))
-    worst = max(map(len, backs.values()), default=0)
+    number = sum(map(len, returns.values()))
+    worst = max(map(len, returns.values()), default=0)
     evidence = [
         Evidence(seen.at, f"{seen.observer} sees {seen.subject} back after it had failed", pair)
-        for pair, several in backs.items()
-        for seen in several
-        if len(several) > most or number > total
+        for pair, records in returns.items()
+        for seen in records
+        if len(records) > most or number > total
     ]
     if evidence:
         return violated(f"{count(number, 'flap')}, {worst} in one view", evidence, flaps=number, worst=worst)
-    return holds(f"{count(number, 'flap')}", flaps=number, worst=worst)
+    return holds(count(number, "flap"), flaps=number, worst=worst)
 
 
 def _is_false(run: Timeline, seen: Seen, grace: float, healthy_only: bool = False) -> bool:
@@ -210,10 +205,12 @@ def _accusation(run: Timeline, seen: Seen, lasted: float) -> Evidence:
     text += f", accused by {seen.accuser}" if seen.accuser else ""
     text += f", confirmed by {count(seen.confirmed, 'other')}" if seen.confirmed else ""
     refutations = run.refutations.get(seen.subject, [])
-    newer = (each.at for each in refutations if each.at >= seen.at and each.incarnation > seen.incarnation)
+    newer = (
+        refuted.at for refuted in refutations if refuted.at >= seen.at and refuted.incarnation > seen.incarnation
+    )
     refuted_at = next(newer, None)
     text += ", never refuted" if refuted_at is None else f", refuted after {took(refuted_at - seen.at)}"
-    text += f", alive again after {took(lasted)}" if lasted < inf else ", for ever"
+    text += f", alive again after {took(lasted)}" if lasted < inf else ", never alive again"
     return Evidence(seen.at, text, (seen.observer, seen.subject))
 
 
@@ -232,7 +229,7 @@ def convergence(run: Timeline, *, within: float = 60.0, listed: bool = False) ->
         if at < until and agreed_at - at <= within:
             settled.append(agreed_at - at)
         elif until - at >= within:
-            text = f"views agreed {took(agreed_at - at)} after the last trouble"
+            text = f"views agreed {took(agreed_at - at)} after the last disturbance"
             if disputed:
                 member, statuses = next(iter(disputed.items()))
                 opinions = ", ".join(f"{status} to {number}" for status, number in sorted(statuses.items()))
@@ -257,8 +254,8 @@ def zombie(run: Timeline, *, within: float = 60.0) -> Verdict:
 
     A member that stays in one view can come back to all others.
     """
-    found = []
-    judged = short = 0
+    evidence = []
+    judged = undecided = 0
     for command in run.history.of(Command):
         if command.error or not command.words.startswith("prune "):
             continue
@@ -273,18 +270,20 @@ def zombie(run: Timeline, *, within: float = 60.0) -> Verdict:
             back_at = run.when(observer, member, (*RUNNING, "failed", "left"), removed_at, until)
             if back_at < inf:
                 text = f"{observer} lists {member} again, as {run.status(observer, member, back_at)}"
-                found.append(Evidence(back_at, text, (observer, member)))
+                evidence.append(Evidence(back_at, text, (observer, member)))
             elif removed_at > at + within and run.runs(observer, at, min(until, at + within)):
                 if until < at + within:
-                    short += 1
+                    undecided += 1
                     continue
                 status = run.status(observer, member, at + within)
                 text = f"{observer} still lists {member}, as {status}, {took(within)} after it was pruned"
-                found.append(Evidence(at + within, text, (observer, member)))
-    if found:
-        return violated(f"{count(len(found), 'view')} listed a pruned member", found, zombies=len(found))
-    if short or not judged:
-        return unknown("the run ended too early after a prune" if short else "no member was pruned while it was down")
+                evidence.append(Evidence(at + within, text, (observer, member)))
+    if evidence:
+        return violated(f"{count(len(evidence), 'view')} listed a pruned member", evidence, zombies=len(evidence))
+    if undecided or not judged:
+        return unknown(
+            "the run ended too early after a prune" if undecided else "no member was pruned while it was down"
+        )
     return holds(f"{count(judged, 'view')} removed a pruned member for good", judged=judged)
 
 
@@ -293,7 +292,7 @@ def resurrection(run: Timeline) -> Verdict:
 
     Otherwise an old message has overridden the news that the member is gone.
     """
-    found = []
+    evidence = []
     judged = 0
     for gone in (life for life in run.lifetimes if life.how):
         member, until = gone.member, run.absent_until(gone.member, gone.ended)
@@ -306,9 +305,11 @@ def resurrection(run: Timeline) -> Verdict:
             if back_at < inf and run.runs(observer, gone.ended, back_at):
                 seen = run.view(observer, member, back_at)
                 text = f"{observer} sees {member} {seen.status}, incarnation {seen.incarnation}, but it is gone"
-                found.append(Evidence(back_at, text, (observer, member)))
-    if found:
-        return violated(f"{count(len(found), 'view')} showed a dead member as running", found, views=len(found))
+                evidence.append(Evidence(back_at, text, (observer, member)))
+    if evidence:
+        return violated(
+            f"{count(len(evidence), 'view')} showed a dead member as running", evidence, views=len(evidence)
+        )
     if not judged:
         return unknown("no view showed a member as failed or left")
     return holds(f"{count(judged, 'view')} never showed a dead member as running", views=judged)
@@ -320,8 +321,8 @@ def left_stays_left(run: Timeline, *, within: float = 30.0) -> Verdict:
     Agents try to reconnect to failed members, not to those that left. Observers that were cut off from the member do
     not count.
     """
-    found = []
-    judged = short = 0
+    evidence = []
+    judged = undecided = 0
     for gone in (life for life in run.lifetimes if life.how == "left"):
         at, member = gone.ended, gone.member
         until = run.absent_until(member, at)
@@ -334,26 +335,28 @@ def left_stays_left(run: Timeline, *, within: float = 30.0) -> Verdict:
                 continue
             wrong_at = run.when(observer, member, (*RUNNING, "failed"), deadline, until)
             if wrong_at == deadline and deadline < at + within:
-                short += 1
+                undecided += 1
                 continue
             judged += 1
             if wrong_at < inf and run.runs(observer, at, wrong_at):
                 status = run.status(observer, member, wrong_at)
                 text = f"{took(within)} after it left" if wrong_at == deadline else "but it left"
-                found.append(Evidence(wrong_at, f"{observer} sees {member} {status}, {text}", (observer, member)))
-    if found:
-        return violated(f"{count(len(found), 'view')} did not show that a member left", found, views=len(found))
-    if short or not judged:
-        return unknown("the run ended too early after a leave" if short else "no member left")
+                evidence.append(Evidence(wrong_at, f"{observer} sees {member} {status}, {text}", (observer, member)))
+    if evidence:
+        return violated(
+            f"{count(len(evidence), 'view')} did not show that a member left", evidence, views=len(evidence)
+        )
+    if undecided or not judged:
+        return unknown("the run ended too early after a leave" if undecided else "no member left")
     return holds(f"{count(judged, 'view')} showed that a member left", judged=judged)
 
 
 def never_falls(run: Timeline) -> Verdict:
     """In no view does the incarnation or the Lamport time of a running member fall, nor does an agent's own clock.
 
-    Members tell new messages from old ones by these numbers.
+    Members distinguish new messages from old ones by these numbers.
     """
-    found = []
+    evidence = []
     judged = 0
     for (observer, subject), views in run.views.items():
         lives = run.named.get(subject, [])
@@ -367,10 +370,10 @@ def never_falls(run: Timeline) -> Verdict:
             judged += 1
             if seen.incarnation < before.incarnation and not _is_outlived(run, before, seen.at):
                 text = f"{observer}: incarnation of {subject} fell from {before.incarnation} to {seen.incarnation}"
-                found.append(Evidence(seen.at, text, (observer, subject)))
+                evidence.append(Evidence(seen.at, text, (observer, subject)))
             if seen.ltime < before.ltime:
                 text = f"{observer}: Lamport time of {subject} fell from {before.ltime} to {seen.ltime}"
-                found.append(Evidence(seen.at, text, (observer, subject)))
+                evidence.append(Evidence(seen.at, text, (observer, subject)))
     clocks: dict[str, Sample] = {}
     for sample in (sample for sample in run.history.of(Sample) if sample.ltime >= 0):
         earlier = clocks.get(sample.agent)
@@ -379,9 +382,9 @@ def never_falls(run: Timeline) -> Verdict:
             judged += 1
             if sample.ltime < earlier.ltime:
                 text = f"the member clock of {sample.agent} fell from {earlier.ltime} to {sample.ltime}"
-                found.append(Evidence(sample.at, text, (sample.agent,)))
-    if found:
-        return violated(f"{count(len(found), 'number')} fell", found, steps=len(found))
+                evidence.append(Evidence(sample.at, text, (sample.agent,)))
+    if evidence:
+        return violated(f"{count(len(evidence), 'number')} fell", evidence, steps=len(evidence))
     if not judged:
         return unknown("no number was seen twice")
     return holds(f"no number fell in {count(judged, 'comparison')}", judged=judged)
@@ -413,4 +416,4 @@ CHECKERS: Final[dict[str, Callable[..., Verdict]]] = {
 def bounds_of(check: str) -> dict[str, Bound]:
     """The bounds of a checker by their keys in scenario files, with their defaults."""
     bounds = list(inspect.signature(CHECKERS[check]).parameters.values())[1:]
-    return {each.name.replace("_", "-"): each.default for each in bounds}
+    return {bound.name.replace("_", "-"): bound.default for bound in bounds}

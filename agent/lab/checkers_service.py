@@ -1,11 +1,11 @@
-"""Checkers of what agents do for others: events, keys, HTTP, commands, and the goals of scenarios."""
+"""Checkers of the services of agents: events, keys, HTTP, commands, and the goals of scenarios."""
 
 from bisect import bisect_right
 from collections import Counter
 from collections.abc import Sequence
 from math import inf
 
-from moot.agent.history import Command, EventDelivered, EventSent, KeyState, Sample, Waited
+from moot.agent.history import UNANSWERED, Command, EventDelivered, EventSent, KeyState, Sample, Waited
 from moot.agent.lab.timeline import Timeline
 from moot.agent.lab.verdicts import Evidence, Verdict, holds, took, unknown, violated
 from moot.gossip.text import count
@@ -20,11 +20,13 @@ def delivery(run: Timeline, *, within: float = 30.0) -> Verdict:
     for event in run.history.of(EventSent):
         sent.setdefault((event.name, event.payload), []).append(event.at)
     wrong: list[Evidence] = []
-    judged = short = 0
+    judged = undecided = 0
     for (name, payload), sends in sent.items():
-        delivered = [each for each in run.history.of(EventDelivered) if (each.name, each.payload) == (name, payload)]
+        delivered = [
+            record for record in run.history.of(EventDelivered) if (record.name, record.payload) == (name, payload)
+        ]
         for agent, lives in run.lives.items():
-            arrivals = [each.at for each in delivered if each.agent == agent]
+            arrivals = [record.at for record in delivered if record.agent == agent]
             for life in lives:
                 own = [at for at in arrivals if life.began <= at <= life.ended]
                 repeats = [at for number, at in enumerate(own, 1) if number > bisect_right(sends, at)]
@@ -37,19 +39,19 @@ def delivery(run: Timeline, *, within: float = 30.0) -> Verdict:
                     text = f"{agent} got {name} only {took(arrived - at)} after it was sent"
                     wrong.append(Evidence(arrived, text, (agent,)))
                 elif arrived == inf and at + within > run.end:
-                    short += 1
+                    undecided += 1
                 elif arrived == inf:
                     text = f"{agent} did not get {name}, {took(within)} after it was sent"
                     wrong.append(Evidence(at + within, text, (agent,)))
     if wrong:
         return violated(f"events were missing, late or repeated {count(len(wrong), 'time')}", wrong, judged=judged)
-    if short or not judged:
-        return unknown("the run ended too early after an event" if short else "no event was sent")
+    if undecided or not judged:
+        return unknown("the run ended too early after an event" if undecided else "no event was sent")
     return holds(f"every event was delivered within {took(within)}", judged=judged)
 
 
 def _matched(sends: Sequence[float], arrivals: Sequence[float], within: float) -> list[float]:
-    """An arrival for each send, in time if possible, or `inf`. Events with the same words cannot be told apart."""
+    """An arrival for each send, in time if possible, or `inf`. Equal events are indistinguishable."""
     rest = list(arrivals)
     found = [inf] * len(sends)
     for limit in (within, inf):
@@ -73,9 +75,11 @@ def key_coverage(run: Timeline) -> Verdict:
     keys, number = Counter(state.keys for state in running).most_common(1)[0]
     common = ", ".join(keys) or "no key"
     other = [
-        Evidence(each.at, f"{each.agent} has {', '.join(each.keys) or 'no key'}, most have {common}", (each.agent,))
-        for each in running
-        if each.keys != keys
+        Evidence(
+            state.at, f"{state.agent} has {', '.join(state.keys) or 'no key'}, most have {common}", (state.agent,)
+        )
+        for state in running
+        if state.keys != keys
     ]
     if other:
         return violated(f"{count(len(other), 'agent')} with other keys", other, same=number, agents=len(running))
@@ -92,7 +96,7 @@ def answered(run: Timeline, *, within: float = 1.0) -> Verdict:
     for sample in run.history.of(Sample):
         if sample.http != -1.0 and run.runs(sample.agent, sample.at, sample.at):
             latencies.append(sample.http)
-            if sample.http == -2.0:
+            if sample.http == UNANSWERED:
                 late.append(Evidence(sample.at, f"{sample.agent} did not answer", (sample.agent,)))
             elif sample.http > within:
                 late.append(
@@ -111,13 +115,13 @@ def commands(run: Timeline, *, failed: float = 0.0, within: float = inf) -> Verd
     given = run.history.of(Command)
     wrong = []
     late = []
-    for each in given:
-        members = (each.agent,) if each.agent else ()
-        if each.error:
-            wrong.append(Evidence(each.at, f"{each.words}: {each.error}", members))
-        if each.seconds > within:
-            late.append(Evidence(each.at, f"{each.words} took {took(each.seconds)}", members))
-    slowest = max((each.seconds for each in given), default=0.0)
+    for command in given:
+        members = (command.agent,) if command.agent else ()
+        if command.error:
+            wrong.append(Evidence(command.at, f"{command.words}: {command.error}", members))
+        if command.seconds > within:
+            late.append(Evidence(command.at, f"{command.words} took {took(command.seconds)}", members))
+    slowest = max((command.seconds for command in given), default=0.0)
     evidence = (wrong if len(wrong) > failed else []) + late
     if evidence:
         summary = f"{count(len(evidence), 'command')} failed or took too long"
@@ -131,11 +135,11 @@ def reached(run: Timeline) -> Verdict:
     """Each goal that a step of the scenario waits for is reached in time."""
     waits = run.history.of(Waited)
     missed = [
-        Evidence(each.at, f"{each.words}: not within {took(each.seconds)}") for each in waits if not each.reached
+        Evidence(wait.at, f"{wait.words}: not within {took(wait.seconds)}") for wait in waits if not wait.reached
     ]
     if missed:
         return violated(f"{count(len(missed), 'goal')} not reached in time", missed, waits=len(waits))
     if not waits:
         return unknown("no step waited for a goal")
-    longest = max(each.seconds for each in waits)
+    longest = max(wait.seconds for wait in waits)
     return holds(f"{count(len(waits), 'goal')} reached within {took(longest)}", waits=len(waits), longest=longest)

@@ -9,12 +9,14 @@ from moot.gossip.faults.operations import Operation
 Draw = Callable[[Random, Sequence[str]], str]
 
 
-def _one(words: str) -> Draw:
-    return lambda rng, names: words.format(rng.choice(names))
+def _on_member(template: str) -> Draw:
+    return lambda rng, names: template.format(rng.choice(names))
 
 
-def _way(words: str) -> Draw:
-    return lambda rng, names: words.format(*rng.sample(names, 2)) if len(names) > 1 else words.format(names[0], "all")
+def _on_link(template: str) -> Draw:
+    return lambda rng, names: (
+        template.format(*rng.sample(names, 2)) if len(names) > 1 else template.format(names[0], "all")
+    )
 
 
 def _partition(rng: Random, names: Sequence[str]) -> str:
@@ -23,12 +25,12 @@ def _partition(rng: Random, names: Sequence[str]) -> str:
 
 
 DRAWS: Final[dict[str, Draw]] = {
-    "kill": _one("kill {}"),
-    "stop": _one("stop {}"),
-    "restart": _one("restart {}"),
-    "leave": _one("leave {}"),
+    "kill": _on_member("kill {}"),
+    "stop": _on_member("stop {}"),
+    "restart": _on_member("restart {}"),
+    "leave": _on_member("leave {}"),
     "partition": _partition,
-    "cut": _way("cut {}>{}"),
+    "cut": _on_link("cut {}>{}"),
     "loss": lambda rng, names: f"loss {rng.randint(1, 30)}%",
     "delay": lambda rng, names: f"delay {rng.randint(10, 200)}ms",
     "duplicate": lambda rng, names: f"duplicate {rng.randint(1, 30)}%",
@@ -44,7 +46,7 @@ def draw(
     seed: int, faults: Sequence[str], names: Sequence[str], lasts: float, every: float
 ) -> list[tuple[float, Operation]]:
     """The operations for some kinds of faults on some members, each with the seconds after which to carry it out."""
-    rng = Random(f"monkey/{seed}")  # another text would draw other faults for each seed
+    rng = Random(f"monkey/{seed}")  # the recorded digests depend on this prefix
     return [
         (number * every, Operation(DRAWS[rng.choice(faults)](rng, names))) for number in range(int(lasts / every))
     ]

@@ -1,4 +1,4 @@
-"""Findings: what went wrong in a simulated run, so that another run can be compared with it."""
+"""Findings: the violations of a simulated run, in a form that can be compared between runs."""
 
 import traceback
 from typing import Final
@@ -13,7 +13,7 @@ from moot.gossip.faults.selectors import select
 from moot.gossip.record import frozen
 
 CRASH: Final = "crash"
-"""Stands in place of a checker's name when the engine raised an exception."""
+"""Replaces a checker's name when the engine raised an exception."""
 BUGS: Final = (AssertionError, ArithmeticError, AttributeError, LookupError, TypeError, ValueError)
 """Exceptions that only a bug in the engine raises; those that it raises on purpose are GossipErrors."""
 
@@ -39,21 +39,21 @@ class Finding:
 
 
 def findings(scenario: Scenario, seed: int) -> tuple[Finding, ...]:
-    """Play a scenario in the simulator and return what went wrong. Raises ConfigError."""
+    """Play a scenario in the simulator and return its violations. Raises ConfigError."""
     try:
         history = Simulation(scenario, seed).play()
     except BUGS as error:
         last = traceback.extract_tb(error.__traceback__)[-1]
         where = f"{last.filename.rpartition('/')[2]}, {last.name}"
         return (Finding(CRASH, f"{type(error).__name__} in {where}", str(error)),)
-    found = []
+    results = []
     for expect, verdict in judge(scenario, history):
         if verdict.outcome is Outcome.VIOLATED and expect.verdict == "holds":
             first = verdict.evidence[0] if verdict.evidence else Evidence(0.0, "")
             faults = _active_faults(history, first.at)
             cause = _cause(history, first, faults) if expect.check == "reached" else ()
-            found.append(Finding(expect.check, verdict.summary, first.text, expect, faults, cause))
-    return tuple(found)
+            results.append(Finding(expect.check, verdict.summary, first.text, expect, faults, cause))
+    return tuple(results)
 
 
 def _active_faults(history: History, at: float) -> frozenset[str]:
@@ -62,41 +62,41 @@ def _active_faults(history: History, at: float) -> frozenset[str]:
         if record.at > at:
             break
         match record:
-            case FaultBegan(words=words):
-                active.add(words)
-            case FaultEnded(words=words):
-                active.discard(words)
+            case FaultBegan(words=fault):
+                active.add(fault)
+            case FaultEnded(words=fault):
+                active.discard(fault)
             case Life(agent=agent, what=what):
                 active -= {f"stop {agent}", f"down {agent}"}
                 if what == "stopped":
                     active.add(f"stop {agent}")
                 elif what in ("killed", "ended", "left"):
                     active.add(f"down {agent}")
-    return frozenset(words.split()[0] for words in active)
+    return frozenset(fault.split()[0] for fault in active)
 
 
 def _cause(history: History, failed_wait: Evidence, faults: frozenset[str]) -> tuple[str, ...]:
     """The operations on the members that the wait was about, or all joins when it was about the whole pool."""
-    words = failed_wait.text.partition(":")[0]
-    if words == "ready":
+    text = failed_wait.text.partition(":")[0]
+    if text == "ready":
         return ()
-    goal = Goal(words)
-    found = [goal.what, *(sorted(faults) if goal.what == "groups" else ())]
+    goal = Goal(text)
+    verbs = [goal.kind, *(sorted(faults) if goal.kind == "groups" else ())]
     for command in history.of(Command):
         if command.at > failed_wait.at:
             break
         operation = Operation(command.words)
         if not goal.members:
-            found += ["join"] * (operation.verb == "join")
+            verbs += ["join"] * (operation.verb == "join")
         elif operation.verb in (*PROCESS_VERBS, "force-leave", "prune"):
             members = operation.parts.get("MEMBER") or operation.parts["MEMBERS"]
             if _overlap(members, goal.members, history.names):
-                found.append(operation.verb)
-    return tuple(found)
+                verbs.append(operation.verb)
+    return tuple(verbs)
 
 
-def _overlap(one: str, other: str, names: list[str]) -> bool:
+def _overlap(first: str, second: str, names: list[str]) -> bool:
     try:
-        return not set(select(one, names)).isdisjoint(select(other, names))
+        return not set(select(first, names)).isdisjoint(select(second, names))
     except ConfigError:
-        return one == other
+        return first == second

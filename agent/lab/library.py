@@ -18,7 +18,8 @@ from moot.agent.lab.simulation import Result, judge
 from moot.agent.scenario import Chance, Scenario, load
 from moot.gossip.errors import ConfigError
 
-SUFFIX = ".toml"
+SCENARIOS: Final = files("moot.agent.lab") / "scenarios"
+SUFFIX: Final = ".toml"
 QUICK_SETTLE: Final = 5.0
 QUICK_CHANCE: Final = 24.0
 FILE_NAME_MAX: Final = 80
@@ -26,8 +27,7 @@ FILE_NAME_MAX: Final = 80
 
 def names() -> list[str]:
     """The names of all scenarios of the library, in alphabetical order."""
-    found = (entry.name for entry in (files("moot.agent.lab") / "scenarios").iterdir())
-    return sorted(name.removesuffix(SUFFIX) for name in found if name.endswith(SUFFIX))
+    return sorted(file.name.removesuffix(SUFFIX) for file in SCENARIOS.iterdir() if file.name.endswith(SUFFIX))
 
 
 def text(name: str) -> str:
@@ -42,7 +42,7 @@ def text(name: str) -> str:
         close = get_close_matches(name, names(), n=1)
         hint = f"did you mean {close[0]}?" if close else f"there are {', '.join(names())}"
         raise ConfigError(f"there is no scenario {name}; {hint}")
-    return (files("moot.agent.lab") / "scenarios" / f"{name}{SUFFIX}").read_text()
+    return (SCENARIOS / f"{name}{SUFFIX}").read_text()
 
 
 def scenario(name: str) -> Scenario:
@@ -69,12 +69,12 @@ def file_name(text: str) -> str:
 
 def run_names(runs: Iterable[tuple[str, str, int]]) -> list[str]:
     """A different file name for each run, from its scenario, driver and seed."""
-    found: list[str] = []
+    taken: list[str] = []
     for scenario, driver, seed in runs:
         name = file_name(f"{file_name(scenario)}-{driver}-{seed}")
-        twins = sum(other == name or other.startswith(f"{name}-again-") for other in found)
-        found.append(f"{name}-again-{twins}" if twins else name)
-    return found
+        repeats = sum(other == name or other.startswith(f"{name}-again-") for other in taken)
+        taken.append(f"{name}-again-{repeats}" if repeats else name)
+    return taken
 
 
 def history_of(file: Path) -> History:
@@ -98,14 +98,14 @@ def judged(file: Path, by: str | None = None) -> Result:
 
     The scenario is `by`, a file next to the history, or the one that the history names.
     """
-    found = history_of(file)
-    beside = [file.with_suffix(SUFFIX), file.with_name(f"{file_name(found.scenario)}{SUFFIX}")]
-    name = by or next((str(path) for path in beside if path.is_file()), found.scenario)
+    recorded = history_of(file)
+    beside = [file.with_suffix(SUFFIX), file.with_name(f"{file_name(recorded.scenario)}{SUFFIX}")]
+    name = by or next((str(path) for path in beside if path.is_file()), recorded.scenario)
     try:
         judge_by = scenario(name)
     except ConfigError as error:
         raise ConfigError(f"{error}. Name the scenario of {file} with --scenario") from None
     try:
-        return Result(judge_by, found, judge(judge_by, found))
+        return Result(judge_by, recorded, judge(judge_by, recorded))
     except ConfigError as error:
         raise ConfigError(f"{file}: {error}") from None

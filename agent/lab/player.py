@@ -15,13 +15,11 @@ from moot.gossip.faults.amounts import seconds_text
 from moot.gossip.faults.operations import PROCESS_VERBS, Operation
 from moot.gossip.faults.selectors import select
 
-LOOK_INTERVAL: Final = 0.1
-"""Seconds between two looks at whether a goal is reached."""
+POLL_INTERVAL: Final = 0.1
+"""Seconds between two checks whether a goal is reached."""
 READY_WITHIN: Final = 120.0
 TIME_DIGITS: Final = 6
 """Times are rounded, so that the same pauses in another order end at the same time."""
-PEERS_MAX: Final = 3
-"""A starting member joins at most so many others, unless an operation names them."""
 
 
 class Driver(Protocol):
@@ -35,38 +33,33 @@ class Driver(Protocol):
     @property
     def names(self) -> Sequence[str]:
         """The members that selectors refer to, in order."""
-        ...
 
     @property
     def busy(self) -> bool:
         """Whether members still carry out commands."""
-        ...
 
     def pass_time(self, until: float) -> None:
         """Return at that time."""
-        ...
 
     def do(self, operation: Operation) -> None:
         """Carry out an operation, or begin a long one. Raises GossipError."""
-        ...
 
     def is_reached(self, goal: Goal) -> bool:
         """Whether all running members see that a goal is reached."""
-        ...
 
 
 class Player:
-    """Plays a scenario once. `tell` receives a line of text for each thing that it does."""
+    """Plays a scenario once. `progress` receives a line of text for each action."""
 
     def __init__(
-        self, scenario: Scenario, seed: int, driver: Driver, tell: Callable[[str], None] = lambda words: None
+        self, scenario: Scenario, seed: int, driver: Driver, progress: Callable[[str], None] = lambda text: None
     ) -> None:
         self._scenario = scenario
         self._seed = seed
         self._driver = driver
-        self._tell = tell
+        self._progress = progress
         self._undoing: list[tuple[float, int, Operation]] = []
-        """A heap of the operations that end lasting faults: when, a number that keeps their order, what."""
+        """A heap of the operations that end lasting faults: time, sequence number, operation."""
         self._order = count()
 
     def await_ready(self) -> bool:
@@ -86,10 +79,10 @@ class Player:
                 self._take(step, due)
             last = driver.now
         if self._scenario.settle:
-            self._tell(f"looking on for {seconds_text(self._scenario.settle)}")
+            self._progress(f"observing for {seconds_text(self._scenario.settle)}")
         self._advance(driver.now + self._scenario.settle)
         while self._undoing or driver.busy:
-            self._advance(max(driver.now + LOOK_INTERVAL, self._undoing[0][0] if self._undoing else 0.0))
+            self._advance(max(driver.now + POLL_INTERVAL, self._undoing[0][0] if self._undoing else 0.0))
 
     def _take(self, step: Step, due: float) -> None:
         for operation in step.do:
@@ -98,31 +91,31 @@ class Player:
                 end = round(due + step.lasts, TIME_DIGITS)
                 heapq.heappush(self._undoing, (end, next(self._order), operation.undoing))
 
-    def _wait(self, goal: Goal, within: float, words: str) -> bool:
+    def _wait(self, goal: Goal, within: float, text: str) -> bool:
         driver = self._driver
         began = driver.now
         deadline = round(began + within, TIME_DIGITS)  # else the clock of the simulator may never reach it
-        self._tell(f"waiting until {words}, {seconds_text(within)} at most")
+        self._progress(f"waiting until {text}, {seconds_text(within)} at most")
         while not (reached := driver.is_reached(goal)) and driver.now < deadline:
-            self._advance(min(driver.now + LOOK_INTERVAL, deadline))
-        driver.history.add(Waited(driver.now, words, driver.now - began, reached))
-        self._tell(f"{'' if reached else 'not '}{words} after {seconds_text(round(driver.now - began, 1))}")
+            self._advance(min(driver.now + POLL_INTERVAL, deadline))
+        driver.history.add(Waited(driver.now, text, driver.now - began, reached))
+        self._progress(f"{'' if reached else 'not '}{text} after {seconds_text(round(driver.now - began, 1))}")
         return reached
 
     def _do(self, operation: Operation, *, strict: bool = True) -> bool:
         """Carry out an operation, and return whether it may have had an effect. If `strict`, record its failure."""
-        self._tell(operation)
+        self._progress(operation)
         try:
             self._driver.do(operation)
         except GossipError as error:
-            self._tell(f"{operation}: {error}")
+            self._progress(f"{operation}: {error}")
             if strict:
                 self._driver.history.add(Command(self._driver.now, str(operation), error=str(error)))
-            return not isinstance(error, CommandError | ConfigError)  # others may occur when half is done
+            return not isinstance(error, CommandError | ConfigError)  # other errors may follow a partial effect
         return True
 
     def _undo(self, undoing: Operation) -> None:
-        """End a fault: for each member alone if that fails for all, since some may have started or ended since."""
+        """End a fault. If that fails, retry for each member, because some may have started or ended meanwhile."""
         if self._do(undoing, strict=False) or undoing.verb not in PROCESS_VERBS:
             return
         with suppress(ConfigError):  # a clone is a single member
@@ -131,7 +124,7 @@ class Player:
                 self._do(undoing.having(MEMBERS=name), strict=False)
 
     def _advance(self, until: float) -> None:
-        """Let time pass, and undo what is due meanwhile."""
+        """Let time pass, and end the faults that expire meanwhile."""
         until = round(until, TIME_DIGITS)
         while True:
             while self._undoing and self._undoing[0][0] <= self._driver.now:

@@ -8,17 +8,20 @@ from base64 import b64encode
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import field
+from functools import partial
 from pathlib import Path
 from typing import Final
 
+from msgspec.structs import replace
+
 from moot.agent.cluster.client import Cluster
 from moot.agent.cluster.model import AGENTS_MAX, ClusterConfig, ClusterError
-from moot.agent.history import Ended, History, in_order, load
-from moot.agent.lab import processes, simulation
+from moot.agent.history import Ended, History, load
+from moot.agent.lab import simulation
 from moot.agent.lab.finding import BUGS
 from moot.agent.lab.library import run_names
 from moot.agent.lab.player import Player
-from moot.agent.lab.search import results_of, workers
+from moot.agent.lab.search import workers
 from moot.agent.lab.simulation import Result, judge
 from moot.agent.scenario import ClusterSpec, Goal, Scenario
 from moot.gossip.errors import ConfigError, GossipError
@@ -26,18 +29,43 @@ from moot.gossip.faults.operations import Operation, key_of
 from moot.gossip.record import frozen
 
 LONG_VERBS: Final = ("leave", "join", "force-leave", "prune", "event", "query", "key")
-"""Operations that take their time. A scenario goes on meanwhile."""
+"""Operations that run in the background while the scenario continues."""
 DRAIN: Final = 0.5
-"""Seconds in which the agents report what happened before the end."""
-Tell = Callable[[str], None]
+"""Seconds to wait for the last records of the agents."""
 
 
 @frozen
-class ProcessRun:
-    """A judged run, and the log files by agent."""
+class Task:
+    """A scenario to play with a seed, in the `simulator` or on `processes`. The command `replay` repeats the run."""
 
-    result: Result
+    scenario: Scenario
+    seed: int
+    driver: str = "processes"
+    replay: str = ""
+
+    def __str__(self) -> str:
+        return f"{self.scenario.name} (seed {self.seed})"
+
+
+@frozen
+class Ran:
+    """The result of a task, or the error that prevented one. If the engine `crashed`, that is a violation.
+
+    `logs` has the log file of each real agent.
+    """
+
+    task: Task
+    result: Result | None = None
+    error: str = ""
+    crashed: bool = False
     logs: Mapping[str, Path] = field(default_factory=dict)
+
+    @property
+    def exit_code(self) -> int:
+        """The exit code of `moot lab run`."""
+        if self.result is None:
+            return 1 if self.crashed else 2
+        return self.result.exit_code
 
 
 def check(scenario: Scenario) -> None:
@@ -65,22 +93,11 @@ def config_of(spec: ClusterSpec, name: str) -> ClusterConfig:
     )
 
 
-def run(
-    scenario: Scenario,
-    seed: int = 0,
-    *,
-    tell: Tell = lambda words: None,
-    keep: bool = False,
-    logs: Path | None = None,
-    timeout: float = float("inf"),
-    stop: threading.Event | None = None,
-) -> ProcessRun:
-    """Play a scenario on processes, and judge it.
-
-    `tell` receives a line for each step. With `keep` the cluster goes on after the run. The agents' logs are copied
-    to the folder `logs`. Raises ConfigError for a scenario that processes cannot play, and ClusterError when the
-    cluster fails, the run takes more than `timeout` seconds, or another thread sets `stop`.
-    """
+def _play(
+    task: Task, progress: Callable[[str], None], keep: bool, logs: Path | None, timeout: float, stop: threading.Event
+) -> Ran:
+    """Play a task on a new cluster, and judge it. Raises GossipError."""
+    scenario, seed = task.scenario, task.seed
     check(scenario)
     config = config_of(scenario.cluster, "lab")
     config.numbered, config.prefix, config.measure_http = True, "moot", True
@@ -88,9 +105,9 @@ def run(
     config.timing = {}  # the profile's own, as in the simulator
     with Cluster.start(config) as cluster:
         driver = ProcessDriver(cluster, History(scenario.cluster.names, scenario.name, seed), timeout, stop)
-        tell(f"starting {scenario.cluster.size} agents; `moot ui --name {cluster.name}` shows them")
+        progress(f"starting {scenario.cluster.size} agents; `moot ui --name {cluster.name}` shows them")
         cluster.start_agents()
-        player = Player(scenario, seed, driver, lambda words: tell(f"{driver.now:6.1f}s  {words}"))
+        player = Player(scenario, seed, driver, lambda line: progress(f"{driver.now:6.1f}s  {line}"))
         if not player.await_ready():
             raise ClusterError(f"the agents of {scenario.name} did not find each other")
         player.play()
@@ -98,8 +115,8 @@ def run(
         copied = _copy_logs(cluster, logs) if logs is not None else {}
         if keep:
             cluster.detach()
-            tell(f"the cluster goes on; `moot cluster down --name {cluster.name}` ends it")
-    return ProcessRun(Result(scenario, history, judge(scenario, history)), copied)
+            progress(f"the cluster keeps running; `moot cluster down --name {cluster.name}` ends it")
+    return Ran(task, Result(scenario, history, judge(scenario, history)), logs=copied)
 
 
 def _copy_logs(cluster: Cluster, folder: Path) -> dict[str, Path]:
@@ -109,7 +126,7 @@ def _copy_logs(cluster: Cluster, folder: Path) -> dict[str, Path]:
 
 
 class ProcessDriver:
-    """A running cluster on which a Player plays. `history` has only what the player itself records."""
+    """A running cluster on which a Player plays. `history` has only the player's own records."""
 
     def __init__(
         self,
@@ -154,56 +171,20 @@ class ProcessDriver:
         return self._cluster.wait(goal, 0.0) is not None
 
     def whole_history(self) -> History:
-        """What the player and the agents have recorded up to now."""
+        """The records of the player and of the agents up to now, in the order of time."""
         end = self.now
         time.sleep(DRAIN)
         with self._cluster.history() as lines:
-            found = load(lines)
-        records = in_order([self.history.records, found.records, [Ended(end)]])
-        own = self.history
-        return History(
-            own.names, own.scenario, own.seed, "processes", found.began, [each for each in records if each.at <= end]
-        )
-
-
-@frozen
-class Task:
-    """A scenario to be played with a seed, by the `simulator` or on `processes`; `replay` is the command for that."""
-
-    scenario: Scenario
-    seed: int
-    driver: str = "processes"
-    replay: str = ""
-
-    def __str__(self) -> str:
-        return f"{self.scenario.name} (seed {self.seed})"
-
-
-@frozen
-class Ran:
-    """A result, or the error that prevented one; if the engine `crashed`, that is a violation.
-
-    `logs` are those of real agents, by name.
-    """
-
-    task: Task
-    result: Result | None = None
-    error: str = ""
-    crashed: bool = False
-    logs: Mapping[str, Path] = field(default_factory=dict)
-
-    @property
-    def exit_code(self) -> int:
-        """That of `moot lab run`."""
-        if self.result is None:
-            return 1 if self.crashed else 2
-        return self.result.exit_code
+            observed = load(lines)
+        records = [record for record in (*self.history.records, *observed.records, Ended(end)) if record.at <= end]
+        records.sort(key=lambda record: record.at)
+        return replace(self.history, source="processes", began=observed.began, records=records)
 
 
 def simulate(tasks: Sequence[Task], jobs: int) -> Iterator[Ran]:
-    """Play tasks in the simulator, with so many processes."""
+    """Play tasks in the simulator, with `jobs` processes."""
     with workers(min(jobs, len(tasks))) as executor:
-        yield from results_of(executor, _simulate, tasks)
+        yield from executor.map(_simulate, tasks)
 
 
 def _simulate(task: Task) -> Ran:
@@ -216,37 +197,28 @@ def _simulate(task: Task) -> Ran:
 def run_on_agents(
     tasks: Sequence[Task],
     jobs: int,
-    tell: Callable[[Task, str], None],
+    progress: Callable[[Task, str], None],
     *,
     keep: bool = False,
     logs: Path | None = None,
     timeout: float = 600.0,
 ) -> Iterator[Ran]:
-    """Play tasks on real agents, `jobs` at a time. `tell` receives a line for each step.
+    """Play tasks on real agents, `jobs` at a time. `progress` receives a line for each step.
 
-    With `keep` their clusters go on. `logs` gets a folder for each run, called like its page in a report.
+    With `keep` their clusters keep running. `logs` gets a folder for each run, named like its page in a report.
+    A run fails after `timeout` seconds.
     """
     stop = threading.Event()
     names = run_names((task.scenario.name, task.driver, task.seed) for task in tasks)
 
-    def play(named_task: tuple[Task, str]) -> Ran:
-        task, name = named_task
+    def play(task: Task, name: str) -> Ran:
         try:
-            found = processes.run(
-                task.scenario,
-                task.seed,
-                tell=lambda words: tell(task, words),
-                keep=keep,
-                logs=logs and logs / name,
-                timeout=timeout,
-                stop=stop,
-            )
+            return _play(task, partial(progress, task), keep, logs and logs / name, timeout, stop)
         except GossipError as error:
             return Ran(task, error=str(error))
-        return Ran(task, found.result, logs=found.logs)
 
     with ThreadPoolExecutor(jobs) as threads:
         try:
-            yield from results_of(threads, play, list(zip(tasks, names, strict=True)))
+            yield from threads.map(play, tasks, names)
         finally:
             stop.set()

@@ -9,7 +9,6 @@ import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import BrokenExecutor, Executor, ProcessPoolExecutor
 from contextlib import contextmanager
-from dataclasses import fields
 from math import inf
 from statistics import median
 from typing import Any, Final, TypeVar
@@ -19,22 +18,23 @@ import msgspec
 from msgspec.structs import replace
 
 from moot.agent.lab.simulation import run
-from moot.agent.scenario import Scenario, Setting, Step, dump, load
-from moot.gossip.config import SerfConfig, SwimConfig
+from moot.agent.scenario import SETTING_TYPES, Scenario, Setting, Step, dump, load
 from moot.gossip.errors import ConfigError, GossipError
-from moot.gossip.faults.amounts import Seconds, from_text
+from moot.gossip.faults.amounts import from_text
 from moot.gossip.faults.operations import Operation
 from moot.gossip.record import frozen
 
 T = TypeVar("T")
 R = TypeVar("R")
+TYPES: Final = {"size": int, "loss": str, **SETTING_TYPES}
+"""The settings that a sweep can change."""
 
 
 @contextmanager
 def workers(jobs: int, dask: str | None = None) -> Iterator[Executor]:
-    """An executor with so many processes, or with the workers of the Dask scheduler at this address.
+    """An executor with `jobs` processes, or with the workers of the Dask scheduler at this address.
 
-    With one job, calls are made in this process. Raises GossipError when workers die.
+    With one job, calls run in this process. Raises GossipError when workers die.
     """
     if dask:
         with _dask(dask) as executor:
@@ -75,7 +75,7 @@ def results_of(executor: Executor, call: Callable[[T], R], items: Sequence[T], t
 
 
 class _InThisProcess(Executor):
-    """Makes each call when its result is asked for."""
+    """Runs each call when its result is needed."""
 
     def map(self, fn: Callable[..., R], *iterables: Iterable[Any], **_: Any) -> Iterator[R]:
         return map(fn, *iterables)
@@ -120,21 +120,9 @@ def _end_with_parent() -> None:
     threading.Thread(target=wait, daemon=True).start()
 
 
-TYPES: Final[dict[str, Any]] = {
-    "size": int,
-    "loss": str,
-    **{
-        field.name: Seconds if field.type is float else field.type
-        for config in (SwimConfig, SerfConfig)
-        for field in fields(config)
-    },
-}
-"""The settings that a sweep can change."""
-
-
 @frozen
-class Measured:
-    """What one run showed: whether all was as expected, and the checkers' figures, such as `detection.last`."""
+class Measurement:
+    """Whether the verdicts of a run were as expected, and the checkers' figures, such as `detection.last`."""
 
     as_expected: bool
     figures: dict[str, float]
@@ -146,9 +134,9 @@ def axis(text: str) -> tuple[str, list[Setting]]:
     if name not in TYPES:
         raise ConfigError(f"{name!r} is not a setting; write it like suspicion_mult=2..8 or loss=0%,10%")
     low, _, high = values.partition("..")
-    words = map(str, range(int(low), int(high) + 1)) if low.isdecimal() and high.isdecimal() else values.split(",")
+    texts = map(str, range(int(low), int(high) + 1)) if low.isdecimal() and high.isdecimal() else values.split(",")
     try:
-        return name, [msgspec.convert(word, TYPES[name], strict=False, dec_hook=from_text) for word in words]
+        return name, [msgspec.convert(value, TYPES[name], strict=False, dec_hook=from_text) for value in texts]
     except msgspec.ValidationError as error:
         raise ConfigError(f"{name}: {error}") from None
 
@@ -170,7 +158,7 @@ def with_settings(scenario: Scenario, settings: Mapping[str, Any]) -> Scenario:
     return load(dump(replace(scenario, cluster=replace(scenario.cluster, settings=engine))), scenario.name)
 
 
-def measure(task: tuple[Scenario, int]) -> Measured:
+def measure(task: tuple[Scenario, int]) -> Measurement:
     """Simulate a scenario with a seed."""
     result = run(*task)
     figures = {
@@ -178,14 +166,14 @@ def measure(task: tuple[Scenario, int]) -> Measured:
         for expect, verdict in result.verdicts
         for name, value in verdict.figures.items()
     }
-    return Measured(result.as_expected, figures)
+    return Measurement(result.as_expected, figures)
 
 
-def summarize(runs: Sequence[Measured]) -> dict[str, dict[str, float | None]]:
-    """The least, the median and the greatest value of each figure; None for what never happened."""
-    found = {}
-    for name in dict.fromkeys(name for each in runs for name in each.figures):
-        values = [each.figures[name] for each in runs if name in each.figures]
+def summarize(runs: Sequence[Measurement]) -> dict[str, dict[str, float | None]]:
+    """The least, the median and the greatest value of each figure; None for an infinite value."""
+    summaries = {}
+    for name in dict.fromkeys(name for measurement in runs for name in measurement.figures):
+        values = [measurement.figures[name] for measurement in runs if name in measurement.figures]
         summary = {"min": min(values), "median": median(values), "max": max(values)}
-        found[name] = {key: value if value < inf else None for key, value in summary.items()}
-    return found
+        summaries[name] = {key: value if value < inf else None for key, value in summary.items()}
+    return summaries

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from moot.agent.lab.rename import renamed, renamed_operation
+from moot.agent.lab.variations import renamed, renamed_operation
 from moot.agent.scenario import AnyStep, Scenario, Step
 from moot.gossip.errors import ConfigError
 from moot.gossip.faults.operations import Operation
@@ -29,20 +29,20 @@ def smaller_trials(trial: Trial, first_failing: Callable[[Sequence[Trial]], Tria
     changed = True
     while changed:
         changed = False
-        for cut in (fewer_steps, fewer_members, fewer_operations, fewer_touched, plainer_cluster, shorter):
-            while found := first_failing(_trials(cut(trial.scenario), trial.seed)):
+        for reduction in (fewer_steps, fewer_members, fewer_operations, fewer_targets, plainer_cluster, shorter):
+            while found := first_failing(_trials(reduction(trial.scenario), trial.seed)):
                 trial, changed = found, True
                 yield trial
 
 
 def _trials(scenarios: Iterator[Scenario], seed: int) -> list[Trial]:
-    """All with the seed that fails, then all with others."""
-    found = list(scenarios)
+    """All scenarios with the failing seed, then all with other seeds."""
+    candidates = list(scenarios)
     seeds = [seed, *(other for other in range(SEEDS) if other != seed)][:SEEDS]
-    return [Trial(scenario, each) for each in seeds for scenario in found]
+    return [Trial(scenario, candidate) for candidate in seeds for scenario in candidates]
 
 
-# the cuts: simpler scenarios than the given one, those with the least left first
+# reductions: each yields simpler scenarios than the given one, the smallest first
 
 
 def fewer_steps(scenario: Scenario) -> Iterator[Scenario]:
@@ -63,27 +63,27 @@ def fewer_members(scenario: Scenario) -> Iterator[Scenario]:
     size = scenario.cluster.size
     for first, last in _chunks(size):
         kept = [number for number in range(1, size + 1) if not first < number <= last]
-        fewer = renamed(scenario, {number: place for place, number in enumerate(kept, 1)})
+        fewer = renamed(scenario, {number: index for index, number in enumerate(kept, 1)})
         if fewer is not None:
             yield fewer
 
 
 def fewer_operations(scenario: Scenario) -> Iterator[Scenario]:
     """Without one of several operations of a step."""
-    for place, step in enumerate(scenario.steps):
+    for index, step in enumerate(scenario.steps):
         if isinstance(step, Step) and len(step.do) > 1:
             for number in range(len(step.do)):
-                yield _with_step(scenario, place, replace(step, do=(*step.do[:number], *step.do[number + 1 :])))
+                yield _with_step(scenario, index, replace(step, do=(*step.do[:number], *step.do[number + 1 :])))
 
 
-def fewer_touched(scenario: Scenario) -> Iterator[Scenario]:
+def fewer_targets(scenario: Scenario) -> Iterator[Scenario]:
     """With an operation on one member less; the pool stays as it is."""
-    for place, step in enumerate(scenario.steps):
+    for index, step in enumerate(scenario.steps):
         if isinstance(step, Step):
             for number, operation in enumerate(step.do):
-                for less in _less_of(operation, scenario.cluster.names):
+                for less in _narrowed(operation, scenario.cluster.names):
                     do = (*step.do[:number], less, *step.do[number + 1 :])
-                    yield _with_step(scenario, place, replace(step, do=do))
+                    yield _with_step(scenario, index, replace(step, do=do))
 
 
 def plainer_cluster(scenario: Scenario) -> Iterator[Scenario]:
@@ -109,37 +109,35 @@ def shorter(scenario: Scenario) -> Iterator[Scenario]:
     """With shorter pauses and faults. The time limit of a wait stays, because it is a bound."""
     for less in _shorter_times(scenario.settle):
         yield replace(scenario, settle=less)
-    for place, step in enumerate(scenario.steps):
+    for index, step in enumerate(scenario.steps):
         for less in _shorter_times(step.after if step.at is None else step.at):
             moved = replace(step, after=less) if step.at is None else replace(step, at=less)
-            yield _with_step(scenario, place, moved)
+            yield _with_step(scenario, index, moved)
         if isinstance(step, Step) and step.lasts:
             for less in _shorter_times(step.lasts):
-                yield _with_step(scenario, place, replace(step, lasts=less))
+                yield _with_step(scenario, index, replace(step, lasts=less))
 
 
 def _chunks(count: int) -> Iterator[tuple[int, int]]:
-    """Stretches of a list: its halves, its quarters, and so on to each item, the last ones first; never all of it."""
+    """Index ranges of a list, the last ones first: halves, quarters, down to single items. Never the whole list."""
     size = (count + 1) // 2
     while size >= 1:
-        last = count
-        while last > 0:
+        for last in range(count, 0, -size):
             first = max(0, last - size)
             if last - first < count:
                 yield first, last
-            last = first
         size //= 2
 
 
-def _less_of(operation: Operation, names: Sequence[str]) -> Iterator[Operation]:
+def _narrowed(operation: Operation, names: Sequence[str]) -> Iterator[Operation]:
     groups = operation.parts.get("GROUPS", "").split()
     for group in groups if len(groups) > 1 else ():
         yield operation.having(GROUPS=" ".join(other for other in groups if other != group))
-    everybody = {number: number for number in range(1, len(names) + 1)}
+    unchanged = {number: number for number in range(1, len(names) + 1)}
     with suppress(ConfigError):  # it names members that the pool does not have
-        plain = renamed_operation(operation, names, everybody)
-        for gone in everybody:
-            less = renamed_operation(operation, names, {number: number for number in everybody if number != gone})
+        plain = renamed_operation(operation, names, unchanged)
+        for gone in unchanged:
+            less = renamed_operation(operation, names, {number: number for number in unchanged if number != gone})
             if less is not None and less != plain:
                 yield less
 
@@ -149,5 +147,5 @@ def _shorter_times(time: float) -> Iterator[float]:
     yield from dict.fromkeys(less for less in (0.0, half, float(int(time))) if less < time)
 
 
-def _with_step(scenario: Scenario, place: int, step: AnyStep) -> Scenario:
-    return replace(scenario, steps=(*scenario.steps[:place], step, *scenario.steps[place + 1 :]))
+def _with_step(scenario: Scenario, index: int, step: AnyStep) -> Scenario:
+    return replace(scenario, steps=(*scenario.steps[:index], step, *scenario.steps[index + 1 :]))

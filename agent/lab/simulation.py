@@ -3,14 +3,13 @@
 from collections import defaultdict
 from collections.abc import Sequence
 from contextlib import suppress
-from hashlib import blake2b
 from math import inf
 from random import Random
 from typing import Final, NamedTuple
 
-from moot.agent.history import Command, Ended, EventSent, History, Recorder, Sample, Waited, line_of
+from moot.agent.history import Command, Ended, EventSent, History, Recorder, Sample, Waited
 from moot.agent.lab.checkers import CHECKERS
-from moot.agent.lab.player import LOOK_INTERVAL, PEERS_MAX, Player
+from moot.agent.lab.player import POLL_INTERVAL, Player
 from moot.agent.lab.timeline import Timeline
 from moot.agent.lab.verdicts import Outcome, Verdict
 from moot.agent.scenario import Expect, Goal, Scenario, Wait
@@ -30,6 +29,8 @@ BOOT_SPREAD: Final = 1.0
 """Seconds within which all members start."""
 RETRY_JOIN: Final = 5.0
 """Seconds after which a member repeats a failed join, as agents do."""
+PEERS_MAX: Final = 3
+"""The number of members that a starting one joins, unless an operation names them."""
 STRANGER: Final = Address(bytes((10, 255, 255, 254)), 7946)
 """The source of a flood."""
 
@@ -74,39 +75,38 @@ class Result:
 
 
 def judge(scenario: Scenario, history: History) -> tuple[tuple[Expect, Verdict], ...]:
-    """Ask the scenario's checkers, and `reached` if it waited for a goal or its members never agreed."""
+    """Run the scenario's checkers, and `reached` if it waited for a goal or its members never agreed."""
     timeline = Timeline(history)
     expects = [expect for expect in scenario.expects if expect.on in ("", history.source)]
     waits = any(isinstance(step, Wait) for step in scenario.steps)
     failed = any(not waited.reached for waited in history.of(Waited))
     if (waits or failed) and all(expect.check != "reached" for expect in expects):
         expects.append(Expect(check="reached", bounds={}))
-    return tuple((expect, _ask(timeline, expect)) for expect in expects)
+    return tuple((expect, _check(timeline, expect)) for expect in expects)
 
 
-def _ask(timeline: Timeline, expect: Expect) -> Verdict:
+def _check(timeline: Timeline, expect: Expect) -> Verdict:
     return CHECKERS[expect.check](timeline, **{key.replace("-", "_"): bound for key, bound in expect.bounds.items()})
 
 
 def run(scenario: Scenario, seed: int = 0, *, wire: bool = False) -> Result:
     """Simulate a scenario and judge the run. With `wire`, messages travel as bytes; the history is the same."""
-    simulation = Simulation(scenario, seed, wire=wire)
-    history = simulation.play()
-    return Result(scenario, history, judge(scenario, history), simulation.digest())
+    history = Simulation(scenario, seed, wire=wire).play()
+    return Result(scenario, history, judge(scenario, history), history.digest())
 
 
 class _Command(NamedTuple):
-    """A command that a member carries out. Without `words` it is the join after its start, which it repeats."""
+    """A command that a member carries out. Without `operation` it is the join after its start, which it repeats."""
 
     host: Host
     ticket: Ticket
     began: float
-    words: str = ""
+    operation: str = ""
     targets: Sequence[str] = ()
 
 
 class Simulation:
-    """A cluster of simulated members on which a Player plays. Tests may change `cluster` before `play`."""
+    """A cluster of simulated members on which a Player plays."""
 
     def __init__(self, scenario: Scenario, seed: int = 0, *, wire: bool = False) -> None:
         spec = scenario.cluster
@@ -131,12 +131,12 @@ class Simulation:
         self.names = self.cluster.names
         self.cluster.listeners.append(self._listen)
         self._traffic = self.cluster.network.traffic = defaultdict(Traffic)
-        self._recorder = Recorder(self.history)
+        self._recorder = Recorder(self.history.add)
         self._commands: list[_Command] = []
         self.starts: list[tuple[float, str, Sequence[str]]] = []
-        """The members that are to start or to repeat their join: when, who, and whom they join."""
+        """Pending starts and join retries: time, member, peers."""
         self._rejected: list[str] = []
-        """Members whose name another one had, so that they end."""
+        """Members that must end because they lost a name conflict."""
         self._flooded: list[str] = []
         self._flood_rng = Random(f"{seed}/flood")
         self._next_forged = 0.0
@@ -165,14 +165,7 @@ class Simulation:
         self.history.add(Ended(self.now))
         return self.history
 
-    def digest(self) -> str:
-        """A hash over the history, all events, and how much was sent; the same for a seed in every process."""
-        total = blake2b(self.cluster.digest().encode(), digest_size=16)
-        for record in self.history.records:
-            total.update(line_of(record).encode())
-        return total.hexdigest()
-
-    # the driver's side
+    # the Driver protocol
 
     @property
     def now(self) -> float:
@@ -190,7 +183,7 @@ class Simulation:
     def pass_time(self, until: float) -> None:
         while True:
             often = self._commands or self.starts or self._flooded
-            step = min(until, self._next_sample, self.now + LOOK_INTERVAL if often else inf)
+            step = min(until, self._next_sample, self.now + POLL_INTERVAL if often else inf)
             self.cluster.run_for(max(0.0, step - self.now))
             self._start_due()
             for name in self._rejected:
@@ -217,11 +210,11 @@ class Simulation:
             self._record_faults()
             return
         names = select(parts["MEMBERS"], members) if "MEMBERS" in parts else []
-        for name in names:  # if one of them cannot do it, none does
+        for name in names:  # check all members before changing any
             if verb in ("kill", "leave", "stop", "join") and name not in cluster.hosts:
-                raise CommandError(f"{name} does not run")
+                raise CommandError(f"{name} is not running")
             if verb == "start" and name in cluster.hosts:
-                raise CommandError(f"{name} runs already")
+                raise CommandError(f"{name} is already running")
         if verb in PROCESS_VERBS:
             for name in names:
                 self._change_process(operation, name)
@@ -245,12 +238,12 @@ class Simulation:
         if verb == "kill":
             self._end(name, "killed")
         elif verb == "leave":
-            self._record_life(name, "leaving")
+            self._recorder.life(self.now, name, "leaving")
             self._begin(name, cluster.begin_leave(name), f"leave {name}")
         elif verb == "stop":
             if not is_stopped:
                 cluster.pause(name)
-                self._record_life(name, "stopped")
+                self._recorder.life(self.now, name, "stopped")
         elif verb == "cont":
             if is_stopped:
                 self._resume(name)
@@ -277,7 +270,7 @@ class Simulation:
         return [other for other in others if self._labels.get(other) == label][:PEERS_MAX]
 
     def _start(self, name: str, peers: Sequence[str]) -> None:
-        self._record_life(name, "started", str(self.cluster.addresses[name]))
+        self._recorder.life(self.now, name, "started", str(self.cluster.addresses[name]))
         self.cluster.start(name)
         if peers:
             self._join(name, peers)
@@ -287,12 +280,12 @@ class Simulation:
 
     def _resume(self, name: str) -> None:
         self.cluster.resume(name)
-        self._record_life(name, "continued")
+        self._recorder.life(self.now, name, "continued")
 
     def _end(self, name: str, how: str) -> None:
         self.cluster.conditions.paused.discard(name)
         self.cluster.crash(name)
-        self._record_life(name, how)
+        self._recorder.life(self.now, name, how)
 
     def _start_due(self) -> None:
         due = [start for start in self.starts if start[0] <= self.now]
@@ -330,8 +323,8 @@ class Simulation:
                     by, serf.sent_queries.key_operation(now, change, key_of(word) if word else b""), operation
                 )
 
-    def _begin(self, name: str, ticket: Ticket, words: str = "", targets: Sequence[str] = ()) -> None:
-        self._commands.append(_Command(self.cluster.hosts[name], ticket, self.now, words, targets))
+    def _begin(self, name: str, ticket: Ticket, operation: str = "", targets: Sequence[str] = ()) -> None:
+        self._commands.append(_Command(self.cluster.hosts[name], ticket, self.now, operation, targets))
 
     def _finish_commands(self) -> None:
         commands, self._commands = self._commands, []
@@ -340,9 +333,9 @@ class Simulation:
                 self._finish(command, command.host.ends[command.ticket])
             elif command.host.alive:
                 self._commands.append(command)
-            elif command.words:
+            elif command.operation:
                 self._record(
-                    command.words, command.host.name, command.began, "the agent ended before the command did"
+                    command.operation, command.host.name, command.began, "the agent ended before the command did"
                 )
 
     def _finish(self, command: _Command, end: Done) -> None:
@@ -358,10 +351,10 @@ class Simulation:
         else:
             answers = [answer for answer in self.cluster.events_of(QueryAnswered) if answer[0] >= command.began]
             result = f"{sum(asker == name and end.ticket == event.ticket for _, asker, event in answers)} answers"
-        if command.words.startswith("leave ") and command.host.alive:
+        if command.operation.startswith("leave ") and command.host.alive:
             self._end(name, "left")
-        if command.words:
-            self._record(command.words, name, command.began, error, result)
+        if command.operation:
+            self._record(command.operation, name, command.began, error, result)
         elif error and command.host.alive:
             self.starts.append((self.now + RETRY_JOIN, name, command.targets))
 
@@ -390,13 +383,10 @@ class Simulation:
             self._rejected.append(name)
 
     def _record(
-        self, words: str, agent: str = "", began: float | None = None, error: str = "", result: str = ""
+        self, operation: str, agent: str = "", began: float | None = None, error: str = "", result: str = ""
     ) -> None:
         seconds = 0.0 if began is None else self.now - began
-        self.history.add(Command(self.now, str(words), agent, seconds, error, result))
-
-    def _record_life(self, name: str, what: str, address: str = "") -> None:
-        self._recorder.life(self.now, name, what, name.partition(CLONE)[0], address)
+        self.history.add(Command(self.now, str(operation), agent, seconds, error, result))
 
     def _record_faults(self) -> None:
         floods = [f"flood {name}" for name in self._flooded]

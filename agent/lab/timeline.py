@@ -19,7 +19,7 @@ RUNNING: Final = ("alive", "suspect", "leaving")
 
 
 class Span(NamedTuple):
-    """A time in seconds since the run began. `ended` is `inf` for what lasts until the end of the run."""
+    """An interval in seconds since the run began. `ended` is `inf` if it lasts until the end of the run."""
 
     began: float
     ended: float
@@ -47,7 +47,7 @@ class Period:
     def __init__(self, began: float, ended: float, faults: Sequence[str], agents: Sequence[str]) -> None:
         self.began, self.ended = began, ended
         self.conditions = Conditions()
-        floods = [words for words in faults if not apply(self.conditions, Operation(words), agents)]
+        floods = [operation for operation in faults if not apply(self.conditions, Operation(operation), agents)]
         links = self.conditions.faults.values()
         self.has_cuts = bool(self.conditions.groups) or any(fault.loss == 1.0 for fault in links)
         self.affects_all = bool(floods or self.conditions.slow) or any(
@@ -78,14 +78,14 @@ class Timeline:
         self.end = max((record.at for record in history.records), default=0.0)
         self.changes = history.of(Seen)
         self.views: dict[tuple[str, str], list[Seen]] = {}
-        """What an observer saw of a subject, over all its lifetimes."""
+        """The changes of each view, by observer and subject, over all lifetimes of the observer."""
         self.lives: dict[str, list[Lifetime]] = {}
         self.stops: dict[str, list[Span]] = {}
         """When an agent's process was stopped."""
         self.faults: list[tuple[Span, str]] = []
-        """Faults in the order of their begin, each as an operation."""
+        """Faults in the order in which they began, each as an operation."""
         self.disturbances: list[float] = []
-        """When something happened that changes views, except for the first starts: those make the cluster."""
+        """The times of faults and operations that change views. The initial starts are not included."""
         self.refutations: dict[str, list[Refuted]] = {}
         self.accusations: dict[tuple[str, str], list[float]] = {}
         """When an agent called a member suspect or failed, or was named as the source of that."""
@@ -101,7 +101,7 @@ class Timeline:
         marks = sorted({at for span, _ in self.faults for at in span} | {-inf, inf})
         self._periods: list[Period] = []
         for began, ended in pairwise(marks):
-            active = [words for span, words in self.faults if span.began <= began < span.ended]
+            active = [operation for span, operation in self.faults if span.began <= began < span.ended]
             self._periods.append(Period(began, ended, active, agents))
 
     def _read(self, history: History) -> None:
@@ -118,11 +118,11 @@ class Timeline:
                     self._read_life(record)
                 case Refuted(agent=agent):
                     self.refutations.setdefault(agent, []).append(record)
-                case FaultBegan(at, words):
-                    active[words] = at
-                case FaultEnded(at, words) if words in active:
-                    self.faults.append((Span(active.pop(words), at), words))
-        self.faults += [(Span(began, inf), words) for words, began in active.items()]
+                case FaultBegan(at, operation):
+                    active[operation] = at
+                case FaultEnded(at, operation) if operation in active:
+                    self.faults.append((Span(active.pop(operation), at), operation))
+        self.faults += [(Span(began, inf), operation) for operation, began in active.items()]
         self.faults.sort(key=lambda fault: fault[0].began)
 
     def _read_life(self, record: Life) -> None:
@@ -146,8 +146,8 @@ class Timeline:
     def _find_disturbances(self, history: History) -> None:
         changes = [record for record in history.records if isinstance(record, Life | FaultBegan | FaultEnded)]
         commands = [(command.at - command.seconds, command.words) for command in history.of(Command)]
-        deeds = [change.at for change in changes if not isinstance(change, Life) or change.what != "started"]
-        first = min([*deeds, *(at for at, _ in commands)], default=inf)
+        non_starts = [change.at for change in changes if not isinstance(change, Life) or change.what != "started"]
+        first = min([*non_starts, *(at for at, _ in commands)], default=inf)
         times = {change.at for change in changes}
         times |= {at for at, words in commands if words.startswith(("join ", "force-leave ", "prune "))}
         self.disturbances = sorted(at for at in times if at >= first)
@@ -180,7 +180,7 @@ class Timeline:
     # views
 
     def view(self, observer: str, subject: str, at: float) -> Seen:
-        """What an observer knows of a subject."""
+        """An observer's view of a subject at that time."""
         views = self.views.get((observer, subject), [])
         place = bisect_right(views, at, key=attrgetter("at"))
         known = place and self.life_at(observer, at)
@@ -242,7 +242,9 @@ class Timeline:
         members = {running[agent] for agent in observers}
         subjects = ({subject for _, subject in self.views} - set(running.values())) | members
         views = {
-            subject: {each: self.status(each, subject, at).replace("suspect", "alive") for each in observers}
+            subject: {
+                observer: self.status(observer, subject, at).replace("suspect", "alive") for observer in observers
+            }
             for subject in subjects
         }
 

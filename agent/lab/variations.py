@@ -1,24 +1,28 @@
-"""Variations: from one scenario and a seed, another in which the same happens to other members, at other times."""
+"""Variations of a scenario: with renumbered or fewer members, shifted steps, and drawn random faults."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from itertools import pairwise
 from random import Random
-from typing import Final
+from typing import Final, TypeAlias
 
 from msgspec.structs import replace
 
 from moot.agent.lab.draws import draw
-from moot.agent.lab.rename import renamed
-from moot.agent.scenario import AnyStep, Chance, Scenario, Step, Wait
-from moot.gossip.faults.operations import Operation
-from moot.gossip.faults.selectors import select
+from moot.agent.scenario import AnyStep, Chance, Goal, Scenario, Step, Wait
+from moot.gossip.errors import ConfigError
+from moot.gossip.faults.latency import Matrix
+from moot.gossip.faults.operations import ARROW, SELECTORS, Operation
+from moot.gossip.faults.selectors import CLONE, numbered, select
 
 JITTER: Final = 0.25
 """A pause becomes longer or shorter by up to this share of it."""
-MOVE: Final = 0.2
+SHIFT: Final = 0.2
 """Seconds by which a step moves in any case: a gossip round of most profiles."""
 STORM: Final = 30.0
+"""Seconds of random faults before the first step."""
 STORM_EVERY: Final = 5.0
+Places: TypeAlias = Mapping[int, int]
+"""The new number of each member by its old one, from 1. Members without one are removed."""
 
 
 def varied(scenario: Scenario, seed: int, faults: tuple[str, ...] = ()) -> Scenario:
@@ -28,17 +32,17 @@ def varied(scenario: Scenario, seed: int, faults: tuple[str, ...] = ()) -> Scena
     """
     rng = Random(f"{seed}/schedule")
     numbers = range(1, scenario.cluster.size + 1)
-    found = renamed(scenario, dict(zip(numbers, rng.sample(numbers, len(numbers)), strict=True))) or scenario
-    steps: list[AnyStep] = [_moved(step, rng) for step in found.steps]
+    shuffled = renamed(scenario, dict(zip(numbers, rng.sample(numbers, len(numbers)), strict=True))) or scenario
+    steps: list[AnyStep] = [_shifted(step, rng) for step in shuffled.steps]
     if faults:
-        steps = _after_storm(found, steps, faults)
-    return drawn(replace(found, steps=tuple(steps)), seed)
+        steps = _after_storm(shuffled, steps, faults)
+    return drawn(replace(shuffled, steps=tuple(steps)), seed)
 
 
 def drawn(scenario: Scenario, seed: int, names: Sequence[str] = ()) -> Scenario:
     """The same scenario with the steps that the seed draws in place of random faults.
 
-    `names` are the members if they have other names than those of the scenario.
+    `names` replaces the scenario's member names.
     """
     steps: list[AnyStep] = []
     for step in scenario.steps:
@@ -46,9 +50,9 @@ def drawn(scenario: Scenario, seed: int, names: Sequence[str] = ()) -> Scenario:
     return replace(scenario, steps=tuple(steps))
 
 
-def _moved(step: AnyStep, rng: Random) -> AnyStep:
+def _shifted(step: AnyStep, rng: Random) -> AnyStep:
     pause = step.after if step.at is None else step.at
-    moved = round(pause * (1 + JITTER * (2 * rng.random() - 1)) + MOVE * rng.random(), 3)
+    moved = round(pause * (1 + JITTER * (2 * rng.random() - 1)) + SHIFT * rng.random(), 3)
     return replace(step, after=moved) if step.at is None else replace(step, at=moved)
 
 
@@ -72,3 +76,96 @@ def _drawn(chance: Chance, seed: int, names: Sequence[str]) -> list[AnyStep]:
     if chance.at is not None:
         first = replace(first, at=chance.at + steps[0].after, after=0.0)
     return [first, *(replace(step, after=pause) for step, pause in zip(steps[1:], pauses, strict=True))]
+
+
+def renamed(scenario: Scenario, places: Places) -> Scenario | None:
+    """The scenario with renumbered members, without steps that are about removed members only.
+
+    None if no members remain. Names that no member has stay as they are.
+    """
+    if not places:
+        return None
+    cluster = scenario.cluster
+    names = cluster.names
+    islands = [moved(island, names, places) for island in cluster.islands]
+    latency = cluster.latency
+    if isinstance(latency, Matrix):
+        latency = _moved_zones(latency, names, places)
+    labels = [label for label, island in zip(cluster.labels, islands, strict=False) if island]
+    smaller = replace(
+        cluster,
+        size=len(places),
+        serf=min(cluster.serf, len(places) - 1),
+        islands=tuple(island for island in islands if island),
+        labels=tuple(labels),
+        latency=latency,
+    )
+    steps = (renamed_step(step, names, places) for step in scenario.steps)
+    return replace(scenario, cluster=smaller, steps=tuple(step for step in steps if step is not None))
+
+
+def renamed_step(step: AnyStep, names: Sequence[str], places: Places) -> AnyStep | None:
+    """A step with renumbered members. None if it was about removed members only."""
+    if isinstance(step, Step):
+        operations = [renamed_operation(operation, names, places) for operation in step.do]
+        do = tuple(operation for operation in operations if operation is not None)
+        return replace(step, do=do) if do else None
+    if isinstance(step, Wait):
+        if not step.until.members:
+            return step
+        members = moved(step.until.members, names, places)
+        return replace(step, until=Goal(f"{members} {step.until.kind}")) if members else None
+    members = moved(step.members, names, places)
+    return replace(step, members=members) if members else None
+
+
+def renamed_operation(operation: Operation, names: Sequence[str], places: Places) -> Operation | None:
+    """An operation with renumbered members. None if it was about removed members only, apart from `via` and `by`."""
+    parts = {}
+    for part in SELECTORS:
+        if selector := operation.parts.get(part):
+            if part == "GROUPS":
+                groups = [moved(group, names, places) for group in selector.split()]
+                parts[part] = " ".join(filter(None, groups))
+            else:
+                ends = [end if ARROW.fullmatch(end) else moved(end, names, places) for end in ARROW.split(selector)]
+                parts[part] = "".join(ends) if all(ends) else ""
+            if not parts[part] and part not in ("VIA", "BY"):
+                return None
+    return operation.having(**parts)
+
+
+def moved(selector: str, names: Sequence[str], places: Places) -> str:
+    """A selector of the same members by their new numbers. Empty if all of them are removed."""
+    if CLONE in selector:
+        parts = selector.split(",")
+        others = ",".join(part for part in parts if CLONE not in part)
+        clones = [_moved_clone(part, names, places) for part in parts if CLONE in part]
+        return ",".join(filter(None, (moved(others, names, places) if others else "", *clones)))
+    if selector == "all":
+        return selector
+    try:
+        selected = select(selector, names)
+    except ConfigError:
+        return selector  # not a member of the initial cluster
+    return numbered(
+        sorted(places[number] for number, name in enumerate(names, 1) if name in selected and number in places)
+    )
+
+
+def _moved_clone(name: str, names: Sequence[str], places: Places) -> str:
+    """`moot-3~1` becomes `moot-5~1` if the third member is now the fifth. Empty if it is removed."""
+    member, clone, number = name.partition(CLONE)
+    bare = member.removeprefix("!")
+    if bare not in names:
+        return name
+    place = places.get(names.index(bare) + 1)
+    return f"{member.removesuffix(bare)}{names[place - 1]}{clone}{number}" if place else ""
+
+
+def _moved_zones(matrix: Matrix, names: Sequence[str], places: Places) -> Matrix:
+    """The zones of the members that remain."""
+    zones = [moved(zone, names, places) for zone in matrix.zones]
+    kept = [number for number, zone in enumerate(zones) if zone]
+    times = tuple(tuple(matrix.times[row][column] for column in kept) for row in kept)
+    return Matrix(tuple(zones[number] for number in kept), times, matrix.sigma)

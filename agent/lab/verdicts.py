@@ -2,11 +2,11 @@
 
 import enum
 from collections.abc import Sequence
-from dataclasses import field
 from math import isfinite
 
+from msgspec import Struct
+
 from moot.gossip.faults.amounts import seconds_text
-from moot.gossip.record import frozen
 
 EVIDENCE_MAX = 20
 
@@ -19,8 +19,7 @@ class Outcome(enum.Enum):
     UNKNOWN = "unknown"
 
 
-@frozen
-class Evidence:
+class Evidence(Struct, frozen=True):
     """An observation at some second of the run, and the members that it is about."""
 
     at: float
@@ -28,14 +27,13 @@ class Evidence:
     members: tuple[str, ...] = ()
 
 
-@frozen
-class Verdict:
-    """A summary, the first pieces of the evidence, and what was measured: seconds or counts, by name."""
+class Verdict(Struct, frozen=True):
+    """A summary, the first pieces of the evidence, and the measured seconds or counts, by name."""
 
     outcome: Outcome
     summary: str
     evidence: tuple[Evidence, ...] = ()
-    figures: dict[str, float] = field(default_factory=dict)
+    figures: dict[str, float] = {}
     evidence_count: int = 0
     """How many pieces of evidence there are."""
 
@@ -52,10 +50,10 @@ def unknown(summary: str, **figures: float) -> Verdict:
 
 def violated(summary: str, evidence: Sequence[Evidence], **figures: float) -> Verdict:
     """The verdict on a property that does not hold."""
-    first = tuple(sorted(evidence, key=lambda each: each.at)[:EVIDENCE_MAX])
+    first = tuple(sorted(evidence, key=lambda piece: piece.at)[:EVIDENCE_MAX])
     return Verdict(Outcome.VIOLATED, summary, first, figures, len(evidence))
 
 
 def took(seconds: float) -> str:
-    """A duration in words, to a millisecond."""
-    return seconds_text(round(seconds, 3)) if isfinite(seconds) else "for ever"
+    """A duration as text, rounded to a millisecond."""
+    return seconds_text(round(seconds, 3)) if isfinite(seconds) else "forever"

@@ -14,10 +14,10 @@ SECONDS_MAX = 10 * 365 * 24 * 3600.0
 
 def seconds(text: str) -> float:
     """`50ms`, `1.5s`, `2m`, `1h`, or seconds without a unit. Raises ConfigError."""
-    found = _AMOUNT.fullmatch(text)
-    if found is None or found[2] not in _DURATIONS:
-        raise ConfigError(f"{text!r} is no duration; write it like 50ms, 1.5s or 2m")
-    amount = float(found[1]) * _DURATIONS[found[2]]
+    match = _AMOUNT.fullmatch(text)
+    if match is None or match[2] not in _DURATIONS:
+        raise ConfigError(f"{text!r} is not a duration; write it like 50ms, 1.5s or 2m")
+    amount = float(match[1]) * _DURATIONS[match[2]]
     if amount > SECONDS_MAX:
         raise ConfigError(f"{text!r} is longer than ten years")
     return amount
@@ -43,25 +43,25 @@ else:
 def from_text(kind: type[Any], value: object) -> object:
     """The `dec_hook` with which msgspec reads `Seconds` and subclasses of `str`, such as operations."""
     if issubclass(kind, str) and not isinstance(value, str):
-        raise ConfigError("must be a text")
+        raise ConfigError("must be a string")
     return kind(value)
 
 
 def share(text: str) -> float:
     """`10%` or `0.1`: a part of 1. Raises ConfigError."""
-    found = _AMOUNT.fullmatch(text)
-    amount = float(found[1]) / (100.0 if found[2] else 1.0) if found and found[2] in ("", "%") else -1.0
+    match = _AMOUNT.fullmatch(text)
+    amount = float(match[1]) / (100.0 if match[2] else 1.0) if match and match[2] in ("", "%") else -1.0
     if not 0.0 <= amount <= 1.0:
-        raise ConfigError(f"{text!r} is no share; write it like 10% or 0.1")
+        raise ConfigError(f"{text!r} is not a share; write it like 10% or 0.1")
     return amount
 
 
 def rate(text: str) -> float:
     """`64KB/s` in bytes per second; a KB has 1000 bytes. Raises ConfigError."""
-    found = _AMOUNT.fullmatch(text)
-    if found is None or not float(found[1]) or found[2].upper() not in _RATES:
-        raise ConfigError(f"{text!r} is no rate; write it like 64KB/s")
-    return float(found[1]) * _RATES[found[2].upper()]
+    match = _AMOUNT.fullmatch(text)
+    if match is None or not float(match[1]) or match[2].upper() not in _RATES:
+        raise ConfigError(f"{text!r} is not a rate; write it like 64KB/s")
+    return float(match[1]) * _RATES[match[2].upper()]
 
 
 def seconds_text(amount: float) -> str:

@@ -22,7 +22,7 @@ Share: TypeAlias = Annotated[float, Meta(ge=0.0, le=1.0)]
 RESEND_FIRST = 0.2
 """Seconds until TCP sends a lost segment again; doubles each time."""
 RESENDS_MAX = 6
-"""A stream fails after so many losses in a row. That takes 12.6 s, longer than any stream timeout in a LAN."""
+"""A stream fails after this many losses in a row. That takes 12.6 s, longer than any stream timeout in a LAN."""
 RETRY_FIRST, RETRY_MAX = 0.2, 1.0
 """Seconds between attempts of a blocked stream; they double. The caller has a timeout."""
 BACKLOG_MAX = 1.0
@@ -97,7 +97,7 @@ class SkewedClock:
     def __init__(self) -> None:
         self._clock = TRUE_CLOCK
         self._anchor = 0.0
-        self._shown = 0.0
+        self._reading = 0.0
         """The time on the clock at the true time `_anchor`."""
         self._last = 0.0
 
@@ -105,7 +105,7 @@ class SkewedClock:
         """The time on the clock at the true time `now`, which never goes back."""
         if clock != self._clock:
             step = 0.0 if clock == TRUE_CLOCK else clock.offset - self._clock.offset
-            self._shown, self._clock, self._anchor = self._at(now) + step, clock, now
+            self._reading, self._clock, self._anchor = self._at(now) + step, clock, now
         self._last = max(self._last, self._at(now))
         return self._last
 
@@ -115,15 +115,15 @@ class SkewedClock:
         return max(0.0, (due - self._at(now)) / (1.0 + clock.drift))
 
     def _at(self, now: float) -> float:
-        return self._shown + (now - self._anchor) * (1.0 + self._clock.drift)
+        return self._reading + (now - self._anchor) * (1.0 + self._clock.drift)
 
 
 class Conditions(Struct, omit_defaults=True, forbid_unknown_fields=True, dict=True):
     """The faults of the network by label, at most one partition, and the faults of members.
 
     A paused member is a stopped process: it processes all messages and timers when it is resumed. A slow member
-    processes each message so many seconds late. A member with a full disk cannot write its snapshot. `latency` is no
-    fault, so `heal` and `clear` keep it. Only real sockets use it, because the simulator has its own.
+    processes each message after a delay. A member with a full disk cannot write its snapshot. `latency` is not
+    a fault, so `heal` and `clear` keep it. Only real sockets use it, because the simulator has its own.
     """
 
     faults: dict[str, Fault] = {}
@@ -147,10 +147,10 @@ class Conditions(Struct, omit_defaults=True, forbid_unknown_fields=True, dict=Tr
     @property
     def groups(self) -> list[list[str]]:
         """The groups of the partition, in its order."""
-        found: dict[int, list[str]] = {}
+        groups: dict[int, list[str]] = {}
         for name, number in self.sides.items():
-            found.setdefault(number, []).append(name)
-        return [sorted(found[number], key=natural) for number in sorted(found)]
+            groups.setdefault(number, []).append(name)
+        return [sorted(groups[number], key=natural) for number in sorted(groups)]
 
     def heal(self) -> None:
         """End the partition and all faults of the network, but not those of members."""

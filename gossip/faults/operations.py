@@ -86,7 +86,7 @@ _PATTERNS: Final = {
 def _pattern(verb: str) -> re.Pattern[str]:
     """The pattern of all operations with this verb, with a group for each part of its form."""
     form = f" {FORMS[verb]}".rstrip().replace(" [", "(?: ").replace("]", ")?")
-    return re.compile(verb + _PART.sub(lambda found: f"{found[1] or ''}({_PATTERNS.get(found[2], WORD)})", form))
+    return re.compile(verb + _PART.sub(lambda match: f"{match[1] or ''}({_PATTERNS.get(match[2], WORD)})", form))
 
 
 class Operation(str):
@@ -100,27 +100,27 @@ class Operation(str):
         self.verb = self.partition(" ")[0]
         if self.verb not in FORMS:
             raise ConfigError(f"there is no operation {self.verb!r}; there are {', '.join(sorted(FORMS))}")
-        found = _GRAMMAR[self.verb].fullmatch(self)
-        if found is None:
+        match = _GRAMMAR[self.verb].fullmatch(self)
+        if match is None:
             raise ConfigError(f"write it as: {self.verb} {FORMS[self.verb]}".strip())
-        self.parts = dict(zip(_PARTS[self.verb], found.groups(default=""), strict=True))
-        for part, words in self.parts.items():
-            if words and part in _CHECKS:
-                _CHECKS[part](words)
+        self.parts = dict(zip(_PARTS[self.verb], match.groups(default=""), strict=True))
+        for part, value in self.parts.items():
+            if value and part in _CHECKS:
+                _CHECKS[part](value)
         return self
 
     def having(self, **parts: str) -> "Operation":
         """The same operation with other texts for some parts. Empty ones are omitted."""
-        words = {**self.parts, **parts}
+        values = {**self.parts, **parts}
         form = _PARTS[self.verb].items()
-        return Operation(" ".join([self.verb, *(before + words[part] for part, before in form if words[part])]))
+        return Operation(" ".join([self.verb, *(before + values[part] for part, before in form if values[part])]))
 
     @property
     def undoing(self) -> "Operation | None":
         """The operation that ends this one, if it lasts."""
-        words = UNDOING.get(self.verb)
+        template = UNDOING.get(self.verb)
         parts = {**self.parts, "WAY": self.parts.get("WAY") or "all"}  # `heal loss` alone would heal every way
-        return None if words is None else Operation(words.format_map(parts))
+        return None if template is None else Operation(template.format_map(parts))
 
 
 def apply(conditions: Conditions, operation: Operation, names: Sequence[str]) -> bool:
@@ -157,17 +157,17 @@ def apply(conditions: Conditions, operation: Operation, names: Sequence[str]) ->
 
 def active(conditions: Conditions) -> list[str]:
     """The operations that cause all present faults."""
-    found = ["partition " + " ".join(map(",".join, conditions.groups))] if conditions.groups else []
+    operations = ["partition " + " ".join(map(",".join, conditions.groups))] if conditions.groups else []
     for label, fault in conditions.faults.items():
         effect = _effect_of(label.split()[0], fault)
-        found.append(f"{effect} {_way_of(fault) or 'all' * (effect == 'cut')}".strip())
-    found += [f"stop {name}" for name in sorted(conditions.paused)]
-    found += [f"slow {name} {seconds_text(late)}" for name, late in sorted(conditions.slow.items())]
+        operations.append(f"{effect} {_way_of(fault) or 'all' * (effect == 'cut')}".strip())
+    operations += [f"stop {name}" for name in sorted(conditions.paused)]
+    operations += [f"slow {name} {seconds_text(late)}" for name, late in sorted(conditions.slow.items())]
     for name, clock in sorted(conditions.clocks.items()):
         offset = f" {_signed(clock.offset, seconds_text)}" if clock.offset else ""
         drift = f" drift {_signed(clock.drift, share_text)}" if clock.drift else ""
-        found.append(f"clock {name}{offset}{drift}")
-    return found + [f"disk-full {name}" for name in sorted(conditions.disk_full)]
+        operations.append(f"clock {name}{offset}{drift}")
+    return operations + [f"disk-full {name}" for name in sorted(conditions.disk_full)]
 
 
 def _set(faulty: dict[str, T], names: Sequence[str], value: T, normal: T) -> None:
@@ -178,18 +178,18 @@ def _set(faulty: dict[str, T], names: Sequence[str], value: T, normal: T) -> Non
             faulty[name] = value
 
 
-def key_of(word: str) -> bytes:
-    """The key for a word, as in `key install second`. Files with words are readable and contain no secrets.
+def key_of(name: str) -> bytes:
+    """The key derived from a name, as in `key install second`. This keeps secrets out of scenario files.
 
     Base64 of 16, 24 or 32 bytes is used as the key itself.
     """
     try:
-        key = b64decode(word, validate=True)
+        key = b64decode(name, validate=True)
     except ValueError:
         key = b""
     if len(key) in (16, 24, 32):
         return key
-    return blake2b(word.encode(), digest_size=32, person=b"moot lab key").digest()
+    return blake2b(name.encode(), digest_size=32, person=b"moot lab key").digest()
 
 
 def _fault(operation: Operation, names: Sequence[str]) -> Fault:

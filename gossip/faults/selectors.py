@@ -7,7 +7,7 @@ from fnmatch import fnmatchcase
 from moot.gossip.errors import ConfigError
 
 CLONE = "~"
-"""The agent `moot-3~1` is a clone of `moot-3`: in the pool both claim the name `moot-3`."""
+"""The agent `moot-3~2` is a clone of `moot-3`: in the pool both claim the name `moot-3`."""
 _RANGE = re.compile(r"(\d{1,9})(?:-(\d{1,9}))?")
 _FORBIDDEN = re.compile(r"[\s<>→↔]")
 
@@ -25,11 +25,11 @@ def select(selector: str, names: Sequence[str]) -> list[str]:
     If all parts exclude members, all others are selected. Raises ConfigError if a part selects no member.
     """
     parts = check(selector).split(",")
-    found = {name for part in parts if part[0] != "!" for name in _members_of(part, names)}
+    selected = {name for part in parts if part[0] != "!" for name in _members_of(part, names)}
     if all(part[0] == "!" for part in parts):
-        found = set(names)
-    found.difference_update(name for part in parts if part[0] == "!" for name in _members_of(part[1:], names))
-    return [name for name in names if name in found]
+        selected = set(names)
+    selected.difference_update(name for part in parts if part[0] == "!" for name in _members_of(part[1:], names))
+    return [name for name in names if name in selected]
 
 
 def _members_of(part: str, names: Sequence[str]) -> Sequence[str]:
@@ -42,21 +42,21 @@ def _members_of(part: str, names: Sequence[str]) -> Sequence[str]:
         if not 1 <= first <= last <= len(names):
             raise ConfigError(f"there is no member {part}; they are numbered from 1 to {len(names)}")
         return names[first - 1 : last]
-    found = [name for name in names if fnmatchcase(name, part)]
-    if not found:
+    selected = [name for name in names if fnmatchcase(name, part)]
+    if not selected:
         raise ConfigError(f"there is no member {part}")
-    return found
+    return selected
 
 
 def select_one(selector: str, names: Sequence[str]) -> str:
     """The selected member, or the selector itself if it selects none. Raises ConfigError if it selects several."""
     try:
-        found = select(selector, names)
+        selected = select(selector, names)
     except ConfigError:
         return selector
-    if len(found) != 1:
-        raise ConfigError(f"{selector} must mean one member")
-    return found[0]
+    if len(selected) != 1:
+        raise ConfigError(f"{selector} must select exactly one member")
+    return selected[0]
 
 
 def numbered(numbers: Sequence[int]) -> str:

@@ -97,13 +97,13 @@ class SimCluster:
 
     # members
 
-    def boot_cold(self, *, seeds: int = 1, spread: float = 1.0) -> None:
-        """Start the first `seeds` members now, and the others within `spread` seconds. All join the first ones."""
+    def boot_cold(self, *, spread: float = 1.0) -> None:
+        """Start the first member now. The others start within `spread` seconds, and join it."""
         stagger = self.random("boot")
-        targets = self.names[:seeds]
-        for name in self.names:
-            when = 0.0 if name in targets else spread * stagger.random()
-            self.queue.after(when, self.start, name, [other for other in targets if other != name])
+        first, *others = self.names
+        self.queue.after(0.0, self.start, first)
+        for name in others:
+            self.queue.after(spread * stagger.random(), self.start, name, [first])
 
     def boot_converged(self) -> None:
         """Start all members now. Each knows all others. The history starts empty."""

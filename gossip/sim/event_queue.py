@@ -13,7 +13,7 @@ TICKS_PER_SECOND = 10_000
 
 
 class EventQueue:
-    """Makes calls in the order of time, and those of one tick in the order in which they were added.
+    """Runs calls in the order of time, and those of one tick in the order in which they were added.
 
     `now` is in seconds, from 0. Times are rounded up to the next tick of 0.1 ms, so that no call is early.
     """
@@ -21,13 +21,13 @@ class EventQueue:
     def __init__(self) -> None:
         self.now = 0.0
         self.event_count = 0
-        """The number of calls made so far."""
+        """The number of calls so far."""
         self._tick = 0
         self._slots: dict[int, list[tuple[Callable[..., object], tuple[Any, ...]]]] = {}
         self._ticks: list[int] = []
 
     def at(self, when: float, call: Callable[..., object], *args: object) -> None:
-        """Make a call at a time. If that is past, the call is made after those that are due now."""
+        """Schedule a call. If its time has passed, it runs after those that are due now."""
         tick = ceil(when * TICKS_PER_SECOND)
         if tick / TICKS_PER_SECOND < when:
             tick += 1  # the product was rounded down to the tick below
@@ -41,7 +41,7 @@ class EventQueue:
             slot.append((call, args))
 
     def after(self, delay: float, call: Callable[..., object], *args: object) -> None:
-        """Make a call `delay` seconds from now."""
+        """Schedule a call `delay` seconds from now."""
         self.at(self.now + delay, call, *args)
 
     def cancel(self, call: Callable[..., object]) -> list[tuple[Any, ...]]:
@@ -50,11 +50,11 @@ class EventQueue:
         for tick in sorted(self._slots):
             slot = self._slots[tick]
             cancelled += [args for pending, args in slot if pending == call]
-            slot[:] = [each for each in slot if each[0] != call]
+            slot[:] = [event for event in slot if event[0] != call]
         return cancelled
 
     def run_until(self, end: float) -> None:
-        """Make all calls that are due until `end`, also those that other calls add. Then `now` is `end`."""
+        """Run all calls that are due until `end`, also those that other calls add. Then `now` is `end`."""
         slots, ticks = self._slots, self._ticks
         last = int(end * TICKS_PER_SECOND)
         while ticks and ticks[0] <= last:

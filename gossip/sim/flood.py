@@ -18,7 +18,7 @@ GHOSTS: Final = 5
 
 
 def forged_claim(rng: Random, names: Sequence[str], source: Address) -> PacketMessage:
-    """A random message about one of these members, or about a ghost whose address is `source`."""
+    """A random message about one of these members, or about an invented member whose address is `source`."""
     name, sender = rng.choice(names), rng.choice(names)
     incarnation = rng.randrange(INCARNATIONS)
     ghost = Member(f"ghost-{rng.randrange(GHOSTS)}", source, 1 + incarnation, Status.ALIVE)

@@ -152,7 +152,7 @@ class Host:
     def catch_up(self) -> None:
         """Process the calls that waited while the process was stopped: first messages, then timers."""
         missed, self._missed = self._missed, []
-        for call, args in sorted(missed, key=lambda each: each[0] == self.core.on_timer):
+        for call, args in sorted(missed, key=lambda entry: entry[0] == self.core.on_timer):
             self.process(call, *args)
 
     def on_request(self, now: float, stream: RequestStream, message: StreamMessage) -> None:

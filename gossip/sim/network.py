@@ -97,7 +97,7 @@ class Network:
                 self.queue.after(crossing + delay, self._deliver_packet, source, to, messages)
         if self.trace is not None:
             delays = [crossing + delay for delay, spoiled in arrivals if not spoiled]
-            self._report(source, to, "udp", messages, delays, "spoiled" if arrivals else "lost")
+            self._report(source, to, "udp", messages, delays, "corrupted" if arrivals else "lost")
 
     def _deliver_packet(self, source: "Host", to: Address, messages: Sequence[PacketMessage]) -> None:
         target = self.hosts[to]
@@ -111,7 +111,7 @@ class Network:
         self._cross(self._name_at(to), source.name, source.process, source.core.on_refused, to, "packet")
 
     def _cross(self, source: str, to: str, call: Callable[..., None], *args: object, size: int = 0) -> None:
-        """Make a call for each copy of a packet that arrives."""
+        """Schedule a call for each copy of a packet that arrives."""
         crossing = self._latency.draw(self._rng, source, to)
         for delay, spoiled in self.conditions.packet(source, to, self._rng, size=size, now=self.queue.now):
             if not spoiled:
@@ -218,7 +218,7 @@ class Network:
 
     def _absence(self, to: Address) -> str:
         """The result of a message to an address without a running member."""
-        return "nobody there" if self._is_dark(to) else "refused"
+        return "host down" if self._is_dark(to) else "refused"
 
     def _name_at(self, to: Address) -> str:
         return self.hosts[to].name if to in self.hosts else str(to)

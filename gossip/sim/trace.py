@@ -9,7 +9,7 @@ from moot.gossip.serf.messages import SerfPushPull
 from moot.gossip.swim.messages import Ack, Alive, Dead, Message, PushPull, Suspect, User
 
 _HIDDEN: Final = ("source", "source_node", "filters", "flags", "relay_factor", "timeout_ns", "coalesce", "inner")
-"""Fields that are not shown."""
+"""Fields that traces omit."""
 
 
 @frozen
@@ -17,7 +17,7 @@ class Sent:
     """A packet, or one message of a stream, which was sent `at` that time.
 
     `to` is the member that has or last had the address, or else the address. `delays` are the times that its copies
-    take to arrive; if none does, `fate` is `lost`, `spoiled`, `reset`, `refused`, `unreadable` or `nobody there`.
+    take to arrive; if none does, `fate` is `lost`, `corrupted`, `reset`, `refused`, `unreadable` or `host down`.
     """
 
     at: float
@@ -47,12 +47,12 @@ def words(message: Message) -> str:
             clock = f", clock {state.ltime}" if isinstance(state, SerfPushPull) else ""
             return f"PushPull {len(members)} members{' to join' if join else ''}{clock}"
     content = message.body if isinstance(message, User) else message
-    found = [type(content).__name__]
+    parts = [type(content).__name__]
     for key in getattr(content, "__dataclass_fields__", ()):
         value = getattr(content, key)
         if key in _HIDDEN or value in ("", b"", None) or value is False:
             continue
         if isinstance(value, bytes):
             value = f"of {len(value)} bytes"
-        found.append(key if value is True else str(value) if key in ("node", "name", "seq") else f"{key} {value}")
-    return " ".join(found)
+        parts.append(key if value is True else str(value) if key in ("node", "name", "seq") else f"{key} {value}")
+    return " ".join(parts)

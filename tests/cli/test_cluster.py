@@ -17,9 +17,9 @@ import click
 import pytest
 from msgspec import convert
 
-from moot.agent.cluster.addresses import is_free
 from moot.agent.cluster.client import Cluster, find
 from moot.agent.cluster.directory import claim, clusters_directory, running_clusters
+from moot.agent.cluster.launch import is_free
 from moot.agent.cluster.model import ClusterAgent, ClusterConfig, ClusterStatus, Kind, State
 from moot.agent.commands.cluster_tables import majority, matrix, status_json, table
 from moot.agent.scenario import Step, load

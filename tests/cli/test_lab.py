@@ -12,6 +12,7 @@ from typing import NoReturn
 
 import pytest
 
+from moot.agent.cluster.client import Cluster
 from moot.agent.cluster.model import AGENTS_MAX, ClusterError
 from moot.agent.lab import library, search
 from moot.agent.lab import processes as lab
@@ -126,7 +127,7 @@ def test_a_run_that_could_not_be_made_is_in_its_report(tmp_path: Path, monkeypat
     def fails(*_: object, **__: object) -> NoReturn:
         raise ClusterError("no free addresses")
 
-    monkeypatch.setattr(lab, "run", fails)
+    monkeypatch.setattr(Cluster, "start", fails)
     printed = lab_prints(2, "run", "tcp-cut", "--report", str(tmp_path))
     assert "could not be run  tcp-cut (seed 1): no free addresses" in printed
     for file, words in (("junit.xml", 'errors="1"'), ("junit.xml", "no free"), ("index.html", "no free addresses")):

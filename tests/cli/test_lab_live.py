@@ -10,11 +10,10 @@ import pytest
 
 from moot.agent.cluster.client import find
 from moot.agent.cluster.directory import running_clusters
-from moot.agent.history import EventDelivered, KeyState, Life, Sample, Seen
+from moot.agent.history import EventDelivered, History, KeyState, Life, Sample, Seen
 from moot.agent.lab import library
 from moot.agent.lab import processes as lab
 from moot.agent.lab.library import history_of
-from moot.agent.lab.verdicts import Outcome
 from moot.agent.scenario import load
 from tests.cli.running import MOOT, PATIENCE, moot, running, until
 
@@ -93,10 +92,17 @@ until = "3 left"
 """
 
 
+def play(text: str, logs: Path) -> History:
+    """Play a scenario on real agents. Its verdicts must be as expected, and each agent must have a log."""
+    (run,) = lab.run_on_agents([lab.Task(load(text), 3)], 1, print, logs=logs)
+    assert run.result is not None, run.error
+    assert run.exit_code == 0, run.result.verdicts
+    assert [name for name, path in run.logs.items() if path.read_text()] == run.result.history.names
+    return run.result.history
+
+
 def test_all_operations_are_done_to_real_agents_and_recorded(tmp_path: Path) -> None:
-    found = lab.run(load(QUICK), 3, logs=tmp_path)
-    assert {it.check: verdict for it, verdict in found.result.verdicts if verdict.outcome is not Outcome.HOLDS} == {}
-    history = found.result.history
+    history = play(QUICK, tmp_path)
     lives = [(life.agent, life.what) for life in history.of(Life)]
     for life in (("moot-4", "killed"), ("moot-3", "stopped"), ("moot-3", "continued"), ("moot-2", "left")):
         assert life in lives
@@ -108,14 +114,11 @@ def test_all_operations_are_done_to_real_agents_and_recorded(tmp_path: Path) -> 
     assert any(sample.http > 0 for sample in history.of(Sample))
     assert any(sample.bytes > 0 for sample in history.of(Sample))
     assert [record.at for record in history.records] == sorted(record.at for record in history.records)
-    assert all(path.read_text() for path in found.logs.values())
     assert running_clusters() == []
 
 
-def test_real_serf_agents_are_observers_and_subjects_too(serf_binary: str) -> None:
-    result = lab.run(load(MIXED)).result
-    assert result.as_expected, result.verdicts
-    history = result.history
+def test_real_serf_agents_are_observers_and_subjects_too(serf_binary: str, tmp_path: Path) -> None:
+    history = play(MIXED, tmp_path)
     seen = {(each.observer, each.subject, each.status) for each in history.of(Seen)}
     assert {("moot-4", "moot-1", "failed"), ("moot-4", "moot-1", "left"), ("moot-2", "moot-3", "left")} <= seen
     assert {event.agent for event in history.of(EventDelivered)} >= {"moot-2", "moot-4"}
@@ -153,7 +156,7 @@ def test_no_agent_outlives_a_run(number: signal.Signals, tmp_path: Path) -> None
     file.write_text('name = "long"\nsettle = "300s"\n[cluster]\nsize = 2\n')
     child = subprocess.Popen([*MOOT, "lab", "run", str(file)], stderr=subprocess.PIPE, text=True)
     assert child.stderr is not None
-    while "looking on" not in child.stderr.readline():
+    while "observing" not in child.stderr.readline():
         assert child.poll() is None
     pids = [agent.pid for agent in find().status().agents]
     assert all(map(running, pids))

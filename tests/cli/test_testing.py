@@ -60,7 +60,7 @@ def test_agents_have_addresses_tags_and_logs(three: BlockingCluster) -> None:
 def test_what_does_not_happen_in_time_shows_the_views_and_faults(three: BlockingCluster) -> None:
     with pytest.raises(NotReached, match=r"`2 left`\n  moot-1: \{.*\}\n  moot-2: .*\n  moot-3: .*\n  faults: none"):
         three.until("2 left", within=0.2)
-    with pytest.raises(NotReached, match="what was wanted"):
+    with pytest.raises(NotReached, match="the condition"):
         three.until(lambda views: len(views) == 4, within=0.2)
     assert three.until("agreed") < 60
 

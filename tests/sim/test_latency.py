@@ -6,8 +6,8 @@ from statistics import median, quantiles
 import pytest
 from msgspec.structs import replace
 
-from moot.agent.lab.rename import renamed
 from moot.agent.lab.shrink import plainer_cluster
+from moot.agent.lab.variations import renamed
 from moot.agent.scenario import ClusterSpec, Scenario, dump, load
 from moot.gossip.errors import ConfigError
 from moot.gossip.faults.conditions import Arrival, Conditions, Fault

@@ -27,7 +27,7 @@ def test_a_scenario_has_its_verdicts_and_its_digest(name: str, seed: int) -> Non
     assert unexpected == {}
     assert result.verdicts
     recorded = json.loads(digests.FILE.read_text())
-    assert digests.digest(result.history) == recorded.get(f"{name} {seed}"), digests.__doc__
+    assert result.digest == recorded.get(f"{name} {seed}"), digests.__doc__
 
 
 def test_every_scenario_has_its_name_a_story_and_a_source_and_can_be_written() -> None:

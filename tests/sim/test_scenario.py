@@ -13,9 +13,7 @@ from moot.agent.history import (
     History,
     Life,
     Record,
-    Sample,
     Waited,
-    in_order,
     line_of,
     record_of,
 )
@@ -106,7 +104,7 @@ def test_a_scenario_is_read_and_written() -> None:
     [
         ('name = "whole"', "name = whole", "2: "),
         ('name = "whole"', "title = 1", "2: title: unknown"),
-        ('settle = "1m"', 'settle = "soon"', "7: settle: 'soon' is no duration"),
+        ('settle = "1m"', 'settle = "soon"', "7: settle: 'soon' is not a duration"),
         ("size = 6", "size = 0", "10: cluster.size: Expected `int` >= 1"),
         (
             'profile = "lan"',
@@ -119,12 +117,12 @@ def test_a_scenario_is_read_and_written() -> None:
             "event_bufer = 64",
             "18: cluster.settings.event_bufer: unknown; did you mean event_buff",
         ),
-        ('"loss 10%"]', '"loss 110%"]', "22: step.1.do.2: '110%' is no share"),
+        ('"loss 10%"]', '"loss 110%"]', "22: step.1.do.2: '110%' is not a share"),
         ('"loss 10%"]', '"loss 10% 9"]', "22: step.1.do: there is no member 9"),
         ('"loss 10%"]', '"start 2 via moot-7"]', "22: step.1.do: there is no member moot-7"),
-        ('at = "2s"', 'at = "2s"\nafter = 1', "22: step.1.after: must not be beside at"),
+        ('at = "2s"', 'at = "2s"\nafter = 1', "22: step.1.after: cannot be combined with at"),
         ('until = "3 failed"', "", "25: step.2: must have one of do, until and random"),
-        ('until = "3 failed"', 'until = "3 tired"', "27: step.2.until: '3 tired' is no goal"),
+        ('until = "3 failed"', 'until = "3 tired"', "27: step.2.until: '3 tired' is not a goal"),
         ('until = "3 failed"', 'until = "moot-3~2 alive"', "27: step.2.until: there is no member moot-3~2"),
         ('["kill", "cut"]', '["dance"]', "31: step.3.random: 'dance' cannot be drawn"),
         ('members = "2-4"', 'members = "2-7"', "34: step.3.members: there is no member 2-7"),
@@ -185,11 +183,6 @@ def test_a_history_of_real_agents_is_written_as_it_was_read() -> None:
 def test_an_invalid_history_is_refused_with_the_number_of_the_line(lines: list[str], number: int) -> None:
     with pytest.raises(ConfigError, match=f"line {number}"):
         load_history(lines)
-
-
-def test_records_of_several_agents_are_sorted_by_time() -> None:
-    one, two = [Sample(1, "a"), Sample(3, "a")], [Sample(2, "b"), Sample(3, "b")]
-    assert in_order([one, two]) == [one[0], two[0], one[1], two[1]]
 
 
 def test_a_seed_always_draws_the_same_faults() -> None:
@@ -261,8 +254,8 @@ def test_commands_have_a_result_or_an_error() -> None:
         "query load: 0 answers",
         "force-leave nobody by moot-1: done",
         "join 2 1: joined 1 of 1",
-        "stop 2: moot-2 does not run",
-        "start 1: moot-1 runs already",
+        "stop 2: moot-2 is not running",
+        "start 1: moot-1 is already running",
     ):
         assert line in lines
     assert any(line.startswith("kill 9: there is no member 9") for line in lines)

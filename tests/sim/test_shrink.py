@@ -7,10 +7,9 @@ from msgspec.structs import replace
 
 from moot.agent.lab import library
 from moot.agent.lab.finding import findings
-from moot.agent.lab.rename import moved, renamed
 from moot.agent.lab.shrink import Trial, plainer_cluster, smaller_trials
 from moot.agent.lab.simulation import run
-from moot.agent.lab.variations import drawn, varied
+from moot.agent.lab.variations import drawn, moved, renamed, varied
 from moot.agent.scenario import Chance, ClusterSpec, Expect, Goal, Scenario, Step, Wait, dump, load
 from moot.gossip.faults.operations import Operation
 from moot.gossip.faults.selectors import numbered, select

@@ -117,7 +117,7 @@ def traced(*, wire: bool = False) -> list[Sent]:
 
 def test_the_trace_has_each_message_and_what_became_of_it() -> None:
     trace = traced()
-    assert {"", "lost", "refused", "nobody there"} <= {sent.fate for sent in trace}
+    assert {"", "lost", "refused", "host down"} <= {sent.fate for sent in trace}
     assert all(bool(sent.delays) == (sent.fate == "") for sent in trace)
     assert any(len(sent.delays) == 2 and str(sent).endswith("2 copies)") for sent in trace)
     assert any(sent.protocol == "tcp" and str(sent).startswith("PushPull") for sent in trace)

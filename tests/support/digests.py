@@ -5,10 +5,8 @@ A change that must not alter behaviour leaves them as they are. After one that i
 """
 
 import json
-from hashlib import blake2b
 from pathlib import Path
 
-from moot.agent.history import History, Seen
 from moot.agent.lab import library
 from moot.agent.lab.simulation import run
 
@@ -16,17 +14,7 @@ FILE = Path(__file__).parents[1] / "fixtures" / "lab" / "digests.json"
 SEEDS = (1, 2, 3)
 
 
-def digest(history: History) -> str:
-    """A hash of every change of a member's view, with times in microseconds."""
-    seen = blake2b(digest_size=8)
-    for record in history.of(Seen):
-        seen.update(
-            f"{record.at:.6f} {record.observer} {record.subject} {record.status} {record.incarnation}\n".encode()
-        )
-    return seen.hexdigest()
-
-
 if __name__ == "__main__":
     runs = [(name, seed) for name in library.names() for seed in SEEDS]
-    found = {f"{name} {seed}": digest(run(library.scenario(name), seed).history) for name, seed in runs}
+    found = {f"{name} {seed}": run(library.scenario(name), seed).digest for name, seed in runs}
     FILE.write_text(json.dumps(found, indent=2) + "\n")
