@@ -1,4 +1,4 @@
-"""Joins of agents that run inside the test, which decides what host names stand for."""
+"""Joins of agents that run inside the test, with a scripted resolver."""
 
 import io
 import json
@@ -27,14 +27,16 @@ def own_signals() -> Iterator[None]:
         signal.signal(number, handler)
 
 
-class Inside:
+class InProcessAgent:
     """An agent that runs in the nursery. It tries to join the addresses `retry_join`."""
 
     def __init__(
         self, nursery: trio.Nursery, host: str, *retry_join: str, retry_interval: str = "200ms", retry_max: int = 0
     ) -> None:
         server = {"retry_join": list(retry_join), "retry_interval": retry_interval, "retry_max": retry_max}
-        settings = SETTINGS | {"name": host, "bind_addr": host} | {f"server.{key}": it for key, it in server.items()}
+        settings = (
+            SETTINGS | {"name": host, "bind_addr": host} | {f"server.{key}": value for key, value in server.items()}
+        )
         self._stream = io.StringIO()
         logs = Logs(level="info", as_json=True, stream=self._stream)
         self.agent = Agent(load(options=settings), logs, reread=lambda: load(options=settings))
@@ -49,12 +51,12 @@ class Inside:
         await until(lambda: len(self.lines(message)) >= count)
 
 
-async def all_see(*agents: Inside) -> None:
+async def all_see(*agents: InProcessAgent) -> None:
     """Wait until each of these has all of them in its list."""
     names = {agent.agent.settings.name for agent in agents}
     for agent in agents:
         await agent.wait_for("agent started")
-    await until(lambda: all(names <= {it.name for it in agent.agent.node.members()} for agent in agents))
+    await until(lambda: all(names <= {member.name for member in agent.agent.node.members()} for agent in agents))
 
 
 async def test_every_attempt_resolves_the_name_again_and_tries_all_its_addresses(nursery: trio.Nursery) -> None:
@@ -62,7 +64,7 @@ async def test_every_attempt_resolves_the_name_again_and_tries_all_its_addresses
     unused, used = net.host(), net.host()
     table = {"pool.example": [unused]}
     trio.socket.set_custom_hostname_resolver(ScriptedResolver(table))
-    first, second = Inside(nursery, used), Inside(nursery, net.host(), "pool.example")
+    first, second = InProcessAgent(nursery, used), InProcessAgent(nursery, net.host(), "pool.example")
     await second.wait_for("join failed, trying again", 2)
     assert {line["reason"] for line in second.lines("not joined")} == {
         f"Failed to join {unused}: dial tcp {unused}:4648: connect: connection refused"
@@ -80,7 +82,7 @@ async def test_the_pause_doubles_up_to_the_interval_and_a_hint_comes_once(
     nursery: trio.Nursery, autojump_clock: trio.testing.MockClock
 ) -> None:
     trio.socket.set_custom_hostname_resolver(ScriptedResolver({}))
-    alone = Inside(nursery, Net().host(), "pool.example", retry_interval="5s")
+    alone = InProcessAgent(nursery, Net().host(), "pool.example", retry_interval="5s")
     await until(lambda: len(alone.lines("join failed, trying again")) >= 6, within=60)
     pauses = [line["retry_in"] for line in alone.lines("join failed, trying again")]
     assert pauses[:6] == ["1s", "2s", "4s", "5s", "5s", "5s"]
@@ -90,10 +92,10 @@ async def test_the_pause_doubles_up_to_the_interval_and_a_hint_comes_once(
 async def test_retries_are_unlimited_if_the_agent_itself_is_listed(nursery: trio.Nursery) -> None:
     net = Net()
     hosts = [net.host(), net.host()]
-    first = Inside(nursery, hosts[0], *hosts, retry_max=1)
+    first = InProcessAgent(nursery, hosts[0], *hosts, retry_max=1)
     await first.wait_for("join failed, trying again", 3)
     assert not first.lines("join completed")
-    second = Inside(nursery, hosts[1])
+    second = InProcessAgent(nursery, hosts[1])
     await first.wait_for("join completed")
     await all_see(first, second)
 
@@ -112,9 +114,9 @@ async def test_failed_joins_do_not_count_while_there_is_a_live_peer(
     net = Net()
     own, table = net.host(), Table({"pool.example": [net.host()]})
     trio.socket.set_custom_hostname_resolver(ScriptedResolver(table))
-    first = Inside(nursery, own, "pool.example", retry_max=20)
+    first = InProcessAgent(nursery, own, "pool.example", retry_max=20)
     await first.wait_for("join failed, trying again")
-    await all_see(first, Inside(nursery, net.host(), own))
+    await all_see(first, InProcessAgent(nursery, net.host(), own))
     before = table.lookups
     await until(lambda: table.lookups > before + 22)
     assert not first.lines("max join retry exhausted, exiting")
@@ -123,11 +125,11 @@ async def test_failed_joins_do_not_count_while_there_is_a_live_peer(
 async def test_an_agent_that_lost_its_only_peer_joins_another_listed_address(nursery: trio.Nursery) -> None:
     net = Net()
     hosts = [net.host(), net.host()]
-    first, agent = Inside(nursery, hosts[0]), Inside(nursery, net.host(), *hosts)
+    first, agent = InProcessAgent(nursery, hosts[0]), InProcessAgent(nursery, net.host(), *hosts)
     await all_see(first, agent)
     first.agent.end(1)
     await agent.wait_for("member failed")
-    await all_see(agent, Inside(nursery, hosts[1]))
+    await all_see(agent, InProcessAgent(nursery, hosts[1]))
 
 
 async def test_parts_of_a_pool_that_started_during_a_partition_merge(
@@ -139,7 +141,7 @@ async def test_parts_of_a_pool_that_started_during_a_partition_merge(
     hosts = [net.host() for _ in range(3)]
     table = {"pool.example": hosts[:1]}
     trio.socket.set_custom_hostname_resolver(ScriptedResolver(table))
-    agents = [Inside(nursery, hosts[0]), Inside(nursery, hosts[1], "pool.example")]
+    agents = [InProcessAgent(nursery, hosts[0]), InProcessAgent(nursery, hosts[1], "pool.example")]
     await all_see(*agents)
     table["pool.example"] = [hosts[0], hosts[2]]
-    await all_see(*agents, Inside(nursery, hosts[2]))
+    await all_see(*agents, InProcessAgent(nursery, hosts[2]))

@@ -116,15 +116,15 @@ def test_scripts_do_not_inherit_secrets(tmp_path: Path, monkeypatch: pytest.Monk
 
 
 def test_a_join_at_start_needs_one_address_that_works() -> None:
-    nobody = ("--join", "127.0.0.1:9")
+    unreachable = ("--join", "127.0.0.1:9")
     with (
         launched("--node", "a") as first,
-        launched("--node", "b", *nobody, "--join", first.started["gossip"]) as second,
+        launched("--node", "b", *unreachable, "--join", first.started["gossip"]) as second,
     ):
         assert second.wait_for("not joined")["target"] == "127.0.0.1:9"
         assert second.wait_for("joined")["target"] == first.started["gossip"]
         assert agrees(second, "alive", 2)
-    refused = refused_start(*nobody, "--join", "no-such-host.invalid")
+    refused = refused_start(*unreachable, "--join", "no-such-host.invalid")
     assert (
         "could not join any address: Failed to join 127.0.0.1: dial tcp 127.0.0.1:9: connect: connection refused"
         in refused
@@ -206,8 +206,8 @@ def test_a_signal_during_the_join_at_start_ends_it_without_an_error() -> None:
         target = f"127.0.0.1:{silent.getsockname()[1]}"
         with launched("--join", target, ready=False) as agent:
             silent.settimeout(PATIENCE)
-            held, _ = silent.accept()
-            with held:
+            connection, _ = silent.accept()
+            with connection:
                 assert agent.signal(TERM) == 1
             assert "moot: " not in agent.text()
 
@@ -237,7 +237,7 @@ def test_a_killed_pool_forms_again_with_its_rotated_key(tmp_path: Path) -> None:
             agent.signal(signal.SIGKILL)
     with launched(*options("a"), *encrypt) as first, launched(*options("b")) as second:
         until(lambda: agrees(first, "alive", 2) and agrees(second, "alive", 2), "the pool after the restart")
-        assert [it["id"] for it in second.client.keys()["keys"]] == [key["id"]]
+        assert [entry["id"] for entry in second.client.keys()["keys"]] == [key["id"]]
         warning = f"the configured key {key_id(base64.b64decode(KEY))} is not used, because "
         assert warning in first.text()
         assert warning not in second.text()
@@ -245,7 +245,7 @@ def test_a_killed_pool_forms_again_with_its_rotated_key(tmp_path: Path) -> None:
 
 def address_of(agent: RunningAgent, name: str) -> str:
     """Where the agent sees a member."""
-    (member,) = [it for it in agent.client.members()["Members"] if it["Name"] == name]
+    (member,) = [member for member in agent.client.members()["Members"] if member["Name"] == name]
     return f"{member['Addr']}:{member['Port']}"
 
 

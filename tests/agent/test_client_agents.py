@@ -1,16 +1,15 @@
-"""Client mode with whole agents: servers and clients are processes, and communicate as in use."""
+"""Client mode with whole agents: servers and clients are processes."""
 
 import json
 import signal
 from collections.abc import Iterator, Mapping
-from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
 import pytest
 
 from moot.http.client import ApiError
-from tests.api.stage import PATIENCE, Agent, Place, Stage
+from tests.api.stage import PATIENCE, Agent, Place, Stage, staged
 from tests.cli.running import moot
 from tests.support.certificates import Authority
 from tests.support.launching import HTTP_PORT
@@ -21,8 +20,7 @@ pytestmark = pytest.mark.live
 @pytest.fixture(scope="module")
 def pool(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stage]:
     """s1 and s2 in global, e1 in eu, and the client c1 of s1."""
-    with ExitStack() as stack:
-        stage = Stage(Place(), tmp_path_factory.mktemp("agents"), stack)
+    with staged(tmp_path_factory.mktemp("agents")) as stage:
         for name, number, region in (("s1", 1, "global"), ("s2", 2, "global"), ("e1", 3, "eu")):
             stage.start(name, number, "--region", region)
         stage.join()
@@ -51,7 +49,7 @@ def test_requests_about_another_region_are_answered_by_its_servers(pool: Stage, 
     assert ask(agent, "/v1/status/peers", region="eu") == [eu]
     assert ask(agent, "/v1/regions", region="eu") == ["eu", "global"]
     members = agent.api.request("GET", "/v1/agent/members", [("region", "eu")])
-    assert {it["Name"] for it in json.loads(members)["Members"]} == {"s1.global", "s2.global", "e1.eu"}
+    assert {member["Name"] for member in json.loads(members)["Members"]} == {"s1.global", "s2.global", "e1.eu"}
     own = f"{pool.place.host(1)}:4647"
     assert ask(agent, "/v1/status/leader", region="global") == ask(agent, "/v1/status/leader") == own
     refusal = "No path to region" if asked == "s1" else "rpc error: No path to region"
@@ -83,8 +81,7 @@ def test_a_client_ends_gracefully(pool: Stage, by: str) -> None:
 
 
 def test_a_client_that_starts_first_finds_its_server_later(tmp_path: Path) -> None:
-    with ExitStack() as stack:
-        stage = Stage(Place(), tmp_path, stack)
+    with staged(tmp_path) as stage:
         client = stage.start("c1", 11, "--client", "--servers", stage.place.host(1))
         stage.wait(lambda: "no server responds" in client.log_text())
         assert json.loads(client.api.request("GET", "/v1/agent/servers")) == [f"{stage.place.host(1)}:4647"]
@@ -118,15 +115,12 @@ def test_commands_at_a_client_show_its_servers_view_or_name_the_agents_to_ask(po
 
 
 def test_new_certificates_of_rpc_are_used_on_both_sides_after_a_reload(tmp_path: Path) -> None:
-    with ExitStack() as stack:
-        stage = Stage(Place(), tmp_path, stack)
-        (tmp_path / "live").mkdir()
-        old, new = Authority(tmp_path, "old"), Authority(tmp_path, "new")
-        tls = put_in_place(tmp_path / "live", old)
+    with staged(tmp_path) as stage:
+        tls = renew_certificates(tmp_path)
         server = stage.start("s1", 1, settings={"tls": tls})
         client = stage.start("c1", 11, "--client", "--servers", server.host, settings={"tls": tls})
         plain = stage.start("c2", 12, "--client", "--servers", server.host)
-        put_in_place(tmp_path / "live", new)
+        renew_certificates(tmp_path)
         for reloaded in ([], [server, client]):
             for agent in reloaded:
                 agent.process.send_signal(signal.SIGHUP)
@@ -140,11 +134,8 @@ def has_reloaded(agent: Agent) -> bool:
     return "configuration reloaded" in agent.log_text()
 
 
-def put_in_place(folder: Path, authority: Authority) -> Mapping[str, object]:
-    """The block `tls`, its files those of this authority from now on."""
-    pair = authority.issue(f"member-{id(authority)}", names=["server.global.nomad"])
-    files = {"ca_file": authority.ca_file, "cert_file": pair.cert_file, "key_file": pair.key_file}
-    for key, path in files.items():
-        (folder / key).write_bytes(Path(path).read_bytes())
-    paths = {key: str(folder / key) for key in files}
-    return {"rpc": True, "verify_server_hostname": True, **paths}
+def renew_certificates(folder: Path) -> Mapping[str, object]:
+    """Overwrite the files in `folder` with those of a new authority. Returns the block `tls`."""
+    authority = Authority(folder)
+    pair = authority.issue("member", names=["server.global.nomad"])
+    return authority.block(pair, rpc=True, verify_server_hostname=True)

@@ -11,21 +11,21 @@ from moot.agent.nomad_rpc import NomadRpcClient, NomadRpcError
 from moot.gossip.serf.members import MemberStatus
 from moot.http.agent import ApiSettings
 from moot.http.agent_api import MembersResponse
-from tests.api.scripted import made, server_tags
-from tests.support.nomad import Server, serving_rpc
+from tests.api.live import Server, serving_rpc
+from tests.api.scripted import fake_member, server_tags
 from tests.support.pool import until
-from tests.support.rpc import HeardLog
+from tests.support.rpc import RecordingLog
 
 DEAD = "127.46.8.99:4647"
 
 
 def client(*configured: str) -> ClientMode:
     rpc = NomadRpcClient("global", is_server=False)
-    return ClientMode(configured, region="global", node_id="id", rpc=rpc, log=HeardLog())
+    return ClientMode(configured, region="global", node_id="id", rpc=rpc, log=RecordingLog())
 
 
 def join(*servers: Server) -> None:
-    """Let these servers see each other, and nobody else."""
+    """Let these servers see only each other."""
     members = [
         member for server in servers if (member := server.backend.fake.member(server.backend.identity.gossip_name))
     ]
@@ -35,36 +35,36 @@ def join(*servers: Server) -> None:
 
 
 async def test_the_list_follows_the_alive_servers_of_the_region() -> None:
-    async with serving_rpc("127.46.8.1") as one, serving_rpc("127.46.8.2", "s2") as two:
-        join(one, two)
-        port = two.rpc.address.port
-        one.backend.fake.table += [
-            made("e1.eu", "127.46.8.3", server_tags("eu")),
-            made("odd.global", "127.46.8.4", server_tags(rpc_addr="nonsense")),
-            made("other.global", "127.46.8.5", server_tags(port=str(port), rpc_addr="10.0.0.5")),
+    async with serving_rpc("127.46.8.1") as first, serving_rpc("127.46.8.2", "s2") as second:
+        join(first, second)
+        port = second.rpc.address.port
+        first.backend.fake.table += [
+            fake_member("e1.eu", "127.46.8.3", server_tags("eu")),
+            fake_member("odd.global", "127.46.8.4", server_tags(rpc_addr="nonsense")),
+            fake_member("other.global", "127.46.8.5", server_tags(port=str(port), rpc_addr="10.0.0.5")),
         ]
-        mode = client(one.address)
+        mode = client(first.address)
         assert await mode.refresh()
-        assert sorted(mode.servers) == sorted([f"10.0.0.5:{port}", one.address, two.address])
-        mode.servers[:] = [one.address]
-        one.backend.fake.set_status("s2.global", MemberStatus.FAILED)
+        assert sorted(mode.servers) == sorted([f"10.0.0.5:{port}", first.address, second.address])
+        mode.servers[:] = [first.address]
+        first.backend.fake.set_status("s2.global", MemberStatus.FAILED)
         assert await mode.refresh()
-        assert two.address not in mode.servers
+        assert second.address not in mode.servers
 
 
 async def test_an_agent_with_both_roles_follows_its_member_list_until_servers_are_set() -> None:
-    async with serving_rpc("127.46.8.1") as one, serving_rpc("127.46.8.2", "s2") as two:
-        join(one)
+    async with serving_rpc("127.46.8.1") as first, serving_rpc("127.46.8.2", "s2") as second:
+        join(first)
         mode = client()
-        mode.follow(one.backend.node)
-        assert mode.servers == [one.address]
-        join(one, two)
-        assert sorted(mode.servers) == [one.address, two.address]
+        mode.follow(first.backend.node)
+        assert mode.servers == [first.address]
+        join(first, second)
+        assert sorted(mode.servers) == [first.address, second.address]
         assert await mode.refresh()
-        assert not one.rpc.counters.requests + two.rpc.counters.requests
-        assert await mode.set_servers([two.address]) == []
-        join(one, two)
-        assert mode.servers == [two.address]
+        assert not first.rpc.counters.requests + second.rpc.counters.requests
+        assert await mode.set_servers([second.address]) == []
+        join(first, second)
+        assert mode.servers == [second.address]
 
 
 async def test_a_client_finds_the_servers_that_replaced_those_it_knew() -> None:
@@ -98,13 +98,13 @@ async def test_servers_send_their_members_only_for_the_access_token() -> None:
                 await rpc.call(server.address, "Status.Members", MembersResponse, token=token)
 
 
-async def test_servers_with_access_control_tell_a_client_their_addresses() -> None:
-    async with serving_rpc("127.46.8.1") as one, serving_rpc("127.46.8.2", "s2") as two:
-        join(one, two)
-        one.backend.api = ApiSettings(token="s3cret")
-        mode = client(one.address)
+async def test_servers_with_access_control_send_a_client_their_addresses() -> None:
+    async with serving_rpc("127.46.8.1") as first, serving_rpc("127.46.8.2", "s2") as second:
+        join(first, second)
+        first.backend.api = ApiSettings(token="s3cret")
+        mode = client(first.address)
         assert await mode.refresh()
-        assert sorted(mode.servers) == sorted([one.address, two.address])
+        assert sorted(mode.servers) == sorted([first.address, second.address])
 
 
 @pytest.mark.parametrize(
@@ -135,16 +135,16 @@ async def test_a_list_that_was_set_stays_for_a_while(monkeypatch: pytest.MonkeyP
     monkeypatch.setattr(client_mode, "REFRESH_MIN", 0.05)
     monkeypatch.setattr(client_mode, "REFRESH_MAX", 1.0)
     async with (
-        serving_rpc("127.46.8.1") as one,
-        serving_rpc("127.46.8.2", "s2") as two,
+        serving_rpc("127.46.8.1") as first,
+        serving_rpc("127.46.8.2", "s2") as second,
         trio.open_nursery() as nursery,
     ):
-        join(one, two)
-        mode = client(one.address)
+        join(first, second)
+        mode = client(first.address)
         nursery.start_soon(mode.run)
         await until(lambda: len(mode.servers) == 2)
-        assert await mode.set_servers([two.address]) == []
+        assert await mode.set_servers([second.address]) == []
         await trio.sleep(0.4)
-        assert mode.servers == [two.address]
+        assert mode.servers == [second.address]
         await until(lambda: len(mode.servers) == 2)
         nursery.cancel_scope.cancel()

@@ -80,7 +80,7 @@ def test_lists_and_blocks_of_names_add_up(tmp_path: Path) -> None:
     assert config.moot.tags == {"x": "1", "y": "2"}
 
 
-def test_hcl_toml_and_json_say_the_same(tmp_path: Path) -> None:
+def test_hcl_toml_and_json_are_equivalent(tmp_path: Path) -> None:
     hcl = """
         name = "a \\"b\\" $${c}"  # a comment
         ports { http = 0 }
@@ -159,7 +159,7 @@ def test_every_key_has_a_variable() -> None:
 
 
 @pytest.mark.parametrize(
-    ("tree", "words"),
+    ("tree", "message"),
     [
         ({"ports": 1}, "ports: must be a block"),
         ({"ports": {"http": 70000}}, "ports.http: must be a number from 0 to 65535"),
@@ -190,14 +190,14 @@ def test_every_key_has_a_variable() -> None:
         ([], "the file must contain an object"),
     ],
 )
-def test_an_error_names_the_file_the_key_and_what_is_allowed(tmp_path: Path, tree: object, words: str) -> None:
-    said = refused(tmp_path, tree)
-    assert said.startswith(f"{tmp_path}/0.json: {words}")
-    assert "c2VjcmV0" not in said
+def test_an_error_names_the_file_the_key_and_what_is_allowed(tmp_path: Path, tree: object, message: str) -> None:
+    output = refused(tmp_path, tree)
+    assert output.startswith(f"{tmp_path}/0.json: {message}")
+    assert "c2VjcmV0" not in output
 
 
 @pytest.mark.parametrize(
-    ("options", "words"),
+    ("options", "message"),
     [
         ({"server__enabled": False}, "Must specify either server, client or dev mode for the agent."),
         ({"client__enabled": True, "moot__pool": "serf"}, "Must specify either server, client or dev mode"),
@@ -209,13 +209,13 @@ def test_an_error_names_the_file_the_key_and_what_is_allowed(tmp_path: Path, tre
         ({"http_api_response_headers": {"Date": "x"}}, "http_api_response_headers: Date is set by the server itself"),
     ],
 )
-def test_settings_that_contradict_each_other_are_refused(options: dict[str, object], words: str) -> None:
-    with pytest.raises(ConfigError, match=words):
+def test_settings_that_contradict_each_other_are_refused(options: dict[str, object], message: str) -> None:
+    with pytest.raises(ConfigError, match=message):
         load(options={key.replace("__", "."): value for key, value in options.items()})
 
 
 @pytest.mark.parametrize(
-    ("suffix", "text", "words"),
+    ("suffix", "text", "message"),
     [
         ("json", "{", "Expecting property name"),
         ("json", '{"a":' * 10_000, "nested too deeply"),
@@ -226,11 +226,11 @@ def test_settings_that_contradict_each_other_are_refused(options: dict[str, obje
         ("hcl", " " * (BYTES_MAX + 1), "must have at most"),
     ],
 )
-def test_a_file_that_cannot_be_read_is_named(tmp_path: Path, suffix: str, text: str, words: str) -> None:
-    said = refused(tmp_path, text, suffix=suffix)
-    assert said.startswith(f"{tmp_path}/0.{suffix}: ")
-    assert words in said
-    assert "secret" not in said
+def test_a_file_that_cannot_be_read_is_named(tmp_path: Path, suffix: str, text: str, message: str) -> None:
+    output = refused(tmp_path, text, suffix=suffix)
+    assert output.startswith(f"{tmp_path}/0.{suffix}: ")
+    assert message in output
+    assert "secret" not in output
 
 
 def test_a_path_without_a_readable_file_is_an_error(tmp_path: Path) -> None:
@@ -361,15 +361,15 @@ def test_a_limit_of_zero_is_none() -> None:
 def test_an_agent_may_open_as_many_files_as_its_limits_need_if_the_system_allows(
     monkeypatch: pytest.MonkeyPatch, before: tuple[int, int], after: tuple[int, int], is_warned: bool
 ) -> None:
-    held = [before]
-    monkeypatch.setattr(resource, "getrlimit", lambda _: held[-1])
-    monkeypatch.setattr(resource, "setrlimit", lambda _, pair: held.append(pair))
+    limits = [before]
+    monkeypatch.setattr(resource, "getrlimit", lambda _: limits[-1])
+    monkeypatch.setattr(resource, "setrlimit", lambda _, pair: limits.append(pair))
     assert bool(raise_descriptors()) is is_warned
-    assert held[-1] == after
+    assert limits[-1] == after
 
 
 @pytest.mark.parametrize(
-    ("options", "words"),
+    ("options", "message"),
     [
         ({"bind_addr": "0.0.0.0"}, "the HTTP API on 0.0.0.0 has no access control"),
         ({"bind_addr": "0.0.0.0"}, "gossip on 0.0.0.0 is not encrypted"),
@@ -382,8 +382,8 @@ def test_an_agent_may_open_as_many_files_as_its_limits_need_if_the_system_allows
         ({"server.rejoin_after_leave": True}, "server.rejoin_after_leave has no effect without --data-dir"),
     ],
 )
-def test_probable_mistakes_are_warnings(options: dict[str, object], words: str) -> None:
-    assert any(warning.startswith(words) for warning in warnings(load(options=options)))
+def test_probable_mistakes_are_warnings(options: dict[str, object], message: str) -> None:
+    assert any(warning.startswith(message) for warning in warnings(load(options=options)))
     safe = {"server.encrypt": KEY, "moot.token": "x", "advertise.serf": "10.0.0.1", "bind_addr": "10.0.0.1"}
     assert warnings(load(options=safe)) == []
 
@@ -393,10 +393,10 @@ def test_probable_mistakes_are_warnings(options: dict[str, object], words: str) 
 
 def test_the_configuration_that_is_shown_can_be_loaded(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["config", "show", str(NOMAD / "both.json")]) == 0
-    shown = capsys.readouterr().out
-    (tmp_path / "again.json").write_text(shown)
+    printed = capsys.readouterr().out
+    (tmp_path / "again.json").write_text(printed)
     assert run(["config", "show", str(tmp_path)]) == 0
-    assert json.loads(capsys.readouterr().out) == json.loads(shown)
+    assert json.loads(capsys.readouterr().out) == json.loads(printed)
 
 
 def test_a_check_warns_and_fails_for_mistakes(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -404,14 +404,14 @@ def test_a_check_warns_and_fails_for_mistakes(tmp_path: Path, capsys: pytest.Cap
     file = tmp_path / "a.hcl"
     file.write_text(f'name = "a"\nserver {{ encrypt = "{KEY}" }}\nmoot {{ keyring_file = "{tmp_path}/keyring" }}')
     assert run(["config", "check", str(file)]) == 0
-    said = capsys.readouterr().out
-    assert f"is not used, because {tmp_path}/keyring has" in said
-    assert said.endswith("a would start as a server\n")
+    output = capsys.readouterr().out
+    assert f"is not used, because {tmp_path}/keyring has" in output
+    assert output.endswith("a would start as a server\n")
     file.write_text("tls { http = true }")
     assert run(["config", "check", str(file)]) == 1
     assert "tls.http needs tls.cert_file and tls.key_file" in capsys.readouterr().err
 
 
 def test_the_grammar_of_hcl_is_loaded_for_hcl_only() -> None:
-    code = "import sys, moot.agent.config.files as it; it.load(); sys.exit('lark' in sys.modules)"
+    code = "import sys, moot.agent.config.files as files; files.load(); sys.exit('lark' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0

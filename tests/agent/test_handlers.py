@@ -1,4 +1,4 @@
-"""Event handlers: what scripts receive, what becomes of their output, and that none of them delays the agent."""
+"""Event handlers: the input and output of scripts, and their limits."""
 
 import io
 import json
@@ -26,27 +26,23 @@ from moot.agent.event_handlers import (
 )
 from moot.agent.logs import Logs
 from moot.gossip.config import LOCAL
-from moot.gossip.counters import Counters
 from moot.gossip.errors import CommandError, ConfigError
-from moot.gossip.net.event_feed import EventFeed, NodeEvent
+from moot.gossip.net.event_feed import NodeEvent
 from moot.gossip.net.node import Node, NodeSettings
-from moot.gossip.record import Address
 from moot.gossip.serf.events import (
     Coalescer,
     MemberChange,
     MemberEvent,
     MemberEvents,
-    QueryReceived,
-    UserEventReceived,
 )
-from moot.gossip.serf.members import MemberStatus, SerfMember, encode_tags
-from moot.gossip.serf.messages import Query, UserEvent
-from moot.gossip.swim.members import Member, Status
+from moot.gossip.serf.members import SerfMember
+from moot.gossip.serf.messages import Query
 from tests.cli.running import MOOT, PATIENCE, agrees, launched, running
 from tests.cli.running import until as wait_until
 from tests.support.launching import Net
 from tests.support.pool import until
 from tests.support.processes import agents
+from tests.support.rpc import query_event, serf_member, user_event
 
 SOON = 20.0
 """Seconds within which a script surely runs."""
@@ -55,17 +51,7 @@ WAIT = "while [ ! -e $D/go ]; do sleep 0.02; done"
 
 
 def member(name: str, tags: Mapping[str, str] | None = None) -> SerfMember:
-    record = Member(name, Address.parse("10.0.0.7", 7946), 1, Status.ALIVE, encode_tags(tags or {}))
-    return SerfMember(record, MemberStatus.ALIVE)
-
-
-def happened(name: str, data: bytes = b"", ltime: int = 5) -> UserEventReceived:
-    return UserEventReceived(UserEvent(ltime, name, data))
-
-
-def asked(name: str, data: bytes = b"", ltime: int = 6) -> QueryReceived:
-    query = Query(ltime, 7, Address.parse("127.0.0.1", 7946), "a", (), 0, 0, 10**9, name, data)
-    return QueryReceived(query, deadline=1.0)
+    return serf_member(name, bytes((10, 0, 0, 7)), tags=tags)
 
 
 # ---- settings
@@ -116,9 +102,9 @@ def test_a_handler_that_cannot_work_is_refused(spec: str, fault: str) -> None:
             rb"a\nb\t1" + b"\t10.0.0.7\t" + rb"x\ty" + b"\t" + rb"k\n=v\nw,role=x\ty" + b"\n",
         ),
         (MemberEvents(MemberChange.JOIN, (member("a\udcff"),)), b"a\xff\t10.0.0.7\t\t\n"),
-        (happened("e"), b""),
-        (asked("q", b"x"), b"x\n"),
-        (happened("e", b"a\0b\nc\n"), b"a\0b\nc\n"),
+        (user_event("e"), b""),
+        (query_event("q", b"x"), b"x\n"),
+        (user_event("e", b"a\0b\nc\n"), b"a\0b\nc\n"),
     ],
     ids=["members", "separators in names", "name that is not UTF-8", "empty", "newline added", "newline kept"],
 )
@@ -140,13 +126,13 @@ def test_the_environment_describes_the_event_and_the_local_member(monkeypatch: p
 
     tags = {"role": "web", "a-b.c": "1", "é": "2", "straße": "3"}
     own = {"SELF_ROLE": "web", "TAG_ROLE": "web", "TAG_A_B_C": "1", "TAG__": "2", "TAG_STRA_E": "3"}
-    assert variables(happened("a\0b", ltime=12), tags) == own | {
+    assert variables(user_event("a\0b", ltime=12), tags) == own | {
         "EVENT": "user",
         "USER_EVENT": r"a\0b",
         "USER_LTIME": "12",
     }
     query = {"SELF_ROLE": "", "EVENT": "query", "QUERY_NAME": "load", "QUERY_LTIME": "3"}
-    assert variables(asked("load", ltime=3), {}) == query
+    assert variables(query_event("load", ltime=3), {}) == query
     failed = MemberEvents(MemberChange.FAILED, (member("a"),))
     assert variables(failed, {}) == {"SELF_ROLE": "", "EVENT": "member-failed"}
 
@@ -154,17 +140,15 @@ def test_the_environment_describes_the_event_and_the_local_member(monkeypatch: p
 # ---- running scripts
 
 
-class Desk:
+class Harness:
     """Running handlers of a node that receives what the test publishes. Scripts have a folder of their own, `$D`."""
 
     def __init__(self, nursery: trio.Nursery, folder: Path) -> None:
         self.folder = folder
         self.nursery = nursery
-        self.feed = EventFeed(Counters())
         self.stream = io.StringIO()
         self._log = Logs(level="debug", as_json=False, stream=self.stream).logger("handlers")
         self.delivery = Delivery(Coalescer(0, 0), self._log)
-        self.feed.listeners.append(self.delivery.publish)
         self.settings = NodeSettings(name="me")
         self.tags = {"role": "web"}
         self.responses: list[tuple[str, bytes]] = []
@@ -188,7 +172,7 @@ class Desk:
 
     def publish(self, *events: NodeEvent) -> None:
         for event in events:
-            self.feed.publish(event)
+            self.delivery.publish(event)
 
     async def settle(self) -> None:
         await wait_all_tasks_blocked()
@@ -210,65 +194,65 @@ class Desk:
 
 
 @pytest.fixture
-async def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Desk]:
+async def harness(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Harness]:
     monkeypatch.setenv("D", str(tmp_path))
     async with trio.open_nursery() as nursery:
-        yield Desk(nursery, tmp_path)
+        yield Harness(nursery, tmp_path)
         nursery.cancel_scope.cancel()
 
 
-async def test_a_script_gets_environment_and_payload_with_the_tags_of_now(desk: Desk) -> None:
-    await desk.start(
+async def test_a_script_gets_environment_and_payload_with_the_current_tags(harness: Harness) -> None:
+    await harness.start(
         'user:deploy=echo "$SERF_EVENT $SERF_USER_EVENT $SERF_SELF_NAME $SERF_TAG_ROLE" >>$D/out; cat >>$D/out'
     )
-    await desk.handle(happened("deploy", b"v2"), happened("other"))
-    desk.tags = {"role": "db"}
-    await desk.handle(happened("deploy", b"v3"))
-    assert desk.read("out") == "user deploy me web\nv2\nuser deploy me db\nv3\n"
+    await harness.handle(user_event("deploy", b"v2"), user_event("other"))
+    harness.tags = {"role": "db"}
+    await harness.handle(user_event("deploy", b"v3"))
+    assert harness.read("out") == "user deploy me web\nv2\nuser deploy me db\nv3\n"
 
 
-async def test_no_shell_reads_what_peers_send(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.chdir(desk.folder)
+async def test_no_shell_reads_what_peers_send(harness: Harness, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(harness.folder)
     evil = "$(touch pwned);`touch pwned`\n;touch pwned\0&"
-    await desk.start('user=printf "%s|" "$SERF_USER_EVENT" >$D/out; cat >>$D/out', "member-join=cat >$D/joined")
+    await harness.start('user=printf "%s|" "$SERF_USER_EVENT" >$D/out; cat >>$D/out', "member-join=cat >$D/joined")
     joined = MemberEvent(MemberChange.JOIN, member(evil, {"role": evil}))
-    await desk.handle(happened(evil, evil.encode()), joined)
-    assert not (desk.folder / "pwned").exists()
-    assert desk.read("out") == evil.replace("\0", r"\0") + "|" + evil + "\n"
-    assert desk.read("joined").count(evil.replace("\n", r"\n")) == 3
+    await harness.handle(user_event(evil, evil.encode()), joined)
+    assert not (harness.folder / "pwned").exists()
+    assert harness.read("out") == evil.replace("\0", r"\0") + "|" + evil + "\n"
+    assert harness.read("joined").count(evil.replace("\n", r"\n")) == 3
 
 
-async def test_each_handler_runs_once_per_event_in_order(desk: Desk) -> None:
+async def test_each_handler_runs_once_per_event_in_order(harness: Harness) -> None:
     same = 'echo "$SERF_USER_EVENT" >>$D/'
-    await desk.start(f"{same}one", f"user,user:e1=sleep 0.01; {same}two", *[f"{same}three"] * 2)
-    desk.handlers.replace(desk.handlers.handlers)
+    await harness.start(f"{same}one", f"user,user:e1=sleep 0.01; {same}two", *[f"{same}three"] * 2)
+    harness.handlers.replace(harness.handlers.handlers)
     names = [f"e{number}\n" for number in range(10)]
-    await desk.handle(*(happened(name.strip()) for name in names))
-    assert desk.read("one") == desk.read("two") == "".join(names)
-    assert sorted(desk.read("three").split()) == sorted("".join(names * 2).split())
+    await harness.handle(*(user_event(name.strip()) for name in names))
+    assert harness.read("one") == harness.read("two") == "".join(names)
+    assert sorted(harness.read("three").split()) == sorted("".join(names * 2).split())
 
 
-async def test_a_slow_handler_delays_no_other_and_is_reported(desk: Desk) -> None:
-    await desk.start("user:a=sleep 600", "user:b=echo ran >$D/out")
-    desk.publish(happened("a"), happened("b"))
-    await until(lambda: desk.read("out") == "ran\n")
-    await until(lambda: desk.logged('[WARN]  handlers: event handler is slow: script="sleep 600" on=user:a'))
+async def test_a_slow_handler_delays_no_other_and_is_reported(harness: Harness) -> None:
+    await harness.start("user:a=sleep 600", "user:b=echo ran >$D/out")
+    harness.publish(user_event("a"), user_event("b"))
+    await until(lambda: harness.read("out") == "ran\n")
+    await until(lambda: harness.logged('[WARN]  handlers: event handler is slow: script="sleep 600" on=user:a'))
 
 
-async def test_only_so_many_scripts_run_at_once(desk: Desk) -> None:
-    await desk.start(*(f"*=echo x >>$D/out; {WAIT} #{number}" for number in range(RUNNING_MAX + 2)))
-    desk.publish(happened("a"))
-    await until(lambda: desk.read("out") == "x\n" * RUNNING_MAX)
-    (desk.folder / "go").touch()
-    await desk.settle()
-    assert desk.read("out") == "x\n" * (RUNNING_MAX + 2)
+async def test_the_number_of_running_scripts_is_limited(harness: Harness) -> None:
+    await harness.start(*(f"*=echo x >>$D/out; {WAIT} #{number}" for number in range(RUNNING_MAX + 2)))
+    harness.publish(user_event("a"))
+    await until(lambda: harness.read("out") == "x\n" * RUNNING_MAX)
+    (harness.folder / "go").touch()
+    await harness.settle()
+    assert harness.read("out") == "x\n" * (RUNNING_MAX + 2)
 
 
-async def test_events_that_a_script_ignores_or_the_system_refuses_stop_no_later_one(desk: Desk) -> None:
-    await desk.start('echo "${#SERF_USER_EVENT}" >>$D/out')
-    await desk.handle(happened("a", b"x" * 10_000_000), happened("x" * 1_000_000), happened("y"))
-    assert desk.logged("[ERROR] handlers: event handler cannot be run")
-    assert desk.read("out") == "1\n1\n"
+async def test_events_that_a_script_ignores_or_the_system_refuses_stop_no_later_one(harness: Harness) -> None:
+    await harness.start('echo "${#SERF_USER_EVENT}" >>$D/out')
+    await harness.handle(user_event("a", b"x" * 10_000_000), user_event("x" * 1_000_000), user_event("y"))
+    assert harness.logged("[ERROR] handlers: event handler cannot be run")
+    assert harness.read("out") == "1\n1\n"
 
 
 @pytest.mark.parametrize(
@@ -286,69 +270,69 @@ async def test_events_that_a_script_ignores_or_the_system_refuses_stop_no_later_
     ids=["output", "silent", "failed", "killed", "too slow", "child writes later", "long", "refused"],
 )
 async def test_a_query_is_answered_with_the_output_of_a_script_that_succeeds(
-    desk: Desk, monkeypatch: pytest.MonkeyPatch, script: str, responses: list[bytes], logged: str
+    harness: Harness, monkeypatch: pytest.MonkeyPatch, script: str, responses: list[bytes], logged: str
 ) -> None:
     monkeypatch.setattr("moot.agent.event_handlers.LATE_OUTPUT", SOON)
-    await desk.start(f"query:load={script}", limit=2.0 if "trap" in script else SOON)
-    await desk.handle(asked("load", b"pay"), asked("other"))
-    assert desk.responses == [("load", response) for response in responses]
-    assert desk.logged(logged)
+    await harness.start(f"query:load={script}", limit=2.0 if "trap" in script else SOON)
+    await harness.handle(query_event("load", b"pay"), query_event("other"))
+    assert harness.responses == [("load", response) for response in responses]
+    assert harness.logged(logged)
 
 
-async def test_endless_output_costs_little_time_and_is_ended(desk: Desk) -> None:
-    await desk.start("yes", limit=1.0)
-    desk.publish(happened("a"))
+async def test_endless_output_costs_little_time_and_is_ended(harness: Harness) -> None:
+    await harness.start("yes", limit=1.0)
+    harness.publish(user_event("a"))
     begun = time.process_time()
-    await desk.settle()
-    assert desk.logged("event handler took too long")
+    await harness.settle()
+    assert harness.logged("event handler took too long")
     assert time.process_time() - begun < 0.7  # 0.1; all of it without a pause between reads
 
 
-async def test_a_script_that_takes_too_long_is_ended_with_all_its_processes(desk: Desk) -> None:
+async def test_a_script_that_takes_too_long_is_ended_with_all_its_processes(harness: Harness) -> None:
     stubborn = "trap '' TERM; echo $$ >>$D/pids; while :; do sleep 0.05; done"
-    await desk.start(f"({stubborn}) & sleep 600 & echo $! >>$D/pids; {stubborn}", limit=5.0)
-    await desk.handle(happened("a"))
-    pids = desk.pids(3)
+    await harness.start(f"({stubborn}) & sleep 600 & echo $! >>$D/pids; {stubborn}", limit=5.0)
+    await harness.handle(user_event("a"))
+    pids = harness.pids(3)
     assert pids
     await until(lambda: not any(map(running, pids)))
 
 
-async def test_a_daemon_that_keeps_the_pipe_does_not_delay_the_agent_and_lives_on(desk: Desk) -> None:
-    await desk.start("query:load=sleep 600 & echo $! >$D/pids; echo answer")
+async def test_a_daemon_that_keeps_the_pipe_does_not_delay_the_agent_and_lives_on(harness: Harness) -> None:
+    await harness.start("query:load=sleep 600 & echo $! >$D/pids; echo answer")
     begun = time.monotonic()
-    await desk.handle(asked("load"))
+    await harness.handle(query_event("load"))
     assert time.monotonic() - begun < SOON / 2
-    assert desk.responses == [("load", b"answer\n")]
-    (pid,) = desk.pids(1)
+    assert harness.responses == [("load", b"answer\n")]
+    (pid,) = harness.pids(1)
     assert running(pid)
     os.kill(pid, 9)
 
 
-async def test_a_script_has_a_session_of_its_own_and_none_of_the_agents_files(desk: Desk) -> None:
-    listing = "import os; print(os.getpid() == os.getsid(0), sorted(os.listdir('/proc/self/fd'))[:3])"
-    held = os.open(os.devnull, os.O_RDONLY)
-    os.set_inheritable(held, True)
-    await desk.start(f"query:load=exec {shlex.quote(sys.executable)} -c {shlex.quote(listing)}; true")
-    await desk.handle(asked("load"))
-    os.close(held)
-    assert desk.responses[0][1].startswith(b"True ['0', '1', '2'")
+async def test_a_script_has_a_session_of_its_own_and_none_of_the_agents_files(harness: Harness) -> None:
+    listing = "import os; print(os.getpid() == os.getsid(0), sorted(os.listdir('/proc/self/fd')))"
+    descriptor = os.open(os.devnull, os.O_RDONLY)
+    os.set_inheritable(descriptor, True)
+    await harness.start(f"query:load=exec {shlex.quote(sys.executable)} -c {shlex.quote(listing)}; true")
+    await harness.handle(query_event("load"))
+    os.close(descriptor)
+    assert harness.responses[0][1] == b"True ['0', '1', '2', '3']\n"  # 3 is the listing itself
 
 
 # ---- replacing and ending
 
 
-async def test_handlers_that_are_not_replaced_keep_their_queue(desk: Desk) -> None:
+async def test_handlers_that_are_not_replaced_keep_their_queue(harness: Harness) -> None:
     stays = f"user:a=echo stays >>$D/begun; {WAIT}; echo stays >>$D/out"
     goes = f"user:a=echo goes >>$D/begun; {WAIT}; echo goes >>$D/out2"
-    await desk.start(stays, goes)
-    desk.publish(happened("a"), happened("a"))
-    await until(lambda: sorted(desk.read("begun").split()) == ["goes", "stays"])
-    desk.handlers.replace([parse_handler(stays), parse_handler("user:b=echo new >>$D/out3")])
-    desk.publish(happened("b"))
-    (desk.folder / "go").touch()
-    await desk.settle()
-    assert (desk.read("out"), desk.read("out3")) == ("stays\nstays\n", "new\n")
-    await until(lambda: desk.read("out2") == "goes\n")  # the script that ran ends by itself, its queue is gone
+    await harness.start(stays, goes)
+    harness.publish(user_event("a"), user_event("a"))
+    await until(lambda: sorted(harness.read("begun").split()) == ["goes", "stays"])
+    harness.handlers.replace([parse_handler(stays), parse_handler("user:b=echo new >>$D/out3")])
+    harness.publish(user_event("b"))
+    (harness.folder / "go").touch()
+    await harness.settle()
+    assert (harness.read("out"), harness.read("out3")) == ("stays\nstays\n", "new\n")
+    await until(lambda: harness.read("out2") == "goes\n")  # the script that ran ends by itself, its queue is gone
 
 
 @pytest.mark.parametrize("is_cancelled", [True, False])
@@ -357,20 +341,20 @@ async def test_running_scripts_finish_after_a_stop_unless_they_are_cancelled(
 ) -> None:
     monkeypatch.setenv("D", str(tmp_path))
     async with trio.open_nursery() as nursery:
-        desk = Desk(nursery, tmp_path)
+        harness = Harness(nursery, tmp_path)
         script = f"echo $$ >>$D/pids; {WAIT}; echo y >>$D/out"
-        await desk.start(*(f"{script} #{number}" for number in range(RUNNING_MAX + 1)))
-        desk.publish(happened("a"), happened("b"))
-        await until(lambda: bool(desk.pids(RUNNING_MAX)))
+        await harness.start(*(f"{script} #{number}" for number in range(RUNNING_MAX + 1)))
+        harness.publish(user_event("a"), user_event("b"))
+        await until(lambda: bool(harness.pids(RUNNING_MAX)))
         if is_cancelled:
             nursery.cancel_scope.cancel()
         else:
-            desk.handlers.stop()
-            desk.delivery.close()
+            harness.handlers.stop()
+            harness.delivery.close()
             (tmp_path / "go").touch()
-    assert not any(map(running, desk.pids(RUNNING_MAX)))
-    assert desk.read("out") == "y\n" * (0 if is_cancelled else RUNNING_MAX)
-    assert desk.logged("event handler was ended with the agent") is is_cancelled
+    assert not any(map(running, harness.pids(RUNNING_MAX)))
+    assert harness.read("out") == "y\n" * (0 if is_cancelled else RUNNING_MAX)
+    assert harness.logged("event handler was ended with the agent") is is_cancelled
 
 
 def test_handlers_are_listed_as_in_serfs_statistics() -> None:
@@ -445,7 +429,7 @@ async def test_a_script_receives_the_same_from_our_agent_and_from_a_real_one(
     specs = [f"{kind}={RECORD}" for kind in kinds]
 
     def received(agent: str, kind: str) -> str:
-        """What a script received, without the name of its agent, and with a member's tags in order."""
+        """The input of a script, without the name of its agent, and with a member's tags in order."""
         lines = (tmp_path / f"{agent}.{kind}").read_text().replace(agent, "SELF").splitlines()
         return "\n".join(
             "\t".join([*line.split("\t")[:-1], ",".join(sorted(line.split("\t")[-1].split(",")))]) for line in lines
@@ -453,26 +437,30 @@ async def test_a_script_receives_the_same_from_our_agent_and_from_a_real_one(
 
     with agents("-profile=local") as pool:
         tags = [f"-tag={key}={value}" for key, value in TAGS.items()]
-        theirs = pool.start("serf", "theirs", *(f"-event-handler={spec}" for spec in specs), *tags)
+        real = pool.start("serf", "go-agent", *(f"-event-handler={spec}" for spec in specs), *tags)
         gone = pool.start("serf", "gone", *tags)
         async with trio.open_nursery() as nursery:
-            node = Node(NodeSettings(name="ours", bind_host=Net().host(), tags=TAGS, swim=LOCAL))
+            node = Node(NodeSettings(name="py-agent", bind_host=Net().host(), tags=TAGS, swim=LOCAL))
             log = Logs(level="info", as_json=False, stream=io.StringIO()).logger("x")
             delivery = Delivery(Coalescer(), log)
             node.listen(delivery.publish)
             nursery.start_soon(delivery.run)
             await nursery.start(Handlers(node, delivery, log, [parse_handler(spec) for spec in specs]).run)
             await nursery.start(node.run)
-            outcomes = await node.join([f"{theirs.host}:7946", f"{gone.host}:7946"])
+            outcomes = await node.join([f"{real.host}:7946", f"{gone.host}:7946"])
             assert [outcome.error for outcome in outcomes] == [None, None]
             await until(lambda: len(node.members()) == 3)
             words = ("query", "-format=json", "-timeout=5s", "load", "pay\nload")
-            done = await trio.to_thread.run_sync(theirs.ask, *words)
+            done = await trio.to_thread.run_sync(real.ask, *words)
             gone.kill()  # not before the query, which serf sends to a dead member, too
-            await trio.to_thread.run_sync(theirs.ask, "event", "deploy", "v2")
+            await trio.to_thread.run_sync(real.ask, "event", "deploy", "v2")
             await until(
-                lambda: all((tmp_path / f"{who}.{kind}").exists() for who in ("ours", "theirs") for kind in kinds)
+                lambda: all(
+                    (tmp_path / f"{name}.{kind}").exists() for name in ("py-agent", "go-agent") for kind in kinds
+                )
             )
             nursery.cancel_scope.cancel()
-    assert {kind: received("ours", kind) for kind in kinds} == {kind: received("theirs", kind) for kind in kinds}
-    assert json.loads(done.stdout)["Responses"] == dict.fromkeys(("ours", "theirs"), "said\ncomplained\n")
+    assert {kind: received("py-agent", kind) for kind in kinds} == {
+        kind: received("go-agent", kind) for kind in kinds
+    }
+    assert json.loads(done.stdout)["Responses"] == dict.fromkeys(("py-agent", "go-agent"), "said\ncomplained\n")

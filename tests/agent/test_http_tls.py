@@ -7,73 +7,49 @@ import ssl
 import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
-from typing import Literal
 
 import pytest
 import trio
 
 from moot.agent.commands.console import client_of
-from moot.agent.config import Tls
-from moot.agent.config.tls import build_contexts
 from moot.gossip.errors import ConfigError
 from moot.http.api import build_app
 from moot.http.client import ApiClient, ApiError, Unreachable
 from moot.http.messages import Request, Response
-from moot.http.server import App, HttpServer, Limits
-from moot.http.tls import HandshakeFailed
+from moot.http.server import App, Limits
+from tests.api.live import GET, HOST, Live, exchange, read_to_end, serving
 from tests.api.scripted import dev
 from tests.support.certificates import DAY, NOW, Authority, Pair
 from tests.support.pool import PATIENCE, until
 
-HOST = "127.41.1.1"
-GET = b"GET /hello HTTP/1.1\r\nHost: x\r\n\r\n"
 SHORT = Limits(handshake_timeout=1.0, linger_timeout=0.2)
 MIB = 1024 * 1024
 
 
 async def echo(request: Request) -> Response:
-    """Says how it was asked."""
+    """Respond with the path and whether TLS was used."""
     return Response(f"{request.path} secure={request.secure}".encode() + request.body)
 
 
 @dataclass
-class Secured:
-    """A running server with TLS, and the files it uses."""
+class Secured(Live):
+    """A running server with TLS."""
 
-    server: HttpServer
-    port: int
     authority: Authority
-    refused: list[tuple[str, str]] = field(default_factory=list)
 
-    def settings(self, pair: Pair, *, verify: bool = False, version: Literal["tls12", "tls13"] = "tls12") -> Tls:
-        return Tls(
-            http=True,
-            ca_file=self.authority.ca_file,
-            cert_file=pair.cert_file,
-            key_file=pair.key_file,
-            verify_https_client=verify,
-            tls_min_version=version,
-        )
+    def use(self, pair: Pair, *, verify: bool = False, version: str = "tls12") -> None:
+        """Replace the certificate, as a reload does."""
+        self.server.tls = self.authority.contexts(pair, verify_https_client=verify, tls_min_version=version).http
 
-    def use(self, pair: Pair, *, verify: bool = False, version: Literal["tls12", "tls13"] = "tls12") -> None:
-        """What a reload does."""
-        self.server.tls = build_contexts(self.settings(pair, verify=verify, version=version)).http
-
-    def trusting(self, pair: Pair | None = None) -> ssl.SSLContext:
+    def trusting(self) -> ssl.SSLContext:
         """A client's context."""
-        context = ssl.create_default_context(cafile=self.authority.ca_file)
-        if pair is not None:
-            context.load_cert_chain(pair.cert_file, pair.key_file)
-        return context
+        return ssl.create_default_context(cafile=self.authority.ca_file)
 
-    async def raw(self) -> trio.SocketStream:
-        return await trio.open_tcp_stream(HOST, self.port)
-
-    async def connect(self, context: ssl.SSLContext | None = None) -> trio.SSLStream[trio.SocketStream]:
+    async def handshake(self, context: ssl.SSLContext | None = None) -> trio.SSLStream[trio.SocketStream]:
         stream = trio.SSLStream(
-            await self.raw(), context or self.trusting(), server_hostname=HOST, https_compatible=True
+            await self.connect(), context or self.trusting(), server_hostname=HOST, https_compatible=True
         )
         try:
             await stream.do_handshake()
@@ -83,53 +59,20 @@ class Secured:
         return stream
 
     def api(self, tls: dict[str, str], scheme: str = "https") -> ApiClient:
-        return client_of(f"{scheme}://{HOST}:{self.port}", 10.0, tls)
+        return client_of(f"{scheme}://{self.address}", 10.0, tls)
 
 
 @asynccontextmanager
-async def serving(folder: Path, application: App = echo, limits: Limits | None = None) -> AsyncIterator[Secured]:
+async def serving_tls(folder: Path, application: App = echo, limits: Limits | None = None) -> AsyncIterator[Secured]:
     """A server with a certificate for its address."""
-    authority = Authority(folder)
-    bugs: list[tuple[str, str]] = []
-    refused: list[tuple[str, str]] = []
-    server = HttpServer(
-        application,
-        report=lambda what, error: (refused if isinstance(error, HandshakeFailed) else bugs).append(
-            (what, str(error))
-        ),
-        limits=limits,
-    )
-    (address,) = await server.listen([(HOST, 0)])
-    live = Secured(server, address.port, authority, refused)
-    live.use(authority.issue("server", ips=[HOST]))
-    with trio.fail_after(60):
-        async with trio.open_nursery() as nursery:
-            await nursery.start(server.serve)
-            yield live
-            await server.stop()
-    assert bugs == []
+    async with serving(application, limits) as plain:
+        live = Secured(plain.server, plain.address, plain.bugs, Authority(folder))
+        live.use(live.authority.issue("server", ips=[HOST]))
+        yield live
 
 
-async def ask(stream: trio.abc.Stream, wish: bytes = GET) -> bytes:
-    """The answer's body, by its length."""
-    await stream.send_all(wish)
-    data = bytearray()
-    while b"\r\n\r\n" not in data:
-        more = await stream.receive_some(65_536)
-        assert more, data
-        data += more
-    end = data.index(b"\r\n\r\n") + 4
-    length = int(data.partition(b"Content-Length: ")[2].partition(b"\r\n")[0])
-    while len(data) < end + length:
-        data += await stream.receive_some(65_536)
-    return bytes(data[end:])
-
-
-async def read_to_end(stream: trio.abc.ReceiveStream) -> bytes:
-    data = bytearray()
-    while chunk := await stream.receive_some(65_536):
-        data += chunk
-    return bytes(data)
+async def ask(stream: trio.abc.Stream, request: bytes = GET) -> bytes:
+    return (await exchange(stream, request)).body
 
 
 async def test_requests_and_responses_of_any_length_pass_and_the_end_is_announced(tmp_path: Path) -> None:
@@ -138,11 +81,11 @@ async def test_requests_and_responses_of_any_length_pass_and_the_end_is_announce
     async def repeat(request: Request) -> Response:
         return Response(f"secure={request.secure}".encode() + request.body * 100)
 
-    async with serving(tmp_path, repeat) as live:
+    async with serving_tls(tmp_path, repeat) as live:
         context = live.trusting()
         context.set_alpn_protocols(["h2", "http/1.1"])
         # without https_compatible, the client requires a close_notify at the end
-        stream = trio.SSLStream(await live.raw(), context, server_hostname=HOST)
+        stream = trio.SSLStream(await live.connect(), context, server_hostname=HOST)
         request = f"PUT /x HTTP/1.1\r\nHost: x\r\nContent-Length: {len(body)}\r\n\r\n".encode() + body
         for _ in range(2):
             assert await ask(stream, request) == b"secure=True" + body * 100
@@ -155,40 +98,40 @@ async def test_requests_and_responses_of_any_length_pass_and_the_end_is_announce
 
 @pytest.mark.filterwarnings("ignore:ssl.TLSVersion:DeprecationWarning")
 async def test_versions_below_the_minimum_are_refused(tmp_path: Path) -> None:
-    async with serving(tmp_path) as live:
+    async with serving_tls(tmp_path) as live:
         old = live.trusting()
         old.minimum_version = old.maximum_version = ssl.TLSVersion.TLSv1_1
         old.set_ciphers("ALL:@SECLEVEL=0")
         with pytest.raises(trio.BrokenResourceError):
-            await live.connect(old)
+            await live.handshake(old)
         live.use(live.authority.issue("server", ips=[HOST]), version="tls13")
         middle = live.trusting()
         middle.maximum_version = ssl.TLSVersion.TLSv1_2
         with pytest.raises(trio.BrokenResourceError):
-            await live.connect(middle)
-        assert [peer for peer, _ in live.refused] == ["127.0.0.1"] * 2
+            await live.handshake(middle)
+        assert [peer for peer, _ in live.bugs] == ["127.0.0.1"] * 2
         assert live.server.counters.handshakes_failed == 2
 
 
 async def test_a_plain_http_request_gets_an_explanation(tmp_path: Path) -> None:
-    async with serving(tmp_path) as live:
-        async with await live.raw() as stream:
+    async with serving_tls(tmp_path) as live:
+        async with await live.connect() as stream:
             await stream.send_all(GET)
             data = await read_to_end(stream)
         assert data.startswith(b"HTTP/1.1 400 Bad Request\r\n")
         assert data.endswith(b"\r\n\r\nClient sent an HTTP request to an HTTPS server.")
         with pytest.raises(ApiError, match="speaks TLS: name it as https://"):
             await trio.to_thread.run_sync(live.api({}, "http").members)
-        async with await live.connect() as other:
+        async with await live.handshake() as other:
             assert await ask(other)
 
 
 @pytest.mark.parametrize("junk", [b"\x16", b"\x16\x03\x01\xff\xff" + b"\xff" * 70_000, b"\0"])
 async def test_junk_instead_of_a_handshake_ends_only_its_connection(tmp_path: Path, junk: bytes) -> None:
-    async with serving(tmp_path) as live, await live.connect() as other:
-        live.server.limits = SHORT  # for those who come from now on
-        async with await live.raw() as stream:
-            with contextlib.suppress(trio.BrokenResourceError):  # it may hang up before it has read it all
+    async with serving_tls(tmp_path) as live, await live.handshake() as other:
+        live.server.limits = SHORT  # for new connections
+        async with await live.connect() as stream:
+            with contextlib.suppress(trio.BrokenResourceError):  # the server may disconnect before the end
                 await stream.send_all(junk)
                 await read_to_end(stream)
         assert await ask(other)
@@ -196,14 +139,14 @@ async def test_junk_instead_of_a_handshake_ends_only_its_connection(tmp_path: Pa
 
 
 async def test_handshakes_that_stall_or_trickle_time_out(tmp_path: Path) -> None:
-    async with serving(tmp_path, limits=SHORT) as live:
-        async with await live.raw() as silent:
+    async with serving_tls(tmp_path, limits=SHORT) as live:
+        async with await live.connect() as silent:
             assert await read_to_end(silent) == b""
         outgoing = ssl.MemoryBIO()
         half = live.trusting().wrap_bio(ssl.MemoryBIO(), outgoing, server_hostname=HOST)
         with pytest.raises(ssl.SSLWantReadError):
             half.do_handshake()
-        async with await live.raw() as slow:
+        async with await live.connect() as slow:
             with contextlib.suppress(trio.BrokenResourceError):
                 for octet in outgoing.read():
                     await slow.send_all(bytes([octet]))
@@ -216,7 +159,7 @@ async def test_a_client_that_does_not_read_is_disconnected(tmp_path: Path) -> No
     async def huge(request: Request) -> Response:
         return Response(b"x" * (50 * MIB))
 
-    async with serving(tmp_path, huge, Limits(write_timeout=0.3)) as live, await live.connect() as stream:
+    async with serving_tls(tmp_path, huge, Limits(write_timeout=0.3)) as live, await live.handshake() as stream:
         await stream.send_all(GET)
         await until(lambda: not live.server.connections)
         assert live.server.counters.timeouts == 1
@@ -224,7 +167,11 @@ async def test_a_client_that_does_not_read_is_disconnected(tmp_path: Path) -> No
 
 async def test_stopping_ends_idle_connections_and_handshakes(tmp_path: Path) -> None:
     limits = Limits(handshake_timeout=50, stop_timeout=50)
-    async with serving(tmp_path, limits=limits) as live, await live.connect() as idle, await live.raw() as silent:
+    async with (
+        serving_tls(tmp_path, limits=limits) as live,
+        await live.handshake() as idle,
+        await live.connect() as silent,
+    ):
         await ask(idle)
         await until(lambda: len(live.server.connections) == 2)
         with trio.fail_after(PATIENCE):
@@ -237,32 +184,32 @@ async def test_stopping_ends_idle_connections_and_handshakes(tmp_path: Path) -> 
 
 
 async def test_mutual_tls_admits_only_certificates_of_the_authority(tmp_path: Path) -> None:
-    async with serving(tmp_path) as live:
+    async with serving_tls(tmp_path) as live:
         live.use(live.authority.issue("server", ips=[HOST]), verify=True)
         member = live.authority.issue("member")
         stranger = Authority(tmp_path, "stranger").issue("stranger")
         expired = live.authority.issue("expired", life=(NOW - 9 * DAY, NOW - DAY))
 
         def regions(pair: Pair | None) -> object:
-            shown = pair or Pair("", "")
+            files = pair or Pair("", "")
             tls = {
                 "NOMAD_CACERT": live.authority.ca_file,
-                "NOMAD_CLIENT_CERT": shown.cert_file,
-                "NOMAD_CLIENT_KEY": shown.key_file,
+                "NOMAD_CLIENT_CERT": files.cert_file,
+                "NOMAD_CLIENT_KEY": files.key_file,
             }
             return live.api(tls).request("GET", "/hello")
 
         assert await trio.to_thread.run_sync(regions, member) == b"/hello secure=True"
-        for pair, words in (
+        for pair, message in (
             (None, "it wants a certificate of ours: NOMAD_CLIENT_CERT and NOMAD_CLIENT_KEY"),
             (stranger, "it does not take our certificate"),
             (expired, "it does not take our certificate"),
         ):
-            with pytest.raises(Unreachable, match=words):
+            with pytest.raises(Unreachable, match=message):
                 await trio.to_thread.run_sync(regions, pair)
         assert live.server.counters.requests == 1
         assert live.server.counters.handshakes_failed == 3
-        assert {reason for _, reason in live.refused} == {
+        assert {str(error) for _, error in live.bugs} == {
             "PEER_DID_NOT_RETURN_A_CERTIFICATE",
             "CERTIFICATE_VERIFY_FAILED",
         }
@@ -280,7 +227,11 @@ async def test_a_reload_changes_new_connections_and_interrupts_none(tmp_path: Pa
             await go_on.wait()
         return await echo(request)
 
-    async with serving(tmp_path, application) as live, await live.connect() as before, trio.open_nursery() as nursery:
+    async with (
+        serving_tls(tmp_path, application) as live,
+        await live.handshake() as before,
+        trio.open_nursery() as nursery,
+    ):
 
         async def ask_slowly() -> None:
             assert await ask(before, GET.replace(b"hello", b"slow")) == b"/slow secure=True"
@@ -288,19 +239,19 @@ async def test_a_reload_changes_new_connections_and_interrupts_none(tmp_path: Pa
         nursery.start_soon(ask_slowly)
         await reached.wait()
         live.use(live.authority.issue("server", ips=[HOST]))
-        async with await live.connect() as after:
+        async with await live.handshake() as after:
             assert after.getpeercert()["serialNumber"] != before.getpeercert()["serialNumber"]
         live.server.tls = None
-        async with await live.raw() as plain:
+        async with await live.connect() as plain:
             assert await ask(plain) == b"/hello secure=False"
         go_on.set()
 
 
-# our own client, and others
+# moot's client
 
 
 async def test_the_client_explains_certificate_errors(tmp_path: Path) -> None:
-    async with serving(tmp_path) as live:
+    async with serving_tls(tmp_path) as live:
         trusted = {"NOMAD_CACERT": live.authority.ca_file}
 
         def hello(tls: dict[str, str]) -> bytes:
@@ -321,7 +272,7 @@ async def test_the_client_explains_certificate_errors(tmp_path: Path) -> None:
 
 
 async def test_all_files_of_a_folder_of_authorities_are_trusted(tmp_path: Path) -> None:
-    async with serving(tmp_path) as live:
+    async with serving_tls(tmp_path) as live:
         folder = tmp_path / "trusted"
         folder.mkdir()
         shutil.copy(live.authority.ca_file, folder / "any name")
@@ -330,7 +281,7 @@ async def test_all_files_of_a_folder_of_authorities_are_trusted(tmp_path: Path) 
 
 
 @pytest.mark.parametrize(
-    ("tls", "words"),
+    ("tls", "message"),
     [
         ({"NOMAD_CACERT": "/gone"}, "NOMAD_CACERT: /gone: no such file or directory"),
         ({"NOMAD_CAPATH": "/gone"}, "NOMAD_CAPATH: /gone: no such file or directory"),
@@ -347,17 +298,17 @@ async def test_all_files_of_a_folder_of_authorities_are_trusted(tmp_path: Path) 
         ),
     ],
 )
-def test_unusable_files_are_named(tls: dict[str, str], words: str) -> None:
+def test_unusable_files_are_named(tls: dict[str, str], message: str) -> None:
     with pytest.raises(ConfigError) as caught:
         client_of("https://127.0.0.1", 1.0, tls)
-    assert str(caught.value).startswith(words)
+    assert str(caught.value).startswith(message)
 
 
 async def test_commands_use_nomads_environment_variables(tmp_path: Path) -> None:
-    async with serving(tmp_path, build_app(dev())) as live:
+    async with serving_tls(tmp_path, build_app(dev())) as live:
         live.use(live.authority.issue("server", names=["server.global.nomad"]), verify=True)
         member = live.authority.issue("member")
-        command = [sys.executable, "-m", "moot", "members", "--address", f"https://{HOST}:{live.port}"]
+        command = [sys.executable, "-m", "moot", "members", "--address", f"https://{live.address}"]
 
         async def run(**variables: str) -> tuple[int, str]:
             environment = os.environ | {f"NOMAD_{name}": value for name, value in variables.items()}

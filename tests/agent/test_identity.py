@@ -1,4 +1,4 @@
-"""What an agent keeps and announces: its node id, addresses, files and tags."""
+"""The identity of an agent: its node id, addresses, files and tags."""
 
 import base64
 import errno
@@ -36,10 +36,10 @@ def settings(**options: str) -> Config:
 # ---- the node id
 
 
-def test_a_node_id_is_made_once_and_only_its_owner_reads_it(tmp_path: Path) -> None:
-    made = node_id(tmp_path / "data")
-    assert uuid.UUID(made)
-    assert node_id(tmp_path / "data") == made
+def test_a_node_id_is_created_once_and_only_its_owner_reads_it(tmp_path: Path) -> None:
+    created = node_id(tmp_path / "data")
+    assert uuid.UUID(created)
+    assert node_id(tmp_path / "data") == created
     (file,) = (tmp_path / "data").iterdir()
     assert (file.name, file.stat().st_mode & 0o777) == ("node-id", 0o600)
 
@@ -125,14 +125,14 @@ def test_services_that_listen_everywhere_are_advertised_at_a_private_address(
 
 def test_snapshot_and_keyring_are_in_the_data_directory_unless_configured(tmp_path: Path) -> None:
     assert keyring_file(settings(data_dir=str(tmp_path))) is None
-    made = node_settings(settings(data_dir=str(tmp_path), server__encrypt=KEY), HERE, "")
+    created = node_settings(settings(data_dir=str(tmp_path), server__encrypt=KEY), HERE, "")
     folder = tmp_path / "serf"
-    assert (made.snapshot, made.keyring_file) == (folder / "local.snapshot", folder / "local.keyring")
+    assert (created.snapshot, created.keyring_file) == (folder / "local.snapshot", folder / "local.keyring")
     assert folder.stat().st_mode & 0o777 == 0o700
-    assert str(OLD)[2:-1] not in repr(made)
+    assert str(OLD)[2:-1] not in repr(created)
     given = settings(data_dir=str(tmp_path), moot__snapshot="my.snapshot", moot__keyring_file="my.keyring")
-    made = node_settings(given, HERE, "")
-    assert (made.snapshot, made.keyring_file) == (Path("my.snapshot"), Path("my.keyring"))
+    created = node_settings(given, HERE, "")
+    assert (created.snapshot, created.keyring_file) == (Path("my.snapshot"), Path("my.keyring"))
 
 
 def test_a_keyring_file_overrules_the_configured_key(tmp_path: Path) -> None:
@@ -156,7 +156,7 @@ def test_a_keyring_file_overrules_the_configured_key(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("held", "before", "after", "expected"),
+    ("current", "before", "after", "expected"),
     [
         ({"a": "1"}, {"a": "1"}, {"a": "2"}, {"a": "2"}),
         ({"a": "1", "b": "1"}, {"a": "1", "b": "1"}, {"b": "1"}, {"b": "1"}),
@@ -169,6 +169,6 @@ def test_a_keyring_file_overrules_the_configured_key(tmp_path: Path) -> None:
     ],
 )
 def test_a_reload_changes_the_tags_whose_settings_have_changed(
-    held: dict[str, str], before: dict[str, str], after: dict[str, str], expected: dict[str, str]
+    current: dict[str, str], before: dict[str, str], after: dict[str, str], expected: dict[str, str]
 ) -> None:
-    assert reloaded_tags(held, before, after) == expected
+    assert reloaded_tags(current, before, after) == expected

@@ -24,7 +24,7 @@ from moot.gossip.serf.messages import KeyResponse
 from moot.gossip.wire.keyring import Keyring
 from moot.http.agent import KeyOperation
 from moot.http.client import KeyChangeRefused
-from tests.api.scripted import NEW, OLD, OTHER, ScriptedNode, made, text_of
+from tests.api.scripted import NEW, OLD, OTHER, ScriptedNode, fake_member, text_of
 
 OLD_ID, NEW_ID, OTHER_ID = map(key_id, (OLD, NEW, OTHER))
 ALIVE, FAILED, LEFT = MemberStatus.ALIVE, MemberStatus.FAILED, MemberStatus.LEFT
@@ -33,11 +33,13 @@ ALIVE, FAILED, LEFT = MemberStatus.ALIVE, MemberStatus.FAILED, MemberStatus.LEFT
 def pool(*keys: bytes, statuses: str = "aaa") -> ScriptedNode:
     """Members a, b, c and so on, which are alive, failed or left, with the same keys."""
     by_letter = {"a": ALIVE, "f": FAILED, "l": LEFT}
-    table = [made("abcdefgh"[n], f"127.0.0.{n + 1}", {}, by_letter[it]) for n, it in enumerate(statuses)]
+    table = [
+        fake_member("abcdefgh"[n], f"127.0.0.{n + 1}", {}, by_letter[letter]) for n, letter in enumerate(statuses)
+    ]
     return ScriptedNode(table, *keys)
 
 
-def over(node: ScriptedNode) -> PoolKeys:
+def keys_of(node: ScriptedNode) -> PoolKeys:
     return PoolKeys(cast(Node, node))
 
 
@@ -46,13 +48,13 @@ def rings(node: ScriptedNode) -> list[list[bytes]]:
 
 
 async def holders(node: ScriptedNode) -> dict[str, KeyHolder]:
-    return {it.name: it for it in (await over(node).listing()).members}
+    return {member.name: member for member in (await keys_of(node).listing()).members}
 
 
 async def refused(node: ScriptedNode, operation: KeyOperation, key: bytes) -> keyring.UnsafeKeyChange:
     """The refusal of an operation, for which members were only asked to list their keys."""
     with pytest.raises(keyring.UnsafeKeyChange) as caught:
-        await over(node).change(operation, text_of(key), force=False)
+        await keys_of(node).change(operation, text_of(key), force=False)
     assert set(node.asked) == {"list"}
     return caught.value
 
@@ -105,19 +107,19 @@ async def test_answers_may_lack_a_primary_key_or_have_wrong_ones(
     if answer.text == CUT:
         assert not found.lacks(NEW_ID)
         with pytest.raises(keyring.UnsafeKeyChange, match="a did not list all its keys"):
-            await over(node).change("use", text_of(NEW), force=False)
+            await keys_of(node).change("use", text_of(NEW), force=False)
 
 
 async def test_failed_members_that_send_unreadable_messages_are_back_with_an_old_key(
     autojump_clock: MockClock,
 ) -> None:
     node = pool(OLD, statuses="afa")
-    node.table.append(made("neighbour", "127.0.0.2", {}, FAILED, port=9))
-    keys = over(node)
+    node.table.append(fake_member("neighbour", "127.0.0.2", {}, FAILED, port=9))
+    keys = keys_of(node)
     failed, alive = node.table[1].address, node.table[2].address
 
     async def locked_out() -> list[str]:
-        return [it.name for it in (await keys.listing()).members if it.locked_out]
+        return [member.name for member in (await keys.listing()).members if member.locked_out]
 
     assert await locked_out() == []
     for event, names in (
@@ -138,10 +140,10 @@ async def test_failed_members_that_send_unreadable_messages_are_back_with_an_old
 
 async def test_a_key_is_used_and_the_old_one_removed_when_all_members_can_do_without() -> None:
     node = pool(OLD, NEW)
-    change = await over(node).change("use", text_of(NEW), force=False)
+    change = await keys_of(node).change("use", text_of(NEW), force=False)
     assert (change.done, change.id, change.failed, change.silent) == (["a", "b", "c"], NEW_ID, {}, [])
-    assert (await over(node).listing()).keys[0].id == NEW_ID
-    await over(node).change("remove", OLD_ID, force=False)
+    assert (await keys_of(node).listing()).keys[0].id == NEW_ID
+    await keys_of(node).change("remove", OLD_ID, force=False)
     assert rings(node) == [[NEW]] * 3
 
 
@@ -151,7 +153,7 @@ async def test_a_key_is_not_used_while_a_member_may_lack_it() -> None:
     node.lost = {"c": 9}
     node.broken = {"d": "disk full"}
     refusal = await refused(node, "use", NEW)
-    assert {it.name: it.reason for it in refusal.blockers} == {
+    assert {blocker.name: blocker.reason for blocker in refusal.blockers} == {
         "b": f"lacks {NEW_ID}",
         "c": "did not answer",
         "d": "says: disk full",
@@ -165,7 +167,7 @@ async def test_a_key_is_not_used_while_a_member_may_lack_it() -> None:
         "or continue without them with --force; members that lack the key are cut off then",
     ]
     node.asked, node.lost, node.broken = [], {}, {}
-    change = await over(node).change("use", text_of(NEW), force=True)
+    change = await keys_of(node).change("use", text_of(NEW), force=True)
     assert (change.done, change.failed) == (["a", "c", "d"], {"b": "Requested key is not in the keyring"})
     assert node.asked == ["use"]
 
@@ -178,7 +180,7 @@ async def test_a_key_is_not_removed_while_a_member_may_need_it() -> None:
     node.rings["b"].use(OTHER)
     node.rings["c"].remove(OTHER)
     blockers = (await refused(node, "remove", OLD)).blockers
-    assert [(it.name, it.reason) for it in blockers] == [
+    assert [(blocker.name, blocker.reason) for blocker in blockers] == [
         ("c", f"lacks {OTHER_ID}"),
         ("d", "failed, its keys are unknown"),
     ]
@@ -188,7 +190,7 @@ async def test_an_installation_names_the_members_that_it_did_not_reach() -> None
     node = pool(OLD, statuses="aaf")
     node.lost = {"b": 9}
     node.rings["a"].add(NEW)
-    change = await over(node).change("install", text_of(NEW), force=False)
+    change = await keys_of(node).change("install", text_of(NEW), force=False)
     assert (change.done, change.silent, change.unreachable) == (["a"], ["b"], ["c"])
     assert node.asked == ["install"] * ATTEMPTS
 
@@ -196,7 +198,7 @@ async def test_an_installation_names_the_members_that_it_did_not_reach() -> None
 @pytest.mark.parametrize("given", ["", "?", "AAAA", OTHER_ID, NEW_ID.upper()])
 async def test_a_wrong_key_is_refused_without_repeating_it(given: str) -> None:
     with pytest.raises(ConfigError) as caught:
-        await over(pool(OLD)).change("install", given, force=True)
+        await keys_of(pool(OLD)).change("install", given, force=True)
     assert given in ("", OTHER_ID) or given not in str(caught.value).split()
 
 
@@ -204,7 +206,7 @@ async def test_a_pool_without_encryption_has_no_keys() -> None:
     node = pool(OLD)
     node.encrypted = False
     with pytest.raises(ConfigError, match="accepts messages without encryption"):
-        await over(node).listing()
+        await keys_of(node).listing()
     assert node.asked == []
 
 
@@ -224,7 +226,7 @@ def rotate(
     keep_old: bool = False,
 ) -> str:
     """The names of the steps. `before` may change the pool before an operation, whose name it gets."""
-    pool_keys = over(node)
+    pool_keys = keys_of(node)
 
     def keys() -> object:
         return msgspec.to_builtins(trio.run(pool_keys.listing))
@@ -317,7 +319,7 @@ def test_members_that_change_during_a_rotation_stop_it_or_get_the_key() -> None:
 
     def join(operation: str) -> None:
         if operation == "install" and "d" not in node.rings:
-            node.table.append(made("d", "127.0.0.4", {}))
+            node.table.append(fake_member("d", "127.0.0.4", {}))
             node.rings["d"] = Keyring([OLD], lambda: bytes(12))
 
     rotate(node, before=join)

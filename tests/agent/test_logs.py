@@ -42,14 +42,14 @@ WEB = Member("web", HERE, 1, Status.ALIVE)
 STAMP = r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z"
 
 
-def logs(level: str = "info", *, as_json: bool = False) -> tuple[Logs, io.StringIO]:
+def open_logs(level: str = "info", *, as_json: bool = False) -> tuple[Logs, io.StringIO]:
     stream = io.StringIO()
     return Logs(level=level, as_json=as_json, stream=stream), stream
 
 
 def test_lines_have_nomads_form_with_levels_in_a_column() -> None:
-    made, stream = logs("trace")
-    log = made.logger("serf")
+    logs, stream = open_logs("trace")
+    log = logs.logger("serf")
     for write in (log.trace, log.debug, log.info, log.warn, log.error):
         write("member joined", name="web", note="two words")
     lines = [re.fullmatch(rf"{STAMP} (.{{7}}) (.*)", line) for line in stream.getvalue().splitlines()]
@@ -58,8 +58,8 @@ def test_lines_have_nomads_form_with_levels_in_a_column() -> None:
 
 
 def test_json_lines_have_the_documented_keys_and_the_fields() -> None:
-    made, stream = logs(as_json=True)
-    made.logger("agent").warn("hm", pid=3, address=HERE)
+    logs, stream = open_logs(as_json=True)
+    logs.logger("agent").warn("hm", pid=3, address=HERE)
     line = json.loads(stream.getvalue())
     assert re.fullmatch(STAMP, line.pop("@timestamp"))
     assert line == {"@level": "warn", "@message": "hm", "@module": "agent", "pid": 3, "address": "127.0.0.1:4648"}
@@ -67,12 +67,12 @@ def test_json_lines_have_the_documented_keys_and_the_fields() -> None:
 
 def test_modules_have_levels_of_their_own_which_can_change() -> None:
     stream = io.StringIO()
-    made = Logs(level="warn", as_json=False, stream=stream, levels={"agent": "debug", "agent.ipc": "error"})
-    loggers = {module: made.logger(module) for module in ("agent", "agent.other", "agent.ipc", "agentx", "serf")}
+    logs = Logs(level="warn", as_json=False, stream=stream, levels={"agent": "debug", "agent.ipc": "error"})
+    loggers = {module: logs.logger(module) for module in ("agent", "agent.other", "agent.ipc", "agentx", "serf")}
     for module, log in loggers.items():
         log.info(f"by {module}")
     assert [line.split(": ")[1] for line in stream.getvalue().splitlines()] == ["by agent", "by agent.other"]
-    made.set_level("error", {"serf": "trace"})
+    logs.set_level("error", {"serf": "trace"})
     for log in loggers.values():
         log.debug("then")
     assert stream.getvalue().count("then") == 1
@@ -89,8 +89,8 @@ def test_every_module_can_be_given_a_level() -> None:
 
 def test_many_warnings_with_one_text_are_held_back_and_counted_later() -> None:
     stream, now = io.StringIO(), [100.0]
-    made = Logs(level="info", as_json=False, stream=stream, clock=lambda: now[0])
-    log = made.logger("http")
+    logs = Logs(level="info", as_json=False, stream=stream, clock=lambda: now[0])
+    log = logs.logger("http")
     for number in range(REPEATS_MAX + 500):
         log.warn("TLS handshake failed", client=number)
         log.info("member joined")
@@ -102,10 +102,10 @@ def test_many_warnings_with_one_text_are_held_back_and_counted_later() -> None:
     for client in ("x", "y"):
         log.warn("TLS handshake failed", client=client)
     assert [line.partition("client=")[2] for line in stream.getvalue().splitlines()[-2:]] == ["x held_back=500", "y"]
-    assert made.written["warn"] == REPEATS_MAX + 2
+    assert logs.written["warn"] == REPEATS_MAX + 2
     for number in range(2 * SUBJECTS_MAX):
         log.warn(f"text {number}")
-    assert len(made._repeats.windows) == SUBJECTS_MAX
+    assert len(logs._repeats.windows) == SUBJECTS_MAX
 
 
 @pytest.mark.parametrize(
@@ -126,24 +126,24 @@ def test_many_warnings_with_one_text_are_held_back_and_counted_later() -> None:
     ],
 )
 def test_a_value_is_one_word_or_quoted_as_in_json(value: object, written: str) -> None:
-    made, stream = logs()
-    made.logger("serf").info("member joined", name=value, address=HERE)
+    logs, stream = open_logs()
+    logs.logger("serf").info("member joined", name=value, address=HERE)
     assert stream.getvalue().endswith(f"serf: member joined: name={written} address=127.0.0.1:4648\n")
     if written.startswith('"'):
         assert json.loads(written) == value
 
 
 def test_each_follower_has_its_own_level_and_form() -> None:
-    made, stream = logs("error")
+    logs, stream = open_logs("error")
     plain, as_json, located, none = list[str](), list[str](), list[str](), list[str]()
-    made.follow(plain.append, level="debug", as_json=False, located=False)
-    made.follow(as_json.append, level="info", as_json=True, located=True)
-    made.follow(located.append, level="warn", as_json=False, located=True)
-    made.follow(none.append, level="off", as_json=False, located=False)
-    unfollow = made.follow(none.append, level="trace", as_json=False, located=False)
+    logs.follow(plain.append, level="debug", as_json=False, located=False)
+    logs.follow(as_json.append, level="info", as_json=True, located=True)
+    logs.follow(located.append, level="warn", as_json=False, located=True)
+    logs.follow(none.append, level="off", as_json=False, located=False)
+    unfollow = logs.follow(none.append, level="trace", as_json=False, located=False)
     unfollow()
     unfollow()
-    log = made.logger("m")
+    log = logs.logger("m")
     for write in (log.trace, log.debug, log.info, log.warn):
         write("text", n=1)
     assert [line[25:] for line in plain] == [f"{level:7} m: text: n=1" for level in ("[DEBUG]", "[INFO]", "[WARN]")]
@@ -155,10 +155,10 @@ def test_each_follower_has_its_own_level_and_form() -> None:
 
 
 def test_places_in_the_agents_own_code_begin_at_the_package() -> None:
-    made, lines = logs()[0], list[str]()
-    made.follow(lines.append, level="trace", as_json=True, located=True)
+    logs, lines = open_logs()[0], list[str]()
+    logs.follow(lines.append, level="trace", as_json=True, located=True)
     code = compile("log.info('x')", "/opt/lib/moot/agent/event_log.py", "exec")
-    exec(code, {"log": made.logger("m")})
+    exec(code, {"log": logs.logger("m")})
     assert json.loads(lines[0])["@caller"] == "agent/event_log.py:1"
 
 
@@ -167,8 +167,8 @@ def member(status: MemberStatus = MemberStatus.ALIVE) -> SerfMember:
 
 
 async def test_every_event_that_matters_is_one_line() -> None:
-    made, stream = logs("trace")
-    event_log = EventLog(made.logger("serf"), own_name="me")
+    logs, stream = open_logs("trace")
+    event_log = EventLog(logs.logger("serf"), own_name="me")
     events = [
         *(MemberEvent(change, member()) for change in MemberChange),
         *(MemberSuspected(WEB, "db"), SuspicionLifted(WEB), ProbeFailed(WEB, 1, 0), CrashProven(WEB), Paused(8.04)),
@@ -186,7 +186,7 @@ async def test_every_event_that_matters_is_one_line() -> None:
 
 
 @pytest.mark.parametrize(
-    ("event", "said"),
+    ("event", "line"),
     [
         (MemberLeaving(member(MemberStatus.LEAVING)), "[DEBUG] serf: member is leaving: name=web"),
         (MemberLeaving(member()), "[DEBUG] serf: member stays after all: name=web"),
@@ -195,15 +195,15 @@ async def test_every_event_that_matters_is_one_line() -> None:
         (NameConflict(WEB, WEB), "[ERROR] serf: two members have the same name; the first is kept: name=web"),
     ],
 )
-async def test_the_line_says_what_an_event_means(event: object, said: str) -> None:
-    made, stream = logs("trace")
-    EventLog(made.logger("serf"), own_name="me")(event)
-    assert said in stream.getvalue()
+async def test_the_line_says_what_an_event_means(event: object, line: str) -> None:
+    logs, stream = open_logs("trace")
+    EventLog(logs.logger("serf"), own_name="me")(event)
+    assert line in stream.getvalue()
 
 
 async def test_mistakes_in_what_a_member_advertises_are_reported() -> None:
-    made, stream = logs()
-    event_log = EventLog(made.logger("serf"), own_name="me")
+    logs, stream = open_logs()
+    event_log = EventLog(logs.logger("serf"), own_name="me")
 
     def joined(name: str, host: str, change: MemberChange = MemberChange.JOIN) -> None:
         record = Member(name, Address.parse(host, 4648), 1, Status.ALIVE, encode_tags({"id": "5eed"}))
@@ -219,8 +219,8 @@ async def test_mistakes_in_what_a_member_advertises_are_reported() -> None:
 
 
 async def test_a_warning_about_a_member_is_repeated_after_a_while(autojump_clock: trio.testing.MockClock) -> None:
-    made, stream = logs()
-    event_log = EventLog(made.logger("serf"), own_name="me")
+    logs, stream = open_logs()
+    event_log = EventLog(logs.logger("serf"), own_name="me")
     for expected in (1, 2):
         for _ in range(5):
             event_log(StreamPingOnly(WEB))
@@ -233,11 +233,11 @@ async def test_a_warning_about_a_member_is_repeated_after_a_while(autojump_clock
 
 
 async def test_refused_messages_are_reported_once_a_minute_by_kind(autojump_clock: trio.testing.MockClock) -> None:
-    made, stream = logs()
+    logs, stream = open_logs()
     counters = Counters()
     with trio.move_on_after(4.5 * REPEAT_AFTER):
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(EventLog(made.logger("serf"), own_name="me").report_refused, counters)
+            nursery.start_soon(EventLog(logs.logger("serf"), own_name="me").report_refused, counters)
             await trio.sleep(1.5 * REPEAT_AFTER)
             counters.refused["truncated"] += 3
             counters.refused["no key"] += 1

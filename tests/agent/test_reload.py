@@ -9,10 +9,7 @@ from pathlib import Path
 
 import pytest
 import trio
-from msgspec import convert
 
-from moot.agent.config import Tls
-from moot.agent.config.tls import build_contexts
 from moot.agent.nomad_rpc import NomadRpcClient, NomadRpcError
 from moot.http.client import ApiClient, ApiError
 from tests.cli.running import PATIENCE, RunningAgent, launched
@@ -31,7 +28,7 @@ def reload(agent: RunningAgent, file: Path, settings: object, result: str = RELO
 
 
 def answers(agent: RunningAgent) -> list[str]:
-    """What the agent's event handler responds to a query."""
+    """The responses of the agent's event handler to a query."""
     return [line["text"] for line in agent.client.query("q", b"", timeout=PATIENCE) if line["type"] == "response"]
 
 
@@ -99,11 +96,11 @@ def test_a_mistake_in_the_new_configuration_keeps_the_old_one(tmp_path: Path) ->
 def test_a_reload_renews_certificates_and_allows_rpc_without_tls(tmp_path: Path) -> None:
     old, new = Authority(tmp_path), Authority(tmp_path, "new")
     pair = old.issue("one", ips=["127.0.0.1"], names=["server.global.nomad"])
-    rpc = {"rpc": True, "ca_file": old.ca_file, "cert_file": pair.cert_file, "key_file": pair.key_file}
+    rpc = old.block(pair, rpc=True)
     file = tmp_path / "agent.json"
     file.write_text(json.dumps({"tls": {"http": True, **rpc}}))
     plain, secure = NomadRpcClient("global", is_server=False), NomadRpcClient("global", is_server=False)
-    secure.tls = build_contexts(convert(rpc, Tls)).rpc_client
+    secure.tls = old.contexts(pair).rpc_client
     with launched("--config", str(file)) as agent:
 
         def ping(client: NomadRpcClient) -> None:

@@ -1,16 +1,19 @@
-"""The `tls` block: its settings, errors in its files, and warnings about certificates that others will refuse."""
+"""The `tls` block: its settings, errors in its files, warnings about certificates, and mutual TLS on the RPC port."""
 
 import ssl
 from pathlib import Path
 from typing import Any
 
 import pytest
+import trio
 from cryptography.x509.oid import ExtendedKeyUsageOID
 from msgspec.structs import replace
 
 from moot.agent.config import Tls, tls
 from moot.agent.config.tls import TlsContexts, build_contexts
+from moot.agent.nomad_rpc import NomadRpcClient, NoResponse
 from moot.gossip.errors import ConfigError
+from tests.api.live import Server, serving_rpc
 from tests.support.certificates import DAY, NOW, Authority, Pair
 
 EC_KEY = b"\x2a\x86\x48\xce\x3d\x02\x01"
@@ -48,13 +51,13 @@ def test_files_are_not_read_while_tls_is_off() -> None:
 @pytest.mark.parametrize("strict", [False, True])
 def test_rpc_always_verifies_the_other_side_and_http_only_if_configured(authority: Authority, strict: bool) -> None:
     settings = both(authority, authority.issue("one"), verify_https_client=strict, verify_server_hostname=strict)
-    made = build_contexts(settings)
-    assert made.http is not None
-    assert made.rpc_server is not None
-    assert made.rpc_client is not None
-    assert made.http.verify_mode is (ssl.CERT_REQUIRED if strict else ssl.CERT_NONE)
-    assert made.rpc_server.verify_mode is made.rpc_client.verify_mode is ssl.CERT_REQUIRED
-    assert made.rpc_client.check_hostname is strict
+    contexts = build_contexts(settings)
+    assert contexts.http is not None
+    assert contexts.rpc_server is not None
+    assert contexts.rpc_client is not None
+    assert contexts.http.verify_mode is (ssl.CERT_REQUIRED if strict else ssl.CERT_NONE)
+    assert contexts.rpc_server.verify_mode is contexts.rpc_client.verify_mode is ssl.CERT_REQUIRED
+    assert contexts.rpc_client.check_hostname is strict
     assert build_contexts(replace(settings, http=False, verify_https_client=False)).http is None
 
 
@@ -72,7 +75,7 @@ def test_old_versions_of_tls_renegotiation_and_tickets_are_off(authority: Author
 
 
 @pytest.mark.parametrize(
-    ("wrong", "words"),
+    ("wrong", "message"),
     [
         ({"cert_file": "a"}, "tls.cert_file needs tls.key_file"),
         ({"key_file": "a"}, "tls.key_file needs tls.cert_file"),
@@ -81,8 +84,8 @@ def test_old_versions_of_tls_renegotiation_and_tickets_are_off(authority: Author
         ({"verify_https_client": True}, "tls.verify_https_client needs tls.ca_file"),
     ],
 )
-def test_settings_that_need_others_are_refused_without_them(wrong: dict[str, Any], words: str) -> None:
-    assert refused(Tls(**wrong)) == words
+def test_settings_that_need_others_are_refused_without_them(wrong: dict[str, Any], message: str) -> None:
+    assert refused(Tls(**wrong)) == message
 
 
 def test_errors_name_the_key_and_the_file(authority: Authority, tmp_path: Path) -> None:
@@ -90,7 +93,7 @@ def test_errors_name_the_key_and_the_file(authority: Authority, tmp_path: Path) 
     sealed = authority.issue("sealed", passphrase=b"open sesame")
     gone, junk = str(tmp_path / "gone.pem"), str(tmp_path / "junk.pem")
     Path(junk).write_text("no certificate")
-    for cert, key, wrong, words in (
+    for cert, key, wrong, message in (
         (gone, one.key_file, "cert", ": no such file or directory"),
         (one.cert_file, str(tmp_path), "key", ": is a directory"),
         (junk, one.key_file, "cert", " contains no certificate in PEM form"),
@@ -99,7 +102,7 @@ def test_errors_name_the_key_and_the_file(authority: Authority, tmp_path: Path) 
         (sealed.cert_file, sealed.key_file, "key", " must not be protected by a passphrase"),
     ):
         path = cert if wrong == "cert" else key
-        assert refused(only_http(Pair(cert, key))) == f"tls.{wrong}_file: {path}{words}"
+        assert refused(only_http(Pair(cert, key))) == f"tls.{wrong}_file: {path}{message}"
     settings = replace(both(authority, one), ca_file=gone)
     assert refused(settings) == f"tls.ca_file: {gone}: no such file or directory"
 
@@ -149,7 +152,7 @@ def test_certificates_of_an_unknown_kind_are_refused_or_sign_nothing(authority: 
 
 
 @pytest.mark.parametrize(
-    ("begin", "end", "words"),
+    ("begin", "end", "message"),
     [
         (-1, 300, ""),
         (-1, 2, ""),  # is renewed every few days
@@ -160,11 +163,11 @@ def test_certificates_of_an_unknown_kind_are_refused_or_sign_nothing(authority: 
     ],
 )
 def test_certificates_that_are_not_valid_now_or_soon_give_a_warning(
-    authority: Authority, begin: float, end: float, words: str
+    authority: Authority, begin: float, end: float, message: str
 ) -> None:
     pair = authority.issue("one", life=(NOW + begin * DAY, NOW + end * DAY))
     warning = warnings(only_http(pair))
-    assert warning.startswith(f"tls: a certificate in {pair.cert_file} {words}") if words else not warning
+    assert warning.startswith(f"tls: a certificate in {pair.cert_file} {message}") if message else not warning
 
 
 def test_a_key_that_others_can_read_gives_a_warning(authority: Authority) -> None:
@@ -190,3 +193,41 @@ def test_a_chain_must_lead_to_the_authority(authority: Authority, tmp_path: Path
     pair = between.issue("two")
     assert "unable to get local issuer certificate" in warnings(both(authority, pair))
     assert warnings(both(between, pair)) == ""
+
+
+# ---- mutual TLS on the RPC port
+
+HOST = "127.41.4.1"
+
+
+async def ping(server: Server, tls: TlsContexts | None, region: str = "global") -> None:
+    client = NomadRpcClient(region, is_server=False)
+    client.tls = None if tls is None else tls.rpc_client
+    with trio.fail_after(30):
+        await client.call(server.address, "Status.Ping", dict)
+
+
+async def test_only_agents_with_a_certificate_of_the_same_authority_reach_each_other(tmp_path: Path) -> None:
+    authority, stranger = Authority(tmp_path), Authority(tmp_path, "stranger")
+    expired = authority.contexts(authority.issue("expired", life=(NOW - 9 * DAY, NOW - DAY)))
+    foreign = stranger.contexts(stranger.issue("foreign"))
+    async with serving_rpc(HOST) as server:
+        server.rpc.tls = authority.contexts(authority.issue("server")).rpc_server
+        await ping(server, authority.contexts(authority.issue("member")))
+        for tls in (None, expired, foreign):
+            with pytest.raises(NoResponse):
+                await ping(server, tls)
+        server.rpc.tls_optional = True
+        await ping(server, None)
+
+
+async def test_the_certificate_must_name_the_region_when_that_is_verified(tmp_path: Path) -> None:
+    authority = Authority(tmp_path)
+    member = authority.issue("member")
+    loose, strict = (authority.contexts(member, verify_server_hostname=verify) for verify in (False, True))
+    async with serving_rpc(HOST) as server:
+        server.rpc.tls = authority.contexts(authority.issue("server", names=["server.global.nomad"])).rpc_server
+        await ping(server, strict)
+        await ping(server, loose, "eu")
+        with pytest.raises(NoResponse, match="certificate verify failed"):
+            await ping(server, strict, "eu")

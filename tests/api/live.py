@@ -1,6 +1,7 @@
-"""A server of the API on a loopback address, and plain means to talk to it."""
+"""Servers of the HTTP API and of Nomad's RPC on loopback addresses, and simple clients for them."""
 
 import json
+import socket
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
@@ -9,13 +10,17 @@ from typing import Any
 import httptools
 import trio
 
+from moot.agent.nomad_rpc import NomadRpcClient, NomadRpcServer, RpcLimits
 from moot.gossip.record import Address
 from moot.http.api import build_app
 from moot.http.server import App, HttpServer, Limits
-from tests.api.scripted import ScriptedAgent
+from moot.http.tls import HandshakeFailed
+from tests.api.scripted import ScriptedAgent, fake_member, identity, server_tags
 from tests.support.pool import PATIENCE
+from tests.support.rpc import RecordingLog
 
 HOST = "127.41.0.1"
+GET = b"GET /hello HTTP/1.1\r\nHost: x\r\n\r\n"
 
 
 @dataclass
@@ -58,10 +63,10 @@ class Reader:
     def on_message_complete(self) -> None:
         self._complete += 1
 
-    async def until(self, holds: Callable[[Answer], bool]) -> Answer:
-        """Read on until the first response, which may not be complete, is as wanted."""
+    async def until(self, condition: Callable[[Answer], bool]) -> Answer:
+        """Read on until the first response, which may not be complete, meets the condition."""
         with trio.fail_after(PATIENCE):
-            while not (self._answers and holds(self._answers[0])):
+            while not (self._answers and condition(self._answers[0])):
                 data = await self._stream.receive_some(65_536)
                 assert data, "the server has closed the connection"
                 self._parser.feed_data(data)
@@ -74,6 +79,16 @@ class Reader:
         return self._answers.pop(0)
 
 
+async def exchange(stream: trio.abc.Stream, request: bytes = GET) -> Answer:
+    """Send a request on an open connection, and read the response."""
+    await stream.send_all(request)
+    return await Reader(stream).answer()
+
+
+async def read_to_end(stream: trio.abc.ReceiveStream) -> bytes:
+    return b"".join([chunk async for chunk in stream])
+
+
 @dataclass
 class Live:
     """A running server."""
@@ -82,9 +97,9 @@ class Live:
     address: Address
     bugs: list[tuple[str, Exception]]
 
-    async def connect(self) -> trio.SocketStream:
-        """A plain connection to it."""
-        return await trio.open_tcp_stream(self.address.host, self.address.port)
+    async def connect(self, source: str | None = None) -> trio.SocketStream:
+        """A plain connection from the IP `source`."""
+        return await trio.open_tcp_stream(self.address.host, self.address.port, local_address=source)
 
     @asynccontextmanager
     async def asking(
@@ -106,7 +121,7 @@ class Live:
 
 @asynccontextmanager
 async def serving(app: App, limits: Limits | None = None) -> AsyncIterator[Live]:
-    """Serve an application while the block runs. A bug in it fails the test unless it takes it from `bugs`."""
+    """Serve an application while the block runs. A bug in it fails the test unless the test clears `bugs`."""
     bugs: list[tuple[str, Exception]] = []
     server = HttpServer(app, report=lambda what, error: bugs.append((what, error)), limits=limits)
     (address,) = await server.listen([(HOST, 0)])
@@ -115,7 +130,7 @@ async def serving(app: App, limits: Limits | None = None) -> AsyncIterator[Live]
             await nursery.start(server.serve)
             yield Live(server, address, bugs)
             await server.stop()
-    assert not bugs
+    assert not [error for _, error in bugs if not isinstance(error, HandshakeFailed)]
 
 
 @asynccontextmanager
@@ -124,3 +139,38 @@ async def serving_api(agent: ScriptedAgent, leader_timeout: float = 5.0) -> Asyn
     async with serving(build_app(agent, leader_timeout=leader_timeout)) as live:
         agent.counters["http"] = live.server.counters
         yield live
+
+
+# ---- Nomad's RPC
+
+
+@dataclass
+class Server:
+    """A running server and the agent that it asks."""
+
+    rpc: NomadRpcServer
+    backend: ScriptedAgent
+
+    @property
+    def address(self) -> str:
+        return str(self.rpc.address)
+
+    async def ping(self) -> None:
+        await NomadRpcClient("global", is_server=False).call(self.address, "Status.Ping", dict)
+
+
+@asynccontextmanager
+async def serving_rpc(
+    host: str, name: str = "s1", *, region: str = "global", limits: RpcLimits | None = None
+) -> AsyncIterator[Server]:
+    """A server that is alone in its pool. A bug in it fails the test."""
+    listener = socket.create_server((host, 0))
+    own = fake_member(f"{name}.{region}", host, server_tags(region, port=str(listener.getsockname()[1])))
+    backend = ScriptedAgent(identity(name, region), [own])
+    log = RecordingLog()
+    rpc = NomadRpcServer(listener, backend, log, limits)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(rpc.serve)
+        yield Server(rpc, backend)
+        nursery.cancel_scope.cancel()
+    assert not [line for line in log.lines if "internal error" in line]

@@ -38,7 +38,7 @@ def server_tags(region: str = "global", **more: str) -> dict[str, str]:
     return {**tags, "port": "4647", **more}
 
 
-def made(
+def fake_member(
     name: str,
     ip: str,
     tags: Mapping[str, str] | None = None,
@@ -65,7 +65,7 @@ class ScriptedNode:
         self.members_calls = 0
         self.calls: list[tuple[object, ...]] = []
         self.refusal = ""
-        """What all commands fail with."""
+        """If set, all commands fail with this error."""
         self.answers: Answers
         """The replies to the next query."""
         self.counters = Counters()
@@ -84,10 +84,10 @@ class ScriptedNode:
         return self.table
 
     def member(self, name: str) -> SerfMember | None:
-        return next((it for it in self.table if it.name == name), None)
+        return next((member for member in self.table if member.name == name), None)
 
     def set_status(self, name: str, status: MemberStatus) -> None:
-        self.table = [replace(it, status=status) if it.name == name else it for it in self.table]
+        self.table = [replace(member, status=status) if member.name == name else member for member in self.table]
         self.members_version += 1
 
     def stats(self) -> dict[str, str]:
@@ -120,7 +120,7 @@ class ScriptedNode:
 
     async def change_keys(self, operation: str, key: bytes) -> KeyReport:
         self.asked.append(operation)
-        alive = [it.name for it in self.table if it.status in (MemberStatus.ALIVE, MemberStatus.LEAVING)]
+        alive = [member.name for member in self.table if member.status in (MemberStatus.ALIVE, MemberStatus.LEAVING)]
         answers: dict[str, KeyResponse] = {}
         for name in alive:
             if self.lost.get(name, 0):
@@ -169,7 +169,7 @@ class ScriptedAgent:
                 sink(line)
 
     def happen(self, kind: str, name: str = "s2.global", **more: Any) -> None:
-        """Something happened to a member."""
+        """Add an event about a member."""
         self.pool.events.add(kind, name, member={"name": name}, **more)
 
     def stats(self) -> dict[str, dict[str, str]]:
@@ -186,7 +186,6 @@ class ScriptedAgent:
 
 
 def identity(node: str = "s1", region: str = "global", *, is_server: bool = True, pool: str = "nomad") -> Identity:
-    """Who the scripted agent is."""
     return Identity(
         node_name=node,
         gossip_name=f"{node}.{region}" if pool == "nomad" else node,
@@ -200,7 +199,7 @@ def identity(node: str = "s1", region: str = "global", *, is_server: bool = True
 def three(third: MemberStatus = MemberStatus.ALIVE, servers: Sequence[str] = ()) -> ScriptedAgent:
     """The server s1, which sees s1, s2 and s3."""
     statuses = (MemberStatus.ALIVE, MemberStatus.ALIVE, third)
-    table = [made(f"s{n}.global", f"127.0.0.{n + 1}", status=status) for n, status in enumerate(statuses, 1)]
+    table = [fake_member(f"s{n}.global", f"127.0.0.{n + 1}", status=status) for n, status in enumerate(statuses, 1)]
     return ScriptedAgent(identity(), table, servers)
 
 

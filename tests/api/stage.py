@@ -64,7 +64,7 @@ class Agent(Process):
 
     def statuses(self) -> dict[str, str]:
         """Member name to status, in this agent's view."""
-        return {it["Name"]: it["Status"] for it in self.api.members()["Members"]}
+        return {member["Name"]: member["Status"] for member in self.api.members()["Members"]}
 
     def ask(self, method: str, path: str, headers: Mapping[str, str] | None = None, body: str = "") -> Answer:
         """Send a request with no other headers."""
@@ -106,11 +106,11 @@ class Stage:
         for other in others:
             assert other.api.join([first.host]) == (1, "")
         everyone = [first, *others]
-        self.wait(lambda: all(list(it.statuses().values()) == ["alive"] * len(everyone) for it in everyone))
+        self.wait(lambda: all(list(peer.statuses().values()) == ["alive"] * len(everyone) for peer in everyone))
 
-    def wait(self, holds: Callable[[], bool]) -> None:
+    def wait(self, condition: Callable[[], bool]) -> None:
         """Wait for a condition."""
-        until("the situation is there", holds, PATIENCE, self.agents)
+        until("the expected state", condition, PATIENCE, self.agents)
 
     def end(self, status: str) -> None:
         """Kill the last agent, or let it leave. Waits until the first one sees it."""
@@ -123,7 +123,7 @@ class Stage:
 
 
 @contextlib.contextmanager
-def staged(folder: Path, build: Callable[[Stage], object]) -> Iterator[Stage]:
+def staged(folder: Path, build: Callable[[Stage], object] = lambda stage: None) -> Iterator[Stage]:
     """The agents that `build` starts."""
     with ExitStack() as stack:
         stage = Stage(Place(), folder, stack)
@@ -153,7 +153,7 @@ def servers(*flags: str, last: str = "", joined: bool = True) -> Callable[[Stage
             stage.end("left" if last == "left" else "failed")
         if last == "forced":
             stage.agents[0].api.force_leave("s3.global")
-            stage.wait(lambda: all(it.statuses()["s3.global"] == "left" for it in stage.agents))
+            stage.wait(lambda: all(peer.statuses()["s3.global"] == "left" for peer in stage.agents))
 
     return build
 

@@ -1,16 +1,22 @@
-"""What the recorded cases do not show of Nomad's endpoints."""
+"""Nomad's endpoints in situations that the recorded cases lack, and the metrics."""
 
+import dataclasses
 import gzip
 import signal
+from collections import Counter
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
+from prometheus_client.parser import text_string_to_metric_families
 
+from moot.gossip.counters import Durations
 from moot.gossip.serf.members import MemberStatus
+from moot.http.agent import ApiSettings
 from moot.http.agent_api import MembersResponse
+from moot.http.metrics import COUNTERS
 from tests.api.live import serving_api
-from tests.api.scripted import ScriptedAgent, identity, made, server_tags, three
+from tests.api.scripted import ScriptedAgent, dev, fake_member, identity, server_tags, three
 from tests.api.stage import server, staged
 
 
@@ -24,7 +30,7 @@ async def test_the_member_list_is_encoded_once_per_change() -> None:
         assert agent.fake.members_calls == calls
         agent.fake.set_status("s3.global", MemberStatus.FAILED)
         changed = await live.ask("GET", "/v1/agent/members")
-        assert [it["Status"] for it in changed.json()["Members"]] == ["alive", "alive", "failed"]
+        assert [member["Status"] for member in changed.json()["Members"]] == ["alive", "alive", "failed"]
         indented = (await live.ask("GET", "/v1/agent/members?pretty")).text
         assert indented.startswith('{\n    "Members": [\n        {\n            "Addr": "127.0.0.2",\n')
 
@@ -59,22 +65,16 @@ async def test_the_leader_is_the_live_server_with_the_lowest_name() -> None:
 
 async def test_members_without_the_tags_of_a_server_are_no_peers() -> None:
     agent = three()
-    wrong = (
-        {"role": "x"},
-        {"port": ""},
-        {"port": "46x"},
-        {"build": "one"},
-        {"expect": "x"},
-        {"raft_vsn": ""},
-        {"vsn": "1.0"},
-    )
-    agent.fake.table += [made(f"x{n}", "127.0.0.9", server_tags() | tags) for n, tags in enumerate(wrong)]
+    wrong = ("role=x", "port=", "port=46x", "build=one", "expect=x", "raft_vsn=", "vsn=1.0")
+    agent.fake.table += [
+        fake_member(f"x{n}", "127.0.0.9", server_tags() | dict([tag.split("=")])) for n, tag in enumerate(wrong)
+    ]
     async with serving_api(agent) as live:
         assert (await live.ask("GET", "/v1/status/peers")).json() == [f"127.0.0.{n}:4647" for n in (2, 3, 4)]
 
 
 async def test_in_a_serf_pool_all_members_are_servers() -> None:
-    members = [made("b", "::1", {}, port=7946), made("a", "127.0.0.4", {"port": "99", "region": "eu"})]
+    members = [fake_member("b", "::1", {}, port=7946), fake_member("a", "127.0.0.4", {"port": "99", "region": "eu"})]
     async with serving_api(ScriptedAgent(identity("b", pool="serf"), members)) as live:
         assert (await live.ask("GET", "/v1/regions")).json() == ["eu", "global"]
         assert (await live.ask("GET", "/v1/status/leader")).json() == "[::1]:7946"
@@ -108,3 +108,53 @@ def test_a_reload_changes_the_access_token(tmp_path: Path) -> None:
         agent.process.send_signal(signal.SIGHUP)
         stage.wait(lambda: status("new") == 200)
         assert status("old") == 403
+
+
+# ---- metrics
+
+URL = "/v1/metrics?format=prometheus"
+
+
+@pytest.mark.parametrize("source", ["gossip", "http", "rpc", "ipc"])
+def test_every_counter_is_exposed(source: str) -> None:
+    counters = dev().counters[source]
+    values = {field.name: getattr(counters, field.name) for field in dataclasses.fields(counters)}  # type: ignore[arg-type]  # a dataclass
+    assert {name for name, value in values.items() if not isinstance(value, Durations)} == set(COUNTERS[source])
+    assert all(isinstance(values[name], Counter) is (len(row) == 3) for name, row in COUNTERS[source].items())
+
+
+async def test_prometheus_reads_the_metrics() -> None:
+    agent = dev()
+    agent.fake.counters.packets_in = 5
+    agent.fake.counters.refused['odd "kind"\n'] = 1
+    agent.fake.counters.probe_rtts.add(0.002)
+    agent.happen("joined")
+    async with serving_api(agent) as live:
+        await live.ask("DELETE", "/v1/regions")
+        answer = await live.ask("GET", URL)
+        agent.api = ApiSettings()
+        assert (await live.ask("GET", URL)).status == 415
+    families = list(text_string_to_metric_families(answer.text))
+    assert all(family.documentation for family in families)
+    samples = [sample for family in families for sample in family.samples]
+    found = {
+        (sample.name, *(value for _, value in sorted(sample.labels.items()))): sample.value for sample in samples
+    }
+    assert found["moot_gossip_received_packets_total",] == 5
+    assert found["moot_gossip_refused_messages_total", 'odd "kind"\n'] == 1
+    assert found["moot_gossip_probe_rtt_seconds_bucket", "0.0025"] == 1
+    assert (found["moot_members", "alive"], found["moot_events_total", "joined"]) == (3, 1)
+    assert found["process_open_fds",] > 0
+
+
+async def test_a_large_pool_has_no_more_series() -> None:
+    counts = set()
+    for size in (4, 10_000):
+        agent = dev()
+        statuses = list(MemberStatus)[1:]
+        agent.fake.table = [
+            fake_member(f"m{number}", "127.0.0.9", {}, statuses[number % 4]) for number in range(size)
+        ]
+        async with serving_api(agent) as live:
+            counts.add(len((await live.ask("GET", URL)).text.splitlines()))
+    assert len(counts) == 1

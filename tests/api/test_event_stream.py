@@ -1,18 +1,28 @@
 """The event stream and the log stream: formats, filters, resuming, gaps, and clients that are too slow."""
 
+import dataclasses
 import json
+import socket
 from base64 import b64decode
 from typing import Any
 
 import pytest
 import trio
 
+from moot.agent.pool_member import EventRecorder
+from moot.gossip.config import WireConfig
+from moot.gossip.net.node import Node
+from moot.gossip.serf.messages import Question
+from moot.gossip.swim.messages import Alive
+from moot.gossip.wire.packet import PacketCodec
 from moot.http import event_stream
 from moot.http.event_stream import LOG_FRAME, EventRing, LogTail, pieces
+from moot.http.messages import Request
+from moot.http.moot_api import MootApi
 from moot.http.server import Limits
 from tests.api.live import Live, serving_api
-from tests.api.scripted import NODE_ID, RUN, three
-from tests.support.pool import PATIENCE, until
+from tests.api.scripted import NODE_ID, RUN, ScriptedAgent, identity, three
+from tests.support.pool import PATIENCE, open_pool, settings_of, until
 
 EVENTS = "/v1/moot/events"
 MONITOR = "/v1/agent/monitor"
@@ -34,7 +44,7 @@ async def past(live: Live, query: str, last: str = "") -> list[str]:
     headers = [("Last-Event-ID", last)] if last else []
     answer = await live.ask("GET", f"{EVENTS}?follow=false&{query}", headers)
     assert answer.status == 200, answer.text
-    return [f"{it['kind']} {it['id'].partition('.')[2]}" for it in events_of(answer.body)]
+    return [f"{event['kind']} {event['id'].partition('.')[2]}" for event in events_of(answer.body)]
 
 
 def test_an_event_has_only_the_facts_that_are_known() -> None:
@@ -51,7 +61,7 @@ def test_the_ring_is_limited_in_events_and_bytes() -> None:
     for _ in range(25):
         ring.add("joined", "a")
     assert (ring.first, ring.last) == (16, 25)
-    assert [it.number for it in ring.after(0, 3)] == [16, 17, 18]
+    assert [event.number for event in ring.after(0, 3)] == [16, 17, 18]
     ring.add("user-event", "", payload="x" * 1000)
     assert (ring.first, ring.last, ring.size) == (27, 26, 0)
 
@@ -229,5 +239,92 @@ def test_lines_that_wait_are_limited_and_lost_ones_are_counted() -> None:
 
 def test_frames_have_whole_lines_unless_one_is_longer_than_a_frame() -> None:
     short, long = b"a" * 400 + b"\n", b"b" * 1500 + b"\n"
-    assert [len(it) for it in pieces(short * 5, LOG_FRAME)] == [802, 802, 401]
-    assert [len(it) for it in pieces(long + short, LOG_FRAME)] == [1024, 878]
+    assert [len(piece) for piece in pieces(short * 5, LOG_FRAME)] == [802, 802, 401]
+    assert [len(piece) for piece in pieces(long + short, LOG_FRAME)] == [1024, 878]
+
+
+# ---- with real nodes
+
+
+class Observer:
+    """An agent with a real node."""
+
+    def __init__(self, name: str) -> None:
+        self.node = Node(settings_of(name))
+        self.ring = EventRing("aa")
+        agent = ScriptedAgent(identity(name, pool="serf"))
+        agent.node = self.node
+        agent.pool.changes = EventRecorder(self.node, self.ring).changes
+        self._api = MootApi(agent)
+
+    def events(self, *kinds: str) -> list[dict[str, Any]]:
+        """The events of these kinds so far."""
+        events = [json.loads(event.data) for event in self.ring.after(0, 10_000)]
+        return [event for event in events if event["kind"] in kinds]
+
+    def has(self, kind: str, name: str) -> bool:
+        return any(event["member"]["name"] == name for event in self.events(kind))
+
+    async def view(self, name: str) -> dict[str, Any]:
+        """A member's row in the agent's view."""
+        members = json.loads((await self._api.view(Request("GET", "/v1/moot/view"))).body)["members"]
+        return next(dict(member) for member in members if member["name"] == name)
+
+
+async def test_a_members_life_is_reported_from_its_join_until_it_is_forgotten() -> None:
+    async with open_pool() as pool:
+        observer = Observer("a")
+        first = observer.node
+        await pool.adopt(first)
+        await pool.start(settings_of("b", tags={"role": "db"}))
+        await pool.start(settings_of("c"))
+        await pool.join_all()
+        await until(pool.converged)
+        (joined,) = [event for event in observer.events("joined") if event["member"]["name"] == "b"]
+        assert joined["member"]["tags"] == {"role": "db"}
+        assert joined["member"]["address"] == str(pool["b"].address)
+
+        await pool["b"].set_tags({"role": "web"})
+        await until(lambda: observer.has("updated", "b"))
+        assert observer.events("updated")[0]["member"]["tags"] == {"role": "web"}
+        pool["b"].user_event("deploy", b"v7")
+        with pool["b"].query(Question("load", timeout=0.5)):
+            await until(lambda: len(observer.events("user-event", "query")) == 2)
+        by_kind = {event["kind"]: event for event in observer.events("user-event", "query")}
+        assert (by_kind["user-event"]["text"], by_kind["query"]["sender"]) == ("v7", "b")
+
+        await until(lambda: first.contacts.get("b", "packet") is not None)
+        assert (await observer.view("b"))["udp"]["state"] == "answers"
+        elsewhere = dataclasses.replace(pool["b"].serf.swim.me, address=first.address)
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as stranger:
+            packet = PacketCodec(WireConfig(), None).encode([Alive(elsewhere)], False)
+            stranger.sendto(packet, (first.address.host, first.address.port))
+        await until(lambda: observer.has("conflict", "b"))
+        conflict = observer.events("conflict")[0]
+        assert (conflict["member"]["address"], conflict["other"]) == (str(pool["b"].address), str(first.address))
+
+        pool.kill("b")
+        await until(lambda: observer.has("failed", "b"))
+        failed = observer.events("failed")[0]
+        assert failed["accuser"] in ("a", "c")
+        if failed["accuser"] == "a":  # else we have not tried since
+            assert (await observer.view("b"))["udp"]["state"] == "silent"
+        change = (await observer.view("b"))["change"]
+        assert (change["kind"], change["accuser"]) == ("failed", failed["accuser"])
+        suspicions = [event for event in observer.events("suspected") if event["member"]["name"] == "b"]
+        assert all(event["accuser"] in ("a", "c") for event in suspicions)
+
+        await pool.start(settings_of("b"))
+        await pool["b"].join([str(first.address)])
+        await until(lambda: observer.has("flapped", "b"))
+        assert observer.events("flapped")[0]["flaps"] == (await observer.view("b"))["flaps"] == 1
+
+        pool.kill("b")
+        await until(lambda: len(observer.events("failed")) == 2)
+        await first.force_leave("b")
+        assert observer.events("left")[0]["member"]["status"] == "left"
+        await until(lambda: pool.view("c").get("b") == "left")
+        await first.force_leave("b", prune=True)
+        await until(lambda: observer.has("pruned", "b"))
+        assert observer.events("reaped") == []
+        await until(lambda: "b" not in pool.view("c"))

@@ -53,14 +53,14 @@ def test_the_examples_work(tmp_path: Path) -> None:
         url = f"http://{stage.place.host(1)}:4646"
         examples = EXAMPLE.findall(PAGE.replace("127.77.0.", stage.place.host(0)[:-1]))
         examples.sort(key=lambda example: "/v1/moot/leave" in example[0])  # ends the agent
-        for command, method, _, shown in examples:
+        for command, method, _, documented in examples:
             endless = "-sN" in command and not method
             limited = f"{command} --max-time {2 if endless else 60} -w ' %{{http_code}}'"
             variables = {**os.environ, "A": url, "C": url}
             done = subprocess.run(["sh", "-c", limited], env=variables, capture_output=True, text=True, check=False)
             body, _, status = done.stdout.rpartition(" ")
             assert (status, done.returncode) == ("200", 28 if endless else 0), (command, done)
-            assert bool(body) == bool(shown), (command, body)
-            for sample in values_of(shown):
+            assert bool(body) == bool(documented), (command, body)
+            for sample in values_of(documented):
                 missing = [paths(sample) - paths(value) for value in values_of(body)]
                 assert set() in missing, (command, missing)

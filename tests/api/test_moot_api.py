@@ -61,8 +61,8 @@ async def test_wrong_events_and_queries_are_rejected(body: dict[str, object], te
     agent.fake.refusal = "it exceeds 512 bytes"
     async with serving_api(agent) as live:
         for path in ("event", "query") if "tags" not in body else ("query",):
-            status, said = await put(live, path, body)
-            assert (status, said[: len(text)]) == (400, text)
+            status, error = await put(live, path, body)
+            assert (status, error[: len(text)]) == (400, text)
 
 
 REPLIES: list[tuple[Reply | QueryDone, dict[str, object]]] = [

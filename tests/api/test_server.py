@@ -1,32 +1,30 @@
 """The HTTP server with clients that are slow, wrong, in a hurry or many, and while it stops."""
 
 import contextlib
+import json
+import re
 import time
 import tracemalloc
+from urllib.parse import quote
 
 import pytest
 import trio
 import trio.testing
+from hypothesis import given, settings
+from hypothesis import strategies as st
 
-from moot.http.messages import Parameters, Request, Response, Send, Stream, accepts_gzip, parse_target
+from moot.http.api import build_app
+from moot.http.messages import JSON, Parameters, Request, Response, Send, Stream, accepts_gzip, parse_target
 from moot.http.server import HttpServer, Limits
-from tests.api.live import HOST, Reader, serving
+from tests.api.live import GET, HOST, Reader, exchange, read_to_end, serving
+from tests.api.scripted import dev
 from tests.support.pool import until
-
-GET = b"GET /hello HTTP/1.1\r\nHost: x\r\n\r\n"
 
 
 async def echo(request: Request) -> Response:
     """Respond with the request."""
     body = f"{request.method} {request.path} ".encode() + request.body
     return Response(body, headers=(("X-Client", request.client),))
-
-
-async def read_to_end(stream: trio.SocketStream) -> bytes:
-    data = b""
-    while chunk := await stream.receive_some(65_536):
-        data += chunk
-    return data
 
 
 # ---- requests
@@ -178,8 +176,7 @@ async def test_a_request_that_trickles_in_is_cut_off(begun: bytes) -> None:
 async def test_an_idle_connection_is_closed_without_a_response(mock_clock: trio.testing.MockClock) -> None:
     limits = Limits(idle_timeout=5.0)
     async with serving(echo, limits) as live, await live.connect() as fresh, await live.connect() as used:
-        await used.send_all(GET)
-        assert (await Reader(used).answer()).status == 200
+        assert (await exchange(used)).status == 200
         await trio.testing.wait_all_tasks_blocked()
         mock_clock.jump(limits.idle_timeout)
         assert await read_to_end(fresh) == await read_to_end(used) == b""
@@ -214,11 +211,11 @@ async def test_slow_clients_share_one_body() -> None:
 async def test_connections_beyond_the_limit_are_rejected_while_all_others_are_served() -> None:
     finish = trio.Event()
 
-    async def held(request: Request) -> Response:
+    async def blocked(request: Request) -> Response:
         await finish.wait()
         return await echo(request)
 
-    async with serving(held, Limits(connections_max=2)) as live:
+    async with serving(blocked, Limits(connections_max=2)) as live:
         async with live.asking("GET", "/") as one, live.asking("GET", "/") as two:
             await until(lambda: live.server.counters.requests == 2)
             refusal = await live.ask("GET", "/")
@@ -232,19 +229,12 @@ async def test_connections_beyond_the_limit_are_rejected_while_all_others_are_se
 
 async def test_the_client_with_the_most_connections_loses_some_first() -> None:
     async with serving(echo, Limits(connections_max=20)) as live, contextlib.AsyncExitStack() as stack:
-
-        async def connect(source: str) -> trio.SocketStream:
-            place = (live.address.host, live.address.port)
-            return await stack.enter_async_context(await trio.open_tcp_stream(*place, local_address=source))
-
-        quiet = await connect("127.41.0.2")
-        await quiet.send_all(GET)
-        assert (await Reader(quiet).answer()).status == 200
+        quiet = await stack.enter_async_context(await live.connect("127.41.0.2"))
+        assert (await exchange(quiet)).status == 200
         for _ in range(40):
-            await connect("127.41.0.3")
+            await stack.enter_async_context(await live.connect("127.41.0.3"))
         await until(lambda: live.server.counters.connections == 41)
-        await quiet.send_all(GET)
-        assert (await Reader(quiet).answer()).status == 200
+        assert (await exchange(quiet)).status == 200
         assert live.server.counters.connections_shed >= 21
 
 
@@ -266,14 +256,11 @@ async def test_clients_that_do_not_read_are_disconnected_earlier_if_their_places
 
 async def test_one_client_cannot_take_all_connections() -> None:
     async with serving(echo, Limits(connections_per_client_max=1)) as live, await live.connect() as one:
-        await one.send_all(GET)
-        assert (await Reader(one).answer()).status == 200
+        assert (await exchange(one)).status == 200
         async with await live.connect() as two:
             assert (await read_to_end(two)).startswith(b"HTTP/1.1 429 ")
-        place = (live.address.host, live.address.port)
-        async with await trio.open_tcp_stream(*place, local_address="127.41.0.2") as other:
-            await other.send_all(GET)
-            assert (await Reader(other).answer()).status == 200
+        async with await live.connect("127.41.0.2") as other:
+            assert (await exchange(other)).status == 200
 
 
 # ---- streams
@@ -406,8 +393,83 @@ async def test_several_addresses_are_served_or_none_is_bound() -> None:
         await nursery.start(first.serve)
         for address in addresses:
             async with await trio.open_tcp_stream(address.host, address.port) as stream:
-                await stream.send_all(GET)
-                assert (await Reader(stream).answer()).status == 200
+                assert (await exchange(stream)).status == 200
         await first.stop()
     assert len(await second.listen([("127.41.0.3", addresses[1].port), (HOST, addresses[1].port)])) == 2
     await second.stop()
+
+
+# ---- any bytes from a client
+
+LIMITS = Limits(header_bytes_max=2000, body_bytes_max=100, linger_timeout=0.2)
+TARGETS = """
+    / // * x:1 /% /ui/x http://h/v1/regions?pretty /v1/agent/members?pretty /v1/agent/self /v1/metrics
+    /v1/agent/force-leave?node=%ff&prune=1 /v1/agent/join?address=%00&address /v1/agent/monitor
+    /v1/moot/keys /v1/moot/keys/install /v1/moot/events?follow=0&after=%ff /v1/moot/join?address=%ff
+    /v1/moot/force-leave?name=%ff&prune
+"""
+HEADERS = (
+    *("Content-Length: 5", "Content-Length: 101", "Transfer-Encoding: chunked", "Expect: 100-continue"),
+    *("Connection: close", "Connection: upgrade\r\nUpgrade: h2c", "Accept-Encoding: gzip", "Host: y", "Host: ["),
+    *(
+        "Origin: http://x",
+        "Origin: http://[",
+        "Sec-Fetch-Site: cross-site",
+        "X: " + "x" * 900,
+        "",
+        "\xff: y",
+        " fold",
+    ),
+)
+REQUESTS = st.builds(
+    lambda method, target, version, headers, rest: "\r\n".join(
+        [f"{method} {target} {version}", "Host: x", *headers, "", rest]
+    ).encode("latin-1"),
+    st.sampled_from(["GET", "PUT", "POST", "HEAD", "FOO", "CONNECT", "OPTIONS"]),
+    st.sampled_from(TARGETS.split()),
+    st.sampled_from(["HTTP/1.1", "HTTP/1.1", "HTTP/1.0", "HTTP/2"]),
+    st.lists(st.sampled_from(HEADERS), max_size=2),
+    st.sampled_from(["", "hello", "5\r\nhello\r\n0\r\n\r\n", "\r\n", "\0", "GET / HTTP/1.1\r\n"]),
+)
+PATHS = """
+    /v1/agent/members /v1/agent/join /v1/agent/force-leave /v1/regions /v1/status/leader /v1/metrics /v1/moot/keys
+    /v1/moot/join /v1/moot/force-leave /v1/moot/rtt
+"""
+WORDS = st.text(max_size=8) | st.sampled_from(
+    [
+        *("node", "prune", "stale", "wait", "index", "address", "pretty"),
+        *("format", "region", "prometheus", "name", "after", "since", "from"),
+    ]
+)
+
+
+async def talk(chunks: list[bytes]) -> bytes:
+    """Send the chunks, close this half of the connection, and read to the end."""
+    async with serving(build_app(dev(), leader_timeout=0.0), LIMITS) as live, await live.connect() as stream:
+        with contextlib.suppress(trio.BrokenResourceError):  # the server may close the connection before the end
+            for chunk in chunks:
+                await stream.send_all(chunk)
+            await stream.send_eof()
+        return await read_to_end(stream)
+
+
+@settings(max_examples=300)
+@given(st.lists(REQUESTS | REQUESTS | st.binary(max_size=8), max_size=5))
+def test_any_bytes_get_a_response_or_end_the_connection(chunks: list[bytes]) -> None:
+    received = trio.run(talk, chunks)
+    assert received == b"" or re.match(rb"HTTP/1\.1 [1-5][0-9][0-9] ", received)
+
+
+@settings(max_examples=300)
+@given(st.sampled_from(["GET", "PUT", "FOO"]), st.text(max_size=30), st.dictionaries(WORDS, WORDS))
+def test_any_path_and_query_get_a_response(method: str, path: str, query: dict[str, str]) -> None:
+    async def ask() -> None:
+        application = build_app(dev(), leader_timeout=0.0)
+        pairs = "&".join(f"{quote(key)}={quote(value)}" for key, value in query.items())
+        for place in (f"/{quote(path)}", *PATHS.split()):
+            response = await application(Request(method, *parse_target(f"{place}?{pairs}".encode())))
+            assert response.status in (200, 301, 307, 400, 404, 405) or response.body == b"No path to region"
+            if response.content_type == JSON and response.body:
+                json.loads(response.body)
+
+    trio.run(ask)

@@ -17,7 +17,7 @@ from moot.http.api import build_app
 from moot.http.client import ApiClient
 from moot.http.messages import HTML, Request, Response
 from moot.http.server import App, HttpServer
-from tests.api.scripted import ScriptedAgent, identity, made, server_tags
+from tests.api.scripted import ScriptedAgent, fake_member, identity, server_tags
 from tests.browser.chromium import Chromium, chromium
 
 AGENT = "127.41.3.1"
@@ -142,7 +142,7 @@ class Relay:
 
 @asynccontextmanager
 async def world(binary: str) -> AsyncIterator[World]:
-    members = [made("s1.global", "127.0.0.2", server_tags()), made(SECRET, "127.0.0.3", server_tags())]
+    members = [fake_member("s1.global", "127.0.0.2", server_tags()), fake_member(SECRET, "127.0.0.3", server_tags())]
     backend = ScriptedAgent(identity("s1"), members)
     api = build_app(backend)
     async with trio.open_nursery() as nursery:

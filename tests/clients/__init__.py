@@ -1,1 +1,1 @@
-"""Clients of Nomad's API that others made, unchanged, against real agents."""
+"""Third-party clients of Nomad's API with real agents."""

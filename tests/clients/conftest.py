@@ -67,8 +67,8 @@ class Guarded:
 def guarded(tmp_path: Path) -> Iterator[Guarded]:
     authority = Authority(tmp_path)
     pair = authority.issue("agent", ips=["127.0.0.1"], names=["server.global.nomad"])
-    tls = {"http": True, "ca_file": authority.ca_file, "cert_file": pair.cert_file, "key_file": pair.key_file}
+    tls = authority.block(pair, http=True, verify_https_client=True)
     file = tmp_path / "agent.json"
-    file.write_text(json.dumps({"tls": {**tls, "verify_https_client": True}, "moot": {"token": Guarded.token}}))
+    file.write_text(json.dumps({"tls": tls, "moot": {"token": Guarded.token}}))
     with launched("--node", "s", "--config", str(file)) as agent:
         yield Guarded(f"https://{agent.started['http']}", authority.ca_file, pair)

@@ -41,20 +41,15 @@ def test_an_agent_describes_itself_and_the_pool(federation: Federation) -> None:
     assert (health.server.ok, health.server.message, health.client) == (True, "ok", None)
     listed = agent.members()
     assert (listed.server_name, listed.server_region, listed.server_dc) == ("e1", "europe", "fra")
-    assert {it.name: it.status for it in listed.members} == dict.fromkeys(
+    assert {member.name: member.status for member in listed.members} == dict.fromkeys(
         ("e1.europe", "g1.global", "g2.global"), "alive"
     )
 
 
 def test_a_client_agent_has_a_list_of_servers(federation: Federation) -> None:
     agent = client(federation.c1).agent
-    itself = agent.self()
-    assert (itself.member.name, itself.member.status, itself.member.addr, itself.member.tags) == (
-        "",
-        "none",
-        None,
-        None,
-    )
+    member = agent.self().member
+    assert (member.name, member.status, member.addr, member.tags) == ("", "none", None, None)
     servers = [federation.g1.started["rpc"], federation.g2.started["rpc"]]
     agent.set_servers(["127.0.0.1:1", servers[1]])
     assert agent.servers() == servers[1:]
@@ -66,19 +61,19 @@ def test_a_client_agent_has_a_list_of_servers(federation: Federation) -> None:
 
 def test_leaders_peers_and_regions(federation: Federation) -> None:
     g1, g2, e1 = (agent.started["rpc"] for agent in (federation.g1, federation.g2, federation.e1))
-    ours = client(federation.g1)
-    assert (ours.status.leader(), ours.status.region_leader("europe")) == (g1, e1)
-    assert ours.status.peers() == sorted([g1, g2])
-    assert ours.regions.list() == ["europe", "global"]
-    assert refused(lambda: ours.status.region_leader("asia")) == (500, "No path to region")
+    api = client(federation.g1)
+    assert (api.status.leader(), api.status.region_leader("europe")) == (g1, e1)
+    assert api.status.peers() == sorted([g1, g2])
+    assert api.regions.list() == ["europe", "global"]
+    assert refused(lambda: api.status.region_leader("asia")) == (500, "No path to region")
 
 
 def test_parameters_that_a_configuration_adds_to_each_call_do_no_harm(federation: Federation) -> None:
-    ours = client(federation.g1, region="europe", namespace="apps", wait_time=timedelta(seconds=2))
-    assert ours.agent.node_name() == "g1.global"
-    assert ours.status.leader() == federation.e1.started["rpc"]
+    api = client(federation.g1, region="europe", namespace="apps", wait_time=timedelta(seconds=2))
+    assert api.agent.node_name() == "g1.global"
+    assert api.status.leader() == federation.e1.started["rpc"]
     waiting = QueryOptions(allow_stale=True, wait_index=7, wait_time=timedelta(seconds=30))
-    assert len(ours.agent.members(waiting).members) == 3
+    assert len(api.agent.members(waiting).members) == 3
 
 
 def test_members_join_fail_and_are_pruned(pair: tuple[RunningAgent, RunningAgent]) -> None:
@@ -92,7 +87,7 @@ def test_members_join_fail_and_are_pruned(pair: tuple[RunningAgent, RunningAgent
     b.process.kill()
     until(lambda: a.statuses()["b.global"] == "failed", "the failure")
     agent.force_leave("b.global", prune=True)
-    until(lambda: [it.name for it in agent.members().members] == ["a.global"], "the end of the member")
+    until(lambda: [member.name for member in agent.members().members] == ["a.global"], "the end of the member")
 
 
 def test_the_log_comes_in_frames(federation: Federation) -> None:
@@ -109,7 +104,7 @@ def test_the_log_comes_in_frames(federation: Federation) -> None:
 def test_metrics_come_in_both_forms(federation: Federation) -> None:
     operator = client(federation.g1).operator
     summary, _ = operator.metrics_summary()
-    assert [it.value for it in summary.gauges if it.display_labels == {"status": "alive"}] == [3]
+    assert [gauge.value for gauge in summary.gauges if gauge.display_labels == {"status": "alive"}] == [3]
     assert "# TYPE " in operator.metrics(QueryOptions(params={"format": "prometheus"})).decode()
 
 

@@ -27,16 +27,18 @@ def refused(call: Callable[[], object], kind: type[Exception] = exceptions.BaseN
 
 
 def test_an_agent_describes_itself_and_the_pool(federation: Federation) -> None:
-    ours = client(federation.e1)
-    itself = ours.agent.get_agent()
+    api = client(federation.e1)
+    itself = api.agent.get_agent()
     assert itself["config"]["AdvertiseAddrs"]["HTTP"] == federation.e1.started["http"]
     assert (itself["member"]["Name"], itself["stats"]["serf"]["encrypted"]) == ("e1.europe", "true")
-    listed = ours.agent.get_members()
+    listed = api.agent.get_members()
     assert (listed["ServerName"], listed["ServerRegion"], listed["ServerDC"]) == ("e1", "europe", "fra")
-    addresses = {it["Name"]: f"{it['Addr']}:{it['Tags']['port']}" for it in listed["Members"]}
+    addresses = {member["Name"]: f"{member['Addr']}:{member['Tags']['port']}" for member in listed["Members"]}
     agents = (federation.e1, federation.g1, federation.g2)
     assert addresses == {agent.started["name"]: agent.started["rpc"] for agent in agents}
-    gauges = {(it["Name"], *it["Labels"].values()): it["Value"] for it in ours.metrics.get_metrics()["Gauges"]}
+    gauges = {
+        (gauge["Name"], *gauge["Labels"].values()): gauge["Value"] for gauge in api.metrics.get_metrics()["Gauges"]
+    }
     assert gauges["moot_members", "alive"] == 3
 
 
@@ -53,17 +55,17 @@ def test_a_client_agent_has_a_list_of_servers(federation: Federation) -> None:
 
 def test_leaders_peers_and_regions(federation: Federation) -> None:
     g1, g2, e1 = (agent.started["rpc"] for agent in (federation.g1, federation.g2, federation.e1))
-    ours = client(federation.g2)
-    assert (ours.status.leader.get_leader(), ours.status.peers.get_peers()) == (g1, sorted([g1, g2]))
-    assert (g2 in ours.status.peers, e1 in ours.status.peers) == (True, False)
-    assert (list(ours.regions), "asia" in ours.regions) == (["europe", "global"], False)
+    api = client(federation.g2)
+    assert (api.status.leader.get_leader(), api.status.peers.get_peers()) == (g1, sorted([g1, g2]))
+    assert (g2 in api.status.peers, e1 in api.status.peers) == (True, False)
+    assert (list(api.regions), "asia" in api.regions) == (["europe", "global"], False)
     there = client(federation.g2, region="europe").status
     assert (there.leader.get_leader(), there.peers.get_peers()) == (e1, [e1])
     nowhere = client(federation.g2, region="asia").status
     assert refused(nowhere.leader.get_leader) == (500, "No path to region")
 
 
-def test_a_member_joins_fails_and_is_made_to_leave(pair: tuple[RunningAgent, RunningAgent]) -> None:
+def test_a_member_joins_fails_and_is_forced_to_leave(pair: tuple[RunningAgent, RunningAgent]) -> None:
     a, b = pair
     agent = client(a).agent
     missed = agent.join_agent("127.0.0.1:1")
@@ -77,10 +79,10 @@ def test_a_member_joins_fails_and_is_made_to_leave(pair: tuple[RunningAgent, Run
 
 
 def test_each_kind_of_error_has_its_class(federation: Federation) -> None:
-    ours = client(federation.g1)
+    api = client(federation.g1)
     bad = exceptions.BadRequestNomadException
-    assert refused(lambda: ours.agent.join_agent([]), bad) == (400, "missing address to join")
-    assert refused(ours.jobs.get_jobs, exceptions.URLNotFoundNomadException) == (404, "")
+    assert refused(lambda: api.agent.join_agent([]), bad) == (400, "missing address to join")
+    assert refused(api.jobs.get_jobs, exceptions.URLNotFoundNomadException) == (404, "")
 
 
 def test_tokens_and_certificates_are_sent(guarded: Guarded, monkeypatch: pytest.MonkeyPatch) -> None:

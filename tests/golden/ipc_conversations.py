@@ -43,9 +43,9 @@ class Conversation:
         return by_seq(self.answers)
 
     def expected(self) -> dict[int, list[bytes]]:
-        """What we are to answer: what Serf did, less two oddities.
+        """The recorded responses without two oddities.
 
-        Serf takes the body of what it refuses for a header, and refuses that, too. In one capture a segment
+        Serf takes the body of a refused request for a header, and refuses that, too. In one capture a segment
         occurs twice, which makes three equal headers in a row.
         """
         answers = by_seq(self.answers if self.is_whole else self.answers[:-1])

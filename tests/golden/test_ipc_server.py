@@ -1,10 +1,9 @@
-"""Our server in the conversations of real clients with the real agent.
+"""The RPC server in recorded conversations of real clients with the real agent.
 
-It gets what the clients sent, byte for byte, and a scripted agent behind it that knows what the real one knew; what
-it answers must be what the real agent answered, up to the order of maps that Go does not order.
+It receives the recorded requests, and its scripted agent has the state of the real one. Its responses must equal the
+recorded ones, except for the order of map keys.
 """
 
-import math
 from collections import defaultdict
 from collections.abc import Iterable
 from typing import Any
@@ -16,24 +15,16 @@ from moot.agent.event_handlers import Event
 from moot.agent.serf_rpc import session as rpc_session
 from moot.agent.serf_rpc.protocol import AUTH_REQUIRED
 from moot.gossip.net.targets import JoinOutcome
-from moot.gossip.record import Address, Ticket
-from moot.gossip.serf.events import (
-    KeyReport,
-    MemberChange,
-    MemberEvents,
-    QueryAcked,
-    QueryAnswered,
-    QueryReceived,
-    UserEventReceived,
-)
+from moot.gossip.record import Ticket
+from moot.gossip.serf.events import KeyReport, MemberChange, MemberEvents, QueryAcked, QueryAnswered
 from moot.gossip.serf.members import SerfMember
-from moot.gossip.serf.messages import Coordinate, KeyResponse, Query, UserEvent
+from moot.gossip.serf.messages import Coordinate, KeyResponse
 from tests.golden.ipc_conversations import Conversation, conversations, ids
-from tests.support.rpc import ADDRESS, FakeAgent, canonical, serf_member, session, unpack_all
+from tests.support.rpc import ADDRESS, FakeAgent, canonical, query_event, serf_member, session, unpack_all, user_event
 
 
 class Script:
-    """Prepares a fake agent that knows what the real one knew in a conversation."""
+    """Prepares a fake agent with the state that the real one had in a conversation."""
 
     def __init__(self, conversation: Conversation) -> None:
         self.events: dict[int, list[Event]] = {}
@@ -76,26 +67,28 @@ class Script:
             if not error.startswith("illegal"):
                 agent.reports.append(report_of(command, rest[0], error))
         elif command == "stats":
-            it = rest[0]
-            agent.settings.name, agent.statistics, agent.tags = it["agent"]["name"], it["serf"], it["tags"]
-            agent.handlers, self.runtime = it["event_handlers"], it["runtime"]
+            data = rest[0]
+            agent.settings.name, agent.statistics, agent.tags = data["agent"]["name"], data["serf"], data["tags"]
+            agent.handlers, self.runtime = data["event_handlers"], data["runtime"]
         elif command == "get-coordinate":
-            it = rest[0]["Coord"]
+            data = rest[0]["Coord"]
             if rest[0]["Ok"]:
-                agent.coordinates[body["Node"]] = Coordinate(it["Vec"], it["Error"], it["Adjustment"], it["Height"])
+                agent.coordinates[body["Node"]] = Coordinate(
+                    data["Vec"], data["Error"], data["Adjustment"], data["Height"]
+                )
         elif command in ("event", "tags", "respond") and error != "No pending queries matching ID":
             name = {"event": "user_event", "tags": "set_tags"}.get(command, command)
             agent.refusals.setdefault(name, []).append(error.removeprefix("failed to respond to key query: "))
 
 
-def report_of(command: str, it: dict[str, Any], error: str) -> KeyReport:
+def report_of(command: str, data: dict[str, Any], error: str) -> KeyReport:
     """The members' responses that lead to a recorded summary."""
-    names = [*it["Messages"], *(f"other{number}" for number in range(it["NumResp"] - len(it["Messages"])))]
+    names = [*data["Messages"], *(f"other{number}" for number in range(data["NumResp"] - len(data["Messages"])))]
     answers = {}
     for number, name in enumerate(names):
-        keys = [key for key, count in (it["Keys"] or {}).items() if number < count]
-        answers[name] = KeyResponse(number >= it["NumErr"], it["Messages"].get(name, ""), keys)
-    return KeyReport(command.split("-")[0], it["NumNodes"], answers, (), error)
+        keys = [key for key, count in (data["Keys"] or {}).items() if number < count]
+        answers[name] = KeyResponse(number >= data["NumErr"], data["Messages"].get(name, ""), keys)
+    return KeyReport(command.split("-")[0], data["NumNodes"], answers, (), error)
 
 
 def member_of(data: dict[str, Any]) -> SerfMember:
@@ -104,14 +97,12 @@ def member_of(data: dict[str, Any]) -> SerfMember:
     return serf_member(data["Name"], data["Addr"], data["Port"], data["Tags"], data["Status"], versions)
 
 
-def event_of(record: dict[str, Any]) -> MemberEvents | UserEventReceived | QueryReceived:
+def event_of(record: dict[str, Any]) -> Event:
     payload = record.get("Payload") or b""
     if record["Event"] == "user":
-        return UserEventReceived(UserEvent(record["LTime"], record["Name"], payload, record["Coalesce"]))
+        return user_event(record["Name"], payload, record["LTime"], coalesce=record["Coalesce"])
     if record["Event"] == "query":
-        source = Address(b"\x7f\0\0\1", 7946)
-        query = Query(record["LTime"], 77, source, "n1", (), 0, 0, 10**9, record["Name"], payload)
-        return QueryReceived(query, math.inf)
+        return query_event(record["Name"], payload, record["LTime"])
     return MemberEvents(MemberChange(record["Event"]), tuple(map(member_of, record["Members"])))
 
 
@@ -122,7 +113,7 @@ def reply_of(record: dict[str, Any]) -> QueryAcked | QueryAnswered:
 
 
 @pytest.mark.parametrize("conversation", conversations("ipc_cli.json", "ipc_raw.json"), ids=ids)
-async def test_our_server_says_what_the_real_agent_said(
+async def test_responses_equal_those_of_the_real_agent(
     conversation: Conversation, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     expected = conversation.expected()
@@ -161,4 +152,4 @@ async def test_our_server_says_what_the_real_agent_said(
 
 
 def test_the_conversations_with_a_hangup_are_found() -> None:
-    assert sum(it.is_cut_off for it in conversations("ipc_raw.json")) == 4
+    assert sum(recording.is_cut_off for recording in conversations("ipc_raw.json")) == 4

@@ -10,30 +10,22 @@ import trio.testing
 from moot.agent.nomad_rpc import EMPTY, RESPONSE_MAX, Header, MessageReader, Mode, decode_result, encode_request
 from moot.gossip import pack
 from moot.http.agent_api import MembersResponse
-from tests.support.nomad import serving_rpc
+from tests.api.live import serving_rpc
 
 RECORDED: dict[str, Any] = json.loads((Path(__file__).parent / "nomad_rpc.json").read_text())
 PLAIN = bytes.fromhex(RECORDED["plain"])
 ANSWERS = [bytes.fromhex(data) for _, data in RECORDED["answers"]]
 METHODS = [
-    "Status.Ping",
-    "Status.Leader",
-    "Status.Leader",
-    "Status.Peers",
-    "Region.List",
-    "Status.Members",
-    "Node.UpdateStatus",
-    "Node.Register",
-    "Node.UpdateStatus",
-    "Job.Plan",
+    *("Status.Ping", "Status.Leader", "Status.Leader", "Status.Peers", "Region.List", "Status.Members"),
+    *("Node.UpdateStatus", "Node.Register", "Node.UpdateStatus", "Job.Plan"),
 ]
 
 
-def test_our_first_request_is_the_same_to_the_byte() -> None:
+def test_the_first_request_is_the_same_to_the_byte() -> None:
     assert PLAIN.startswith(bytes([Mode.RPC]) + encode_request("Status.Ping", 1, {}))
 
 
-def test_our_responses_are_the_same_to_the_byte() -> None:
+def test_the_responses_are_the_same_to_the_byte() -> None:
     assert ANSWERS[0] == Header("Status.Ping", 1).encode() + EMPTY
     assert ANSWERS[1] == Header("Status.Leader", 2).encode() + pack.pack("127.0.0.77:4647")
     assert ANSWERS[4] == Header("Status.Leader", 5, "No path to region").encode() + EMPTY
@@ -43,9 +35,9 @@ def test_our_responses_are_the_same_to_the_byte() -> None:
 async def test_the_responses_of_a_server_are_understood() -> None:
     bodies = []
     for data in ANSWERS:
-        ours, theirs = trio.testing.memory_stream_pair()
-        await theirs.send_all(data)
-        response = await MessageReader(ours, RESPONSE_MAX).read()
+        client, server = trio.testing.memory_stream_pair()
+        await server.send_all(data)
+        response = await MessageReader(client, RESPONSE_MAX).read()
         assert response is not None
         bodies.append(response[1])
     assert decode_result(bodies[1], str) == "127.0.0.77:4647"

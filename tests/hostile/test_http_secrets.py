@@ -5,7 +5,6 @@ import contextlib
 import http.client
 import json
 import signal
-import subprocess
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
@@ -14,7 +13,7 @@ import pytest
 
 from moot.http.api import build_app
 from tests.api.scripted import ScriptedAgent, identity
-from tests.cli.running import MOOT, PATIENCE, RunningAgent, launched
+from tests.cli.running import PATIENCE, RunningAgent, launched, moot
 
 GOSSIP_KEY, OTHER_KEY = (
     base64.b64encode(text).decode()
@@ -128,8 +127,7 @@ def test_no_response_error_or_log_line_contains_a_secret(tmp_path: Path) -> None
 )
 def test_configuration_errors_contain_no_secret(tmp_path: Path, broken: dict[str, Any]) -> None:
     path = configuration(tmp_path, **broken)
-    command = [*MOOT, "agent", "--config", str(path), "--http-port", "0", "--rpc-port", "0", "--serf-port", "0"]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE, check=False)
+    done = moot("config", "check", str(path))
     assert done.returncode != 0
     assert done.stderr.startswith("moot: ")
     assert found(done.stdout + done.stderr) == []

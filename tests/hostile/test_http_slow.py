@@ -11,8 +11,6 @@ from pathlib import Path
 
 import trio
 
-from moot.agent.config import Tls
-from moot.agent.config.tls import build_contexts
 from moot.http.messages import Request, Response
 from moot.http.server import Limits
 from tests.api.live import Live, serving
@@ -26,7 +24,7 @@ LATE_MAX = 0.05
 
 FLOOD = """
 import socket, ssl, sys
-context = ssl.create_default_context()
+context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
 host, port, count = sys.argv[1], int(sys.argv[2]), int(sys.argv[3])
 for _ in range(count):
@@ -43,8 +41,7 @@ async def hello(request: Request) -> Response:
 
 
 async def from_address(live: Live, number: int) -> trio.SocketStream:
-    source = f"127.41.{number // 200 + 4}.{number % 200 + 1}"
-    return await trio.open_tcp_stream(live.address.host, live.address.port, local_address=source)
+    return await live.connect(f"127.41.{number // 200 + 4}.{number % 200 + 1}")
 
 
 @asynccontextmanager
@@ -99,9 +96,7 @@ async def test_clients_that_read_single_bytes_do_not_delay_others() -> None:
 async def test_a_flood_of_tls_handshakes_leaves_time_for_others(tmp_path: Path) -> None:
     authority = Authority(tmp_path)
     async with serving(hello, LIMITS) as live, lateness() as late:
-        pair = authority.issue("server", ips=[live.address.host])
-        settings = Tls(http=True, cert_file=pair.cert_file, key_file=pair.key_file)
-        live.server.tls = build_contexts(settings).http
+        live.server.tls = authority.contexts(authority.issue("server", ips=[live.address.host])).http
         command = [sys.executable, "-c", FLOOD, live.address.host, str(live.address.port), "50"]
         context = ssl.create_default_context(cafile=authority.ca_file)
         async with trio.open_nursery() as nursery:

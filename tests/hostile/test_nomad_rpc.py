@@ -24,8 +24,8 @@ from moot.agent.nomad_rpc import (
     RpcLimits,
     encode_request,
 )
-from tests.api.scripted import made, server_tags
-from tests.support.nomad import Server, serving_rpc
+from tests.api.live import Server, serving_rpc
+from tests.api.scripted import fake_member, server_tags
 from tests.support.pool import PATIENCE, until
 
 HOST = "127.46.2.1"
@@ -127,7 +127,7 @@ async def test_connections_are_limited_by_address_and_in_total() -> None:
 
 async def test_a_large_result_is_not_copied_for_clients_that_do_not_read_it() -> None:
     async with serving_rpc(HOST, limits=RpcLimits(response_timeout=1.0)) as server:
-        server.backend.fake.table = [made(f"{n}.{'x' * 4000}", HOST, server_tags()) for n in range(500)]
+        server.backend.fake.table = [fake_member(f"{n}.{'x' * 4000}", HOST, server_tags()) for n in range(500)]
         server.backend.fake.members_version += 1
         request = RPC + encode_request("Status.Members", 1, {})
         tracemalloc.start()
@@ -153,7 +153,7 @@ async def test_requests_to_a_region_that_does_not_respond_are_limited(monkeypatc
         await trio.sleep_forever()
 
     async with serving_rpc(HOST) as server, contextlib.AsyncExitStack() as stack:
-        server.backend.fake.table.append(made("e1.eu", "127.46.2.9", server_tags("eu")))
+        server.backend.fake.table.append(fake_member("e1.eu", "127.46.2.9", server_tags("eu")))
         server.backend.fake.members_version += 1
         monkeypatch.setattr(server.backend.rpc, "call_any", hang)
         for _ in range(5):

@@ -1,15 +1,19 @@
-"""Certificates of all manners for the tests of TLS, made when they are needed."""
+"""Certificates for the tests of TLS, created on demand."""
 
 import datetime
 import ipaddress
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID
+
+from moot.agent.config import Tls
+from moot.agent.config.tls import TlsContexts, build_contexts
 
 DAY = datetime.timedelta(days=1)
 NOW = datetime.datetime.now(datetime.UTC).replace(microsecond=0)
@@ -25,7 +29,7 @@ class Pair:
 
 
 class Authority:
-    """Signs certificates. Its own is in `ca_file`; one made by another authority is signed by that."""
+    """Signs certificates. Its own certificate is in `ca_file`, signed by `issuer` or by itself."""
 
     def __init__(self, folder: Path, name: str = "ca", issuer: "Authority | None" = None) -> None:
         self._folder = folder
@@ -43,6 +47,14 @@ class Authority:
         path.write_bytes(self.certificate.public_bytes(serialization.Encoding.PEM))
         self.ca_file = str(path)
 
+    def block(self, pair: Pair, **more: Any) -> dict[str, Any]:
+        """The block `tls` of an agent that has this certificate and trusts this authority."""
+        return {"ca_file": self.ca_file, "cert_file": pair.cert_file, "key_file": pair.key_file, **more}
+
+    def contexts(self, pair: Pair, **more: Any) -> TlsContexts:
+        """The contexts of such an agent, with TLS for HTTP and RPC."""
+        return build_contexts(Tls(http=True, rpc=True, **self.block(pair, **more)))
+
     def issue(
         self,
         name: str,
@@ -54,16 +66,16 @@ class Authority:
         passphrase: bytes = b"",
         chain: Sequence["Authority"] = (),
     ) -> Pair:
-        """A certificate made out to the IPs and names; those of `chain` stand behind it in its file.
+        """A certificate for the IPs and names; those of `chain` follow it in its file.
 
         Issued again under the same name, it replaces the one before.
         """
         key = ec.generate_private_key(ec.SECP256R1())
-        made_out: list[x509.GeneralName] = [x509.IPAddress(ipaddress.ip_address(ip)) for ip in ips]
-        made_out += [x509.DNSName(dns) for dns in names]
+        subjects: list[x509.GeneralName] = [x509.IPAddress(ipaddress.ip_address(ip)) for ip in ips]
+        subjects += [x509.DNSName(dns) for dns in names]
         builder = _builder(_name(name), self._subject, key, life)
-        if made_out:
-            builder = builder.add_extension(x509.SubjectAlternativeName(made_out), critical=False)
+        if subjects:
+            builder = builder.add_extension(x509.SubjectAlternativeName(subjects), critical=False)
         if usages:
             builder = builder.add_extension(x509.ExtendedKeyUsage(usages), critical=False)
         certificates = [builder.sign(self._key, hashes.SHA256()), *(link.certificate for link in chain)]

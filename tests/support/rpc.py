@@ -1,5 +1,6 @@
-"""A session of Serf's client RPC without sockets, and a node that does what the test prepared."""
+"""A session of Serf's client RPC without sockets, and a scripted node and events for it."""
 
+import math
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager
 from io import StringIO
@@ -17,9 +18,9 @@ from moot.gossip.errors import CommandError
 from moot.gossip.net.node import Node
 from moot.gossip.net.targets import JoinOutcome
 from moot.gossip.record import Address
-from moot.gossip.serf.events import KeyReport, QueryAcked, QueryAnswered
+from moot.gossip.serf.events import KeyReport, QueryAcked, QueryAnswered, QueryReceived, UserEventReceived
 from moot.gossip.serf.members import MemberStatus, SerfMember, encode_tags
-from moot.gossip.serf.messages import Coordinate, Query, Question
+from moot.gossip.serf.messages import Coordinate, Query, Question, UserEvent
 from moot.gossip.swim.members import VERSIONS, Member, Status
 
 ADDRESS = Address(b"\x7f\0\0\1", 7946)
@@ -38,7 +39,15 @@ def serf_member(
     return SerfMember(Member(name, Address(ip, port), 1, Status.ALIVE, meta, versions), MemberStatus(status))
 
 
-class HeardLog(Log):
+def user_event(name: str, payload: bytes = b"", ltime: int = 5, *, coalesce: bool = False) -> UserEventReceived:
+    return UserEventReceived(UserEvent(ltime, name, payload, coalesce))
+
+
+def query_event(name: str, payload: bytes = b"", ltime: int = 6, deadline: float = math.inf) -> QueryReceived:
+    return QueryReceived(Query(ltime, 7, ADDRESS, "a", (), 0, 0, 10**9, name, payload), deadline)
+
+
+class RecordingLog(Log):
     """A log that keeps its lines."""
 
     def __init__(self) -> None:
@@ -73,11 +82,11 @@ class FakeAgent:
         self.hold_queries = False
         """Keep queries open after the prepared replies."""
         self.feeds: list[tuple[EventFilter, trio.MemorySendChannel[Event]]] = []
-        self.held = trio.Event()
+        self.proceed = trio.Event()
         """Joins and leaves wait for it."""
-        self.held.set()
+        self.proceed.set()
         self.ended = trio.Event()
-        self.log = HeardLog()
+        self.log = RecordingLog()
         logs = Logs(level="trace", as_json=False, stream=StringIO())
         self.monitored = logs.logger("agent")
         """The log that monitors show."""
@@ -102,12 +111,12 @@ class FakeAgent:
 
     async def join(self, addresses: Sequence[str], *, replay: bool) -> Sequence[JoinOutcome]:
         self._note("join", list(addresses), replay)
-        await self.held.wait()
+        await self.proceed.wait()
         return self.outcomes
 
     async def leave(self) -> None:
         self._note("leave")
-        await self.held.wait()
+        await self.proceed.wait()
 
     async def force_leave(self, name: str, *, prune: bool) -> None:
         self._note("force_leave", name, prune)
@@ -212,19 +221,19 @@ async def session(
     pair: Callable[[], tuple[trio.StapledStream[Any, Any], ...]] = trio.testing.memory_stream_pair,
 ) -> AsyncIterator[Caller]:
     """A session over a stream in memory, after the handshake unless the test sends it."""
-    ours, theirs = pair()
+    client, server = pair()
 
     async def serve() -> None:
-        await Session(theirs, agent.served, "127.0.0.1:5").run()
-        await theirs.aclose()
+        await Session(server, agent.served, "127.0.0.1:5").run()
+        await server.aclose()
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(serve)
-        caller = Caller(ours)
+        caller = Caller(client)
         if handshake:
             assert await caller.ask("handshake", 1, Version=1) == {"Seq": 1, "Error": ""}
         yield caller
-        await ours.aclose()
+        await client.aclose()
 
 
 def canonical(value: object) -> bytes:

@@ -5,13 +5,15 @@ import socket
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
+from typing import Any
 
 import msgpack
 import pytest
 
 from moot.agent.serf_rpc.client import RpcClient, RpcClosed, RpcError
 from moot.gossip.errors import WireError
-from tests.support.rpc import request
+from tests.golden.ipc_conversations import Conversation, conversations, ids
+from tests.support.rpc import canonical, request, unpack_all
 
 
 def response(seq: int, body: object = None, error: str = "") -> bytes:
@@ -24,7 +26,7 @@ HANDSHAKE = response(1)
 
 @contextmanager
 def agent(*responses: bytes, silent: bool = False) -> Iterator[tuple[str, bytearray]]:
-    """An agent that sends all this at once and then disconnects or stays silent; its address and what it received."""
+    """An agent that sends all responses and then disconnects or stays silent; its address and what it received."""
     received = bytearray()
     with socket.create_server(("127.0.0.1", 0)) as listener:
 
@@ -93,11 +95,57 @@ def test_members_are_read_in_both_dialects_of_msgpack(modern: bool) -> None:
 def test_records_that_arrive_before_a_response_are_kept() -> None:
     asked = response(2, {"Event": "query", "ID": 9, "LTime": 3, "Name": "load", "Payload": b"p"})
     log = [response(3, {"Log": text}) for text in "ab"]
-    said = (HANDSHAKE, response(2), response(3), log[0], asked, response(4), log[1])
-    with agent(*said) as (address, received), RpcClient(address) as client:
+    responses = (HANDSHAKE, response(2), response(3), log[0], asked, response(4), log[1])
+    with agent(*responses) as (address, received), RpcClient(address) as client:
         events, lines = client.events("query"), client.stream("monitor", LogLevel="DEBUG")
         client.call("respond", ID=9, Payload=b"42")
         event = next(events)
         assert (event.kind, event.id, event.name, event.payload) == ("query", 9, "load", b"p")
         assert [record[b"Log"] for record in itertools.islice(lines, 2)] == [b"a", b"b"]
     assert received.endswith(request("respond", 4, ID=9, Payload=b"42"))
+
+
+# ---- recorded conversations
+
+
+def perform(client: RpcClient, command: str, arguments: dict[str, Any]) -> None:
+    if command == "query":
+        for record in client.stream(command, **arguments):
+            if record[b"Type"] == b"done":
+                return
+    elif command in ("stream", "monitor"):
+        client.stream(command, **arguments)
+    else:
+        client.call(command, **arguments)
+
+
+@pytest.mark.parametrize("conversation", conversations("ipc_cli.json"), ids=ids)
+def test_requests_equal_those_recorded_from_the_serf_command(conversation: Conversation) -> None:
+    failures = []
+    with agent(*conversation.answers) as (address, received), RpcClient(address) as client:
+        for command, _, body, _ in list(conversation.requests())[1:]:
+            try:
+                perform(client, command, body or {})
+            except RpcError as refusal:
+                failures.append(str(refusal))
+            except RpcClosed:
+                # the end of a capture that was cut
+                assert not conversation.is_whole
+    in_order = b"".join(map(canonical, unpack_all(conversation.sent)))
+    assert received == in_order
+    assert len(received) == sum(map(len, conversation.sent))
+    errors = [unpack_all(part)[0].get("Error", "") for part in conversation.answers]
+    assert failures == [error for error in errors if error]
+
+
+def test_recorded_responses_of_the_real_agent_are_decoded() -> None:
+    found = {recording.commands[1:]: recording for recording in reversed(conversations("ipc_cli.json"))}
+    responses = found["stats", "get-coordinate", "get-coordinate"].answers
+    with agent(*responses) as (address, _), RpcClient(address) as client:
+        assert client.stats()["agent"] == {"name": "n1"}
+        assert client.call("get-coordinate", Node="n2")[b"Ok"]
+    with agent(*found["members", "query"].answers) as (address, _), RpcClient(address) as client:
+        n1 = client.members()[0]
+        assert (n1.name, str(n1.address), n1.status, n1.tags["role"]) == ("n1", "127.0.1.1:7946", "alive", "web")
+        replies = [(reply.kind, reply.sender) for reply in client.query("_serf_ping", ack=True)]
+        assert replies == [("ack", "n1"), ("ack", "n2"), ("ack", "n3")]

@@ -1,6 +1,4 @@
-"""Sessions with a fake agent: what the recorded conversations in tests/golden do not show."""
-
-import math
+"""Sessions with a fake agent, in cases that the recorded conversations in tests/golden lack."""
 
 import pytest
 import trio
@@ -9,22 +7,14 @@ import trio.testing
 from moot.agent.serf_rpc.session import LINES_MAX, PENDING_MAX, decode_base64
 from moot.gossip.errors import CommandError
 from moot.gossip.net.targets import JoinOutcome
-from moot.gossip.record import Address, Ticket
-from moot.gossip.serf.events import QueryAnswered, QueryReceived, UserEventReceived
-from moot.gossip.serf.messages import Query, Question, UserEvent
-from tests.support.rpc import ADDRESS, FakeAgent, request, serf_member, session
+from moot.gossip.record import Ticket
+from moot.gossip.serf.events import QueryAnswered
+from moot.gossip.serf.messages import Question
+from tests.support.rpc import ADDRESS, FakeAgent, query_event, request, serf_member, session, user_event
 
 
 def head(seq: int, error: str = "") -> dict[str, object]:
     return {"Seq": seq, "Error": error}
-
-
-def user_event(number: int = 1) -> UserEventReceived:
-    return UserEventReceived(UserEvent(number, f"e{number}", b"\0\xff"))
-
-
-def query(deadline: float = math.inf) -> QueryReceived:
-    return QueryReceived(Query(3, 4711, Address(b"\x7f\0\0\1", 1), "n1", (), 0, 0, 10**9, "load", b""), deadline)
 
 
 async def test_errors_before_authentication_do_not_wait_for_the_arguments() -> None:
@@ -46,14 +36,14 @@ async def test_arguments_of_a_wrong_type_end_the_session_without_a_response() ->
 
 async def test_requests_run_one_at_a_time_while_streams_continue() -> None:
     async with session(agent := FakeAgent()) as caller:
-        agent.held = trio.Event()
+        agent.proceed = trio.Event()
         assert await caller.ask("monitor", 2, LogLevel="info") == head(2)
         await caller.send(request("join", 3, Existing=["a"]), request("event", 4, Name="e"))
         await trio.testing.wait_all_tasks_blocked()
         assert agent.calls == [("join", ["a"], False)]
         agent.monitored.info("news")
         assert (await caller.take(2))[1]["Log"].endswith("agent: news")
-        agent.held.set()
+        agent.proceed.set()
         assert await caller.take(3) == [head(3), {"Num": 1}, head(4)]
 
 
@@ -80,7 +70,7 @@ async def test_the_agent_stops_after_a_leave_even_if_the_client_disconnects_but_
     async with session(agent := FakeAgent()) as caller:
         agent.refusals["leave"] = ["Leave already in progress"]
         assert await caller.ask("leave", 2) == head(2, "Leave already in progress")
-        agent.held = trio.Event()
+        agent.proceed = trio.Event()
         assert await caller.ask("monitor", 3, LogLevel="debug") == head(3)
         await caller.send(request("leave", 4))
         await trio.testing.wait_all_tasks_blocked()
@@ -88,7 +78,7 @@ async def test_the_agent_stops_after_a_leave_even_if_the_client_disconnects_but_
         agent.monitored.info("the client does not read this")
         await trio.testing.wait_all_tasks_blocked()
         assert not agent.ended.is_set()
-        agent.held.set()
+        agent.proceed.set()
         with trio.fail_after(5):
             await agent.ended.wait()
 
@@ -154,7 +144,7 @@ async def test_nothing_arrives_from_a_stream_after_it_was_stopped_and_its_seq_ca
             ((wanted, feed),) = agent.feeds
             assert wanted.matches("user", "deploy")
             for number in range(20):
-                feed.send_nowait(user_event(number))
+                feed.send_nowait(user_event(f"e{number}", b"\0\xff", number))
             await caller.send(request("stop", 3, Stop=2), request("event", 4, Name="e"))
             while (found := await caller.next()) != head(3):
                 assert "Event" in found or found == head(2)
@@ -179,14 +169,14 @@ async def test_queries_can_be_answered_on_their_connection_until_the_deadline(
     async with session(agent := FakeAgent()) as caller, session(agent) as other:
         assert await caller.ask("stream", 2, Type="*") == head(2)
         ((_, feed),) = agent.feeds
-        feed.send_nowait(query(trio.current_time() + 3))
+        feed.send_nowait(query_event("load", deadline=trio.current_time() + 3))
         assert (await caller.take(2))[1]["ID"] == 1
         assert await other.ask("respond", 3, ID=1, Payload=b"x") == head(3, unknown)
         assert await caller.ask("respond", 4, ID=1, Payload=b"42") == head(4)
         await trio.sleep(3.1)
         assert await caller.ask("respond", 5, ID=1, Payload=b"42") == head(5, unknown)
         for _ in range(PENDING_MAX + 1):
-            await feed.send(query())
+            await feed.send(query_event("load"))
             await caller.take(2)
         assert await caller.ask("respond", 6, ID=2, Payload=b"") == head(6, unknown)
         assert await caller.ask("respond", 7, ID=3, Payload=b"") == head(7)

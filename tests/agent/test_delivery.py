@@ -1,4 +1,4 @@
-"""Events on their way from a node to handlers and clients of the RPC."""
+"""Event filters, and the delivery of events to handlers and clients of the RPC."""
 
 import io
 from contextlib import ExitStack
@@ -7,30 +7,22 @@ import pytest
 import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
-from moot.agent.event_handlers import BUFFER, Delivery, Event, parse_filter
+from moot.agent.event_handlers import BUFFER, KINDS, Delivery, Event, parse_filter
 from moot.agent.logs import Logs
-from moot.gossip.record import Address
 from moot.gossip.serf.events import (
     Coalescer,
     MemberChange,
     MemberEvent,
     MemberEvents,
-    QueryReceived,
     UserEventReceived,
 )
-from moot.gossip.serf.members import MemberStatus, SerfMember
-from moot.gossip.serf.messages import Query, UserEvent
-from tests.support.swim import member
+from tests.support.rpc import query_event, serf_member, user_event
 
 ALL = parse_filter("*")
 
 
 def joined(name: str) -> MemberEvent:
-    return MemberEvent(MemberChange.JOIN, SerfMember(member(name), MemberStatus.ALIVE))
-
-
-def user_event(name: str) -> UserEventReceived:
-    return UserEventReceived(UserEvent(1, name, b"", False))
+    return MemberEvent(MemberChange.JOIN, serf_member(name))
 
 
 def received(channel: trio.MemoryReceiveChannel[Event]) -> list[Event]:
@@ -55,7 +47,7 @@ async def test_subscribers_get_the_events_that_match_their_filters(log: io.Strin
             for text in ("*", "member-join", "user", "user:deploy", "query:load", "member-failed,query")
         }
         member, deploy, other = joined("a"), user_event("deploy"), user_event("other")
-        load = QueryReceived(Query(1, 7, Address(bytes(4), 1), "a", (), 0, 0, 10**9, "load"), deadline=1.0)
+        load = query_event("load")
         for event in (member, deploy, "something else", other, load):
             events.publish(event)
         members = MemberEvents(MemberChange.JOIN, (member.member,))
@@ -111,3 +103,31 @@ async def test_closing_delivers_the_collected_events_and_ends_the_channels(log: 
         assert [type(event) async for event in channel] == [MemberEvents]
     with events.subscribe("late", ALL) as late:
         assert [event async for event in late] == []
+
+
+# ---- filters
+
+EVENTS = sorted({(kind, "") for kind in KINDS} | {("user", "deploy"), ("user", "a:b c"), ("query", "deploy")})
+
+
+@pytest.mark.parametrize(
+    ("text", "matched"),
+    [
+        *((text, EVENTS) for text in ("*", "", "user,*")),
+        *((kind, [event for event in EVENTS if event[0] == kind]) for kind in sorted(KINDS)),
+        ("user:deploy", [("user", "deploy")]),
+        ("user:a:b c", [("user", "a:b c")]),
+        ("query:", [("query", ""), ("query", "deploy")]),
+        ("member-join,user:deploy", [("member-join", ""), ("user", "deploy")]),
+    ],
+)
+def test_a_filter_matches_kinds_and_names(text: str, matched: list[tuple[str, str]]) -> None:
+    assert [event for event in EVENTS if parse_filter(text).matches(*event)] == matched
+
+
+@pytest.mark.parametrize(
+    "text", ["bogus", "user,", ",", " user", "User", "member-join:x", "*:x", "member", "query:a,frob:b"]
+)
+def test_other_texts_are_refused(text: str) -> None:
+    with pytest.raises(ValueError, match="is not an event filter"):
+        parse_filter(text)
