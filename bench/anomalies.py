@@ -1,7 +1,7 @@
-"""Anomalies: the experiments of the Lifeguard paper. Some members' messages stand still, again and again.
+"""The experiment of the Lifeguard paper, in which the messages of some members are repeatedly blocked.
 
-Dadgar, Phillips, Currey: Lifeguard: Local Health Awareness for More Accurate Failure Detection (2018). Members whose
-messages stand still are slow, all others healthy; nobody ever crashes.
+Dadgar, Phillips, Currey: Lifeguard: Local Health Awareness for More Accurate Failure Detection (2018). Blocked
+members are called slow, and all others healthy. No member crashes.
 """
 
 from collections.abc import Callable
@@ -24,7 +24,7 @@ CONFIGURATIONS = {
     "Buddy System": (False, False, True),
     "Lifeguard": (True, True, True),
 }
-"""The paper's five: which of lha_probe, lha_suspicion and buddy are on."""
+"""The values of lha_probe, lha_suspicion and buddy in the paper's five configurations."""
 SETTLE = 5.0
 STOPS = ("block", "hold", "pause")
 LOOPS = (Timer.PROBE_TIMEOUT, Timer.PROBE_DEADLINE, Timer.GOSSIP, Timer.PUSH_PULL, Timer.EXTRA_PUSH_PULL)
@@ -32,7 +32,7 @@ LOOPS = (Timer.PROBE_TIMEOUT, Timer.PROBE_DEADLINE, Timer.GOSSIP, Timer.PUSH_PUL
 
 
 class BlockedHost(Host):
-    """A host whose messages can be held up in both directions while its clock goes on, as in the paper.
+    """A host whose messages can be blocked in both directions while its clock keeps running, as in the paper.
 
     Suspicions then expire although the messages that refute them have arrived.
     """
@@ -46,16 +46,16 @@ class BlockedHost(Host):
         self._received: list[Callable[[], None]] = []
 
     def block(self, *, loops: bool = True) -> None:
-        """Hold up all messages. Without `loops`, the member goes on probing."""
+        """Block all messages. Without `loops`, the member keeps probing."""
         self.blocked, self._loops = True, LOOPS if loops else ()
 
     def unblock(self) -> None:
-        """Send what was held up, continue the loops, then handle what has arrived."""
+        """Send the blocked messages, resume the loops, then handle the messages that have arrived."""
         self.blocked = False
-        held_up = [*self._sent, *self._timers, *self._received]
+        pending = [*self._sent, *self._timers, *self._received]
         for calls in (self._sent, self._timers, self._received):
             calls.clear()
-        for call in held_up:
+        for call in pending:
             call()
 
     def send_packet(self, *args: Any) -> None:
@@ -73,7 +73,7 @@ class BlockedHost(Host):
 
 
 class BlockedCluster(SimCluster):
-    """A cluster of such hosts that run memberlist's protocol."""
+    """A cluster whose hosts can be blocked."""
 
     host_type = BlockedHost
 
@@ -85,8 +85,7 @@ class BlockedCluster(SimCluster):
 
 
 def config_of(configuration: str, *, alpha: int = 5, beta: int = 6) -> SwimConfig:
-    """The LAN profile as one of CONFIGURATIONS, by the paper's alpha (suspicion_mult) and beta
-    (suspicion_max_timeout_mult)."""
+    """The LAN profile in one of the paper's configurations."""
     probe, suspicion, buddy = CONFIGURATIONS[configuration]
     return replace(
         LAN,
@@ -100,11 +99,10 @@ def config_of(configuration: str, *, alpha: int = 5, beta: int = 6) -> SwimConfi
 
 @frozen(kw_only=True)
 class Anomalies:
-    """`count` of `nodes` members stand still for `duration` seconds and run for `interval`, in step, over and over.
+    """`count` of `nodes` members alternately stop for `duration` seconds and run for `interval` seconds.
 
-    It lasts for whole cycles, `seconds` at least. `stop` is how: "block" holds up who reads and who sends while
-    clocks go on, as in the paper; "hold" holds up messages alone, while whoever sends goes on; "pause" stops the
-    whole process, as SIGSTOP does.
+    The cycles last for at least `seconds`. With `stop="block"`, senders and receivers wait while the clock runs, as
+    in the paper. "hold" delays only the messages, and "pause" stops the whole process, as SIGSTOP does.
     """
 
     count: int
@@ -116,26 +114,25 @@ class Anomalies:
 
 
 @frozen(kw_only=True)
-class Outcome:
-    """What one run showed. A declaration is one member that holds another for dead from then on."""
+class AnomalyResult:
+    """The result of a run. Each time one member marks another as dead counts as a declaration."""
 
     false_at_healthy: int
     """Declarations of healthy members by healthy ones: the paper's FP-."""
     false_at_slow: int
-    """Declarations of healthy members by slow ones; with those before, the paper's FP."""
+    """Declarations of healthy members by slow ones. The paper's FP is the sum of both."""
     of_slow: int
     """Declarations of slow members by healthy ones, which are right in the paper's terms."""
     first_s: tuple[float, ...]
-    """From the first anomaly until the first healthy member declared a slow one, for each that was declared."""
+    """For each slow member, the seconds until a healthy member declared it dead."""
     all_s: tuple[float, ...]
-    """Until the last healthy member did, for each that all declared."""
+    """For each slow member, the seconds until all healthy members had declared it dead."""
     messages: int
     bytes: int
-    digest: str
 
 
-def run_anomalies(config: SwimConfig, anomalies: Anomalies, seed: int) -> Outcome:
-    """Play them on a pool that has settled. The same seed chooses the same members, whatever the configuration."""
+def run_anomalies(config: SwimConfig, anomalies: Anomalies, seed: int) -> AnomalyResult:
+    """Run the experiment. A seed selects the same slow members in every configuration."""
     cluster = BlockedCluster(anomalies.nodes, seed=seed, swim=config, serf=None)
     cluster.boot_converged()
     cluster.run_for(SETTLE)
@@ -146,21 +143,20 @@ def run_anomalies(config: SwimConfig, anomalies: Anomalies, seed: int) -> Outcom
     while cluster.now < began + anomalies.seconds:
         _stop(cluster, slow, anomalies.stop)
         cluster.run_for(anomalies.duration)
-        _go_on(cluster, slow, anomalies.stop)
+        _resume(cluster, slow, anomalies.stop)
         cluster.run_for(anomalies.interval)
     healthy = anomalies.nodes - anomalies.count
-    among = set(slow)
     at: dict[str, dict[str, float]] = {name: {} for name in slow}
     false_at_healthy = false_at_slow = of_slow = 0
     for when, observer, event in cluster.events_of(MemberGone):
         subject = event.member.name
-        if subject not in among:
-            false_at_slow += observer in among
-            false_at_healthy += observer not in among
-        elif observer not in among:
+        if subject not in slow:
+            false_at_slow += observer in slow
+            false_at_healthy += observer not in slow
+        elif observer not in slow:
             of_slow += 1
             at[subject].setdefault(observer, when - began)
-    return Outcome(
+    return AnomalyResult(
         false_at_healthy=false_at_healthy,
         false_at_slow=false_at_slow,
         of_slow=of_slow,
@@ -168,7 +164,6 @@ def run_anomalies(config: SwimConfig, anomalies: Anomalies, seed: int) -> Outcom
         all_s=tuple(max(times.values()) for times in at.values() if len(times) == healthy),
         messages=sum(each.messages for each in sent.values()),
         bytes=sum(each.bytes for each in sent.values()),
-        digest=cluster.digest(),
     )
 
 
@@ -180,7 +175,7 @@ def _stop(cluster: BlockedCluster, names: list[str], how: str) -> None:
             cluster.blocked(name).block(loops=how == "block")
 
 
-def _go_on(cluster: BlockedCluster, names: list[str], how: str) -> None:
+def _resume(cluster: BlockedCluster, names: list[str], how: str) -> None:
     for name in names:
         if how == "pause":
             cluster.resume(name)

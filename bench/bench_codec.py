@@ -1,21 +1,17 @@
-"""What the wire costs: microseconds per operation, the best of several rounds. One JSON line per case.
+"""Measure encoding and decoding in microseconds of CPU per operation. Prints one JSON line per case.
 
-    python bench/bench_codec.py [--seconds 0.05] [--case push_pull]
+    python -m bench.bench_codec [--seconds 0.05] [--case push_pull]
 
 `--seconds` is the time of one round; a case takes five of them. Everything is synthetic and the same in every run.
 """
 
 import argparse
 import json
-import sys
 import time
 import timeit
 from collections.abc import Callable, Iterator
 from functools import partial
-from pathlib import Path
 from typing import TypeAlias
-
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
 from moot.gossip.config import WireConfig
 from moot.gossip.record import Address
@@ -31,7 +27,7 @@ from moot.gossip.wire.stream import StreamReader, frame
 from tests.support.swim import Desk
 
 Case: TypeAlias = tuple[str, int, Callable[[], object]]
-"""Name, how many things one call handles, the call."""
+"""A name, the number of items per call, and the function to call."""
 
 ROUNDS = 5
 NODES = 1000
@@ -40,14 +36,14 @@ TEXT = b"".join(b"the quick brown fox %d jumps over the lazy dog; " % (line % 7)
 
 
 def member(index: int) -> Member:
-    """A member as a pool of servers has it, with tags of a usual size."""
+    """A Nomad server with typical tags."""
     tags = {"role": "nomad", "region": "global", "dc": "dc1", "build": "1.9.3", "id": f"{index:08x}", "port": "4647"}
     address = Address(bytes((127, 0, index >> 8 & 255, index & 255)), 4648)
     return Member(f"server-{index}.global", address, index, Status.ALIVE, encode_tags(tags))
 
 
 def single_cases() -> Iterator[Case]:
-    """Messages on their own: what each packet pays at least."""
+    """Single messages."""
     source = Address(b"\x7f\0\0\1", 7946)
     messages: dict[str, PacketMessage] = {
         "ping": Ping(70_000, "server-1.global", source, "server-2.global"),
@@ -63,8 +59,8 @@ def single_cases() -> Iterator[Case]:
         yield f"size_of_{name}", 1, partial(size_of, message)
 
 
-def open_fresh(codec: PacketCodec, data: bytes) -> DecodedPacket:
-    """Open a packet whose news was never heard before."""
+def decode_uncached(codec: PacketCodec, data: bytes) -> DecodedPacket:
+    """Decode a packet without the help of the cache."""
     gossip_cache.clear()
     return codec.decode(data)
 
@@ -75,21 +71,25 @@ def packet_cases() -> Iterator[Case]:
     ten: list[PacketMessage] = [*ping, *(Alive(member(index)) for index in range(9))]
     bare = PacketCodec(PLAIN, None)
     keyed = PacketCodec(PLAIN, Keyring([bytes(32)], lambda: bytes(12)))
-    for name, codec, messages in (("ping", bare, ping), ("compound_of_10", bare, ten), ("sealed_of_10", keyed, ten)):
+    for name, codec, messages in (
+        ("ping", bare, ping),
+        ("compound_of_10", bare, ten),
+        ("encrypted_of_10", keyed, ten),
+    ):
         data = codec.encode(messages, True)
-        yield f"packet_seal_{name}", 1, partial(codec.encode, messages, True)
-        yield f"packet_open_{name}", 1, partial(open_fresh, codec, data)
-        yield f"packet_open_{name}_again", 1, partial(codec.decode, data)
+        yield f"encode_packet_{name}", 1, partial(codec.encode, messages, True)
+        yield f"decode_packet_{name}", 1, partial(decode_uncached, codec, data)
+        yield f"decode_packet_{name}_again", 1, partial(codec.decode, data)
 
 
 def layer_cases() -> Iterator[Case]:
     """Compression and encryption of 1,400 bytes."""
     keys = Keyring([bytes(32)], lambda: bytes(12))
-    squeezed, sealed = lzw.compress(TEXT), keys.encrypt(TEXT)
-    yield f"lzw_compress_1400_to_{len(squeezed)}", 1, partial(lzw.compress, TEXT)
-    yield f"lzw_decompress_1400_from_{len(squeezed)}", 1, partial(lzw.decompress, squeezed, 65_536)
-    yield "seal_1400", 1, partial(keys.encrypt, TEXT)
-    yield "open_1400", 1, partial(keys.decrypt, sealed)
+    compressed, encrypted = lzw.compress(TEXT), keys.encrypt(TEXT)
+    yield f"lzw_compress_1400_to_{len(compressed)}", 1, partial(lzw.compress, TEXT)
+    yield f"lzw_decompress_1400_from_{len(compressed)}", 1, partial(lzw.decompress, compressed, 65_536)
+    yield "encrypt_1400", 1, partial(keys.encrypt, TEXT)
+    yield "decrypt_1400", 1, partial(keys.decrypt, encrypted)
 
 
 def read_stream(data: bytes) -> object:
@@ -110,7 +110,7 @@ def push_pull_cases() -> Iterator[Case]:
 
 
 def exchange_cases() -> Iterator[Case]:
-    """A whole push/pull that tells nothing new: it is read, merged and answered by one that knows them all."""
+    """A whole push/pull between two members that already agree."""
     for count in (1000, 10_000):
         members = [member(index) for index in range(count)]
         desk = Desk()
@@ -119,7 +119,7 @@ def exchange_cases() -> Iterator[Case]:
 
 
 def exchange(desk: Desk, data: bytes) -> bytes:
-    """What is answered, as bytes."""
+    """Decode and merge a push/pull, and return the encoded response."""
     message = read_stream(data)
     assert isinstance(message, PushPull)
     answer = desk.request(message)

@@ -1,10 +1,9 @@
-"""The Lifeguard paper's experiments on the shipping engine, simulated. Prints tables as Markdown.
+"""The Lifeguard paper's experiments in the simulator. Prints tables in Markdown.
 
     python -m bench.bench_lifeguard [--quick] [--jobs 2] [--stop hold]
 
-128 members of memberlist's layer, lan profile, alpha 5, beta 6. *Interval*: some members' messages stand still for a
-while, go on for a while, and so on for 64 s; failures of healthy members that were declared are counted. *Threshold*:
-they stand still once, for 32.8 s; measured is when healthy members find out. Times are virtual.
+The pool has 128 members with the lan profile, alpha 5 and beta 6. The interval experiment blocks some members
+repeatedly for 64 s and counts false failures. The threshold experiment blocks them once and measures detection times.
 """
 
 import argparse
@@ -14,7 +13,7 @@ from dataclasses import dataclass
 from itertools import product
 from typing import TypeAlias
 
-from bench.anomalies import CONFIGURATIONS, STOPS, Anomalies, Outcome, config_of, run_anomalies
+from bench.anomalies import CONFIGURATIONS, STOPS, Anomalies, AnomalyResult, config_of, run_anomalies
 from moot.agent.lab.checkers import quantile
 from moot.agent.lab.search import results_of, workers
 
@@ -39,16 +38,11 @@ PAPER = {
     "Lifeguard": (1.53, 1.89, 110.59, 97.97),
 }
 """FP, FP-, messages and bytes in % of SWIM's, all experiments together."""
-PAPER_BY_COUNT = {
-    "SWIM": {1: 900, 4: 6_000, 16: 35_000, 32: 82_000},
-    "Lifeguard": {1: 18, 4: 143, 16: 570, 32: 1_200},
-}
-"""FP by the number of slow members, read off a chart."""
 
 
 @dataclass(frozen=True, slots=True)
-class Task:
-    """One run: of which experiment, in which configuration, with which alpha."""
+class Experiment:
+    """The parameters of one run."""
 
     experiment: str
     configuration: str
@@ -61,24 +55,24 @@ class Task:
         return self.configuration if self.alpha == ALPHA else f"{self.configuration}, alpha {self.alpha}"
 
 
-Outcomes: TypeAlias = dict[str, list[tuple[Task, Outcome]]]
+Outcomes: TypeAlias = dict[str, list[tuple[Experiment, AnomalyResult]]]
 """The runs of one experiment by configuration."""
 
 
-def tasks(quick: bool, stop: str) -> Iterator[Task]:
-    """The grid."""
+def tasks(quick: bool, stop: str) -> Iterator[Experiment]:
+    """All combinations of parameters."""
     plain = [(name, ALPHA) for name in CONFIGURATIONS]
     tuned = [("Lifeguard", alpha) for alpha in TUNED]
     for count, duration, interval in product(*(QUICK if quick else (COUNTS, DURATIONS, INTERVALS))):
         anomalies = Anomalies(count=count, duration=duration, interval=interval, seconds=SECONDS, stop=stop)
         for kind in plain + (tuned if interval == TUNED_INTERVAL else []):
-            yield Task("interval", *kind, anomalies, 1)
+            yield Experiment("interval", *kind, anomalies, 1)
     for count, seed in product(QUICK[0] if quick else THRESHOLD_COUNTS, range(1 if quick else THRESHOLD_SEEDS)):
         once = Anomalies(count=count, duration=THRESHOLD, interval=1.0, seconds=THRESHOLD, stop=stop)
-        yield from (Task("threshold", *kind, once, seed) for kind in plain + tuned)
+        yield from (Experiment("threshold", *kind, once, seed) for kind in plain + tuned)
 
 
-def play(task: Task) -> Outcome:
+def play(task: Experiment) -> AnomalyResult:
     return run_anomalies(config_of(task.configuration, alpha=task.alpha), task.anomalies, task.seed)
 
 
@@ -93,8 +87,8 @@ def percent(part: float, whole: float) -> str:
 
 
 def false_failures(outcomes: Outcomes) -> None:
-    """FP, FP-, messages and bytes, beside the paper's."""
-    totals = {label: totalled(outcomes[label]) for label in CONFIGURATIONS}
+    """Print false positives (FP, FP-), messages and bytes next to the paper's values."""
+    totals = {label: totals_of(outcomes[label]) for label in CONFIGURATIONS}
     rows = []
     for label, (false, at_healthy, messages, size) in totals.items():
         shares = [percent(mine, base) for mine, base in zip(totals[label], totals["SWIM"], strict=True)]
@@ -105,51 +99,41 @@ def false_failures(outcomes: Outcomes) -> None:
     table(["interval", *head], rows)
 
 
-def totalled(played: Sequence[tuple[Task, Outcome]]) -> tuple[int, int, int, int]:
-    """FP, FP-, messages and bytes of all these."""
+def totals_of(runs: Sequence[tuple[Experiment, AnomalyResult]]) -> tuple[int, int, int, int]:
+    """The sums of FP, FP-, messages and bytes."""
     return (
-        sum(each.false_at_healthy + each.false_at_slow for _, each in played),
-        sum(each.false_at_healthy for _, each in played),
-        sum(each.messages for _, each in played),
-        sum(each.bytes for _, each in played),
+        sum(result.false_at_healthy + result.false_at_slow for _, result in runs),
+        sum(result.false_at_healthy for _, result in runs),
+        sum(result.messages for _, result in runs),
+        sum(result.bytes for _, result in runs),
     )
 
 
 def tuning(outcomes: Outcomes) -> None:
-    """What a smaller alpha costs and brings, over the cells in which all were tried."""
-    shared = {label: [each for each in outcomes[label] if each[0].anomalies.interval == TUNED_INTERVAL]
+    """Print the effect of a smaller alpha."""
+    shared = {label: [result for result in outcomes[label] if result[0].anomalies.interval == TUNED_INTERVAL]
               for label in outcomes if label == "SWIM" or label.startswith("Lifeguard")}  # fmt: skip
-    base = totalled(shared["SWIM"])
+    base = totals_of(shared["SWIM"])
     rows = []
-    for label, played in shared.items():
-        false, at_healthy, *_ = found = totalled(played)
+    for label, runs in shared.items():
+        false, at_healthy, *_ = found = totals_of(runs)
         rows.append([label, f"{false:,}", percent(false, base[0]), at_healthy, percent(found[3], base[3])])
     table(["interval 64 ms", "FP", "of SWIM's", "FP-", "bytes, of SWIM's"], rows)
 
 
-def by_count(outcomes: Outcomes) -> None:
-    """FP against the number of slow members."""
-    counts = sorted({task.anomalies.count for task, _ in outcomes["SWIM"]})
-    rows = []
-    for label, paper in PAPER_BY_COUNT.items():
-        false = dict.fromkeys(counts, 0)
-        for task, each in outcomes[label]:
-            false[task.anomalies.count] += each.false_at_healthy + each.false_at_slow
-        rows.append([label, *(f"{false[count]:,}" for count in counts)])
-        rows.append([f"{label}, paper", *(f"{paper[count]:,}" for count in counts)])
-    table(["FP with slow members", *map(str, counts)], rows)
-
-
 def latency(outcomes: Outcomes) -> None:
-    """When those that stand still are found out."""
+    """Print how long it takes to detect blocked members."""
     rows = []
-    for label, played in outcomes.items():
-        slow = sum(task.anomalies.count for task, _ in played)
-        first = [at for _, each in played for at in each.first_s]
-        known = [at for _, each in played for at in each.all_s]
+    for label, runs in outcomes.items():
+        slow = sum(task.anomalies.count for task, _ in runs)
+        first = [at for _, result in runs for at in result.first_s]
+        known = [at for _, result in runs for at in result.all_s]
         rows.append([label, slow, *spread(first), slow - len(first), *spread(known), slow - len(known)])
-    each = ["median", "99 %", "99.9 %", "never"]
-    table(["threshold", "anomalies", *(f"first: {name}" for name in each), *(f"all: {name}" for name in each)], rows)
+    columns = ["median", "99 %", "99.9 %", "never"]
+    table(
+        ["threshold", "anomalies", *(f"first: {name}" for name in columns), *(f"all: {name}" for name in columns)],
+        rows,
+    )
 
 
 def spread(values: list[float]) -> list[str]:
@@ -158,24 +142,23 @@ def spread(values: list[float]) -> list[str]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--quick", action="store_true", help="two cells of the grid, and one run each for latency")
+    parser.add_argument("--quick", action="store_true", help="run only a few combinations")
     parser.add_argument("--jobs", type=int, default=1, metavar="N", help="processes")
-    parser.add_argument("--stop", choices=STOPS, default=STOPS[0], help="how members stand still")
-    chosen = parser.parse_args()
+    parser.add_argument("--stop", choices=STOPS, default=STOPS[0], help="how slow members are stopped")
+    options = parser.parse_args()
     began = time.monotonic()
-    todo = list(tasks(chosen.quick, chosen.stop))
+    todo = list(tasks(options.quick, options.stop))
     labels = dict.fromkeys(task.label for task in todo if task.anomalies.interval == TUNED_INTERVAL)
     outcomes: dict[str, Outcomes] = {name: {label: [] for label in labels} for name in ("interval", "threshold")}
     # the longest first, so that no process waits for another at the end
     todo.sort(key=lambda task: -task.anomalies.count * task.anomalies.seconds)
-    with workers(chosen.jobs) as executor:
+    with workers(options.jobs) as executor:
         for task, outcome in zip(todo, results_of(executor, play, todo, "runs"), strict=True):
             outcomes[task.experiment][task.label].append((task, outcome))
     false_failures(outcomes["interval"])
-    by_count(outcomes["interval"])
     tuning(outcomes["interval"])
     latency(outcomes["threshold"])
-    print(f"\n{len(todo)} runs, {time.monotonic() - began:.0f} s with {chosen.jobs} processes")
+    print(f"\n{len(todo)} runs, {time.monotonic() - began:.0f} s with {options.jobs} processes")
 
 
 if __name__ == "__main__":

@@ -1,12 +1,10 @@
-"""Whether the simulator tells the truth: the same scenarios on real processes and in the simulator, side by side.
+"""Check the simulator against reality: play the same scenarios on real processes and in the simulator.
 
     python -m bench.bench_truth [--runs 20] [--sim-runs 200] [--only NAME…] [--jobs 2]
 
-Prints a table of medians with the range in which nine of ten measurements are. Times are those of the histories that
-both write. A member that starts counts from when its engine runs, and one that leaves from when its engine was told:
-neither how long a process takes to start nor HTTP is simulated.
-A crossing takes 40 ms, on loopback by the lab's doing, so that what a busy machine adds is little beside it.
-About fifteen minutes with 20 runs of each.
+Prints medians with their 5th and 95th percentiles, which takes about fifteen minutes. Starts and leaves count from
+the moment they reach the engine, because process start-up and HTTP are not simulated. The scenarios add 40 ms of
+latency, so that delays on a busy machine matter little.
 """
 
 import argparse
@@ -23,24 +21,22 @@ from moot.agent.lab.simulation import run
 from moot.agent.scenario import Scenario, load
 
 SCENARIOS: Final = Path(__file__).parent / "truth"
-APART_MAX: Final = 0.15
-HEALED_AFTER: Final = 1.0
-"""Seconds after the last wait at which these scenarios heal: telling all real agents of it takes some time."""
-THERE: Final = ("alive", "suspect", "leaving")
+TOLERANCE: Final = 0.15
+LIVE: Final = ("alive", "suspect", "leaving")
 Views: TypeAlias = dict[str, dict[str, str]]
-"""What each running member holds of each."""
+"""The status of each member, by running observer."""
 Figures: TypeAlias = dict[str, list[float]]
-"""Seconds by what was measured."""
+"""Durations in seconds, by quantity."""
 
 
 def scenarios(names: Sequence[str]) -> list[Scenario]:
-    """Those of these names, or all."""
+    """Load the named scenarios, or all of them."""
     found = [load(path.read_text(), str(path)) for path in sorted(SCENARIOS.glob("*.toml"))]
     return [scenario for scenario in found if not names or scenario.name in names]
 
 
 def replayed(history: History) -> Iterator[tuple[Record, Views]]:
-    """Each record, and the views once it has happened. The same dict all the time."""
+    """Yield each record with the views after it. The views are updated in place."""
     views: Views = {}
     for record in history.records:
         if isinstance(record, Life) and record.what == "started":
@@ -53,34 +49,34 @@ def replayed(history: History) -> Iterator[tuple[Record, Views]]:
 
 
 def first(history: History, since: float, holds: Callable[[Views], bool]) -> float | None:
-    """Seconds from then until all views were so for the first time."""
+    """Seconds from `since` until the views first meet the condition."""
     for record, views in replayed(history):
         if record.at >= since and holds(views):
             return record.at - since
     return None
 
 
-def all_hold(status: str, member: str) -> Callable[[Views], bool]:
-    """Whether all others that run hold a member for that."""
+def all_see(status: str, member: str) -> Callable[[Views], bool]:
+    """The condition that all other running members see a member with this status."""
     return lambda views: all(view.get(member) == status for name, view in views.items() if name != member)
 
 
-def any_holds(status: str, member: str) -> Callable[[Views], bool]:
+def any_sees(status: str, member: str) -> Callable[[Views], bool]:
     return lambda views: any(view.get(member) == status for view in views.values())
 
 
 def agreed(views: Views) -> bool:
-    """Whether all that run see each other, and nobody else."""
-    return all({name for name, status in view.items() if status in THERE} == views.keys() for view in views.values())
+    """Whether every view contains exactly the running members."""
+    return all({name for name, status in view.items() if status in LIVE} == views.keys() for view in views.values())
 
 
-def back(member: str) -> Callable[[Views], bool]:
-    """Whether that one runs, and all agree."""
+def rejoined(member: str) -> Callable[[Views], bool]:
+    """The condition that a member is running and all views agree."""
     return lambda views: member in views and agreed(views)
 
 
-def parted(views: Views) -> bool:
-    """Whether each sees just those alive that see it: the pool is two."""
+def is_split(views: Views) -> bool:
+    """Whether the pool has split into two groups."""
     sees = {name: {other for other, status in view.items() if status == "alive"} for name, view in views.items()}
     return (
         all(sees[other] == seen for seen in sees.values() for other in seen)
@@ -89,7 +85,7 @@ def parted(views: Views) -> bool:
 
 
 def measure(history: History) -> Figures:
-    """What a run shows: of each thing that was done how long it took until it was seen."""
+    """How long the members took to notice each operation of a run."""
     found: Figures = {}
 
     def note(what: str, since: float, holds: Callable[[Views], bool]) -> None:
@@ -97,23 +93,20 @@ def measure(history: History) -> Figures:
         if took is not None:
             found.setdefault(what, []).append(took)
 
-    waited = ready = next(record.at for record in history.records if isinstance(record, Waited))
+    ready = next(record.at for record in history.records if isinstance(record, Waited))
     for record in (record for record in history.records if record.at > ready):
         if isinstance(record, Life) and record.what == "killed":
-            note("crash: first seen", record.at, any_holds("failed", record.agent))
-            note("crash: seen by all", record.at, all_hold("failed", record.agent))
+            note("crash: first seen", record.at, any_sees("failed", record.agent))
+            note("crash: seen by all", record.at, all_see("failed", record.agent))
         elif isinstance(record, Seen) and record.status == "leaving" and record.subject == record.observer:
-            note("leave: seen by all", record.at, all_hold("left", record.observer))
+            note("leave: seen by all", record.at, all_see("left", record.observer))
         elif isinstance(record, Life) and record.what == "started":
             up = next(seen.at for seen in history.of(Seen) if seen.at >= record.at and seen.observer == record.agent)
-            note("start: all see all", up, back(record.agent))
+            note("start: all see all", up, rejoined(record.agent))
         elif isinstance(record, FaultBegan):
-            note("partition: all see it", record.at, parted)
+            note("partition: all see it", record.at, is_split)
         elif isinstance(record, FaultEnded):
-            note("heal: all see all, since all were told", record.at, agreed)
-            note("heal: all see all, since the first was told", waited + HEALED_AFTER, agreed)
-        elif isinstance(record, Waited):
-            waited = record.at
+            note("heal: all see all", record.at, agreed)
     return found
 
 
@@ -126,7 +119,7 @@ def merged(all_figures: list[Figures]) -> Figures:
 
 
 def real(scenario: Scenario, runs: int, jobs: int) -> Figures:
-    """On processes, so many runs side by side. A run that cannot be made ends all."""
+    """Measure on real processes, `jobs` runs at a time. Exits if a run fails."""
     found = []
     tasks = [Task(scenario, seed) for seed in range(1, runs + 1)]
     for ran in run_on_agents(tasks, jobs, lambda task, words: None, timeout=120.0):
@@ -137,8 +130,8 @@ def real(scenario: Scenario, runs: int, jobs: int) -> Figures:
     return merged(found)
 
 
-def shown(times: list[float]) -> str:
-    """The median, and from where to where nine of ten are."""
+def summary(times: list[float]) -> str:
+    """The median with the 5th and 95th percentiles."""
     low, *_, high = quantiles(times, n=20)
     return f"{median(times):.2f} ({low:.2f} to {high:.2f})"
 
@@ -146,22 +139,22 @@ def shown(times: list[float]) -> str:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--runs", type=int, default=20, help="real runs of each scenario")
-    parser.add_argument("--sim-runs", type=int, default=200, help="simulated runs of each, with seeds of their own")
+    parser.add_argument("--sim-runs", type=int, default=200, help="simulated runs of each scenario")
     parser.add_argument("--jobs", type=int, default=2, help="real runs side by side")
     parser.add_argument("--only", nargs="+", default=[], metavar="NAME", help="some of the scenarios")
-    chosen = parser.parse_args()
+    options = parser.parse_args()
     print("| scenario | what, s | processes | n | simulator | n | simulator / processes |")
     print("| --- | --- | ---: | ---: | ---: | ---: | ---: |")
     apart = 0
-    for scenario in scenarios(chosen.only):
-        simulated = merged([measure(run(scenario, seed).history) for seed in range(1, chosen.sim_runs + 1)])
-        measured = real(scenario, chosen.runs, chosen.jobs)
+    for scenario in scenarios(options.only):
+        simulated = merged([measure(run(scenario, seed).history) for seed in range(1, options.sim_runs + 1)])
+        measured = real(scenario, options.runs, options.jobs)
         for what, times in measured.items():
             ratio = median(simulated[what]) / median(times)
-            apart += abs(ratio - 1.0) > APART_MAX
-            cells = [scenario.name, what, shown(times), len(times), shown(simulated[what]), len(simulated[what])]
+            apart += abs(ratio - 1.0) > TOLERANCE
+            cells = [scenario.name, what, summary(times), len(times), summary(simulated[what]), len(simulated[what])]
             print(f"| {' | '.join(map(str, cells))} | {ratio:.2f} |", flush=True)
-    print(f"\n{apart} medians are more than {APART_MAX:.0%} apart" if apart else f"\nall within {APART_MAX:.0%}")
+    print(f"\n{apart} medians are more than {TOLERANCE:.0%} apart" if apart else f"\nall within {TOLERANCE:.0%}")
 
 
 if __name__ == "__main__":

@@ -4,7 +4,7 @@ import base64
 import gzip
 import hashlib
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from html import escape
 from pathlib import Path
 from typing import Final
@@ -41,25 +41,21 @@ def one_file(lines: Iterable[str], title: str = "moot", verdicts: str = "") -> s
 
 
 def bundled_script() -> str:
-    """All modules as one script: each is a function that returns its exports, after those that it imports."""
+    """Join all modules into one script. Each module becomes a function that returns its exports."""
     return INDENT_AND_COMMENTS.sub("", "\n".join(map(_as_function, modules("app"))))
 
 
 def modules(name: str) -> list[str]:
-    """A module and all that it imports, each after its own imports."""
+    """A module and its dependencies, in the order in which they must run."""
     found: dict[str, None] = {}
 
     def visit(module: str) -> None:
-        for _, imported in _imports(module):
+        for _, imported in IMPORT.findall((ASSETS / f"{module}.js").read_text()):
             visit(imported)
         found[module] = None
 
     visit(name)
     return list(found)
-
-
-def _imports(module: str) -> Iterator[tuple[str, str]]:
-    yield from IMPORT.findall((ASSETS / f"{module}.js").read_text())
 
 
 def _as_function(module: str) -> str:

@@ -1,4 +1,4 @@
-"""JUnit XML of runs: a suite for each, and a case for each property. An unknown outcome is an error, no success."""
+"""JUnit XML with a suite per run and a case per checker. An unknown outcome counts as an error."""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -12,7 +12,7 @@ NOT_XML: Final = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ff
 
 
 def junit(runs: Sequence[Ran], replays: Sequence[str]) -> bytes:
-    """The file. `replays` are the commands that play the runs again."""
+    """Return the XML document. `replays` are the commands that play the runs again."""
     root = Xml.Element("testsuites", name="moot")
     for ran, replay in zip(runs, replays, strict=True):
         title = f"{ran.task.scenario.name} ({ran.task.driver}, seed {ran.task.seed})"
@@ -34,7 +34,7 @@ def _cases(ran: Ran, replay: str) -> Iterator[Xml.Element]:
     for expect, verdict in ran.result.verdicts:
         name = " ".join([expect.check, *(f"{key}={value}" for key, value in expect.bounds.items())])
         names.append(name)
-        if names.count(name) > 1:  # a scenario may expect the same twice
+        if names.count(name) > 1:  # a scenario may repeat an expectation
             name += f" #{names.count(name)}"
         expected = ran.result.expected(expect)
         if expected in ("", verdict.outcome.value):

@@ -1,4 +1,4 @@
-"""What the live page asks of a running cluster. It runs in the supervisor, whose agents serve nothing for it."""
+"""The live page's endpoints for a local cluster. The supervisor serves them."""
 
 from contextlib import suppress
 from functools import partial
@@ -18,63 +18,58 @@ from moot.gossip.faults.operations import Operation
 from moot.http.client import ApiClient, ApiError
 from moot.http.messages import JSON, TEXT, HttpError, Parameters, Request, Response
 
-CAN: Final = ("process", "faults", "agents", "logs")
-WORDS_MAX: Final = 4096
+CAPABILITIES: Final = ("process", "faults", "agents", "logs")
+OPERATION_MAX: Final = 4096
 OBSERVERS_MAX: Final = 8
 """How many agents are asked about a selected member."""
 LOG_MAX: Final = 20_000
 """Bytes of a log that are sent at a time."""
 
 
-class Wish(Struct, forbid_unknown_fields=True):
-    """The body of a request to `do`: an operation, or a fault that shall end."""
+class OperationRequest(Struct, forbid_unknown_fields=True):
+    """The body of a request to `do`: an operation to run, or a fault to undo."""
 
     words: str = ""
     undo: str = ""
 
 
 class LivePage:
-    """Answers for a Page, from a supervisor."""
+    """Request handlers that read and change a supervisor's cluster."""
 
     def __init__(self, supervisor: Supervisor) -> None:
         self._supervisor = supervisor
-        self._records = supervisor.records
-
-    @property
-    def handlers(self) -> dict[tuple[str, str], Handler]:
-        """For a Page."""
-        return {
-            **records_handlers(self._supervisor.records, self._heading),
+        self.handlers: dict[tuple[str, str], Handler] = {
+            **records_handlers(self._supervisor.records, self._header),
             ("GET", "member"): self.member,
             ("GET", "log"): self.log,
             ("GET", "scenario"): self.scenario,
             ("POST", "do"): self.do,
         }
 
-    def _heading(self) -> dict[str, object]:
+    def _header(self) -> dict[str, object]:
         status = self._supervisor.status()
-        return {"scenario": status.name, "names": [agent.name for agent in status.members], "can": CAN}
+        return {"scenario": status.name, "names": [agent.name for agent in status.members], "can": CAPABILITIES}
 
     async def do(self, request: Request, _query: Parameters) -> Response:
         """Carry out an operation."""
         if request.headers.get("content-type") != "application/json":
             raise HttpError(415, "send application/json")
         try:
-            wish = decode(request.body, type=Wish)
+            body = decode(request.body, type=OperationRequest)
         except MsgspecError as error:
             raise HttpError(400, str(error)) from None
         try:
-            words = wish.words or str(Operation(wish.undo).undoing)
-            if len(words) > WORDS_MAX:
-                raise ConfigError(f"an operation has at most {WORDS_MAX} characters")
+            words = body.words or str(Operation(body.undo).undoing)
+            if len(words) > OPERATION_MAX:
+                raise ConfigError(f"an operation has at most {OPERATION_MAX} characters")
             return Response(encode(await self._supervisor.do(" ".join(words.split()))), JSON)
         except GossipError as error:
             return Response(encode({"error": str(error)}), JSON)
 
     async def member(self, _request: Request, query: Parameters) -> Response:
-        """The tags of a member, and what some agents know of it."""
-        about = self._agent(query)
-        others = [agent for agent in self._supervisor.members if agent.state == "running" and agent is not about]
+        """The tags of a member, and how some of the other agents see it."""
+        subject = self._agent(query)
+        others = [agent for agent in self._supervisor.members if agent.state == "running" and agent is not subject]
         views: dict[str, Any] = {}
         tags: dict[str, str] = {}
 
@@ -82,11 +77,11 @@ class LivePage:
             api = ApiClient(observer.url, timeout=1.0)
             with suppress(ApiError):
                 for member in (await trio.to_thread.run_sync(api.view, abandon_on_cancel=True))["members"]:
-                    if member["name"] == about.member:
+                    if member["name"] == subject.member:
                         views[observer.name] = member
                 if with_tags:
                     for member in (await trio.to_thread.run_sync(api.members, abandon_on_cancel=True))["Members"]:
-                        if member["Name"] == about.member:
+                        if member["Name"] == subject.member:
                             tags.update(member["Tags"])
 
         async with trio.open_nursery() as nursery:
@@ -95,7 +90,7 @@ class LivePage:
         return Response(encode({"views": views, "tags": tags}), JSON)
 
     async def log(self, _request: Request, query: Parameters) -> Response:
-        """The end of an agent's log, from a position on."""
+        """The end of an agent's log, after a byte offset."""
         path, after = trio.Path(self._supervisor.log_of(self._agent(query))), number_of(query, "after")
         async with await path.open("rb") as file:
             end = await file.seek(0, 2)
@@ -106,7 +101,7 @@ class LivePage:
 
     async def scenario(self, _request: Request, _query: Parameters) -> Response:
         """All operations so far, as a scenario file."""
-        return Response(scenario_of(self._supervisor.status(), self._records.records).encode(), TEXT)
+        return Response(scenario_of(self._supervisor.status(), self._supervisor.records.records).encode(), TEXT)
 
     def _agent(self, query: Parameters) -> ClusterAgent:
         agent = self._supervisor.agents.get(query.first("name"))

@@ -1,4 +1,4 @@
-"""Recorded runs for the live page: their histories, and what their agents logged."""
+"""Recorded runs for the live page: their histories, and their agents' logs."""
 
 import datetime
 import json
@@ -17,24 +17,20 @@ from moot.gossip.text import printable
 from moot.http.messages import LINES, HttpError, Parameters, Request, Response
 
 LINES_MAX: Final = 2000
-"""Of the end of each log."""
+"""Only the last lines of each log are kept."""
 LINE_MAX: Final = 400
 TIME: Final = re.compile(r"\d{4}([-/])\d\d\1\d\d[T ]\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:\d\d)?")
 
 
 class RecordedRuns:
-    """Histories that were written down, each a file of JSON lines."""
+    """Serves saved histories, which are files of JSON lines."""
 
     def __init__(self, files: Sequence[Path]) -> None:
         self._files = {path.stem: path for path in files}
-
-    @property
-    def handlers(self) -> dict[tuple[str, str], Handler]:
-        """For a Page."""
-        return {("GET", "history"): self.history}
+        self.handlers: dict[tuple[str, str], Handler] = {("GET", "history"): self.history}
 
     async def history(self, _request: Request, query: Parameters) -> Response:
-        """The lines of one history; the first one also lists all."""
+        """The lines of one history. Its header also lists the names of all runs."""
         run = query.first("run") or next(iter(self._files))
         if run not in self._files:
             raise HttpError(404, "there is no such run")
@@ -45,7 +41,7 @@ class RecordedRuns:
 
 
 def find_histories(path: Path) -> list[Path]:
-    """The history at a path, or all of a folder. Raises ConfigError when there is none."""
+    """The history at a path, or all histories in a folder. Raises ConfigError when there is none."""
     files = sorted(path.glob("*.jsonl")) if path.is_dir() else [path]
     for file in files:
         try:
@@ -59,7 +55,7 @@ def find_histories(path: Path) -> list[Path]:
 
 
 def log_lines(began: float, logs: Mapping[str, Path]) -> Iterator[str]:
-    """A line of JSON for each agent, with its log as pairs of a time and a text. `began` is that of the run."""
+    """Yield each agent's log as a JSON line, with times in seconds since the Unix time `began`."""
     for agent, path in logs.items():
         found, at = [], 0.0
         with path.open(errors="replace") as lines:

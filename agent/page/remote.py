@@ -1,4 +1,4 @@
-"""Agents that no local supervisor has started, for the live page: what each of them reports over HTTP."""
+"""Shows agents outside a local cluster on the live page."""
 
 import time
 from collections.abc import Sequence
@@ -9,28 +9,24 @@ import trio
 
 from moot.agent.cluster.records import Records
 from moot.agent.history import Life, Record, Seen
-from moot.agent.page.server import Handler
 from moot.agent.page.stream import records_handlers
 from moot.http.client import ApiClient, EventFollower, Unreachable
 
 RECONNECT_AFTER: Final = 1.0
 OVERLAP: Final = "5s"
-"""Events that are this old when a connection begins are sent again, so that none is missing."""
+"""A new connection also requests recent events, so that none is missed."""
 STATUSES: Final = {"suspected": "suspect", "reaped": "none", "pruned": "none"}
-"""The status after these events; after others it is that of the member in the event."""
+"""The status after these kinds of events. Other events contain the status."""
 
 
 class RemotePool:
-    """Follows agents over HTTP. Only their own views are known, and neither processes nor faults."""
+    """Follows agents over HTTP. This reveals their views, but not their processes or faults."""
 
     def __init__(self, clients: Sequence[ApiClient]) -> None:
         self._clients = {client.view()["name"]: client for client in clients}
         self._records = Records()
-
-    @property
-    def handlers(self) -> dict[tuple[str, str], Handler]:
-        """For a Page."""
-        return records_handlers(self._records, lambda: {"scenario": "", "remote": True, "names": list(self._clients)})
+        header = {"scenario": "", "remote": True, "names": list(self._clients)}
+        self.handlers = records_handlers(self._records, lambda: header)
 
     async def run(self) -> None:
         """Follow all agents until the task is cancelled."""

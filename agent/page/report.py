@@ -1,4 +1,4 @@
-"""The report of runs: a page for each with its history, a table of all, and JUnit XML for CI."""
+"""Lab reports: a page for each run, an index, and JUnit XML for CI."""
 
 import inspect
 import shlex
@@ -68,7 +68,7 @@ def _replay(ran: Ran, scenario: Path) -> str:
 
 
 def _verdicts(result: Result, replay: str) -> str:
-    """What was expected of a run, what was measured, and the evidence, as HTML. Times lead to that moment."""
+    """The verdicts of a run as HTML. Each piece of evidence links to its moment in the timeline."""
     judged = sorted(result.verdicts, key=lambda each: _as_expected(result, *each))
     return f"""<section id="verdicts" aria-labelledby="verdicts-title">
 <h1 id="verdicts-title">{"As expected" if result.as_expected else "Not as expected"}</h1>

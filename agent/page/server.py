@@ -16,7 +16,7 @@ from moot.http.server import HttpServer
 
 PORT: Final = 4640
 PORTS: Final = 100
-"""How many are tried when others are taken."""
+"""The number of following ports to try if that one is in use."""
 POLICY: Final = (
     "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; "
     "base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
@@ -34,7 +34,7 @@ Handler = Callable[[Request, Parameters], Awaitable[Response]]
 
 
 class Page:
-    """An Application: the page's files, and what `handlers` answer below `/v1/ui/`, by method and name."""
+    """Serves the page's files, and passes requests for `/v1/ui/NAME` to `handlers[method, NAME]`."""
 
     def __init__(self, handlers: Mapping[tuple[str, str], Handler]) -> None:
         self.token = secrets.token_hex(16)
@@ -76,7 +76,7 @@ class Page:
 
 
 async def listen(page: Page, host: str = "127.0.0.1", port: int = 0) -> tuple[HttpServer, Address]:
-    """A server for the page, at a port or, for 0, at the first free one from 4640. Raises OSError."""
+    """Open a server for the page. Port 0 selects the first free port from 4640. Raises OSError."""
 
     def report(what: str, error: Exception) -> None:
         print(f"moot: {what}: {error!r}", file=sys.stderr)

@@ -1,4 +1,4 @@
-"""A history that goes on: all records so far, and then each new one."""
+"""Serves a growing history: first the existing records, then a stream of new ones."""
 
 from collections.abc import Callable, Sequence
 from typing import Final
@@ -16,14 +16,14 @@ GATHER: Final = 0.02
 CLOCK_INTERVAL: Final = 1.0
 
 
-def records_handlers(records: Records, heading: Callable[[], dict[str, object]]) -> dict[tuple[str, str], Handler]:
-    """The handlers of a Page that serve records. `heading` has what the page must know before the first one."""
+def records_handlers(records: Records, header: Callable[[], dict[str, object]]) -> dict[tuple[str, str], Handler]:
+    """The handlers of a Page that serve records. `header` returns extra fields for the first line."""
 
     async def history(_request: Request, _query: Parameters) -> Response:
-        """All records so far, after a heading with what the page needs to follow them."""
+        """All records so far, after a header with the position at which the stream continues."""
         first, *lines = records.history([]).dump()
         live = {"live": True, "now": records.now(), "position": records.position}
-        return Response("\n".join([encode(decode(first) | heading() | live).decode(), *lines]).encode(), LINES)
+        return Response("\n".join([encode(decode(first) | header() | live).decode(), *lines]).encode(), LINES)
 
     async def stream(_request: Request, query: Parameters) -> Response:
         """New records as Server-Sent Events, each an array, and every second the present time."""

@@ -1,1 +1,1 @@
-"""Side by side: `moot agent --pool serf` and another agent, measured from outside in one run."""
+"""Benchmarks that compare `moot agent --pool serf` with the real serf agent."""

@@ -16,8 +16,8 @@ import trio
 from tests.support.pids import Process
 
 STEPS = 10_000
-SCHEDULED = 2
-"""The kind of a process's clock that counts its time on processors; its number has the process's in it, too."""
+CPUCLOCK_SCHED = 2
+"""Linux combines this with a pid to form the id of the process's CPU clock."""
 CLONE_NEWUSER, CLONE_NEWNET = 0x10000000, 0x40000000
 SIOCGIFFLAGS, SIOCSIFFLAGS, IFF_UP = 0x8913, 0x8914, 1
 PIDFD_GETFD = 438
@@ -26,15 +26,14 @@ SO_ATTACH_FILTER = 26
 DROP_ALL = struct.pack("HBBI", 0x06, 0, 0, 0)
 """A classic BPF program of one instruction: keep 0 bytes of the packet."""
 ETH_P_IP, UDP = 0x0800, 17
-COUNTED_AT_ONCE = 1 << 24
-"""Bytes that the kernel keeps for a packet counter."""
+CAPTURE_BUFFER_BYTES = 1 << 24
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
 def cpu_seconds(pid: int) -> float:
     """User and system time of a process so far, by its CPU clock, because /proc has only hundredths of a second."""
-    return time.clock_gettime(~pid << 3 | SCHEDULED)
+    return time.clock_gettime(~pid << 3 | CPUCLOCK_SCHED)
 
 
 def checkpoint_us() -> float:
@@ -56,7 +55,7 @@ def pss_mib(pid: int) -> float:
 
 
 def isolate() -> bool:
-    """Move this process, and all that it starts from now on, into a network namespace that has only loopback.
+    """Move this process, and its future children, into a network namespace that has only loopback.
 
     Other agents on this machine cannot interfere there, and counting packets needs no root. Returns False where the
     system does not allow it. The process must have one thread.
@@ -71,8 +70,8 @@ def isolate() -> bool:
         Path("/proc/self/gid_map").write_text(f"{group} {group} 1")
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
         request = struct.pack("16sh", b"lo", 0)
-        _, held = struct.unpack("16sh", fcntl.ioctl(any_socket, SIOCGIFFLAGS, request))
-        fcntl.ioctl(any_socket, SIOCSIFFLAGS, struct.pack("16sh", b"lo", held | IFF_UP))
+        _, interface_flags = struct.unpack("16sh", fcntl.ioctl(any_socket, SIOCGIFFLAGS, request))
+        fcntl.ioctl(any_socket, SIOCSIFFLAGS, struct.pack("16sh", b"lo", interface_flags | IFF_UP))
     return True
 
 
@@ -84,7 +83,7 @@ def count_udp(seconds: float, port: int, hosts: Sequence[Collection[str]]) -> li
     group_of = {socket.inet_aton(host): index for index, group in enumerate(hosts) for host in group}
     packets, payload = Counter[int](), Counter[int]()
     with socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM, socket.htons(ETH_P_IP)) as tap:
-        tap.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, COUNTED_AT_ONCE)
+        tap.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, CAPTURE_BUFFER_BYTES)
         tap.bind(("lo", ETH_P_IP))
         end = time.monotonic() + seconds
         while (left := end - time.monotonic()) > 0:
@@ -106,11 +105,11 @@ def count_udp(seconds: float, port: int, hosts: Sequence[Collection[str]]) -> li
     return [(packets[index], payload[index]) for index in range(len(hosts))]
 
 
-def vanish(process: Process) -> bool:
+def vanish(process: Process) -> None:
     """Stop a process and let the kernel drop all packets to its sockets, as if its host had vanished.
 
-    After SIGSTOP alone, connections would still be accepted; after a kill, they would be refused. Returns False where
-    the kernel does not hand out the sockets; the process is then only stopped.
+    After SIGSTOP alone, connections would still be accepted; after a kill, they would be refused. Raises OSError if
+    the kernel denies access to the sockets.
     """
     process.kill(signal.SIGSTOP)
     program = ctypes.create_string_buffer(DROP_ALL, len(DROP_ALL))
@@ -122,10 +121,9 @@ def vanish(process: Process) -> bool:
                 continue
             fd = _libc.syscall(PIDFD_GETFD, pidfd, int(entry.name), 0)
             if fd < 0:
-                return False
+                raise OSError(ctypes.get_errno(), "pidfd_getfd failed")
             with socket.socket(fileno=fd) as copy:
                 if copy.family in (socket.AF_INET, socket.AF_INET6):
                     copy.setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, option)
     finally:
         os.close(pidfd)
-    return True

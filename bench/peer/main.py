@@ -1,116 +1,64 @@
 """Compare `moot agent --pool serf` with serf in one run.
 
-    python -m bench [--quick] [--only NAME,…] [--write]
-
-Prints a table in Markdown, and progress on stderr. All agents run on loopback, in a network namespace if the system
-allows that. The exit code says whether everything could be measured, not whether the goals are met.
+Prints a table in Markdown. All agents run on loopback, in a network namespace if the system allows that. The exit
+code says whether everything could be measured, not whether the goals were met.
 """
 
-import argparse
 import os
 import platform
 import shutil
 import signal
 import sys
 import time
-from collections.abc import Mapping, Sequence
 from pathlib import Path
-from types import FrameType
 
-from bench.peer import alone_measures, machine, pool_measures, stop_measure
-from bench.peer.ipc import Hub
-from bench.peer.pool import SERF
-from bench.peer.table import Measure, Outcome, Plan, judge, markdown
+import click
 
-MEASURES: Mapping[str, Measure] = {
-    measure.name: measure for measure in (*alone_measures.MEASURES, *pool_measures.MEASURES, stop_measure.MEASURE)
-}
-"""By name, in the order of the table."""
-REPEATS, QUICK_REPEATS = 5, 1
+from bench.peer import costs, gossip, machine
+from bench.peer.pool import Plan
+from bench.peer.rpc import Poller
+from bench.peer.table import HEADER
+
+BENCHMARKS = {function.__name__: function for function in (*costs.BENCHMARKS, *gossip.BENCHMARKS)}
 PAGE = Path(__file__).resolve().parents[2] / "docs" / "benchmarks.md"
-CHECKPOINT_US = 2.8
-"""On the machine for which the goals were set."""
 BEGIN, END = "<!-- made by python -m bench: begin -->\n", "<!-- end -->\n"
 
 
-def arguments(words: Sequence[str] | None = None) -> argparse.Namespace:
-    """The options, with the names of the chosen measures."""
-    parser = argparse.ArgumentParser(
-        prog="python -m bench", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
-    )
-    parser.add_argument("--quick", action="store_true", help="small pools and few repeats: about 5 minutes")
-    parser.add_argument("--only", default="", metavar="NAME,…", help=f"some of {', '.join(MEASURES)}")
-    parser.add_argument("--repeats", type=int, metavar="N", help=f"[{REPEATS}, with --quick {QUICK_REPEATS}]")
-    parser.add_argument("--sizes", type=int, nargs="+", default=[], metavar="N", help="sizes of all pools")
-    parser.add_argument("--write", action="store_true", help="write the table into docs/benchmarks.md")
-    options = parser.parse_args(words)
-    wanted = [name for name in options.only.split(",") if name]
-    if unknown := [name for name in wanted if name not in MEASURES]:
-        parser.error(f"no measure is called {unknown[0]}; choose from {', '.join(MEASURES)}")
-    options.names = [name for name in MEASURES if not wanted or name in wanted]
-    options.repeats = options.repeats or (QUICK_REPEATS if options.quick else REPEATS)
-    return options
-
-
-def report(text: str) -> None:
-    """Print progress."""
-    print(f"[{time.strftime('%H:%M:%S')}] {text}", file=sys.stderr, flush=True)
-
-
-def run(options: argparse.Namespace) -> list[Outcome]:
-    """Take the chosen measures. One that fails keeps its rows so far, and the others follow."""
-    if not machine.isolate():
-        report("cannot create a network namespace: other agents on this machine may interfere")
-    if shutil.which("serf") is None:
-        report("serf is not installed: measuring moot alone")
-    hub = Hub()
-    plan = Plan(
-        hub=hub,
-        serf=SERF if shutil.which("serf") else None,
-        quick=options.quick,
-        repeats=options.repeats,
-        sizes=options.sizes,
-        say=lambda text: report(f"    {text}"),
-    )
-    outcomes = []
-    for position, name in enumerate(options.names, start=1):
-        measure, outcome = MEASURES[name], Outcome(name)
-        report(f"{position}/{len(options.names)} {name}: {measure.title}")
-        outcomes.append(outcome)
-        try:
-            for row in measure.run(plan):
-                outcome.rows.append(judge(name, row, measure.goals))
-        except Exception as error:  # a measure that fails must not cost the others
-            outcome.error = f"{type(error).__name__}: {error}".replace("\n", " ")[:500]
-            report(f"{name}: not measured: {outcome.error}")
-    hub.close()
-    return outcomes
-
-
-def write(outcomes: Sequence[Outcome]) -> None:
+def write_page(table: str) -> None:
     """Replace the table in docs/benchmarks.md."""
     before, _, rest = PAGE.read_text().partition(BEGIN)
-    after = rest.partition(END)[2]
-    command = " ".join(["python -m bench", *sys.argv[1:]])
-    cores, load = len(os.sched_getaffinity(0)), os.getloadavg()[0]
-    head = (
-        f"`{command}`, {time.strftime('%Y-%m-%d')}: Python {platform.python_version()}, {cores} cores, "
-        f"load {load:.1f} at the end. A checkpoint of trio took {machine.checkpoint_us():.1f} µs; "
-        f"the goals without a ratio were set where it takes {CHECKPOINT_US} µs.\n\n"
+    caption = (
+        f"`python -m bench {' '.join(sys.argv[1:])}`, {time.strftime('%Y-%m-%d')}: "
+        f"Python {platform.python_version()}, {len(os.sched_getaffinity(0))} cores. A trio checkpoint took "
+        f"{machine.checkpoint_us():.1f} µs; the absolute goals were set on a machine where it takes 2.8 µs.\n\n"
     )
-    PAGE.write_text(before + BEGIN + head + markdown(outcomes) + END + after)
+    PAGE.write_text(before + BEGIN + caption + table + END + rest.partition(END)[2])
 
 
-def _stop(number: int, _frame: FrameType | None) -> None:
-    raise SystemExit(128 + number)  # ends the agents on its way
-
-
-def main(words: Sequence[str] | None = None) -> None:
-    """Run the command."""
-    options = arguments(words)
-    signal.signal(signal.SIGTERM, _stop)
-    outcomes = run(options)
-    print(markdown(outcomes))
-    if options.write:
-        write(outcomes)
-    sys.exit(any(outcome.error for outcome in outcomes))
+@click.command(help=__doc__)
+@click.option("--quick", is_flag=True, help="Use small pools and one repeat, which takes about 5 minutes.")
+@click.option("--only", multiple=True, type=click.Choice(list(BENCHMARKS)), help="Run this benchmark. Repeatable.")
+@click.option("--repeats", type=click.IntRange(1), help="Samples per row.  [default: 5]")
+@click.option("--size", type=click.IntRange(3), help="The size of all pools.")
+@click.option("--write", is_flag=True, help="Write the table into docs/benchmarks.md.")
+def main(quick: bool, only: tuple[str, ...], repeats: int | None, size: int | None, write: bool) -> None:
+    if shutil.which("serf") is None:
+        raise click.ClickException("serf is not installed; on Debian, run `apt-get install serf`")
+    if not machine.isolate():
+        click.echo("cannot create a network namespace: other agents on this machine may interfere", err=True)
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the pools are closed
+    plan = Plan(Poller(), repeats or (1 if quick else 5), size or (30 if quick else None))
+    lines, failed = [HEADER], False
+    click.echo(HEADER, nl=False)
+    for name in only or BENCHMARKS:
+        try:
+            for row in BENCHMARKS[name](plan):
+                lines.append(row.markdown(name))
+                click.echo(lines[-1], nl=False)
+        except Exception as error:  # the remaining benchmarks still run
+            click.echo(f"{name} failed: {error!r}", err=True)
+            lines.append(f"| {name}: not measured | | | | |\n")
+            failed = True
+    if write:
+        write_page("".join(lines))
+    sys.exit(failed)

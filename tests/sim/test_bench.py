@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from bench.anomalies import Anomalies, BlockedCluster, Outcome, config_of, run_anomalies
+from bench.anomalies import Anomalies, AnomalyResult, BlockedCluster, config_of, run_anomalies
 from bench.bench_truth import SCENARIOS, first, measure, scenarios
 from moot.agent.history import History, Life, Seen
 from moot.agent.lab.simulation import run
@@ -16,7 +16,7 @@ from moot.gossip.swim.events import MemberGone, MemberJoined
 SMALL = Anomalies(count=12, duration=16.0, interval=0.064, nodes=32, seconds=30.0)
 
 
-def anomalies(configuration: str, stop: str = SMALL.stop) -> Outcome:
+def anomalies(configuration: str, stop: str = SMALL.stop) -> AnomalyResult:
     return run_anomalies(config_of(configuration), replace(SMALL, stop=stop), 1)
 
 
@@ -51,11 +51,7 @@ def test_lifeguard_declares_far_fewer_running_members_dead_than_swim() -> None:
 FIGURES = {
     "crash": {"crash: first seen": 2, "crash: seen by all": 2},
     "leave": {"leave: seen by all": 3},
-    "partition": {
-        "partition: all see it": 3,
-        "heal: all see all, since all were told": 3,
-        "heal: all see all, since the first was told": 3,
-    },
+    "partition": {"partition: all see it": 3, "heal: all see all": 3},
     "rejoin": {"crash: first seen": 1, "crash: seen by all": 1, "start: all see all": 1},
     "rolling-restart": {"leave: seen by all": 2, "start: all see all": 2},
 }

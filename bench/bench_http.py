@@ -1,0 +1,41 @@
+"""Measure how many member lists an agent serves per CPU second, in a Nomad pool of 100 real agents.
+
+    python -m bench.bench_http
+
+The goal is 6,000. Nomad 1.1.2 serves 3,300 to 3,900.
+"""
+
+import http.client
+import time
+from urllib.parse import urlsplit
+
+from bench.peer.machine import cpu_seconds
+from bench.peer.table import summary
+from moot.testing import BlockingCluster
+
+CONNECTIONS = 8
+ROUNDS = 1000
+
+
+def responses_per_cpu_second(url: str, pid: int) -> float:
+    """Send requests over several connections, with one outstanding request on each."""
+    before = cpu_seconds(pid)
+    connections = [http.client.HTTPConnection(urlsplit(url).netloc) for _ in range(CONNECTIONS)]
+    for _ in range(ROUNDS):
+        for connection in connections:
+            connection.request("GET", "/v1/agent/members")
+        for connection in connections:
+            response = connection.getresponse()
+            body = response.read()
+            assert response.status == 200, body
+    for connection in connections:
+        connection.close()
+    return ROUNDS * CONNECTIONS / (cpu_seconds(pid) - before)
+
+
+if __name__ == "__main__":
+    with BlockingCluster(100, pool="nomad", profile="lan") as cluster:
+        time.sleep(5)  # until the gossip about the joins has ended
+        agent = cluster.agents[0]
+        rates = [responses_per_cpu_second(agent.url, agent.pid) for _ in range(5)]
+    print(f"{summary(rates)} responses per CPU second")

@@ -1,0 +1,113 @@
+"""Measure the cost of the live page in headless Chromium and in the supervisor. Prints a table in Markdown.
+
+    python -m bench.bench_page
+
+Browser times are CPU times of the page's main thread. They include drawing in software.
+"""
+
+import gzip
+import statistics
+import tempfile
+from pathlib import Path
+
+import trio
+
+from bench.peer.machine import cpu_seconds, pss_mib
+from bench.peer.table import number
+from moot.agent.cluster.client import Cluster
+from moot.agent.cluster.model import ClusterConfig
+from moot.agent.lab import simulation
+from moot.agent.page.bundle import ASSETS, bundled_script, one_file
+from moot.agent.scenario import ClusterSpec, Scenario, Step
+from moot.gossip.faults.operations import Operation
+from tests.browser.chromium import Chromium, chromium
+from tests.browser.pages import until
+
+FRAMES = 120
+IDLE_SECONDS = 10
+EVENT_DELAYS = """
+const delays = [], add = page.model.add.bind(page.model);
+page.model.add = (records) => {
+    for (const { t, at } of records) if (t !== "sample") delays.push(Date.now() - 1000 * (page.header.began + at));
+    add(records);
+};
+for (let count = 0; count < 20; count++) {
+    await page.run({ words: `event deploy v${count}` });
+    await new Promise((resolve) => setTimeout(resolve, 230));
+}
+return delays;
+"""
+
+
+def report(title: str, value: float, goal: float) -> None:
+    print(f"| {title} | {number(value)} | ≤ {goal:g}: {'met' if value <= goal else '**missed**'} |", flush=True)
+
+
+async def metric(browser: Chromium, name: str) -> float:
+    metrics = (await browser.call("Performance.getMetrics"))["metrics"]
+    return next(float(metric["value"]) for metric in metrics if metric["name"] == name)
+
+
+async def load_ms(browser: Chromium, url: str) -> float:
+    """Open the page, and return the CPU time until its first picture."""
+    await browser.size(1440, 900)
+    await browser.call("Performance.enable", timeDomain="threadTicks")
+    await browser.open(url)
+    await until(browser, "document.querySelector('.verdict')")
+    return 1000 * await metric(browser, "TaskDuration")
+
+
+async def frame_ms(browser: Chromium) -> float:
+    before = await metric(browser, "TaskDuration")
+    await browser.run(f"for (let frame = 0; frame < {FRAMES}; frame++) await new Promise(requestAnimationFrame);")
+    return 1000 * (await metric(browser, "TaskDuration") - before) / FRAMES
+
+
+async def recorded_run(file: Path) -> None:
+    """Replay a partition of 100 members at triple speed."""
+    split = Step(do=(Operation("partition 1-40"),), at=10.0, lasts=20.0)
+    scenario = Scenario(name="split", cluster=ClusterSpec(size=100), steps=(split,), settle=15.0)
+    history = simulation.run(scenario, 1).history
+    await trio.Path(file).write_text(one_file(history.dump()))
+    async with chromium("chromium", {}) as browser:
+        report(f"load 100 members, {len(history.records):,} records, ms", await load_ms(browser, file.as_uri()), 400)
+        report("script memory, 100 members, MB", await metric(browser, "JSHeapUsedSize") / 1e6, 30)
+        await browser.run("page.player.span = 40; page.seek(11); page.player.changeSpeed(3)")
+        report("frame of a replay, 100 members, ms", await frame_ms(browser), 12)
+        await browser.run("page.seek(20)")
+        await trio.sleep(2.0)
+        report("frame without changes, ms", await frame_ms(browser), 0.3)
+
+
+async def live_page(url: str) -> None:
+    async with chromium("chromium", {}) as browser:
+        report("load 5 members, ms", await load_ms(browser, url), 150)
+        report("live frame, 5 members, ms", await frame_ms(browser), 3)
+        deciles = statistics.quantiles(await browser.run(EVENT_DELAYS), n=10)
+        report("from an agent to the page, median, ms", deciles[4], 50)
+        report("from an agent to the page, 90th percentile, ms", deciles[8], 100)
+
+
+async def main() -> None:
+    print("|  | measured | goal |\n| --- | ---: | --- |")
+    script = bundled_script().encode()
+    report("script, kB", len(script) / 1000, 100)
+    report("script with gzip, kB", len(gzip.compress(script)) / 1000, 32)
+    report("style, kB", (ASSETS / "page.css").stat().st_size / 1000, 15)
+    with tempfile.TemporaryDirectory() as folder:
+        await recorded_run(Path(folder) / "run.html")
+    for size, goal in ((5, 0.5), (20, 1), (100, 5)):
+        with Cluster.start(ClusterConfig(size=size, name="bench-page")) as cluster:
+            cluster.start_agents()
+            cluster.wait("agreed", 120.0)
+            pid = cluster.status().pid
+            before = cpu_seconds(pid)
+            await trio.sleep(IDLE_SECONDS)
+            report(f"supervisor of {size}, % of a core", 100 * (cpu_seconds(pid) - before) / IDLE_SECONDS, goal)
+            report(f"supervisor of {size}, PSS, MiB", pss_mib(pid), 60)
+            if size == 5:
+                await live_page(cluster.page())
+
+
+if __name__ == "__main__":
+    trio.run(main)

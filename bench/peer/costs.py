@@ -1,0 +1,151 @@
+"""The CPU time, memory and traffic that agents and commands use."""
+
+import base64
+import contextlib
+import os
+import socket
+import statistics
+import subprocess
+import sys
+import time
+from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from bench.peer import machine
+from bench.peer.pool import PROGRAMS, MeasuredPool, Plan
+from bench.peer.table import Goal, Row
+from moot.agent.cluster.client import Cluster
+from moot.agent.cluster.model import ClusterAgent, ClusterConfig
+from moot.gossip.config import WireConfig
+from moot.gossip.record import Address
+from moot.gossip.swim.messages import Ping
+from moot.gossip.wire.keyring import Keyring
+from moot.gossip.wire.packet import PacketCodec
+from moot.http.client import ApiClient, ApiError
+from tests.support.launching import GOSSIP_PORT, SERF_RPC_PORT
+
+PINGS = 20_000
+PINGS_UNANSWERED = 32
+IDLE_SECONDS = 10.0
+
+
+def start(plan: Plan) -> Iterator[Row]:
+    """The start of one agent, until its client RPC responds, and its memory a second later."""
+
+    def measure(program: str) -> tuple[float, float, float]:
+        with MeasuredPool(plan.poller, [program], fork=False) as pool:
+            cpu = pool.cpu_seconds()
+            plan.poller.sleep(1.0)
+            return pool.start_seconds, cpu, pool.pss_mib()
+
+    runs = [[measure(program) for program in PROGRAMS] for _ in range(plan.repeats)]
+    goals = {"first response, s": None, "CPU until then, s": None, "PSS, MiB": Goal(3.0, ratio=True)}
+    for index, (title, goal) in enumerate(goals.items()):
+        yield Row(title, [(moot[index], serf[index]) for moot, serf in runs], goal)
+
+
+def cluster(plan: Plan) -> Iterator[Row]:
+    """`moot cluster up`, compared with starting the same number of serf agents."""
+    size = plan.size or 100
+    times, memory = [], []
+    for _ in range(plan.repeats):
+        with Cluster.start(ClusterConfig(size=size, name=f"bench-{os.getpid()}", profile="lan")) as moot:
+            began = time.monotonic()
+            moot.start_agents()
+            agents = moot.status().agents
+            # Ask in parallel, because the agents will soon be busy joining.
+            with ThreadPoolExecutor(size) as threads:
+                list(threads.map(_await_answer, agents))
+            seconds = time.monotonic() - began
+            moot.wait("agreed", 120.0)
+            plan.poller.sleep(5.0)
+            pss = statistics.mean(machine.pss_mib(agent.pid) for agent in agents)
+        with MeasuredPool(plan.poller, ["serf"] * size) as serf:
+            serf.join()
+            plan.poller.sleep(2.0)
+            times.append((seconds, serf.start_seconds))
+            memory.append((pss, serf.pss_mib()))
+    yield Row(f"all respond, {size}, s", times, Goal(3.0))
+    yield Row(f"PSS per agent, {size}, MiB", memory, Goal(1.0, ratio=True))
+
+
+def _await_answer(agent: ClusterAgent) -> None:
+    client = ApiClient(agent.url, timeout=30.0)
+    while True:
+        with contextlib.suppress(ApiError):
+            client.agent()
+            return
+        time.sleep(0.02)
+
+
+def idle(plan: Plan) -> Iterator[Row]:
+    """The cost of an agent in a pool that does not change."""
+    size = plan.size or 30
+    agent_seconds = size * IDLE_SECONDS
+    with plan.pools(size, fork=False) as pools:
+        plan.poller.sleep(IDLE_SECONDS)
+        cpu = []
+        for _ in range(plan.repeats):
+            before = {pool: pool.cpu_seconds() for pool in pools}
+            plan.poller.sleep(IDLE_SECONDS)
+            cpu.append([100 * (pool.cpu_seconds() - before[pool]) / agent_seconds for pool in pools])
+        yield Row(f"CPU per agent, {size}, % of a core", cpu, Goal(0.6, ratio=True))
+        yield Row(f"PSS per agent, {size}, MiB", [[pool.pss_mib() for pool in pools]])
+        hosts = [{agent.host for agent in pool.agents} for pool in pools]
+        traffic = machine.count_udp(IDLE_SECONDS, GOSSIP_PORT, hosts)
+    for unit, moot, serf in zip(("packets", "bytes"), *traffic, strict=True):
+        rates = moot / agent_seconds, serf / agent_seconds
+        yield Row(f"UDP {unit} per agent and second", [rates], Goal(1.1, ratio=True))
+
+
+def ping(plan: Plan) -> Iterator[Row]:
+    """The CPU time that an agent needs to answer a ping."""
+    for title, key in (("plain", b""), ("encrypted", bytes(range(32)))):
+        keyring = Keyring([key], lambda: os.urandom(12)) if key else None
+        options = [f"-encrypt={base64.b64encode(key).decode()}"] if key else []
+        with plan.pools(1, "lan", *options, fork=False) as pools:
+            _warm_up, *times = [[_ping_us(pool, keyring) for pool in pools] for _ in range(plan.repeats + 1)]
+        yield Row(f"{title}, µs of CPU", times, Goal(0.5, ratio=True))
+
+
+def _ping_us(pool: MeasuredPool, keyring: Keyring | None) -> float:
+    """Send pings ahead of their acks, so that the agent is always busy. Raises TimeoutError if acks are lost."""
+    (agent,) = pool.agents
+    before = pool.cpu_seconds()
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
+        sock.settimeout(5)
+        sock.connect((agent.host, GOSSIP_PORT))
+        message = Ping(1, agent.name, Address.parse(*sock.getsockname()), "bench")
+        data = PacketCodec(WireConfig(), keyring).encode([message], False)
+        for _ in range(PINGS_UNANSWERED):
+            sock.send(data)
+        for received in range(PINGS):
+            sock.recv(2000)
+            if received < PINGS - PINGS_UNANSWERED:
+                sock.send(data)
+    return (pool.cpu_seconds() - before) / PINGS * 1e6
+
+
+def members(plan: Plan) -> Iterator[Row]:
+    """`moot members`, compared with `serf members`."""
+    size = plan.size or 100
+    with plan.pools(size) as (moot, serf):
+        commands = [
+            [str(Path(sys.executable).with_name("moot")), "members", "--address", moot.agents[0].host],
+            ["serf", "members", f"-rpc-addr={serf.agents[0].host}:{SERF_RPC_PORT}"],
+        ]
+        times = [[_command_ms(command, size) for command in commands] for _ in range(6 * plan.repeats)]
+    yield Row(f"the command, {size}, ms", times, Goal(60.0))
+
+
+def _command_ms(command: Sequence[str], count: int) -> float:
+    began = time.perf_counter()
+    done = subprocess.run(command, capture_output=True, check=True)
+    spent = time.perf_counter() - began
+    if done.stdout.count(b"alive") < count:
+        raise RuntimeError(f"{command[0]} members does not list {count}")
+    return spent * 1000
+
+
+BENCHMARKS = (start, cluster, idle, ping, members)

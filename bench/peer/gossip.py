@@ -1,0 +1,202 @@
+"""How fast news spreads through a pool, and how reliable it is."""
+
+import math
+import random
+import signal
+import time
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+from bench.peer import machine
+from bench.peer.pool import FAILED, SUSPECTED, MeasuredPool, Plan, pool_programs
+from bench.peer.table import Goal, Row
+
+JOIN_TIMEOUT = 15.0
+EVENT_TIMEOUT = 10.0
+LEAVE_TIMEOUT = 20.0
+DETECTION_TIMEOUT = 60.0
+RECOVERY_TIMEOUT = 90.0
+AS_FAST_AS_SERF = Goal(1.0, ratio=True)
+
+rng = random.Random(1)
+
+
+def join(plan: Plan) -> Iterator[Row]:
+    """All agents join one agent at the same moment. Sizes just below 100 get the fewest retransmissions."""
+    for profile, sizes in (("lan", [30, 60, 99, 100]), ("local", [30, 60, 100])):
+        for size in [plan.size] if plan.size else sizes:
+            goal = Goal(1.2) if (profile, size) == ("lan", 100) else Goal(5.0, worst=True)
+            yield Row(f"all agree, {profile}, {size}, s", _join_times(plan, pool_programs(size), profile), goal)
+
+
+def _join_times(plan: Plan, pools: Sequence[Sequence[str]], profile: str) -> list[list[float]]:
+    def measure(programs: Sequence[str]) -> float:
+        with MeasuredPool(plan.poller, programs, profile) as pool:
+            began = time.monotonic()
+            pool.request_joins(pool.agents[1:])
+            return pool.time_to_agree(began, JOIN_TIMEOUT)
+
+    return [[measure(programs) for programs in pools] for _ in range(plan.repeats)]
+
+
+def event(plan: Plan) -> Iterator[Row]:
+    """User events and queries from random agents."""
+    size = plan.size or 100
+    with plan.pools(size) as pools:
+        times = [[_query_time(pool) for pool in pools] for _ in range(2 * plan.repeats)]
+        yield Row(f"all acknowledge a query, {size}, s", times, AS_FAST_AS_SERF)
+        yield Row(f"reaches all, {size}, s", _event_times(plan, pools), Goal(0.3))
+
+
+def _send_event(pool: MeasuredPool) -> str:
+    payload = rng.randbytes(16).hex()
+    rng.choice(pool.agents).rpc.call("event", {"Name": "bench", "Payload": payload, "Coalesce": False})
+    return payload
+
+
+def _event_times(plan: Plan, pools: Sequence[MeasuredPool]) -> list[list[float]]:
+    def measure(pool: MeasuredPool) -> float:
+        plan.poller.sleep(0.2 * rng.random())  # anywhere in a gossip interval
+        began = time.monotonic()
+        return max(pool.delays(_send_event(pool), began, EVENT_TIMEOUT))
+
+    for pool in pools:
+        pool.follow_events()
+    return [[measure(pool) for pool in pools] for _ in range(6 * plan.repeats)]
+
+
+def _query_time(pool: MeasuredPool) -> float:
+    payload = rng.randbytes(4).hex()
+
+    def on_record(at: float, record: dict[bytes, Any]) -> None:
+        if record[b"Type"] == b"ack":
+            pool.arrivals[payload].setdefault(record[b"From"].decode(), at)
+
+    began = time.monotonic()
+    rng.choice(pool.agents).rpc.call("query", {"Name": "bench", "Payload": payload, "RequestAck": True}, on_record)
+    return max(pool.delays(payload, began, EVENT_TIMEOUT))
+
+
+def undelivered(plan: Plan) -> Iterator[Row]:
+    """Copies of user events that are missing ten seconds after the last event was sent."""
+    size, events = plan.size or 60, 40 * plan.repeats
+    with plan.pools(size, "local") as pools:
+        for pool in pools:
+            pool.follow_events()
+        for pool in pools * events:
+            _send_event(pool)
+            plan.poller.sleep(0.06)
+        plan.poller.sleep(EVENT_TIMEOUT)
+        missing = [events * size - sum(map(len, pool.arrivals.values())) for pool in pools]
+    yield Row(f"copies of {events} events, local, {size}", [missing], Goal(0))
+
+
+def kill(plan: Plan) -> Iterator[Row]:
+    """An agent is killed, so that its host refuses packets."""
+    for size in [plan.size] if plan.size else [30, 100]:
+        with plan.pools(size + plan.repeats) as pools:
+            first, last = _detection_times(plan, pools)
+        yield Row(f"first detection, {size}, s", first, Goal(0.2, ratio=True))
+        yield Row(f"all know, {size}, s", last, Goal(0.2, ratio=True))
+
+
+def vanish(plan: Plan) -> Iterator[Row]:
+    """An agent's host drops all packets."""
+    size = plan.size or 100
+    with plan.pools(size + plan.repeats) as pools:
+        first, last = _detection_times(plan, pools, silent=True)
+    yield Row(f"first detection, {size}, s", first, AS_FAST_AS_SERF)
+    yield Row(f"from then until all know, {size}, s", list(map(time_between, first, last)), Goal(0.1))
+
+
+def time_between(starts: Sequence[float], ends: Sequence[float]) -> list[float]:
+    """The difference of each pair. A timeout remains a timeout."""
+    return [end - start if end < math.inf else end for start, end in zip(starts, ends, strict=True)]
+
+
+def _detection_times(
+    plan: Plan, pools: Sequence[MeasuredPool], silent: bool = False
+) -> tuple[list[list[float]], list[list[float]]]:
+    """End an agent in both pools. Returns the seconds until the first agent knows, and until the last one does."""
+    first, last = [], []
+    for pool in pools:
+        pool.follow_logs()
+    for _ in range(plan.repeats):
+        plan.poller.sleep(1.5 * rng.random())  # anywhere in a probe interval
+        index = rng.randrange(1, len(pools[0].agents))
+        victims = [pool.agents.pop(index) for pool in pools]
+        began = time.monotonic()
+        for victim in victims:
+            if silent:
+                machine.vanish(victim.process)
+            else:
+                victim.process.kill(signal.SIGKILL)
+        delays = [pool.delays(f"{victims[0].name} failed", began, DETECTION_TIMEOUT) for pool in pools]
+        first.append([min(times) for times in delays])
+        last.append([max(times) for times in delays])
+    return first, last
+
+
+def leave(plan: Plan) -> Iterator[Row]:
+    """An agent leaves gracefully."""
+    for profile, size, goal in (
+        ("lan", plan.size or 100, Goal(0.4)),
+        ("local", plan.size or 60, Goal(0.1, ratio=True)),
+    ):
+        with plan.pools(size + plan.repeats, profile) as pools:
+            for pool in pools:
+                pool.follow_logs()
+            times = [[_leave_time(pool) for pool in pools] for _ in range(plan.repeats)]
+        yield Row(f"all know, {profile}, {size}, s", times, goal)
+
+
+def _leave_time(pool: MeasuredPool) -> float:
+    agent = pool.agents.pop(rng.randrange(1, len(pool.agents)))
+    call = agent.rpc.call("leave")
+    delays = pool.delays(f"{agent.name} left", call.sent, LEAVE_TIMEOUT)
+    pool.poller.until(lambda: not agent.process.alive(), LEAVE_TIMEOUT)
+    return max(delays)
+
+
+def mixed(plan: Plan) -> Iterator[Row]:
+    """A pool of both kinds of agents, compared with a pool of serf agents."""
+    size = plan.size or 30
+    times = _join_times(plan, pool_programs(size, mixed=True), "lan")
+    yield Row(f"all agree after joining, {size}, s", times, AS_FAST_AS_SERF)
+    with plan.pools(size + plan.repeats, mixed=True) as pools:
+        yield Row(f"an event reaches all, {size}, s", _event_times(plan, pools), AS_FAST_AS_SERF)
+        _, last = _detection_times(plan, pools)
+        yield Row(f"all know of a kill, {size}, s", last, AS_FAST_AS_SERF)
+
+
+def pause(plan: Plan) -> Iterator[Row]:
+    """The experiment of the Lifeguard paper: a third of the agents is repeatedly paused with SIGSTOP."""
+    size = plan.size or 100
+    for profile, paused, running in (("lan", 16.0, 0.064), ("local", 8.0, 1.0)):
+        results = []
+        for programs in pool_programs(size):
+            with MeasuredPool(plan.poller, programs, profile) as pool:
+                pool.join()
+                results.append(_pause_repeatedly(pool, paused, running))
+        failures, suspicions, recovery = zip(*results, strict=True)
+        yield Row(f"healthy agents failed, {profile}, {size}", [failures], Goal(0))
+        yield Row(f"healthy agents suspected, {profile}, {size}", [suspicions], Goal(0))
+        yield Row(f"all agree again, {profile}, {size}, s", [recovery])
+
+
+def _pause_repeatedly(pool: MeasuredPool, paused: float, running: float) -> tuple[int, int, float]:
+    """Return the number of false failures and of false suspicions, and the seconds until the pool has recovered."""
+    third = len(pool.agents) // 3
+    healthy, victims = pool.agents[:-third], pool.agents[-third:]
+    pool.poller.sleep(2.0)
+    failures, suspicions = pool.count_logged(FAILED, healthy), pool.count_logged(SUSPECTED, healthy)
+    for _ in range(round(32 / paused)):
+        for number, seconds in ((signal.SIGSTOP, paused), (signal.SIGCONT, running)):
+            for victim in victims:
+                victim.process.kill(number)
+            pool.poller.sleep(seconds)
+    recovery = pool.time_to_agree(time.monotonic(), RECOVERY_TIMEOUT)
+    return pool.count_logged(FAILED, healthy) - failures, pool.count_logged(SUSPECTED, healthy) - suspicions, recovery
+
+
+BENCHMARKS = (join, event, undelivered, kill, vanish, leave, mixed, pause)
