@@ -86,3 +86,13 @@ async def test_keys_kill_and_revive_an_agent_and_other_operations_appear(
         await trio.to_thread.run_sync(partial(os.kill, status.pid, 9))
         await shows(".faults", "The cluster has ended")
         assert "3 alive, dash-3 failed" in await text(browser, ".verdict")
+
+
+async def test_the_address_with_the_token_works_in_a_tab_that_was_refused(
+    browser_binary: str, cluster: Cluster
+) -> None:
+    async with chromium(browser_binary, {}) as browser:
+        await browser.open(cluster.page().partition("#")[0])
+        await until(browser, "document.querySelector('.verdict')?.textContent.includes('moot ui')")
+        await browser.open(cluster.page())
+        await until(browser, "document.querySelector('.verdict')?.textContent.includes('All 3 agents agree')")

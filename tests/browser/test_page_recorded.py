@@ -178,3 +178,15 @@ async def test_everything_has_a_name_for_screen_readers(browser_binary: str, tmp
         (status,) = (node for node in tree if node.get("role", {}).get("value") == "status")
         await until(browser, "document.querySelector('[role=status]').textContent.includes('2 groups disagree')")
         assert status["ignored"] is False
+
+
+async def test_members_jump_to_their_places_with_reduced_motion(browser_binary: str, tmp_path: Path) -> None:
+    files = [write(tmp_path, "run", history(FaultBegan(10, "partition c")))]
+    async with opened(browser_binary, RecordedRuns(files).handlers) as browser:
+        await until(browser, "page.pool.spots.size")
+        seek = "page.seek({}); page.draw(performance.now()); return page.pool.isMoving"
+        assert await browser.run(seek.format(5))
+        await browser.call(
+            "Emulation.setEmulatedMedia", features=[{"name": "prefers-reduced-motion", "value": "reduce"}]
+        )
+        assert not await browser.run(seek.format(15))

@@ -2,6 +2,7 @@
 
 export const CIRCLE_MAX = 16; // members on a circle
 export const NAME = 24; // pixels for the name below a member
+const NAME_WIDTH = 48;
 const GOLDEN_ANGLE = 2.399963;
 const MARGIN = 12;
 
@@ -21,7 +22,14 @@ export function arrange(sides, width, height) {
     if (isDisc) placeOnDisc(spots, side, area);
     else placeOnCircle(spots, side, area, sides.length === 1);
   });
-  return { spots, areas };
+  return { spots, areas, namesFit: !isDisc && namesFit([...spots.values()]) };
+}
+
+// Whether every member has room for a name below it.
+function namesFit(spots) {
+  const collide = (one, other) =>
+    Math.abs(one.x - other.x) < NAME_WIDTH && Math.abs(one.y - other.y) < one.radius + other.radius + NAME * 0.75;
+  return spots.every((one) => spots.every((other) => one === other || !collide(one, other)));
 }
 
 function placeOnCircle(spots, side, { x, y, radius: reach }, isWhole) {

@@ -11,7 +11,8 @@ const MARKS = { good: "✓", bad: "✗", open: "…" };
 export function statusLine(page) {
   const { header, model, state, now } = page;
   const { mark, words, details, offer } = explainPool(model, state, now);
-  const name = header.runs?.length > 1 ? runChoice(page) : html`<span>${printable(header.scenario)}</span>`;
+  const title = header.scenario === "moot" ? "" : printable(header.scenario); // the default name of a cluster
+  const name = header.runs?.length > 1 ? runChoice(page) : html`<span>${title}</span>`;
   const clearAll = operation(page, { label: "Clear all", words: "clear", key: "c" });
   const ended = html`<span class="fault error">The cluster has ended. This is its last state.</span>`;
   return html`<p class="name">moot ${name}</p>
@@ -44,7 +45,7 @@ function runChoice(page) {
 export function actionBar(page) {
   const { model, selected } = page;
   if (!page.can("process"))
-    return html`<p class="hint">${selected.length ? nothing : "Click a member to see why it is as it is."}</p>`;
+    return html`<p class="hint">${selected.length ? nothing : "Click a member for an explanation."}</p>`;
   if (!selected.length) return html`<p class="hint">Click a member to act on it, or drag it out of the pool.</p>`;
   return actionsFor(model, selected).map((action) => operation(page, action));
 }
@@ -63,7 +64,7 @@ export function cellSentence({ model, state, cell }) {
   if (!cell) return "A row is what one agent sees.";
   const observer = model.label(cell.observer);
   const code = state.status(cell.observer, cell.subject);
-  if (state.processes[cell.observer] === DOWN) return `${observer} does not run.`;
+  if (state.processes[cell.observer] === DOWN) return `${observer} is not running.`;
   const subject = cell.observer === cell.subject ? "itself" : model.label(cell.subject);
   return code === NONE
     ? `${observer} does not list ${subject}.`

@@ -26,11 +26,12 @@ export class PoolView {
     this.drawn = drawn;
     const { c, width, height } = clear(this.canvas);
     const sides = model.sides(state);
-    const { spots, areas } = arrange(sides, width, height);
+    const { spots, areas, namesFit } = arrange(sides, width, height);
     this.areas = areas;
+    this.namesFit = namesFit;
     this.move(spots, width, height);
     for (const agent of drag?.agents || []) Object.assign(this.spots.get(agent), { x: drag.x, y: drag.y });
-    if (sides.length > 1) areas.forEach((area, number) => drawArea(c, area, colours().sides[number % 4]));
+    if (sides.length > 1) areas.forEach((area) => drawArea(c, area));
     else if (spots.size > 2 && spots.size <= CIRCLE_MAX) {
       const [{ y }] = spots.values(); // the first one is at the top
       circle(c, width / 2, height / 2 - NAME / 3, height / 2 - NAME / 3 - y);
@@ -85,7 +86,7 @@ export class PoolView {
       c.strokeStyle = palette.accent;
       c.stroke();
     }
-    if (this.spots.size > CIRCLE_MAX && !selected && !hovered) return;
+    if (!this.namesFit && !hovered) return;
     c.font = palette.font(12, selected ? 650 : 500);
     c.textAlign = "center";
     c.textBaseline = "top";
@@ -214,13 +215,13 @@ function cutLinks(model, state) {
   return links.slice(0, LINKS_MAX);
 }
 
-function drawArea(c, { x, y, radius }, colour) {
+function drawArea(c, { x, y, radius }) {
   circle(c, x, y, radius);
   c.fillStyle = colours().soft;
   c.fill();
   c.setLineDash([5, 5]);
   c.lineWidth = 2;
-  c.strokeStyle = colour;
+  c.strokeStyle = colours().faint;
   c.stroke();
   c.setLineDash([]);
 }

@@ -2,12 +2,15 @@
 
 const RETRY_SECONDS = 1;
 const LOG_LINES = 200;
+const TOKEN = /^#[0-9a-f]{32}$/;
 
 export class Source {
   constructor() {
     this.embedded = document.getElementById("history")?.textContent;
     this.logs = new Map(); // of a recorded run, by agent: times and lines
-    if (!/^#[0-9a-f]{32}$/.test(location.hash)) return;
+    // The next cluster has the same address with another token, and browsers do not reload for that.
+    window.addEventListener("hashchange", () => TOKEN.test(location.hash) && location.reload());
+    if (!TOKEN.test(location.hash)) return;
     sessionStorage.setItem("token", location.hash.slice(1));
     history.replaceState(null, "", location.pathname); // the token is no longer in sight
   }
