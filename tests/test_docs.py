@@ -1,4 +1,4 @@
-"""The documentation as a test: what it names must exist. Nothing is run here; transcripts are not compared."""
+"""Every command, file, key and path that the documentation names must exist."""
 
 import ast
 import functools
@@ -177,7 +177,7 @@ def test_every_sample_of_a_configuration_loads(tmp_path: Path) -> None:
         if page in (LAB, CLUSTER):
             continue  # scenarios and pools, see below
         file = tmp_path / f"{page.stem}.{language}"
-        file.write_text(re.sub('"/etc/moot/[^"]+"', f'"{secret}"', content))
+        file.write_text(re.sub(r'"(/etc/moot/[^"]+|gossip\.key)"', f'"{secret}"', content))
         load([file])
 
 
