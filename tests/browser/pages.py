@@ -34,8 +34,14 @@ async def complaining(browser: Chromium) -> None:
 
 
 async def until(browser: Chromium, condition: str) -> None:
-    """Wait until an expression is true in the page."""
-    await browser.run(f"while (!({condition})) await new Promise((resolve) => setTimeout(resolve, 20));")
+    """Wait until an expression is true in the page. A failure shows the page's text."""
+    await browser.run(f"""
+        const deadline = performance.now() + 50000;
+        while (!({condition})) {{
+            if (performance.now() > deadline) throw new Error(document.body.innerText);
+            await new Promise((resolve) => setTimeout(resolve, 20));
+        }}
+    """)
 
 
 async def text(browser: Chromium, selector: str) -> str:
