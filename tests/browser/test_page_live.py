@@ -27,7 +27,8 @@ def cluster(tmp_path: object, monkeypatch: pytest.MonkeyPatch) -> Iterator[Clust
 
 
 async def place(browser: Chromium, agent: int) -> tuple[float, float]:
-    """Where an agent is drawn."""
+    """Where an agent is drawn once it has stopped moving."""
+    await until(browser, "!page.pool.isMoving")
     script = f"""
         const {{x, y}} = page.pool.spots.get({agent}), box = page.pool.canvas.getBoundingClientRect();
         return [x + box.x, y + box.y];
