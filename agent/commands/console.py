@@ -187,7 +187,8 @@ def full_name(observer: str, members: Collection[Mapping[str, Any]], name: str) 
     from difflib import get_close_matches
 
     known = {alias: member["Name"] for member in members for alias in names_of(member)}
-    close = matches or [known[alias] for alias in get_close_matches(name, known, n=1)]
+    at_address = [member["Name"] for member in members if member["Addr"] in (name, name.rpartition(":")[0])]
+    close = matches or at_address or [known[alias] for alias in get_close_matches(name, known, n=1)]
     hint = f"did you mean {' or '.join(close)}?" if close else "`moot members` lists them"
     raise click.ClickException(printable(f"{observer} knows no member {name}; {hint}"))
 

@@ -191,7 +191,8 @@ class FaultyTransport(Transport):
 
     async def accept_streams(self, serve: Callable[[ByteStream], Awaitable[None]], nursery: trio.Nursery) -> None:
         async def serve_it(stream: ByteStream) -> None:
-            await serve(FaultyStream(stream, self.injector, await self._client(stream), is_client=False))
+            async with stream:  # `_client` can be cancelled
+                await serve(FaultyStream(stream, self.injector, await self._client(stream), is_client=False))
 
         await super().accept_streams(serve_it, nursery)
 

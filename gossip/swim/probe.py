@@ -120,13 +120,17 @@ class Prober:
 
         Deviation: the reference sends the ack to any address that the ping names, and adds gossip and a coordinate.
         Strangers can use up its broadcasts that way, or flood a third party. Here the ack goes to the sender of the
-        packet, without gossip, and only acks to members are longer than the ping.
+        packet, without gossip, and only acks to validated members are longer than the ping.
         """
         state = self._state
         if ping.node and ping.node != state.name:
             return
         sender = state.members.get(ping.source_node)
-        if sender is None or sender.address.plain.ip != source.plain.ip:
+        if (
+            sender is None
+            or sender.address.plain.ip != source.plain.ip
+            or not self._gossip.validation.is_valid(sender)
+        ):
             if ping.node:
                 state.effects.send_packet(source, (Ack(ping.seq),), False)
             return

@@ -122,6 +122,12 @@ def test_a_refusal_has_its_reason(three: list[RunningAgent], words: list[str], m
     assert message in ask(three[0], *words, code=1)
 
 
+def test_force_leave_with_an_address_names_the_member(three: list[RunningAgent]) -> None:
+    address = three[1].started["gossip"]
+    for argument in (address, address.rpartition(":")[0]):
+        assert "n2.global" in ask(three[0], "force-leave", argument, code=1)
+
+
 def test_join_prints_a_result_for_each_address(three: list[RunningAgent]) -> None:
     known = three[1].started["gossip"]
     first, second = ask(three[0], "join", known, "127.0.0.1:9").splitlines()

@@ -5,7 +5,7 @@ from dataclasses import replace
 from moot.gossip.record import Address
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.member_state import NAME_MAX
-from moot.gossip.swim.messages import Ack, IndirectPing, Ping, PushPull, User
+from moot.gossip.swim.messages import Ack, Dead, IndirectPing, Ping, PushPull, User
 from moot.gossip.wire.codec import size_of
 from tests.support.swim import CALM, Desk, alive, member
 
@@ -80,3 +80,10 @@ def test_strangers_announce_no_members_with_long_names() -> None:
     desk = Desk(config=OPEN)
     desk.hear(alive("x" * NAME_MAX), alive("x" * (NAME_MAX + 1)))
     assert [len(each.name) for each in desk.swim.members] == [2, NAME_MAX]
+
+
+def test_a_ping_in_the_name_of_a_made_up_member_gets_only_a_short_ack() -> None:
+    desk = Desk(config=OPEN)
+    desk.hear(alive("b", at=THIRD_PARTY), Dead(1, "b", "c"))
+    desk.hear(Ping(7, "me", None, "b"), source=THIRD_PARTY)
+    assert list(desk.out.packets[-1].messages) == [Ack(7)]
