@@ -19,9 +19,20 @@ META_MAX = 512
 """Maximum size of a member's meta in bytes, as in memberlist. Serf stores the encoded tags there."""
 
 
-def _require(good: bool, text: str) -> None:
-    if not good:
+def _require(condition: bool, text: str) -> None:
+    if not condition:
         raise ConfigError(text)
+
+
+def _check_fields(config: "SwimConfig | SerfConfig", *, positive: tuple[str, ...]) -> None:
+    """Raises ConfigError for a flag that is not a boolean, a negative number, or a zero in a `positive` field."""
+    for field in fields(config):
+        value = getattr(config, field.name)
+        if field.type is bool:
+            _require(isinstance(value, bool), f"{field.name} must be true or false, got {value!r}")
+        elif isinstance(value, int | float):
+            _require(value >= 0, f"{field.name} must not be negative, got {value}")
+            _require(value > 0 or field.name not in positive, f"{field.name} must be above zero")
 
 
 @frozen(kw_only=True)
@@ -44,7 +55,7 @@ class SwimConfig:
     """Lifeguard's LHA-Suspicion: suspicions start with a long timeout, which confirmations shorten, and confirmations
     are gossiped. Without it all suspicions have the shortest timeout, as in SWIM."""
     buddy: bool = True
-    """Lifeguard's buddy system: a ping to a suspect carries the suspicion, so that it can refute at once."""
+    """Lifeguard's buddy system: a ping to a suspect carries the suspicion, so that it can refute immediately."""
     retransmit_mult: int = 4
     gossip_interval: float = 0.2
     gossip_nodes: int = 3
@@ -73,25 +84,16 @@ class SwimConfig:
     """CIDR blocks that members may come from; empty for all."""
 
     def __post_init__(self) -> None:
-        for field in fields(self):
-            value = getattr(self, field.name)
-            if field.type is bool:
-                _require(isinstance(value, bool), f"{field.name} must be true or false, got {value!r}")
-            elif isinstance(value, int | float):
-                _require(value >= 0, f"{field.name} must not be negative, got {value}")
-        for name in ("probe_interval", "probe_timeout", "gossip_interval", "stream_timeout"):
-            _require(getattr(self, name) > 0, f"{name} must be above zero")
+        durations = ("probe_interval", "probe_timeout", "gossip_interval", "stream_timeout")
+        _check_fields(self, positive=(*durations, "gossip_burst", "awareness_max", "join_parallel_max"))
         _require(
             self.probe_timeout <= self.probe_interval,
             f"probe_timeout ({self.probe_timeout}) must not exceed probe_interval ({self.probe_interval})",
         )
-        _require(self.gossip_burst >= 1, "gossip_burst must be at least 1")
         _require(
             self.crash_evidence in CRASH_EVIDENCE_MODES,
             f"crash_evidence must be one of {', '.join(CRASH_EVIDENCE_MODES)}",
         )
-        _require(self.awareness_max >= 1, "awareness_max must be at least 1")
-        _require(self.join_parallel_max >= 1, "join_parallel_max must be at least 1")
         _require(128 <= self.packet_size_max <= 16_384, "packet_size_max must be from 128 to 16384")
 
 
@@ -149,37 +151,25 @@ class SerfConfig:
     """A member that returns within this time after a failure counts as flapping."""
     query_timeout_mult: int = 16
     user_event_size_max: int = 512
-    """Maximum size of a user event that we send, in bytes. It applies to name and payload, and also to the encoded
+    """Maximum size of an outgoing user event, in bytes. It applies to name and payload, and also to the encoded
     event."""
     query_size_max: int = 1024
     query_response_size_max: int = 1024
     conflict: str = "exit"
-    """Reaction to another member with our name: "off" ignores it, "warn" reports an event, and "exit" also stops an
+    """Reaction to a name conflict: "off" ignores it, "warn" reports an event, and "exit" also stops an
     agent that joins a pool in which its name is taken."""
     coordinates: bool = True
     replay: bool = False
     """Whether a new member receives the past user events of its pool."""
     reply_rate: float = 256.0
-    """Acks, responses and relays that we send per second for queries of others, on average.
+    """Acks, responses and relays sent per second for other members' queries, on average.
 
     Deviation: the reference has no limit, so that a whole pool floods the address that a forged query names."""
     reply_burst: int = 1024
 
     def __post_init__(self) -> None:
-        for field in fields(self):
-            value = getattr(self, field.name)
-            if not isinstance(value, str):
-                _require(value >= 0, f"{field.name} must not be negative, got {value}")
-        for name in (
-            "reap_interval",
-            "reconnect_interval",
-            "queue_check_interval",
-            "event_buffer",
-            "query_buffer",
-            "reply_rate",
-            "reply_burst",
-        ):
-            _require(getattr(self, name) > 0, f"{name} must be above zero")
+        intervals = ("reap_interval", "reconnect_interval", "queue_check_interval")
+        _check_fields(self, positive=(*intervals, "event_buffer", "query_buffer", "reply_rate", "reply_burst"))
         for name in ("event_buffer", "query_buffer"):
             _require(getattr(self, name) <= EVENT_SLOTS_MAX, f"{name} must not exceed {EVENT_SLOTS_MAX}")
         _require(self.conflict in CONFLICT_MODES, f"conflict must be one of {', '.join(CONFLICT_MODES)}")
@@ -198,7 +188,7 @@ class WireConfig:
     ones."""
     label: bytes = b""
     verify_label: bool = True
-    """Reject packets and streams whose label is not ours. Otherwise any label is accepted."""
+    """Reject packets and streams with a different label. Otherwise any label is accepted."""
     encryption_version: int = 1
     verify_incoming: bool = True
     """With a keyring: reject unencrypted packets and streams."""

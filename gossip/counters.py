@@ -63,9 +63,9 @@ class Counters:
     suspicions: int = 0
     refutations: int = 0
     refusals: int = 0
-    """Reports from hosts that nothing listens at a member's address, if they were checked."""
+    """Port-unreachable errors that led to a check of a member."""
     crashes_proven: int = 0
-    """Members declared crashed because their host reported that twice, over UDP and TCP."""
+    """Members declared crashed because their host refused both UDP and TCP."""
     holdups: int = 0
     """Pauses of this process that were long enough to discard its probes."""
     flaps: int = 0
@@ -85,4 +85,4 @@ class RpcCounters:
     connections_refused: int = 0
     requests: Counter[str] = field(default_factory=Counter)
     errors: Counter[str] = field(default_factory=Counter)
-    """Those of `requests` that failed."""
+    """Failed requests, by method."""

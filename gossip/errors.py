@@ -1,23 +1,11 @@
-"""All errors that gossip raises on purpose.
-
-GossipError
-├── ConfigError            an invalid setting; the text names it
-├── WireError              invalid input from a peer: it is counted and dropped, and changes nothing
-│   ├── CryptoError        no key decrypts it, or it is plain where encryption is required (or the reverse)
-│   └── LimitExceeded      a length or count above `wire.limits`
-├── KeyringError           a key operation that is not allowed
-├── StreamError            a TCP exchange failed
-├── CommandError           a command that is not allowed in the present state
-│   └── LeaveUnderWay      a second leave while the first is running
-├── JoinRefused            the pool does not admit the member
-└── NameTaken              the pool that a node joined has another member with its name
+"""The exceptions of the gossip package.
 
 An AssertionError is a bug and stops the node. Input from a peer can never cause one.
 """
 
 
 class GossipError(Exception):
-    """Base class of all errors here."""
+    """Base class of the errors that moot raises on purpose."""
 
 
 class ConfigError(GossipError, ValueError):
@@ -28,7 +16,7 @@ class ConfigError(GossipError, ValueError):
 
 
 class WireError(GossipError):
-    """Invalid input from a peer. `kind` is a short fixed word, such as "truncated", by which drops are counted."""
+    """Invalid input from a peer. It is dropped, and counted by `kind`, a short fixed word such as "truncated"."""
 
     def __init__(self, kind: str, detail: str = "") -> None:
         super().__init__(f"{kind}: {detail}" if detail else kind)
@@ -57,7 +45,7 @@ class CommandError(GossipError):
 
 
 class LeaveUnderWay(CommandError):
-    """A leave is running already. Its caller will receive the result."""
+    """A leave is already in progress. Its caller will receive the result."""
 
     def __init__(self) -> None:
         super().__init__("Leave already in progress")

@@ -32,17 +32,17 @@ from moot.gossip.errors import GossipError
 PRICE_MAX = 8_000_000
 """Maximum number of steps for compiling the expressions of one request. A million steps take about 3 ms."""
 PRICE_OF_CHARACTER = 1000
-PRICE_OF_DEAR = 250_000
+PRICE_OF_EXPANSION = 250_000
 """For classes such as `\\pL`, which have 600 ranges, and for counts such as `{9}`, which copy what they repeat."""
 MEMORY_MAX = 64 * 1024
 """Maximum size of a compiled expression in bytes; compiling takes up to twice as much. Such an expression has about
 2,500 steps, and searching a tag of 512 bytes takes up to 15 ms."""
-KEPT_MAX = 64
+CACHE_MAX = 64
 """Number of compiled expressions in the cache."""
 
-_NO_UTF8 = re.compile("[\ud800-\udfff]")
-_DEAR = re.compile(r"\\[pP]|\{")
-_TOKEN = re.compile(rb"\\Q.*?(?:\\E|\Z)|\\.", re.DOTALL)
+_SURROGATE = re.compile("[\ud800-\udfff]")
+_EXPANSION = re.compile(r"\\[pP]|\{")
+_ESCAPE = re.compile(rb"\\Q.*?(?:\\E|\Z)|\\.", re.DOTALL)
 """Escape sequences. Between \\Q and \\E a backslash is an ordinary character."""
 
 
@@ -68,7 +68,7 @@ class Expression:
 
     def search(self, text: str) -> bool:
         """Whether the expression matches anywhere in `text`, unless it is anchored with `^` and `$`."""
-        return self._program.search(_NO_UTF8.sub("\ufffd", text).encode()) is not None
+        return self._program.search(_SURROGATE.sub("\ufffd", text).encode()) is not None
 
     def effort(self, text: str) -> int:
         """Maximum number of steps for searching `text`."""
@@ -77,11 +77,11 @@ class Expression:
 
 def price(*texts: str) -> int:
     """Maximum number of steps for compiling these expressions, valid or not."""
-    return sum(PRICE_OF_CHARACTER * len(text) + PRICE_OF_DEAR * len(_DEAR.findall(text)) for text in texts)
+    return sum(PRICE_OF_CHARACTER * len(text) + PRICE_OF_EXPANSION * len(_EXPANSION.findall(text)) for text in texts)
 
 
 def check_price(texts: Iterable[str]) -> None:
-    """Raises ExpressionError if compiling all of them would block the event loop for too long."""
+    """Raises ExpressionError if compiling these expressions would block the event loop for too long."""
     if price(*texts) > PRICE_MAX:
         raise ExpressionError("expression is too long, or has too many classes and repetitions")
 
@@ -89,20 +89,20 @@ def check_price(texts: Iterable[str]) -> None:
 def compile(text: str) -> Expression:  # noqa: A001 - used as expressions.compile
     """Compile an expression, or return it from the cache. Raises ExpressionError."""
     check_price((text,))
-    made = _compiled(text)
-    if isinstance(made, str):
-        raise ExpressionError(made)
-    return made
+    result = _compiled(text)
+    if isinstance(result, str):
+        raise ExpressionError(result)
+    return result
 
 
-@functools.lru_cache(KEPT_MAX)
+@functools.lru_cache(CACHE_MAX)
 def _compiled(text: str) -> Expression | str:
     """The expression, or the reason why it is invalid. Both are cached."""
     try:
         encoded = text.encode("utf-8", "surrogateescape")
     except UnicodeEncodeError:
         return "invalid UTF-8"
-    if rb"\C" in _TOKEN.findall(encoded):
+    if rb"\C" in _ESCAPE.findall(encoded):
         return r"invalid escape sequence: \C"
     import re2  # takes a megabyte, and most agents never filter by an expression
 

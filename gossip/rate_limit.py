@@ -17,7 +17,7 @@ class RateLimiter:
         return max(now, self._paid_until - (self._burst - 1) * self._interval)
 
     def use(self, now: float, cost: int = 1) -> None:
-        """Count an action, or one that costs as much as several."""
+        """Count `cost` actions, even if they exceed the limit."""
         self._paid_until = max(now, self._paid_until) + cost * self._interval
 
     def allow(self, now: float, cost: int = 1) -> bool:

@@ -2,21 +2,10 @@
 
 import ipaddress
 from collections.abc import Callable
-from dataclasses import Field, dataclass, field, fields
-from functools import partial
+from dataclasses import dataclass, field, fields
+from functools import cache
 from operator import attrgetter
-from typing import (
-    Any,
-    ClassVar,
-    Literal,
-    NamedTuple,
-    NewType,
-    Protocol,
-    TypeAlias,
-    TypeVar,
-    dataclass_transform,
-    overload,
-)
+from typing import Literal, NamedTuple, NewType, TypeAlias, TypeVar, dataclass_transform, overload
 
 T = TypeVar("T")
 
@@ -44,50 +33,40 @@ def frozen(cls: type[T] | None = None, /, *, kw_only: bool = False) -> type[T] |
     are created for each packet. Do not change instances: the simulator shares them between nodes. All classes share
     their `__repr__`, `__eq__` and `__hash__`, since generating these per class took a quarter of an agent's start.
     """
-    if cls is None:
-        return partial(_made, kw_only=kw_only)
-    return _made(cls, kw_only=kw_only)
+
+    def decorate(cls: type[T]) -> type[T]:
+        for name, method in (("__repr__", _repr), ("__eq__", _eq), ("__hash__", _hash)):
+            if name not in cls.__dict__:
+                setattr(cls, name, method)
+        return dataclass(slots=True, repr=False, eq=False, kw_only=kw_only)(cls)
+
+    return decorate if cls is None else decorate(cls)
 
 
-def _made(cls: type[T], *, kw_only: bool) -> type[T]:
-    for name, shared in (("__repr__", _shown), ("__eq__", _equals), ("__hash__", _hashed)):
-        if name not in cls.__dict__:
-            setattr(cls, name, shared)
-    return dataclass(slots=True, repr=False, eq=False, kw_only=kw_only)(cls)
+def _repr(self: object) -> str:
+    cls: type = type(self)
+    pairs = (f"{spec.name}={getattr(self, spec.name)!r}" for spec in fields(cls) if spec.repr)
+    return f"{cls.__qualname__}({', '.join(pairs)})"
 
 
-class _Record(Protocol):
-    """Any dataclass."""
-
-    __dataclass_fields__: ClassVar[dict[str, Field[Any]]]
-
-
-def _shown(self: _Record) -> str:
-    told = (f"{each.name}={getattr(self, each.name)!r}" for each in fields(self) if each.repr)
-    return f"{type(self).__qualname__}({', '.join(told)})"
-
-
-def _equals(self: _Record, other: object) -> object:
-    if other.__class__ is not self.__class__:
+def _eq(self: object, other: object) -> object:
+    cls: type = type(self)
+    if type(other) is not type(self):
         return NotImplemented
-    values = _values(self)
+    values = _values_getter(cls)
     return values(self) == values(other)
 
 
-def _hashed(self: _Record) -> int:
-    return hash(_values(self)(self))
+def _hash(self: object) -> int:
+    cls: type = type(self)
+    return hash(_values_getter(cls)(self))
 
 
-def _values(one: _Record) -> Callable[[object], object]:
-    """A function that returns the field values of an instance, for comparisons and hashes."""
-    found = _VALUES.get(type(one))
-    if found is None:
-        names = [each.name for each in fields(one)]
-        found = _VALUES[type(one)] = attrgetter(*names) if names else lambda _: ()
-    return found
-
-
-_VALUES: dict[type, Callable[[object], object]] = {}
+@cache
+def _values_getter(cls: type) -> Callable[[object], object]:
+    """A function that returns the field values of an instance of this dataclass."""
+    names = [spec.name for spec in fields(cls)]
+    return attrgetter(*names) if names else lambda _: ()
 
 
 class Address(NamedTuple):

@@ -20,7 +20,7 @@ from moot.agent.serf_rpc.client import RpcClient
 from moot.gossip.errors import GossipError
 from moot.gossip.net.faulty import FaultyTransport
 from moot.gossip.net.files import load_keys
-from moot.gossip.net.transport import PACKET_MAX, ByteStream
+from moot.gossip.net.transport import DATAGRAM_MAX, ByteStream
 from moot.gossip.record import Address
 
 ROUTES_MAX: Final = 512
@@ -71,7 +71,7 @@ class SerfProxy:
             while route.fileno() >= 0:
                 await trio.lowlevel.wait_readable(route)
                 with contextlib.suppress(OSError):  # port unreachable
-                    self._transport.send_packet(route.recv(PACKET_MAX), peer)
+                    self._transport.send_packet(route.recv(DATAGRAM_MAX), peer)
 
     async def _serve(self, stream: ByteStream) -> None:
         if self._streams >= STREAMS_MAX:

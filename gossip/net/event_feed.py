@@ -53,7 +53,7 @@ NodeEvent: TypeAlias = SerfEvent | EventsLost | SnapshotNote | PeerUnreadable | 
 
 
 class ErrorReports:
-    """Passes errors of peers to `publish`, but each only once a minute and only a few in all."""
+    """Passes peers' errors to `publish`: up to `REPORTS_MAX` different ones per minute."""
 
     def __init__(self, publish: Callable[[NodeEvent], None]) -> None:
         self._publish = publish

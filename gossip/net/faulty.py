@@ -20,7 +20,7 @@ import trio
 
 from moot.gossip.counters import Counters
 from moot.gossip.faults.conditions import RETRY_FIRST, RETRY_MAX, TRUE_CLOCK, Conditions, SkewedClock
-from moot.gossip.net.transport import NO_MORE, ByteStream, Handle, Transport, peer_address, to_address
+from moot.gossip.net.transport import NO_CONTEXT, ByteStream, Handle, Transport, peer_address, to_address
 from moot.gossip.record import Address
 
 DELAYED_MAX = 10_000
@@ -64,7 +64,7 @@ class FaultInjector:
     ) -> None:
         """Replace all conditions. `addresses` has the gossip addresses of each member."""
         self.conditions.become(conditions)
-        self._names = {address: name for name, places in addresses.items() for address in places}
+        self._names = {address: name for name, own in addresses.items() for address in own}
         self._members, self.passive = frozenset(addresses), passive
         self.changed()
 
@@ -78,7 +78,7 @@ class FaultInjector:
 
     @property
     def slowness(self) -> float:
-        """Seconds by which this member processes each message late."""
+        """The delay in seconds before this member processes a message."""
         return self.conditions.slow.get(self.me, 0.0)
 
     def now(self) -> float:
@@ -105,7 +105,7 @@ class FaultInjector:
 
 
 class DelayLine:
-    """Makes calls at later times, simultaneous ones in the order in which they were added."""
+    """Runs callbacks after a delay. Simultaneous ones run in the order in which they were added."""
 
     def __init__(self) -> None:
         self._heap: list[tuple[float, int, Callable[[], object]]] = []
@@ -122,7 +122,7 @@ class DelayLine:
         return True
 
     async def run(self) -> None:
-        """Make the calls until cancelled."""
+        """Run the callbacks until cancelled."""
         heap = self._heap
         while True:
             with trio.CancelScope(deadline=heap[0][0] if heap else inf) as self._sleep:
@@ -147,62 +147,62 @@ class FaultyTransport(Transport):
         if injector.relays and not injector.is_passive(target):
             super().send_packet(data, to)
         else:
-            self._cross(injector.me, target, 0.0, data, super().send_packet, to)
+            self._apply_faults(injector.me, target, 0.0, data, super().send_packet, to)
 
-    async def receive_packets(self, handle: Handle, turn: AbstractContextManager[None] = NO_MORE) -> None:
+    async def receive_packets(self, handle: Handle, context: AbstractContextManager[None] = NO_CONTEXT) -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._delayed.run)
-            await super().receive_packets(handle, turn)
+            await super().receive_packets(handle, context)
 
-    def drain(self, handle: Handle, most: int, within: float) -> None:
-        super().drain(functools.partial(self._receive, handle), most, within)
+    def drain(self, handle: Handle, count_max: int, within: float) -> None:
+        super().drain(functools.partial(self._receive, handle), count_max, within)
 
-    def hear_refusals(self, handle: Callable[[Address], None]) -> None:
-        """Apply the faults of the way back to ICMP errors."""
+    def report_refusals(self, handle: Callable[[Address], None]) -> None:
+        """Apply the faults of the return path to ICMP errors."""
         injector = self.injector
 
         def receive(to: Address) -> None:
             if injector.conditions.packet(injector.name_of(to), injector.me, injector.rng, now=trio.current_time()):
                 handle(to)
 
-        super().hear_refusals(receive)
+        super().report_refusals(receive)
 
     def _receive(self, handle: Handle, data: bytes, source: Address) -> None:
         injector = self.injector
         sender, late = injector.name_of(source), injector.slowness
         if injector.is_passive(sender):
-            self._cross(sender, injector.me, late, data, handle, source)
+            self._apply_faults(sender, injector.me, late, data, handle, source)
         else:
-            self._pass(late, data, handle, source)
+            self._deliver(late, data, handle, source)
 
-    def _cross(self, sender: str, to: str, late: float, data: bytes, handle: Handle, other: Address) -> None:
+    def _apply_faults(self, sender: str, to: str, late: float, data: bytes, handle: Handle, other: Address) -> None:
         """Pass on the copies of a packet that are not dropped, each with an additional delay of `late` seconds."""
         rng = self.injector.rng
         now = trio.current_time()
         for arrival in self.injector.conditions.packet(sender, to, rng, size=len(data), now=now):
-            copy = _spoiled(data, rng) if arrival.spoiled else data
-            self._pass(arrival.delay + late, copy, handle, other)
+            copy = _corrupted(data, rng) if arrival.spoiled else data
+            self._deliver(arrival.delay + late, copy, handle, other)
 
-    def _pass(self, after: float, data: bytes, handle: Handle, other: Address) -> None:
+    def _deliver(self, after: float, data: bytes, handle: Handle, other: Address) -> None:
         if not after:
             handle(data, other)
         elif not self._delayed.add(after, functools.partial(handle, data, other)):
             self._counters.dropped_out += 1
 
     async def accept_streams(self, serve: Callable[[ByteStream], Awaitable[None]], nursery: trio.Nursery) -> None:
-        async def serve_it(stream: ByteStream) -> None:
+        async def serve_with_faults(stream: ByteStream) -> None:
             async with stream:  # `_client` can be cancelled
                 await serve(FaultyStream(stream, self.injector, await self._client(stream), is_client=False))
 
-        await super().accept_streams(serve_it, nursery)
+        await super().accept_streams(serve_with_faults, nursery)
 
     async def _client(self, stream: ByteStream) -> str | None:
         """The passive member that opened a connection, None for others, which apply the faults themselves."""
         source = peer_address(stream)
         if source is None or not self.injector.passive:
             return None
-        here = to_address(*stream.socket.getsockname()[:2])
-        return await trio.to_thread.run_sync(self.injector.owner, source, here)
+        local = to_address(*stream.socket.getsockname()[:2])
+        return await trio.to_thread.run_sync(self.injector.owner, source, local)
 
     async def dial(self, to: Address) -> ByteStream:
         """Connect to a peer. Waits without a limit while the conditions block the connection. Raises OSError."""
@@ -238,7 +238,7 @@ class FaultyStream(trio.abc.AsyncResource):
         """Send data after its delay. Raises trio.BrokenResourceError, also when a fault resets the connection."""
         if self._peer is not None:
             late = 0.0 if self._is_client else self._injector.conditions.slow.get(self._peer, 0.0)
-            await self._cross(self._injector.me, self._peer, len(data), late)
+            await self._apply_faults(self._injector.me, self._peer, len(data), late)
         self._waiting = True
         await self._stream.send_all(data)
 
@@ -249,14 +249,14 @@ class FaultyStream(trio.abc.AsyncResource):
             late = self._injector.slowness if self._waiting else 0.0
             self._waiting = False
             if self._peer is not None and self._ahead:
-                await self._cross(self._peer, self._injector.me, len(self._ahead), late)
+                await self._apply_faults(self._peer, self._injector.me, len(self._ahead), late)
             elif late:
                 await trio.sleep(late)
-        found = bytes(self._ahead[:max_bytes])
+        data = bytes(self._ahead[:max_bytes])
         del self._ahead[:max_bytes]
-        return found
+        return data
 
-    async def _cross(self, source: str, to: str, size: int, late: float) -> None:
+    async def _apply_faults(self, source: str, to: str, size: int, late: float) -> None:
         try:
             await self._injector.cross_stream(source, to, size)
         except OSError as error:
@@ -270,7 +270,7 @@ class FaultyStream(trio.abc.AsyncResource):
         await self._stream.aclose()
 
 
-def _spoiled(data: bytes, rng: Random) -> bytes:
+def _corrupted(data: bytes, rng: Random) -> bytes:
     """A copy of the packet with one byte changed."""
     changed = bytearray(data)
     if changed:

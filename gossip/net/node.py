@@ -194,15 +194,15 @@ class Node:
         members, including this one, count as joined and receive no request. Raises CommandError during and after a
         leave, and when the node stops.
         """
-        found = await resolve_targets(targets, self.bind_address.port, self.settings.swim.stream_timeout)
+        resolved = await resolve_targets(targets, self.bind_address.port, self.settings.swim.stream_timeout)
         live = {member.address for member in self.members() if skip_live and member.status is MemberStatus.ALIVE}
-        addresses = [address for entry in found if not isinstance(entry, ResolveError) for address in entry]
-        wanted = [address for address in dict.fromkeys(addresses) if address not in live]
-        done = await self._command(self.serf.join, wanted, replay)
+        addresses = [address for entry in resolved if not isinstance(entry, ResolveError) for address in entry]
+        to_join = [address for address in dict.fromkeys(addresses) if address not in live]
+        done = await self._command(self.serf.join, to_join, replay)
         assert isinstance(done, JoinDone)
         causes = dict(done.results)
         outcomes = []
-        for target, entry in zip(targets, found, strict=True):
+        for target, entry in zip(targets, resolved, strict=True):
             if isinstance(entry, ResolveError):
                 outcomes.append(JoinOutcome(target, None, str(entry)))
             else:
@@ -329,8 +329,8 @@ class Node:
             if snapshotter is not None:
                 await snapshotter.open()
                 snapshotter.clocks = lambda: serf.clocks
-                was = snapshotter.restored
-                serf.restore(was.clock, was.event_clock, was.query_clock)
+                restored = snapshotter.restored
+                serf.restore(restored.clock, restored.event_clock, restored.query_clock)
             self._streams = Streams(
                 transport,
                 wire=self.settings.wire,
@@ -347,7 +347,7 @@ class Node:
                         self._drive(serf.rejoin, snapshotter.restored.alive, snapshotter.restored.failed)
                         self._nursery.start_soon(snapshotter.run)
                     if self.settings.swim.crash_evidence != "off":
-                        transport.hear_refusals(lambda to: self._drive(serf.on_refused, to, "packet"))
+                        transport.report_refusals(lambda to: self._drive(serf.on_refused, to, "packet"))
                     self._nursery.start_soon(transport.receive_packets, self._on_packet, timers)
                     self._nursery.start_soon(transport.accept_streams, self._serve, self._nursery)
                     task_status.started()
@@ -394,17 +394,17 @@ class Node:
     def _on_packet(self, data: bytes, source: Address) -> None:
         refused = self.counters.refused
         try:
-            opened = self._codec.decode(data)
+            packet = self._codec.decode(data)
         except WireError as error:
             refused[error.kind] += 1
             if error.kind == "no-key":
                 self._unreadable.add(PeerUnreadable(source), source)
             return
-        for fault in opened.errors:
-            refused[fault.kind] += 1
-        if opened.messages:
-            count_messages(self.counters.messages_in, opened.messages)
-            self._messages.add(source, opened.messages, self._nursery)
+        for invalid in packet.errors:
+            refused[invalid.kind] += 1
+        if packet.messages:
+            count_messages(self.counters.messages_in, packet.messages)
+            self._messages.add(source, packet.messages, self._nursery)
 
     def _catch_up(self) -> None:
         assert self._transport is not None

@@ -64,19 +64,19 @@ class Snapshotter:
         """Returns the member, event and query clocks. Must be assigned before the first event."""
         self._path = path
         self._rejoins = rejoin_after_leave
-        self._report = report
+        self._report: Callable[[str], None] = lambda text: report(f"snapshot {path}: {text}")
         self._is_full = is_full
         self._recorder = SnapshotRecorder()
         self._file: BinaryIO | None = None
         self._size = 0
         self._pending = bytearray()
-        self._has_news = trio.Event()
+        self._has_pending = trio.Event()
         self._lock = trio.Lock()
         """Held while a thread may be using the file."""
         self._is_open = False
         self._broken = False
         """Whether lines are missing in the file, so that it must be compacted."""
-        self._compact_wanted = False
+        self._needs_compaction = False
         self._tried_at = -math.inf
         self._last_error = ""
 
@@ -89,9 +89,9 @@ class Snapshotter:
             notes.append(f"cannot be read, so nothing is restored and the file is left as it is: {error.strerror}")
         else:
             self._is_open = True
-            self._compact_wanted = self.restored.overruled_leave
+            self._needs_compaction = self.restored.overruled_leave
         for note in (*notes, *self.restored.complaints):
-            self._tell(note)
+            self._report(note)
         if self._is_open:
             try:
                 self._open_for_append(self.restored.torn_size)
@@ -100,11 +100,11 @@ class Snapshotter:
 
     def _read(self, notes: list[str]) -> None:
         """Read the file if it exists. Raises OSError. Runs in a thread."""
-        fresh = self._path.with_name(f"{self._path.name}.compact")
-        if fresh.is_file() and not os.path.lexists(self._path):
+        compacted = self._path.with_name(f"{self._path.name}.compact")
+        if compacted.is_file() and not os.path.lexists(self._path):
             # a Serf agent crashed between deleting the old file and renaming the new one
-            os.replace(fresh, self._path)
-            notes.append(f"was missing; {fresh.name}, left by a crash, is taken for it")
+            os.replace(compacted, self._path)
+            notes.append(f"was missing; using {compacted.name}, which a crash left behind")
         with suppress(FileNotFoundError), open_regular(self._path) as file:
             size = os.fstat(file.fileno()).st_size
             if size > READ_MAX:
@@ -127,15 +127,15 @@ class Snapshotter:
             lines = self._recorder.record(event, self.clocks()[0])
             if lines:
                 self._pending += lines
-                self._has_news.set()
+                self._has_pending.set()
 
     async def run(self) -> None:
         """Write new lines after 500 ms, until cancelled."""
         while True:
             with trio.move_on_after(0 if self._broken else CLOCK_INTERVAL):
-                await self._has_news.wait()
+                await self._has_pending.wait()
             await trio.sleep(FLUSH_INTERVAL)
-            self._has_news = trio.Event()
+            self._has_pending = trio.Event()
             async with self._lock:
                 await self._save()
 
@@ -168,8 +168,8 @@ class Snapshotter:
     async def _save(self) -> None:
         """Append the waiting lines, or compact the file if it is incomplete or too large."""
         self._append()
-        wanted = self._broken or self._compact_wanted or self._size > self._recorder.size_max
-        if wanted and trio.current_time() - self._tried_at >= COMPACT_INTERVAL:
+        is_needed = self._broken or self._needs_compaction or self._size > self._recorder.size_max
+        if is_needed and trio.current_time() - self._tried_at >= COMPACT_INTERVAL:
             await self._compact()
 
     def _append(self) -> None:
@@ -178,7 +178,7 @@ class Snapshotter:
         if lines and not self._broken:
             assert self._file is not None
             try:
-                self._check_room()
+                self._check_space()
                 self._file.write(lines)
                 self._file.flush()
                 self._size += len(lines)
@@ -193,13 +193,13 @@ class Snapshotter:
         except OSError as error:
             self._fail("compacted", error)
             return
-        self._broken = self._compact_wanted = False
+        self._broken = self._needs_compaction = False
         if self._last_error:
             self._last_error = ""
-            self._tell("is complete again")
+            self._report("is complete again")
 
     def _replace(self, content: bytes) -> None:
-        self._check_room()
+        self._check_space()
         mode = MODE
         with suppress(FileNotFoundError):
             mode = stat.S_IMODE(self._path.stat().st_mode) & MODE_KEPT
@@ -207,7 +207,7 @@ class Snapshotter:
         self._broken = True  # if the new file cannot be opened
         self._open_for_append()
 
-    def _check_room(self) -> None:
+    def _check_space(self) -> None:
         if self._is_full():
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
@@ -222,7 +222,4 @@ class Snapshotter:
         text = f"could not be {action}: {error.strerror}"
         if text != self._last_error:
             self._last_error = text
-            self._tell(text)
-
-    def _tell(self, text: str) -> None:
-        self._report(f"snapshot {self._path}: {text}")
+            self._report(text)

@@ -17,17 +17,17 @@ from moot.gossip.config import WireConfig
 from moot.gossip.counters import Counters
 from moot.gossip.errors import CryptoError, StreamError, WireError
 from moot.gossip.net.event_feed import ErrorReports, NodeEvent, StreamRefused
-from moot.gossip.net.transport import ByteStream, Transport, peer_address
+from moot.gossip.net.transport import ByteStream, Transport, peer_address, to_address
 from moot.gossip.record import Address
 from moot.gossip.swim.messages import Ack, ErrorReply, PacketMessage, Ping, PushPull, StreamMessage, User
 from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.stream import FIRST_BYTES, StreamReader, content, error_text, wrapped
 
 STREAMS_MAX = 256
-"""Maximum number of connections served at once: a quarter of the usual limit of 1,024 file descriptors."""
+"""Maximum number of connections served concurrently: a quarter of the usual limit of 1,024 file descriptors."""
 PUSH_PULLS_MAX = 128
-"""Maximum number of push/pulls and other large requests served at once, as in memberlist."""
-HELD_BYTES_MAX = 128 * 1024 * 1024
+"""Maximum number of push/pulls and other large requests served concurrently, as in memberlist."""
+MEMORY_MAX = 128 * 1024 * 1024
 """Maximum size in bytes of all incomplete requests and unsent replies together, and of one received reply. A pool of
 a hundred thousand members needs three quarters of it.
 """
@@ -44,7 +44,7 @@ _REPLIES: dict[type, tuple[tuple[type, ...], str]] = {
 _KINDS: dict[type, str] = {}
 """The names of message classes in snake case, such as `push_pull`, for the metrics."""
 
-Answer: TypeAlias = Callable[[Address, StreamMessage], StreamMessage | None]
+Responder: TypeAlias = Callable[[Address, StreamMessage], StreamMessage | None]
 """Takes the peer's address and request; returns the reply, or None to close the connection without one."""
 
 
@@ -88,7 +88,7 @@ class Streams:
         self._refused = ErrorReports(publish)
         self._served: list[_Served] = []
         """Oldest first."""
-        self._turn = trio.Lock()
+        self._parsing = trio.Lock()
         """Held while a part of a message is parsed, so that many connections together delay other tasks by only one
         part.
         """
@@ -102,7 +102,7 @@ class Streams:
         """
 
         def check_size(size: int) -> None:
-            if size > HELD_BYTES_MAX:
+            if size > MEMORY_MAX:
                 raise StreamError("the reply is too large")
 
         data = self._frame(first, self._wire, dialer=True)
@@ -124,8 +124,8 @@ class Streams:
         except (OSError, trio.BrokenResourceError) as error:
             raise StreamError(f"{step} tcp {to}: {_cause(error, step)}") from error
         except _OtherProtocol as error:
-            found = wrong_port(error.data, to, "gossip uses 4648 by default")
-            raise StreamError(found or _unexpected(first, error.data[0], to)) from error
+            hint = wrong_port(error.data, to, "gossip uses 4648 by default")
+            raise StreamError(hint or _unexpected(first, error.data[0], to)) from error
         except WireError as error:
             self._counters.refused[error.kind] += 1
             if error.kind == "type":
@@ -135,8 +135,10 @@ class Streams:
             raise StreamError(_unexpected(first, reader.kind, to))
         return reply
 
-    async def _read(self, stream: ByteStream, reader: StreamReader, hold: Callable[[int], None]) -> StreamMessage:
-        """Read one message. Calls `hold` with the memory used so far whenever it changes."""
+    async def _read(
+        self, stream: ByteStream, reader: StreamReader, track_memory: Callable[[int], None]
+    ) -> StreamMessage:
+        """Read one message. Calls `track_memory` with the memory used so far whenever it changes."""
         is_first = True
         while True:
             data = bytes(await stream.receive_some(READ_SIZE))
@@ -147,18 +149,18 @@ class Streams:
             is_first = False
             reader.add(data)
             while True:
-                async with self._turn:
+                async with self._parsing:
                     message = reader.parse()
                 if message is not None:
-                    for fault in reader.errors:
-                        self._counters.refused[fault.kind] += 1
+                    for error in reader.errors:
+                        self._counters.refused[error.kind] += 1
                     count_messages(self._counters.messages_in, (message,))
                     return message
-                hold(reader.memory_used)
+                track_memory(reader.memory_used)
                 if reader.needs_data:
                     break
 
-    async def serve(self, stream: ByteStream, answer: Answer) -> None:
+    async def serve(self, stream: ByteStream, answer: Responder) -> None:
         """Serve one connection until it ends. Errors of the peer are counted, not raised."""
         counters = self._counters
         counters.streams_in += 1
@@ -169,7 +171,7 @@ class Streams:
             return
         served = _Served(source.ip)
         self._served.append(served)
-        self._limit(STREAMS_MAX, lambda each: 1)
+        self._limit(STREAMS_MAX, lambda served: 1)
         try:
             async with stream:
                 with served.scope:
@@ -184,54 +186,53 @@ class Streams:
             if served in self._served:
                 self._served.remove(served)
 
-    async def _serve(self, stream: ByteStream, source: Address, served: _Served, answer: Answer) -> None:
-        def hold(size: int) -> None:
+    async def _serve(self, stream: ByteStream, source: Address, served: _Served, answer: Responder) -> None:
+        def track_memory(size: int) -> None:
             served.is_large = True
-            self._limit(PUSH_PULLS_MAX, lambda each: each.is_large)
-            self._hold(served, size)
+            self._limit(PUSH_PULLS_MAX, lambda served: served.is_large)
+            self._set_size(served, size)
 
         reader = StreamReader(self._wire, self._keyring, expect_label=True)
         try:
             with trio.fail_after(self._timeout):
-                message = await self._read(stream, reader, hold)
+                message = await self._read(stream, reader, track_memory)
         except _OtherProtocol:
             with trio.fail_after(self._timeout):
                 await refuse_protocol(stream, GOSSIP)
             raise
         except WireError as error:
-            # as in memberlist, a request that cannot be decrypted or decompressed gets an error reply; other errors
-            # do not
+            # as in memberlist, only errors of decryption and decompression get a reply
             if reader.kind is None and error.kind != "label":
                 await self._send(stream, served, ErrorReply(error_text(error)), reader.label)
             raise
         if isinstance(message, PushPull):
-            hold(reader.memory_used)
+            track_memory(reader.memory_used)
         reply = answer(source, message)
         if reply is not None:
             await self._send(stream, served, reply, reader.label)
 
-    def _hold(self, served: _Served, size: int) -> None:
+    def _set_size(self, served: _Served, size: int) -> None:
         served.size = size
-        self._limit(HELD_BYTES_MAX, lambda each: each.size)
+        self._limit(MEMORY_MAX, lambda served: served.size)
 
-    def _limit(self, most: int, weight: Callable[[_Served], int]) -> None:
-        """Close connections until the sum of their weights is at most `most`.
+    def _limit(self, maximum: int, weight: Callable[[_Served], int]) -> None:
+        """Close connections until the sum of their weights is at most `maximum`.
 
         The address with the largest share loses its largest connection, or among equal ones the oldest, so that no
         host can block others by keeping connections open. The oldest is most likely to be stalled.
         """
-        while sum(map(weight, self._served)) > most:
+        while sum(map(weight, self._served)) > maximum:
             shares: Counter[bytes] = Counter()
-            for each in self._served:
-                shares[each.source] += weight(each)
-            largest = max(self._served, key=lambda each: (shares[each.source], weight(each)))
+            for served in self._served:
+                shares[served.source] += weight(served)
+            largest = max(self._served, key=lambda served: (shares[served.source], weight(served)))
             self._served.remove(largest)
             largest.scope.cancel()
             self._counters.streams_refused += 1
 
     async def _send(self, stream: ByteStream, served: _Served, message: StreamMessage, label: bytes) -> None:
         data = self._frame(message, replace(self._wire, label=label), dialer=False)
-        self._hold(served, len(data))
+        self._set_size(served, len(data))
         with trio.fail_after(self._timeout):
             await stream.send_all(data)
 
@@ -252,7 +253,7 @@ class Streams:
 async def refuse_protocol(stream: ByteStream, service: str) -> None:
     """Respond to a client of another protocol, and wait until it disconnects."""
     host, port, *_ = stream.socket.getsockname()
-    text = f"{Address.parse(host.partition('%')[0], port)} is {service}; HTTP uses 4646 by default"
+    text = f"{to_address(host, port)} is {service}; HTTP uses 4646 by default"
     await stream.send_all(f"HTTP/1.0 400 Bad Request\r\n\r\n{text}".encode())
     stream.socket.shutdown(trio.socket.SHUT_WR)
     while await stream.receive_some(READ_SIZE):
@@ -260,7 +261,7 @@ async def refuse_protocol(stream: ByteStream, service: str) -> None:
 
 
 def wrong_port(response: bytes, address: object, remedy: str) -> str:
-    """Which service sent the response, followed by `remedy`; empty for unknown services."""
+    """A message that names the service which sent `response`, and the remedy; empty for unknown services."""
     service = next((service for service, mark in _SERVICES.items() if mark in response), "")
     return service and f"{address} is {service}; {remedy}"
 

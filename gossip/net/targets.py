@@ -1,7 +1,6 @@
 """Parses and resolves join targets in the form `[name/]host[:port]`."""
 
 import contextlib
-import ipaddress
 import socket
 from collections.abc import Sequence
 
@@ -48,7 +47,7 @@ class JoinOutcome:
 def parse_target(text: str, default_port: int) -> tuple[str, int]:
     """Parse a join target into host and port. An IPv6 address without a port needs no brackets.
 
-    Raises ResolveError. The name before a slash is only for people, and ignored.
+    Raises ResolveError. The name before a slash is ignored.
     """
     name, slash, rest = text.rpartition("/")
     if slash and not name:
@@ -82,32 +81,32 @@ async def resolve_target(text: str, default_port: int, within: float) -> Sequenc
     """
     host, port = parse_target(text, default_port)
     with contextlib.suppress(ValueError):  # an IP address needs no lookup
-        return [Address(ipaddress.ip_address(host).packed, port)]
+        return [Address.parse(host, port)]
     try:
         with trio.fail_after(within):
-            found = await trio.socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+            results = await trio.socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
     except trio.TooSlowError as error:
         raise ResolveError(f"lookup {host}: i/o timeout") from error
     except (OSError, ValueError) as error:
         # ValueError: invalid names, for example with a label that is too long or a NUL byte
         reason = error.strerror if isinstance(error, OSError) and error.strerror else str(error)
         raise ResolveError(f"lookup {host}: {reason.lower()}") from error
-    return list(dict.fromkeys(Address.parse(str(entry[4][0]).partition("%")[0], port) for entry in found))
+    return list(dict.fromkeys(Address.parse(str(entry[4][0]).partition("%")[0], port) for entry in results))
 
 
 async def resolve_targets(
     targets: Sequence[str], default_port: int, within: float
 ) -> Sequence[Sequence[Address] | ResolveError]:
     """Resolve all join targets at the same time. Returns the addresses or the error of each."""
-    found: list[Sequence[Address] | ResolveError] = [() for _ in targets]
+    results: list[Sequence[Address] | ResolveError] = [() for _ in targets]
 
     async def resolve(index: int, target: str) -> None:
         try:
-            found[index] = await resolve_target(target, default_port, within)
+            results[index] = await resolve_target(target, default_port, within)
         except ResolveError as error:
-            found[index] = error
+            results[index] = error
 
     async with trio.open_nursery() as nursery:
         for index, target in enumerate(targets):
             nursery.start_soon(resolve, index, target)
-    return found
+    return results

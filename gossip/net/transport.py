@@ -9,7 +9,6 @@ it.
 import contextlib
 import errno
 import functools
-import ipaddress
 import socket
 import struct
 from collections.abc import Awaitable, Callable, Iterator
@@ -22,7 +21,7 @@ from moot.gossip.counters import Counters
 from moot.gossip.errors import ConfigError
 from moot.gossip.record import Address
 
-PACKET_MAX = 65_535
+DATAGRAM_MAX = 65_535
 """The maximum size of an IP datagram."""
 RECEIVE_BUFFER = 2 * 1024 * 1024
 """Requested size of the kernel's receive buffer in bytes, as in memberlist, so that bursts of gossip are not lost."""
@@ -37,11 +36,11 @@ CATCH_UP_TIME = 0.1
 BIND_ATTEMPTS = 64
 """Number of attempts to find a port that is free for both TCP and UDP."""
 ACCEPT_MAX = 64
-"""Number of connections to accept at once."""
+"""Number of connections to accept in one batch."""
 ACCEPT_PAUSE = 0.1
 """Seconds to wait when the process has no free file descriptors."""
 
-_OUT_OF_ROOM = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.ENOBUFS})
+_OUT_OF_RESOURCES = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.ENOBUFS})
 
 # Linux keeps ICMP errors for sent packets in the socket's error queue (ip(7)). Python lacks some of the constants.
 _ERROR_QUEUE: Final = getattr(socket, "MSG_ERRQUEUE", 0)
@@ -51,12 +50,11 @@ _ERROR = struct.Struct("=IBBBBII")
 _FROM_ICMP: Final = frozenset({2, 3})
 """Origins ICMP and ICMPv6; others are local errors."""
 ERRORS_MAX = 64
-"""Number of errors to read at once, so that a flood of forged ones does not delay other tasks."""
+"""Number of errors to read in one batch, so that a flood of forged ones does not delay other tasks."""
 
 Handle: TypeAlias = Callable[[bytes, Address], None]
 """Takes a datagram and its source address."""
-NO_MORE: Final = contextlib.nullcontext()
-"""The default context of `receive_packets`, which does nothing."""
+NO_CONTEXT: Final = contextlib.nullcontext()
 
 
 class ByteStream(AbstractAsyncContextManager["ByteStream"], Protocol):
@@ -78,7 +76,7 @@ class Transport:
         self._listener = trio.SocketListener(trio.socket.from_stdlib_socket(tcp))
         self._counters = counters
         host, port = udp.getsockname()[:2]
-        self.address = to_address(host.partition("%")[0], port)
+        self.address = to_address(host, port)
         self._refused: Callable[[Address], None] | None = None
         self._has_errors = False
         """Whether a call on the UDP socket failed, so that its error queue may contain an entry."""
@@ -92,10 +90,10 @@ class Transport:
         if not 0 <= port < 65_536:
             raise ConfigError(f"bind port must be from 0 to 65535, got {port}")
         try:
-            found = socket.getaddrinfo(host, port, type=socket.SOCK_DGRAM, flags=socket.AI_NUMERICHOST)[0]
+            info = socket.getaddrinfo(host, port, type=socket.SOCK_DGRAM, flags=socket.AI_NUMERICHOST)[0]
         except (OSError, UnicodeError) as error:
             raise ConfigError(f"bind address must be an IP address, got {host!r}") from error
-        family, sockaddr = found[0], found[4]
+        family, sockaddr = info[0], info[4]
         for attempt in range(1, BIND_ATTEMPTS + 1):
             try:
                 return cls(*_bind_pair(family, sockaddr), counters, *options)
@@ -105,7 +103,7 @@ class Transport:
                     raise ConfigError(f"cannot listen on {where}: {(error.strerror or '').lower()}") from error
         raise AssertionError("the loop above returns or raises")
 
-    def hear_refusals(self, handle: Callable[[Address], None]) -> None:
+    def report_refusals(self, handle: Callable[[Address], None]) -> None:
         """Call `handle` with the destination of each packet whose port was unreachable, if the system reports it."""
         if _ERROR_QUEUE:
             # an IPv6 socket needs the first option for IPv4-mapped addresses
@@ -121,14 +119,14 @@ class Transport:
         failed call is repeated once. The error also stays in the error queue, which wakes the reader.
         """
         counters = self._counters
-        for again in (False, True):
+        for is_retry in (False, True):
             try:
                 self._udp.sendto(data, _sockaddr(to, self._family))
             except BlockingIOError:
                 counters.dropped_out += 1
                 return
             except OSError as error:
-                if not again:
+                if not is_retry:
                     counters.unsent[errno.errorcode.get(error.errno or 0, "EUNKNOWN")] += 1
                 if self._refused is None:
                     return
@@ -138,22 +136,22 @@ class Transport:
                 counters.bytes_out += len(data)
                 return
 
-    async def receive_packets(self, handle: Handle, turn: AbstractContextManager[None] = NO_MORE) -> None:
-        """Pass non-empty datagrams to `handle` until cancelled, each batch within the context `turn`."""
+    async def receive_packets(self, handle: Handle, context: AbstractContextManager[None] = NO_CONTEXT) -> None:
+        """Pass non-empty datagrams to `handle` until cancelled, each batch inside `context`."""
         while True:
             await trio.lowlevel.wait_readable(self._udp)
-            with turn:
+            with context:
                 self.drain(handle, DRAIN_MAX, DRAIN_TIME)
 
-    def drain(self, handle: Handle, most: int, within: float) -> None:
-        """Pass up to `most` waiting datagrams to `handle`, and start none after `within` seconds."""
+    def drain(self, handle: Handle, count_max: int, within: float) -> None:
+        """Pass up to `count_max` waiting datagrams to `handle`, and start none after `within` seconds."""
         udp, counters = self._udp, self._counters
         until = trio.current_time() + within
-        for _ in range(most):
+        for _ in range(count_max):
             if trio.current_time() >= until:
                 return
             try:
-                data, source = udp.recvfrom(PACKET_MAX)
+                data, source = udp.recvfrom(DATAGRAM_MAX)
             except BlockingIOError:
                 break
             except OSError as error:
@@ -174,13 +172,13 @@ class Transport:
         """Start `serve` in `nursery` for each connection, until cancelled.
 
         trio accepts one connection per iteration of its event loop. When a whole pool joins through this member,
-        iterations are long, so all waiting connections are accepted at once.
+        iterations are long, so all waiting connections are accepted together.
         """
         while True:
             try:
                 stream = await self._listener.accept()
             except OSError as error:
-                if error.errno not in _OUT_OF_ROOM:
+                if error.errno not in _OUT_OF_RESOURCES:
                     raise
                 self._counters.streams_refused += 1
                 await trio.sleep(ACCEPT_PAUSE)
@@ -238,16 +236,13 @@ def peer_address(stream: ByteStream) -> Address | None:
         name = stream.socket.getpeername()
     except OSError:
         return None
-    return to_address(name[0].partition("%")[0], name[1])
+    return to_address(name[0], name[1])
 
 
 @functools.lru_cache(maxsize=4096)
 def to_address(host: str, port: int) -> Address:
     """Convert a socket address. An IPv4-mapped IPv6 address becomes an IPv4 address."""
-    ip = ipaddress.ip_address(host.partition("%")[0])
-    if isinstance(ip, ipaddress.IPv6Address) and ip.ipv4_mapped is not None:
-        ip = ip.ipv4_mapped
-    return Address(ip.packed, port)
+    return Address.parse(host.partition("%")[0], port).plain
 
 
 @functools.lru_cache(maxsize=4096)
@@ -277,7 +272,7 @@ def _bind_pair(family: int, sockaddr: tuple[Any, ...]) -> tuple[socket.socket, s
         tcp.listen(socket.SOMAXCONN)
         with contextlib.suppress(OSError):  # some systems limit the size
             udp.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVE_BUFFER)
-    except BaseException:  # also closes the sockets when cancelled
+    except BaseException:
         tcp.close()
         udp.close()
         raise

@@ -77,7 +77,7 @@ class DecodedPacket:
             if isinstance(message, ErrorReply):
                 raise WireError("unsupported", "an error reply in a packet")
             if isinstance(message, Ping | IndirectPing) and len(data) < _response_size(message):
-                raise WireError("short", "a ping that is shorter than its answer")
+                raise WireError("short", "a ping that is shorter than its response")
             self.messages.append(message)
         elif depth >= limits.DEPTH_MAX:
             raise LimitExceeded("depth", f"more than {limits.DEPTH_MAX} layers")

@@ -1,7 +1,7 @@
 """Push/pulls with more members than any pool has do not delay other work, and stay readable."""
 
 from moot.gossip.config import WireConfig
-from moot.gossip.net.streams import HELD_BYTES_MAX
+from moot.gossip.net.streams import MEMORY_MAX
 from moot.gossip.record import Address
 from moot.gossip.serf.members import MemberStatus
 from moot.gossip.serf.messages import SerfPushPull, UserEvent
@@ -103,7 +103,7 @@ def test_a_peer_can_read_the_push_pull_of_an_agent_at_all_its_limits() -> None:
     for start in range(0, len(data), 65536):
         received = reader.feed(data[start : start + 65536])
         memory_used = max(memory_used, reader.memory_used)
-    assert memory_used < HELD_BYTES_MAX
+    assert memory_used < MEMORY_MAX
     assert reader.errors == []
     assert isinstance(received, PushPull)
     assert isinstance(sent.state, SerfPushPull)

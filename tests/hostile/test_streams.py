@@ -224,7 +224,7 @@ async def test_only_so_many_push_pulls_are_served_at_once(monkeypatch: pytest.Mo
     ids=["state", "members"],
 )
 async def test_the_stream_that_holds_most_memory_is_closed(monkeypatch: pytest.MonkeyPatch, greatest: bytes) -> None:
-    monkeypatch.setattr(streams_module, "HELD_BYTES_MAX", 2**20)
+    monkeypatch.setattr(streams_module, "MEMORY_MAX", 2**20)
     async with serving() as server, await server.connect(greatest) as closed:
         await until(lambda: any(served.is_large for served in server.streams._served))
         async with await server.connect(BEGIN_STATE + bytes(400_000)) as kept:

@@ -199,7 +199,7 @@ async def test_the_new_file_of_a_serf_agent_that_crashed_while_compacting_is_use
         await file.writer.open()
         await file.writer.close()
         assert file.writer.restored.alive == {"a": HERE}
-    assert file.reports == ["was missing; snapshot.compact, left by a crash, is taken for it"]
+    assert file.reports == ["was missing; using snapshot.compact, which a crash left behind"]
 
 
 # errors

@@ -124,7 +124,7 @@ async def test_refused_packets_are_reported_and_no_other_is_lost(host: str, othe
             udp.bind((other, 0))
             closed = to_address(*udp.getsockname()[:2])
         reports, refused = trio.open_memory_channel[Address](100)
-        one.transport.hear_refusals(reports.send_nowait)
+        one.transport.report_refusals(reports.send_nowait)
         for number in range(10):
             one.send(b"x", closed)
             one.send(b"%d" % number, two.address)

@@ -48,7 +48,7 @@ def test_pings_that_are_shorter_than_what_they_make_an_agent_send_are_refused() 
         encode(Ping(1, "a")),
         b"\x01\x95\x01\xa4\x0a\0\0\x01\x01\xa1a\xc2",
     ):
-        with pytest.raises(WireError, match="shorter than its answer"):
+        with pytest.raises(WireError, match="shorter than its response"):
             codec().decode(short)
     at = Address(bytes((10, 0, 0, 1)), 7946)
     for request in (short_ping(1, "a"), Ping(1, "abc"), Ping(1, "a", at, "b"), IndirectPing(1, at, "a", False)):
