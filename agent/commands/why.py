@@ -19,8 +19,9 @@ from moot.agent.commands.console import (
     json_option,
     members_of,
     print_json,
+    print_wrapped,
 )
-from moot.agent.why import ANSWERS, Facts, Finding, findings, some
+from moot.agent.why import ANSWERS, Facts, Problem, abridge, findings
 from moot.gossip.errors import GossipError
 from moot.gossip.text import count, printable
 from moot.http.client import ApiClient, ApiError, EventFollower, Unreachable
@@ -33,11 +34,11 @@ PING: Final = "_serf_ping"
 PING_TIMEOUT: Final = 2.0
 PORT_TIMEOUT: Final = 1.0
 PORTS_MAX: Final = 64
-"""How many members that failed or left are checked."""
+"""Maximum number of failed or left members whose ports are probed."""
 NO_ANSWER: Final = "does not answer"
 
 
-class NotAsked(click.ClickException):
+class AgentUnavailable(click.ClickException):
     """The agent could not be asked."""
 
     exit_code = 2
@@ -50,73 +51,80 @@ class NotAsked(click.ClickException):
 def why(member: str | None, address: str | None, as_json: bool) -> int:
     """Find out what is wrong with the pool, or with one member, and which command helps.
 
-    The agent can also be one of Nomad, or of Serf at its RPC address. Exit code 1 if something is wrong, 2 if the
-    agent cannot be asked.
+    --address can also be a Nomad agent, or the RPC address of a serf agent. Exit code 1 if something is wrong, 2 if
+    the agent cannot be asked.
     """
     try:
         with connected(address) as client:
-            facts, unchecked = ask(client)
+            facts, unchecked = _gather(client, address or "")
             name = full_name(facts.observer, facts.members.values(), member) if member else ""
     except (click.ClickException, GossipError) as error:
-        raise NotAsked(str(error)) from None
-    found = [it for it in findings(facts) if not name or name in (*it.members, *it.others)]
+        raise AgentUnavailable(str(error)) from None
+    problems = [problem for problem in findings(facts) if not name or name in (*problem.members, *problem.others)]
     if as_json:
         listing = [
             {
-                "situation": it.situation,
-                "members": it.members,
-                "text": explain(it.situation),
-                "evidence": it.evidence,
-                "command": it.command(facts.members),
+                "situation": problem.situation,
+                "members": problem.members,
+                "text": explain(problem.situation),
+                "evidence": problem.evidence,
+                "command": problem.command(facts),
             }
-            for it in found
+            for problem in problems
         ]
         print_json({"observer": facts.observer, "findings": listing, "unchecked": unchecked})
     else:
-        sight = f"{count(len(facts.members), 'member')} and {count(len(found), 'problem') if found else 'no problem'}"
-        echo(f"{facts.observer} sees {sight}{f' with {name}' if name else ''}")
-        _print(facts, found, unchecked)
-    return int(bool(found))
+        summary = count(len(problems), "problem") if problems else "no problem"
+        subject = f" with {name}" if name else ""
+        echo(f"{facts.observer} sees {count(len(facts.members), 'member')} and {summary}{subject}")
+        _print(facts, problems, unchecked)
+    return int(bool(problems))
 
 
-def _print(facts: Facts, found: Sequence[Finding], unchecked: Sequence[str]) -> None:
-    for it in found:
-        words = situations()[it.situation]
-        click.echo(f"\n{click.style(printable(some(it.members)), bold=True)}: {words['is']}")
-        lines = [words["why"], f"Evidence: {it.evidence}", f"Run: {it.command(facts.members)}"]
-        click.echo("\n".join(f"  {printable(line)}" for line in lines if line != "Run: "))
+def _print(facts: Facts, problems: Sequence[Problem], unchecked: Sequence[str]) -> None:
+    for problem in problems:
+        situation = situations()[problem.situation]
+        click.echo(f"\n{click.style(printable(abridge(problem.members)), bold=True)}: {situation['is']}")
+        print_wrapped("  ", situation["why"])
+        print_wrapped("  Evidence: ", printable(problem.evidence))
+        if command := problem.command(facts):
+            echo(f"  Run: {command}")
     if unchecked:
-        click.echo("\n".join(["\nNot checked:", *(f"  {printable(line)}" for line in unchecked)]))
+        click.echo("\nNot checked:")
+    for line in unchecked:
+        print_wrapped("  ", printable(line))
 
 
-def ask(client: ApiClient) -> tuple[Facts, list[str]]:
-    """What an agent knows about its pool, and what could not be checked."""
-    more: dict[str, Any] = {}
+def _gather(client: ApiClient, address: str) -> tuple[Facts, list[str]]:
+    """Ask an agent about its pool. Also returns a line for each check that was not possible."""
+    details: dict[str, Any]
     try:
-        answer, known = members_of(client)
+        agent, members = members_of(client)
     except Unreachable as error:
-        observer, known = _ask_serf(client, error)
+        details = {"product": "serf", "address": client.url.rpartition("/")[2]}
+        observer, members = _ask_serf(details["address"], error)
     else:
-        observer = full_name(answer["name"], known, answer["name"])
+        observer = full_name(agent["name"], members, agent["name"])
         try:
-            more = _ask_moot(client, [it["Name"] for it in known if it["Status"] == "alive"])
+            details = {"address": address, **_ask_moot(client, members)}
         except ApiError as error:
-            if error.status not in (404, 501):  # an agent of Nomad, or a client
+            if error.status not in (404, 501):  # a Nomad agent, or a client agent
                 raise
-    gone = [member for member in known if member["Status"] in ("failed", "left")]
+            details = {"product": "nomad", "address": client.url} if error.status == 404 else {}
+    gone = [member for member in members if member["Status"] in ("failed", "left")]
     with ThreadPoolExecutor(PORTS_MAX) as pool:
-        ports = dict(pool.map(_knock, gone[:PORTS_MAX]))
-    unchecked = [] if more else ["events, lost packets and keys, which only agents of moot report"]
-    hidden = [member["Name"] for member in gone if ports.get(member["Name"], NO_ANSWER) == NO_ANSWER]
-    if hidden:
-        unchecked.append(f"whether these agents still run, because nothing answered from here: {some(hidden)}")
-    return Facts(observer=observer, members={it["Name"]: it for it in known}, ports=ports, **more), unchecked
+        ports = dict(pool.map(_probe_port, gone[:PORTS_MAX]))
+    unchecked = [] if "events" in details else ["events, lost packets and keys, which only moot agents report"]
+    if silent := [member["Name"] for member in gone if ports.get(member["Name"], NO_ANSWER) == NO_ANSWER]:
+        unchecked.append(f"whether these agents still run, because nothing answered from here: {abridge(silent)}")
+    by_name = {member["Name"]: member for member in members}
+    return Facts(observer=observer, members=by_name, ports=ports, **details), unchecked
 
 
-def _ask_moot(client: ApiClient, alive: list[str]) -> dict[str, Any]:
-    """The facts that only an agent of moot has."""
+def _ask_moot(client: ApiClient, members: Sequence[Member]) -> dict[str, Any]:
+    """The facts that only a moot agent reports."""
     rows = client.view()["members"]
-    missing = set(alive)
+    missing = {member["Name"] for member in members if member["Status"] == "alive"}
     for _ in range(2):  # one lost packet is no problem
         if missing:
             with closing(client.query(PING, timeout=PING_TIMEOUT)) as replies:
@@ -129,32 +137,31 @@ def _ask_moot(client: ApiClient, alive: list[str]) -> dict[str, Any]:
     }
 
 
-def _ask_serf(client: ApiClient, error: Unreachable) -> tuple[str, list[Member]]:
+def _ask_serf(address: str, error: Unreachable) -> tuple[str, list[Member]]:
     """The name and the members of a serf agent. Raises `error` if there is none."""
     from moot.agent.serf_rpc.client import RpcClient, RpcError
 
-    address = client.url.rpartition("/")[2]
     try:
         with RpcClient(address, os.environ.get("SERF_RPC_AUTH", ""), timeout=5.0) as serf:
             name, members = serf.stats()["agent"]["name"], serf.members()
     except RpcError as refusal:
         raise click.ClickException(f"{address}: {refusal}; SERF_RPC_AUTH is the key for Serf's RPC") from None
     except (OSError, GossipError, ValueError):
-        raise error from None
+        raise click.ClickException(f"{error} For a serf agent, give its RPC port, 7373 by default.") from None
     return name, [
         {
-            "Name": it.name,
-            "Addr": it.address.host,
-            "Port": it.address.port,
-            "Status": it.status,
-            "Tags": dict(it.tags),
+            "Name": member.name,
+            "Addr": member.address.host,
+            "Port": member.address.port,
+            "Status": member.status,
+            "Tags": dict(member.tags),
         }
-        for it in members
+        for member in members
     ]
 
 
-def _knock(member: Member) -> tuple[str, str]:
-    """The name of a member, and what its gossip port does. A paused process accepts connections, but is silent."""
+def _probe_port(member: Member) -> tuple[str, str]:
+    """The name of a member, and the state of its gossip port. A paused process accepts, but does not answer."""
     try:
         with socket.create_connection((member["Addr"], member["Port"]), PORT_TIMEOUT) as connection:
             with suppress(ConnectionError):

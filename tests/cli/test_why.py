@@ -8,9 +8,7 @@ from pathlib import Path
 import pytest
 
 from moot.agent.cluster.client import find
-from moot.agent.commands.why import ask
-from moot.agent.why import findings
-from moot.http.client import ApiClient, ApiError
+from moot.http.client import ApiClient
 from tests.cli.running import launched, moot, pool, until
 
 pytestmark = pytest.mark.live
@@ -59,10 +57,5 @@ def test_a_paused_member_and_a_wrong_key_are_found(monkeypatch: pytest.MonkeyPat
         assert "127.0.0.1: using another key" in done.stdout
         assert "n2.global: alive, but not answering" in done.stdout
         until(lambda: "no problem with n2" in moot("why", "n2", "--address", first.url).stdout, "an answer")
-
-        def refuse(client: ApiClient) -> None:
-            raise ApiError(404, "", "")
-
-        monkeypatch.setattr(ApiClient, "view", refuse)  # as an agent of Nomad
-        facts, unchecked = ask(first.client)
-        assert (findings(facts), len(unchecked)) == ([], 1)
+        monkeypatch.setattr(ApiClient, "view", lambda client: client.call("GET", "/missing"))  # as in Nomad
+        assert "no problem\n\nNot checked:\n  events" in moot("why", "--address", first.url).stdout

@@ -1,11 +1,11 @@
-"""`moot why` as a function: which facts about a pool are which problem."""
+"""The rules of `moot why`: facts about a pool, and the problems that they indicate."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any
 
 import pytest
 
-from moot.agent.why import ANSWERS, Facts, Finding, findings
+from moot.agent.why import ANSWERS, Facts, Problem, findings
 from moot.http.situations import situations
 
 HOSTS = {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3", "d": "10.0.0.4"}
@@ -16,7 +16,7 @@ ANSWER = {"state": "answers", "answered": "2026-11-24T00:07:26.123Z"}
 def facts(
     events: Sequence[Mapping[str, Any]] = (), hosts: Mapping[str, str] = HOSTS, ids: str = "1234", **more: Any
 ) -> Facts:
-    """What `a` knows. Keywords can be the names of members, with their statuses."""
+    """The view of `a`. Keywords can be the names of members, with their statuses."""
     members = {
         name: {"Name": name, "Addr": host, "Port": 4648, "Status": more.pop(name, "alive"), "Tags": {"id": node_id}}
         for (name, host), node_id in zip(hosts.items(), ids, strict=False)
@@ -28,16 +28,20 @@ def event(kind: str, name: str, accuser: str = "") -> dict[str, Any]:
     return {"kind": kind, "member": {"name": name}, "accuser": accuser}
 
 
+def refused(host: str, reason: str) -> dict[str, Any]:
+    return {"kind": "refused", "name": host, "reason": reason}
+
+
 def view(name: str, udp: Mapping[str, Any], tcp: Mapping[str, Any]) -> dict[str, Any]:
     return {name: {"address": f"{HOSTS[name]}:4648", "udp": udp, "tcp": tcp}}
 
 
 def refuted(name: str, *accusers: str) -> list[dict[str, Any]]:
     """Suspicions of a member, each of which it refutes."""
-    return [it for accuser in accusers for it in (event("suspected", name, accuser), event("refuted", name))]
+    return [entry for accuser in accusers for entry in (event("suspected", name, accuser), event("refuted", name))]
 
 
-FOUND: dict[str, tuple[Facts, list[tuple[str, str, str]]]] = {
+CASES: dict[str, tuple[Facts, list[tuple[str, str, str]]]] = {
     "nothing": (facts(refuted("b", "c")), []),
     "a pool of one": (facts(hosts={"a": "127.0.0.1"}), []),
     "the wrong port": (
@@ -59,6 +63,11 @@ FOUND: dict[str, tuple[Facts, list[tuple[str, str, str]]]] = {
         [("cut", "c", "moot join 10.0.0.3:4648"), ("failed", "d", "moot force-leave d")],
     ),
     "no answers at all": (facts(unanswered=["b", "c", "d"]), [("unheard", "a", "")]),
+    "the observer misses its own answer, too": (facts(ids="12", unanswered=["a", "b"]), [("unheard", "a", "")]),
+    "a newcomer with a wrong key": (
+        facts([refused("x", "no key")], ids="1", join_errors={"x": "no key"}),
+        [("alone", "a", "moot join ADDRESS")],
+    ),
     "some answers are missing": (
         facts(unanswered=["b", "c"], view=view("b", NO_ANSWER, ANSWER) | view("c", NO_ANSWER, NO_ANSWER)),
         [("udp", "b", "moot view b"), ("silent", "c", "moot view c")],
@@ -73,20 +82,17 @@ FOUND: dict[str, tuple[Facts, list[tuple[str, str, str]]]] = {
         facts([{**event("conflict", "b"), "other": "10.0.0.9:4648"}]),
         [("name", "b", "")],
     ),
-    "another label": (
-        facts([{"kind": "refused", "name": "10.0.0.9", "reason": "the label does not match"}]),
-        [("label", "10.0.0.9", "moot info")],
+    "another label and another key on one host": (
+        facts([refused("10.0.0.9", "wrong label"), refused("10.0.0.9", "no key")]),
+        [("label", "10.0.0.9", "moot info"), ("key", "10.0.0.9", "moot keys list --show")],
     ),
-    "another key": (
-        facts([{"kind": "refused", "name": HOSTS["d"], "reason": "no key"}], d="failed"),
-        [("key", "d", "moot keys list --show")],
-    ),
+    "another key": (facts([refused(HOSTS["d"], "no key")], d="failed"), [("key", "d", "moot keys list --show")]),
     "one accuses others": (
         facts([*refuted("b", *"dddd"), *refuted("c", "d")]),
         [("accusing", "d", "moot why --address 10.0.0.4")],
     ),
     "all accuse each other": (
-        facts([it for name in "abcd" for it in refuted(name, *"abcd".replace(name, ""))]),
+        facts([entry for name in "abcd" for entry in refuted(name, *"abcd".replace(name, ""))]),
         [("refuting", name, f"moot events --since 5m --member {name}") for name in "abcd"],
     ),
     "a force-leave of a live member": (
@@ -96,16 +102,21 @@ FOUND: dict[str, tuple[Facts, list[tuple[str, str, str]]]] = {
 }
 
 
-@pytest.mark.parametrize("name", FOUND)
-def test_facts_are_the_right_problem(name: str) -> None:
-    known, expected = FOUND[name]
-    found = [(it.situation, " ".join(it.members), it.command(known.members)) for it in findings(known)]
+@pytest.mark.parametrize("name", CASES)
+def test_facts_lead_to_the_right_problem(name: str) -> None:
+    known, expected = CASES[name]
+    found = [(problem.situation, " ".join(problem.members), problem.command(known)) for problem in findings(known)]
     assert found == expected
 
 
 def test_every_situation_is_found_by_some_facts() -> None:
-    assert {situation for _, expected in FOUND.values() for situation, *_ in expected} == set(situations())
+    assert {situation for _, expected in CASES.values() for situation, *_ in expected} == set(situations())
 
 
-def test_a_name_from_the_network_is_one_word_of_the_command() -> None:
-    assert Finding("failed", ["b; reboot"], "").command({}) == "moot force-leave 'b; reboot'"
+def test_commands_quote_names_and_go_to_the_agent_that_was_asked() -> None:
+    failed, split = Problem("failed", ["b; reboot", "c"], ""), Problem("split", ["b", "c"], "")
+    moot, serf, nomad = (facts(product=product, address="x") for product in ("moot", "serf", "nomad"))
+    assert failed.command(moot) == "moot force-leave 'b; reboot' c --address x"
+    assert failed.command(serf) == "serf force-leave -rpc-addr=x 'b; reboot'; serf force-leave -rpc-addr=x c"
+    assert split.command(nomad) == "nomad server join -address=x 10.0.0.2:4648"
+    assert Problem("forced", ["b"], "").command(moot) == "moot leave --address 10.0.0.2"
