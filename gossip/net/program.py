@@ -3,7 +3,7 @@
 import asyncio
 import logging
 import math
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager, contextmanager, suppress
 from typing import Literal, Self
@@ -18,24 +18,30 @@ from moot.gossip.serf.events import MemberEvent
 from moot.gossip.serf.members import MemberStatus, SerfMember, is_nomad_server
 
 RETRY_FIRST, RETRY_MAX = 1.0, 30.0
-"""Seconds before the second attempt to join, and the most between two attempts."""
+"""Seconds before the second attempt to join, and the maximum between two attempts."""
+STAY_MIN = 0.4
+"""Minimum seconds between join and leave. If a leave overtakes the join, other members list the member as failed."""
 NOMAD_TAGS = {"role": "nomad", "region": "programs", "build": "1", "port": "0"}
 """The fewest tags that a Nomad pool admits. The region keeps servers from electing the member as their leader."""
 DEFAULT_PORTS = {"serf": 7946, "nomad": 4648}
-"""The ports of other members, by the kind of pool."""
+"""The default gossip port of each kind of pool."""
 
 log = logging.getLogger("moot")
 
 
-_Queue = tuple[Callable[[MemberEvent], None], Callable[[], Awaitable[MemberEvent]]]
-"""The functions that add an event to a queue and wait for the next one."""
-
-
 class EventIterator:
-    """An asynchronous iterator of events."""
+    """An unbounded queue of member events, to read with `async for` under trio or asyncio."""
 
-    def __init__(self, queue: _Queue) -> None:
-        self.put, self._get = queue
+    put: Callable[[MemberEvent], None]
+    _get: Callable[[], Awaitable[MemberEvent]]
+
+    def __init__(self) -> None:
+        if trio.lowlevel.in_trio_task():
+            send, receive = trio.open_memory_channel[MemberEvent](math.inf)
+            self.put, self._get = send.send_nowait, receive.receive
+        else:
+            queue = asyncio.Queue[MemberEvent]()
+            self.put, self._get = queue.put_nowait, queue.get
 
     def __aiter__(self) -> Self:
         return self
@@ -47,10 +53,9 @@ class EventIterator:
 class RunningMember:
     """A running member. `moot.member` creates it."""
 
-    def __init__(self, node: Node, open_queue: Callable[[], _Queue]) -> None:
+    def __init__(self, node: Node) -> None:
         self.node = node
-        """The node, for user events, queries and all else. Only for trio programs, because it runs on trio."""
-        self._open_queue = open_queue
+        """The node, for user events, queries and other commands. Only trio programs may use it."""
         self._readers = WeakSet[EventIterator]()
 
     def members(self) -> list[SerfMember]:
@@ -60,25 +65,15 @@ class RunningMember:
     def events(self) -> EventIterator:
         """Members that join, leave, fail or change their tags, from now on.
 
-        The iteration does not end by itself. No event is lost; a slow reader needs memory for those that wait.
+        The iteration does not end by itself. No event is lost; unread events accumulate in memory.
         """
-        reader = EventIterator(self._open_queue())
+        reader = EventIterator()
         self._readers.add(reader)
         return reader
 
     def _publish(self, event: MemberEvent) -> None:
         for reader in self._readers:
             reader.put(event)
-
-
-def _trio_queue() -> _Queue:
-    send, receive = trio.open_memory_channel[MemberEvent](math.inf)
-    return send.send_nowait, receive.receive
-
-
-def _asyncio_queue() -> _Queue:
-    queue = asyncio.Queue[MemberEvent]()
-    return queue.put_nowait, queue.get
 
 
 @asynccontextmanager
@@ -106,11 +101,19 @@ async def member(
     of the region `programs`: its tags `role`, `region`, `build` and `port` are replaced.
 
     Raises TypeError, ConfigError or KeyringError for a wrong argument, JoinRefused when the pool does not admit the
-    member, and NameTaken when the pool has another one of this name. The last two can also interrupt the block.
+    member, and NameTaken when the pool already has a member of this name. The last two can also interrupt the block.
     """
     tags = {} if tags is None else tags
-    _check_types(name, join, tags, port, keys)
-    if pool not in DEFAULT_PORTS:
+    _check_type("name", name, str)
+    _check_type("bind", bind, str)
+    _check_type("port", port, int)
+    _check_type("tags", tags, Mapping)
+    _check_items("tags", tags, str)
+    _check_items("join", join, str)
+    _check_items("keys", keys, bytes)
+    for tag, value in tags.items():
+        _check_type(f"tags[{tag!r}]", value, str)
+    if pool not in ("serf", "nomad"):
         raise ConfigError(f"pool must be 'serf' or 'nomad', not {pool!r}")
     if pool == "nomad":
         tags = {**tags, **NOMAD_TAGS}
@@ -118,31 +121,22 @@ async def member(
     host = bind or ("127.0.0.1" if is_local else "0.0.0.0")
     node = Node(NodeSettings(name=name, bind_host=host, bind_port=port, tags=tags, keys=keys))
     join = [_with_port(target, DEFAULT_PORTS[pool]) for target in join]
-    on_trio = trio.lowlevel.in_trio_task()
-    me = RunningMember(node, _trio_queue if on_trio else _asyncio_queue)
-    async with _run(node, join, me._publish) if on_trio else _run_in_thread(node, join, me._publish):
+    me = RunningMember(node)
+    run = _run if trio.lowlevel.in_trio_task() else _run_in_thread
+    async with run(node, join, me._publish):
         yield me
 
 
-def _check_types(name: str, join: Sequence[str], tags: Mapping[str, str], port: int, keys: Sequence[bytes]) -> None:
-    """Raise a TypeError that names the wrong argument."""
+def _check_type(argument: str, value: object, kind: type) -> None:
+    if not isinstance(value, kind):
+        raise TypeError(f"{argument} must be {kind.__name__}, not {type(value).__name__}")
 
-    def expect(kind: type, what: str, value: object) -> None:
-        if not isinstance(value, kind):
-            raise TypeError(f"{what} must be {kind.__name__}, not {type(value).__name__}")
 
-    if isinstance(join, str):
-        raise TypeError(f"join must be a list of addresses, such as [{join!r}]")
-    expect(str, "name", name)
-    expect(int, "port", port)
-    expect(Mapping, "tags", tags)
-    for target in join:
-        expect(str, "each address in join", target)
-    for key in keys:
-        expect(bytes, "each key in keys", key)
-    for tag, value in tags.items():
-        expect(str, "each name in tags", tag)
-        expect(str, f"tags[{tag!r}]", value)
+def _check_items(argument: str, values: object, kind: type) -> None:
+    if isinstance(values, str | bytes) or not isinstance(values, Collection):
+        raise TypeError(f"{argument} must be a list of {kind.__name__}, not {type(values).__name__}")
+    for value in values:
+        _check_type(f"each entry of {argument}", value, kind)
 
 
 def _with_port(target: str, default: int) -> str:
@@ -154,8 +148,8 @@ def _with_port(target: str, default: int) -> str:
 
 
 @contextmanager
-def _only_error() -> Iterator[None]:
-    """Raise the only error of a group as itself, so that `except` works as if there were no tasks."""
+def _unwrap_group() -> Iterator[None]:
+    """Unwrap an exception group with a single error, so that `except` works as if there were no tasks."""
     try:
         yield
     except BaseExceptionGroup as group:
@@ -174,30 +168,33 @@ async def _run(node: Node, join: Sequence[str], publish: Callable[[MemberEvent],
         with running:
             await node.run(task_status=task_status)
 
-    with _only_error():
+    with _unwrap_group():
         async with trio.open_nursery() as nursery:
             await nursery.start(run)
+            may_leave_at = trio.current_time()
             try:
                 if join:
                     await _join(node, join)
+                    may_leave_at = trio.current_time() + STAY_MIN
                     nursery.start_soon(_stay_joined, node, join)
                 yield
             finally:
                 nursery.cancel_scope.cancel()
                 with trio.CancelScope(shield=True), suppress(CommandError):
+                    await trio.sleep_until(may_leave_at)
                     await node.leave()
                 running.cancel()
 
 
-def _is_alone(node: Node) -> bool:
-    return sum(member.status is MemberStatus.ALIVE for member in node.members()) < 2
+def _peers(node: Node) -> list[SerfMember]:
+    return [peer for peer in node.members() if peer.status is MemberStatus.ALIVE and peer.name != node.settings.name]
 
 
 async def _stay_joined(node: Node, join: Sequence[str]) -> None:
     pause = RETRY_FIRST
     while True:
         await trio.sleep(pause)
-        if _is_alone(node):
+        if not _peers(node):
             await _join(node, join)
             pause = min(2 * pause, RETRY_MAX)
         else:
@@ -215,8 +212,8 @@ async def _join(node: Node, join: Sequence[str]) -> None:
         raise JoinRefused(f"{errors[0]}; check `keys`")
     for error in errors:
         log.warning("%s", error)
-    others = [it.tags for it in node.members() if it.name != node.settings.name and it.status is MemberStatus.ALIVE]
-    # a Nomad server does not answer that it refuses a member: it ignores it
+    others = [peer.tags for peer in _peers(node)]
+    # a Nomad server silently ignores members that it does not admit
     if others and all(map(is_nomad_server, others)) and not is_nomad_server(node.tags):
         raise JoinRefused('the pool admits only Nomad servers; join it with pool="nomad"')
 
@@ -249,7 +246,7 @@ async def _run_in_thread(
                 (await token).run_sync_soon(scope.cancel)
             await thread
 
-    with _only_error():
+    with _unwrap_group():
         async with asyncio.TaskGroup() as group:
             task = group.create_task(run())
             try:

@@ -13,6 +13,7 @@ import pytest
 import moot
 from moot.gossip.errors import ConfigError, JoinRefused, NameTaken
 from moot.testing import BlockingCluster
+from tests.support.launching import Net
 
 PAGE = Path(__file__).parents[2] / "docs" / "program.md"
 EXAMPLES = re.findall(r"^```python\n(.*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)
@@ -69,10 +70,12 @@ def test_a_pool_that_refuses_the_member_raises_an_error(library: str, own_runtim
 @pytest.mark.live
 @both_libraries
 def test_joins_are_retried_until_another_member_answers(library: str, caplog: pytest.LogCaptureFixture) -> None:
+    host = Net().host()
+
     async def main() -> None:
-        async with moot.member("late", join=["127.0.0.1:7955"]) as late:
+        async with moot.member("late", join=[host]) as late:
             assert [member.name for member in late.members()] == ["late"]
-            async with moot.member("first", bind="127.0.0.1", port=7955):
+            async with moot.member("first", bind=host, port=7946):
                 async for event in late.events():
                     if event.member.name == "first":
                         break
@@ -88,6 +91,9 @@ def test_joins_are_retried_until_another_member_answers(library: str, caplog: py
         ({"join": "10.0.0.1"}, TypeError, "join must be a list"),
         ({"join": ["10.0.0.1:http"]}, ConfigError, "join: '10.0.0.1:http'"),
         ({"tags": {"weight": 1}}, TypeError, r"tags\['weight'\] must be str, not int"),
+        ({"join": iter(["x"])}, TypeError, "join must be a list"),
+        ({"keys": b"x" * 16}, TypeError, "keys must be a list of bytes"),
+        ({"bind": 5}, TypeError, "bind must be str"),
         ({"port": 70_000}, ConfigError, "port must be from 0 to 65535"),
         ({"pool": "consul"}, ConfigError, "pool must be"),
     ],
