@@ -1,7 +1,7 @@
-"""The client of the HTTP API for the commands, the live page and tests: synchronous, and quick to import.
+"""A synchronous client for the HTTP API, used by the commands, the live page and tests.
 
-It also works with Nomad's agents, except for the methods whose paths begin with `/v1/moot/`. `http.client` is not
-used, because its import takes longer than a whole call. So does that of `ssl`, which only TLS needs.
+It also works with Nomad agents, except for paths under `/v1/moot/`. It avoids `http.client` and loads `ssl` on
+demand, because importing either takes longer than a whole request.
 """
 
 import json
@@ -23,29 +23,29 @@ DEFAULT_URL = "http://127.0.0.1:4646"
 DEFAULT_PORT = 4646
 READ_SIZE = 65_536
 HEAD_MAX = 262_144
-"""Bytes of a response in which its headers must end."""
-SILENCE_MAX = 30.0
-"""Seconds; streams have a heartbeat that comes more often."""
+"""Maximum size of a response's headers, in bytes."""
+STREAM_TIMEOUT = 30.0
+"""Seconds that a stream may be silent. Heartbeats arrive more often."""
 QUERY_SLACK = 60.0
 """Seconds that the response to a query may take beyond the query's timeout."""
 KEYS_TIMEOUT = 300.0
-"""Seconds that a key operation may take: it is asked up to six times, and each time waits for all members."""
-NO_RESPONSE = "it hung up without an answer"
-NO_HTTP = "what answers does not speak HTTP"
-BROKE_OFF = "its answer broke off"
+"""Seconds that a key operation may take: it sends up to six queries, each of which waits for all members."""
+NO_RESPONSE = "connection closed without a response"
+NO_HTTP = "the response is not HTTP"
+INCOMPLETE = "the response is incomplete"
 TLS_HINTS = {
-    "CERTIFICATE_REQUIRED|HANDSHAKE_FAIL": "it wants a certificate of ours: NOMAD_CLIENT_CERT and NOMAD_CLIENT_KEY",
-    "UNKNOWN_CA|CERTIFICATE_|BAD_CERTIFICATE|DECRYPT_ERROR": "it does not take our certificate",
-    "WRONG_VERSION|RECORD_LAYER|HTTP_REQUEST": "it does not speak TLS: name it as http://, with port 4646 by default",
+    "CERTIFICATE_REQUIRED|HANDSHAKE_FAIL": "it requires a client certificate: NOMAD_CLIENT_CERT and NOMAD_CLIENT_KEY",
+    "UNKNOWN_CA|CERTIFICATE_|BAD_CERTIFICATE|DECRYPT_ERROR": "it rejected the client certificate",
+    "WRONG_VERSION|RECORD_LAYER|HTTP_REQUEST": "it does not speak TLS: use http://, with port 4646 by default",
 }
-"""What to do after a failed handshake, by regular expressions for OpenSSL's name of the reason."""
+"""Advice after a failed handshake, keyed by a regular expression for OpenSSL's reason code."""
 
 Query = Mapping[str, object] | Sequence[tuple[str, str]]
 """The parameters of a URL. In a mapping, a list stands for several values."""
 
 
 class ApiError(Exception):
-    """The agent responded with an error: `status` is the HTTP status, or 0 without a response, `body` its text."""
+    """A request failed. `status` and `body` are those of the response; `status` is 0 if there was none."""
 
     def __init__(self, status: int, body: str, text: str) -> None:
         super().__init__(text)
@@ -54,13 +54,13 @@ class ApiError(Exception):
 
 
 class Unreachable(ApiError):
-    """No agent responded; the text says why and what to do next."""
+    """No agent responded; the message gives the reason and advice."""
 
-    def __init__(self, url: str, why: str) -> None:
+    def __init__(self, url: str, reason: str) -> None:
         advice = "Start one with `moot agent`, or name a running one with --address URL or MOOT_ADDR."
-        if why in (NO_RESPONSE, NO_HTTP):
-            advice = "Is that the agent's HTTP port? By default it is 4646; gossip and RPC have others."
-        super().__init__(0, "", f"no agent answers at {url} ({why}). {advice}")
+        if reason in (NO_RESPONSE, NO_HTTP):
+            advice = "Is that the agent's HTTP port? By default it is 4646; gossip and RPC use other ports."
+        super().__init__(0, "", f"no agent answers at {url} ({reason}). {advice}")
 
 
 class KeyChangeRefused(ApiError):
@@ -72,12 +72,11 @@ class KeyChangeRefused(ApiError):
 
 
 class ApiClient:
-    """Calls one agent. One connection per call, so an object may be shared and kept.
+    """A client for one agent. Each call opens its own connection, so threads can share a client.
 
-    `url` is `http://HOST:PORT` or `https://…`; without a scheme http is meant, without a port 4646. IPv6 literals
-    stand in brackets. `timeout` is seconds for each wait on the network. `tls` is for `https://`; the agent's
-    certificate must have `server_name` instead of the host's name, if given. Raises ValueError for a wrong URL or
-    token.
+    `url` is `[http[s]://]HOST[:PORT]`, with port 4646 by default and IPv6 addresses in brackets. `timeout` is the
+    limit in seconds for each socket operation. `tls` applies to `https://`; `server_name` overrides the name that the
+    certificate must have. Raises ValueError for an invalid URL or token.
     """
 
     def __init__(
@@ -96,9 +95,9 @@ class ApiClient:
         except ValueError:
             host = ""
         if parts.scheme not in ("http", "https") or not host:
-            raise ValueError(f"{url!r} is no address of an agent; expected http://HOST:PORT")
+            raise ValueError(f"{url!r} is not a valid agent address; expected http://HOST:PORT")
         if not (token.isascii() and token.isprintable()):
-            raise ValueError("a token is printable ASCII")
+            raise ValueError("the token must be printable ASCII")
         self.timeout = timeout
         if parts.scheme == "https" and tls is None:
             from ssl import create_default_context
@@ -106,41 +105,41 @@ class ApiClient:
             tls = create_default_context()
         self._tls = tls if parts.scheme == "https" else None
         self._server_name = server_name or host
-        self._address = (host.encode(), DEFAULT_PORT if port is None else port)  # text would load a slow codec
+        self._address = (host.encode(), DEFAULT_PORT if port is None else port)  # a str would import `idna`
         self._prefix = quote(parts.path.rstrip("/"), safe="/%")
-        place = f"{f'[{host}]' if ':' in host else host}:{self._address[1]}"
-        self.url = f"{parts.scheme}://{place}{self._prefix}"
-        self._headers = {"Host": re.sub("%[^]]*", "", place), "Accept": "application/json", "User-Agent": "moot"}
+        authority = f"{f'[{host}]' if ':' in host else host}:{self._address[1]}"
+        self.url = f"{parts.scheme}://{authority}{self._prefix}"
+        self._headers = {"Host": re.sub("%[^]]*", "", authority), "Accept": "application/json", "User-Agent": "moot"}
         if token:
             self._headers["X-Nomad-Token"] = token
 
     def members(self) -> dict[str, Any]:
-        """`{"ServerName", "ServerRegion", "ServerDC", "Members": [...]}` of the agent asked."""
+        """`{"ServerName", "ServerRegion", "ServerDC", "Members": [...]}`."""
         return self.call("GET", "/v1/agent/members")
 
     def self_(self) -> dict[str, Any]:
         """`{"config", "member", "stats"}`."""
         return self.call("GET", "/v1/agent/self")
 
-    def join(self, addresses: Sequence[str], *, timeout: float | None = None) -> tuple[int, str]:
-        """How many addresses were joined, and when none was, why. Waits for all of them."""
-        result = self.call("PUT", "/v1/agent/join", {"address": addresses}, timeout)
+    def join(self, addresses: Sequence[str]) -> tuple[int, str]:
+        """Try all addresses. Returns the number of successful joins, and an error message if there were none."""
+        result = self.call("PUT", "/v1/agent/join", {"address": addresses})
         return int(result["num_joined"]), str(result["error"])
 
-    def force_leave(self, name: str, *, prune: bool = False, timeout: float | None = None) -> None:
-        """Make a failed member `left`, and with `prune` forgotten. `name` is the full gossip name."""
-        self.request("PUT", "/v1/agent/force-leave", {"node": name, "prune": int(prune)}, timeout)
+    def force_leave(self, name: str, *, prune: bool = False) -> None:
+        """Mark a failed member as left, or with `prune` remove it. `name` is the full gossip name."""
+        self.request("PUT", "/v1/agent/force-leave", {"node": name, "prune": int(prune)})
 
     def view(self) -> dict[str, Any]:
-        """All that the agent knows of each of its `members`."""
+        """`{"name", "time", "health_score", "members": [...]}`: the agent's detailed view of each member."""
         return self.call("GET", "/v1/moot/view")
 
     def agent(self) -> dict[str, Any]:
-        """The agent in short: names, addresses, pid, uptime, profile, counts of members per status."""
+        """A summary of the agent: names, addresses, pid, uptime, profile, counts of members per status."""
         return self.call("GET", "/v1/moot/agent")
 
     def leave(self, *, timeout: float | None = None) -> None:
-        """Make the agent leave the pool gracefully and end; returns when the pool has heard it."""
+        """Make the agent leave the pool gracefully and exit. Returns once the leave has been gossiped."""
         self.request("PUT", "/v1/moot/leave", timeout=timeout)
 
     def event(self, name: str, payload: bytes = b"", *, coalesce: bool = False) -> None:
@@ -151,23 +150,23 @@ class ApiClient:
     def query(
         self, name: str, payload: bytes = b"", *, timeout: float = 0.0, **options: object
     ) -> Generator[dict[str, Any], None, None]:
-        """Ask the pool, and give its replies as they come; a call that fails raises at the first of them.
+        """Send a query, and yield the replies as they arrive. The request is sent when the iteration starts.
 
-        Every item has a `type`: first `asked` (`timeout` says for how many seconds), then `ack` (`from`) and
-        `response` (`from`, `payload` as base64, and `text` if it is some), at the end `done` (`acks`, `responses`).
-        Closing the generator (`contextlib.closing`) drops the query. `timeout` is seconds, 0 the pool's default.
+        Every item has a `type`: first `asked` (with the `timeout` in seconds), then `ack` (`from`) and
+        `response` (`from`, `payload` as base64, and `text` if it is text), finally `done` (`acks`, `responses`).
+        Closing the generator (`contextlib.closing`) cancels the query. `timeout` is in seconds; 0 is the default.
         `options` are `nodes`, `tags`, `ack` and `relay_factor`, as in the body of PUT /v1/moot/query.
         """
         body = {"name": name, "payload": b64encode(payload).decode(), "timeout": timeout, **options}
         with closing(self.stream("PUT", "/v1/moot/query", timeout=timeout + QUERY_SLACK, body=body)) as lines:
             for raw in lines:
-                line = self._parsed(raw)
+                line = self._parse(raw)
                 if line.get("type") == "error":
                     raise ApiError(200, "", str(line.get("error")))
                 yield line
                 if line.get("type") == "done":
                     return
-        raise Unreachable(self.url, BROKE_OFF)
+        raise Unreachable(self.url, INCOMPLETE)
 
     def log(self, query: Query = ()) -> Iterator[str]:
         """Follow the agent's log, line by line, until the agent ends. `query` is that of `/v1/agent/monitor`."""
@@ -176,12 +175,12 @@ class ApiClient:
             try:
                 rest += b64decode(json.loads(frame).get("Data", ""))
             except (ValueError, TypeError, AttributeError, RecursionError):
-                raise ApiError(200, repr(frame[:200]), "what answers sends no log") from None
+                raise ApiError(200, repr(frame[:200]), "the response is not a log") from None
             *lines, rest = rest.split(b"\n")
             yield from (line.decode("utf-8", "replace") for line in lines)
 
     def keys(self, *, show: bool = False) -> dict[str, Any]:
-        """Who holds which key: `asked`, `keys` (by id, with `show` also the keys themselves), `members`."""
+        """The pool's keys: `asked`, `keys` (by id, with `show` also the keys themselves), `members`."""
         return self.call("GET", "/v1/moot/keys", {"show": int(show)}, KEYS_TIMEOUT)
 
     def change_keys(self, operation: str, key: str, *, force: bool = False) -> dict[str, Any]:
@@ -192,40 +191,35 @@ class ApiClient:
     def request(
         self, method: str, path: str, query: Query = (), timeout: float | None = None, body: object = None
     ) -> bytes:
-        """The body of the response, for any path. Raises ApiError for any status but 200, and Unreachable."""
-        with self._asking(method, path, query, self.timeout if timeout is None else timeout, body) as response:
+        """Send a request, and return the response body. Raises ApiError unless the status is 200."""
+        with self._send(method, path, query, self.timeout if timeout is None else timeout, body) as response:
             return response.read()
 
     def call(
         self, method: str, path: str, query: Query = (), timeout: float | None = None, body: object = None
     ) -> dict[str, Any]:
-        """The JSON object in the response, for any path."""
-        return self._parsed(self.request(method, path, query, timeout, body))
+        """Like `request`, but decode the response as a JSON object."""
+        return self._parse(self.request(method, path, query, timeout, body))
 
     def stream(
         self,
         method: str,
         path: str,
         query: Query = (),
-        timeout: float = SILENCE_MAX,
+        timeout: float = STREAM_TIMEOUT,
         body: object = None,
         end: bytes = b"\n",
     ) -> Generator[bytes, None, None]:
-        """The parts of a streamed response as they come, each with its `end`."""
-        with self._asking(method, path, query, max(self.timeout, timeout), body) as response:
+        """Yield the parts of a streamed response as they arrive, each including the delimiter `end`."""
+        with self._send(method, path, query, max(self.timeout, timeout), body) as response:
             yield from iter(partial(response.read, end), b"")
 
     @contextmanager
-    def _asking(
-        self, method: str, path: str, query: Query, timeout: float, body: object
-    ) -> "Iterator[ClientResponse]":
+    def _send(self, method: str, path: str, query: Query, timeout: float, body: object) -> "Iterator[ClientResponse]":
         """Send a request. The body of the response is not read yet."""
-        try:
-            target = self._prefix + quote(path, safe="/", errors="surrogateescape")
-            if query:
-                target += "?" + urlencode(query, doseq=True, errors="surrogateescape")
-        except UnicodeEncodeError as error:
-            raise ValueError(f"{ascii(error.object)[:60]} cannot be sent: it holds a lone surrogate") from None
+        target = self._prefix + quote(path, errors="surrogateescape")
+        if query:
+            target += "?" + urlencode(query, doseq=True, errors="surrogateescape")
         content = b"" if body is None else json.dumps(body).encode()
         headers = {**self._headers, "Content-Length": len(content)}
         lines = [f"{method} {target} HTTP/1.1", *(f"{name}: {value}" for name, value in headers.items()), "", ""]
@@ -240,24 +234,24 @@ class ApiClient:
                         raise self._error(path, response)
                     yield response
         except OSError as error:
-            raise Unreachable(self.url, _why(error)) from error
+            raise Unreachable(self.url, _explain(error)) from error
 
     def _error(self, path: str, response: "ClientResponse") -> ApiError:
-        status, words = response.status, response.read().decode("utf-8", "replace")
+        status, body = response.status, response.read().decode("utf-8", "replace")
         if status == 409 and path.startswith("/v1/moot/keys/"):
-            return KeyChangeRefused(self._parsed(words.encode()))
-        text = f"{words.strip() or response.phrase} (HTTP {status})"
-        if status == 400 and words.startswith("Client sent an HTTP request to an HTTPS server"):
-            text = f"the agent at {self.url} speaks TLS: name it as https://"
-        if status == 404 and not words and path.startswith("/v1/moot/"):
-            text = f"what answers at {self.url} is no agent of moot, or an older one: no {path}"
-        return ApiError(status, words, text)
+            return KeyChangeRefused(self._parse(body.encode()))
+        text = f"{body.strip() or response.phrase} (HTTP {status})"
+        if status == 400 and body.startswith("Client sent an HTTP request to an HTTPS server"):
+            text = f"the agent at {self.url} speaks TLS: use https://"
+        if status == 404 and not body and path.startswith("/v1/moot/"):
+            text = f"the server at {self.url} has no {path}; it is not a moot agent, or an older version"
+        return ApiError(status, body, text)
 
-    def _parsed(self, raw: bytes) -> dict[str, Any]:
+    def _parse(self, raw: bytes) -> dict[str, Any]:
         with suppress(ValueError, RecursionError):
             if isinstance(value := json.loads(raw), dict):
                 return value
-        text = f"what answers at {self.url} does not speak the agent's API"
+        text = f"the server at {self.url} does not speak the agent's API"
         raise ApiError(200, raw[:200].decode("utf-8", "replace"), text)
 
 
@@ -278,7 +272,7 @@ class ClientResponse:
         self.status = self._parser.get_status_code()
 
     def read(self, end: bytes = b"") -> bytes:
-        """The next part of the body, up to and with the byte `end`; without it, the rest."""
+        """The next part of the body, up to and including the byte `end`; without it, the rest."""
         searched = 0
         while not self._is_complete and (not end or self._body.find(end, searched) < 0):
             searched = len(self._body)
@@ -292,7 +286,7 @@ class ClientResponse:
         data = self._socket.recv(READ_SIZE)
         if not data:
             if not (self._has_headers and self._ends_with_connection):
-                raise ConnectionError(BROKE_OFF if self._received else NO_RESPONSE)
+                raise ConnectionError(INCOMPLETE if self._received else NO_RESPONSE)
             self._is_complete = True
             return
         self._received += len(data)
@@ -321,9 +315,9 @@ class ClientResponse:
 
 
 class EventFollower:
-    """Iterate to get every event as a map with `id`, `kind` and `time`; of kind `gap` where some are missing.
+    """Iterates over an agent's events: dicts with `id`, `kind` and `time`. The kind `gap` marks lost events.
 
-    One iteration is one connection. It raises Unreachable when that breaks; the next iteration continues after the
+    Each iteration opens a connection, and raises Unreachable if it breaks; the next iteration continues after the
     last event. `query` has the parameters of /v1/moot/events, which docs/events.md describes.
     """
 
@@ -347,23 +341,21 @@ class EventFollower:
             elif field == "data":
                 yield json.loads(value)
         if ("follow", "false") not in self._query:
-            raise Unreachable(self._client.url, BROKE_OFF)
+            raise Unreachable(self._client.url, INCOMPLETE)
 
 
-def _why(error: OSError) -> str:
-    """A few words on a failed call, and what may help."""
+def _explain(error: OSError) -> str:
+    """The reason for a failed request, with advice for TLS errors."""
     match error:
         case TimeoutError():
             return "timed out"
-        case ConnectionRefusedError():
-            return "connection refused"
         case socket.gaierror():
             return "the host name is unknown"
         case ConnectionResetError():
             return NO_RESPONSE
     if message := getattr(error, "verify_message", ""):
         can_rename = "mismatch" in message
-        hint = "TLS_SERVER_NAME can name another" if can_rename else "CACERT names the file of its authority"
+        hint = "TLS_SERVER_NAME sets the expected name" if can_rename else "CACERT sets the CA file"
         return f"its certificate is not trusted: {message.rstrip('.')}; NOMAD_{hint}"
     if reason := getattr(error, "reason", ""):
         hints = (hint for expression, hint in TLS_HINTS.items() if re.search(expression, reason))
@@ -372,7 +364,7 @@ def _why(error: OSError) -> str:
 
 
 def reason_of(error: OSError) -> str:
-    """A few words, also for errors of TLS."""
+    """A short description of an OS or TLS error, in lower case."""
     if reason := getattr(error, "reason", ""):  # of `ssl.SSLError`
         return str(reason).lower().replace("_", " ")
     text = error.strerror or str(error)
