@@ -120,7 +120,7 @@ async def test_a_plain_http_request_gets_an_explanation(tmp_path: Path) -> None:
             data = await read_to_end(stream)
         assert data.startswith(b"HTTP/1.1 400 Bad Request\r\n")
         assert data.endswith(b"\r\n\r\nClient sent an HTTP request to an HTTPS server.")
-        with pytest.raises(ApiError, match="speaks TLS: name it as https://"):
+        with pytest.raises(ApiError, match="speaks TLS: use https://"):
             await trio.to_thread.run_sync(live.api({}, "http").members)
         async with await live.handshake() as other:
             assert await ask(other)
@@ -201,9 +201,9 @@ async def test_mutual_tls_admits_only_certificates_of_the_authority(tmp_path: Pa
 
         assert await trio.to_thread.run_sync(regions, member) == b"/hello secure=True"
         for pair, message in (
-            (None, "it wants a certificate of ours: NOMAD_CLIENT_CERT and NOMAD_CLIENT_KEY"),
-            (stranger, "it does not take our certificate"),
-            (expired, "it does not take our certificate"),
+            (None, "it requires a client certificate: NOMAD_CLIENT_CERT and NOMAD_CLIENT_KEY"),
+            (stranger, "it rejected the client certificate"),
+            (expired, "it rejected the client certificate"),
         ):
             with pytest.raises(Unreachable, match=message):
                 await trio.to_thread.run_sync(regions, pair)
@@ -258,16 +258,18 @@ async def test_the_client_explains_certificate_errors(tmp_path: Path) -> None:
             return live.api(tls).request("GET", "/hello")
 
         assert await trio.to_thread.run_sync(hello, trusted) == b"/hello secure=True"
-        with pytest.raises(Unreachable, match=r"not trusted: .*NOMAD_CACERT names the file of its authority"):
+        with pytest.raises(Unreachable, match=r"not trusted: .*NOMAD_CACERT sets the CA file"):
             await trio.to_thread.run_sync(hello, {})
         assert await trio.to_thread.run_sync(hello, {"NOMAD_SKIP_VERIFY": "true"}) == b"/hello secure=True"
         live.use(live.authority.issue("server", names=["server.global.nomad"]))
-        with pytest.raises(Unreachable, match=r"not trusted: .*mismatch.*NOMAD_TLS_SERVER_NAME can name another"):
+        with pytest.raises(
+            Unreachable, match=r"not trusted: .*mismatch.*NOMAD_TLS_SERVER_NAME sets the expected name"
+        ):
             await trio.to_thread.run_sync(hello, trusted)
         by_name = {"NOMAD_CACERT": live.authority.ca_file, "NOMAD_TLS_SERVER_NAME": "server.global.nomad"}
         assert await trio.to_thread.run_sync(hello, by_name) == b"/hello secure=True"
         live.server.tls = None
-        with pytest.raises(Unreachable, match="does not speak TLS: name it as http://"):
+        with pytest.raises(Unreachable, match="does not speak TLS: use http://"):
             await trio.to_thread.run_sync(hello, trusted)
 
 
@@ -326,4 +328,4 @@ async def test_commands_use_nomads_environment_variables(tmp_path: Path) -> None
         assert code == 0, text
         assert "alive" in text
         code, text = await run(SKIP_VERIFY="true")
-        assert (code, text.count("it wants a certificate of ours")) == (1, 1)
+        assert (code, text.count("it requires a client certificate")) == (1, 1)

@@ -1,4 +1,4 @@
-"""ApiClient with a real server, and with services that are no agent."""
+"""ApiClient with a real server, and with services that are not agents."""
 
 import itertools
 import socket
@@ -17,19 +17,20 @@ from tests.api.scripted import three
 from tests.support.pool import until
 
 T = TypeVar("T")
+OK = b"HTTP/1.0 200 OK\r\n\r\n"
 LOCAL = ("127.41.0.9", 0)
 
 
-async def asked(live: Live, call: Callable[[ApiClient], T]) -> T:
-    """The result of a call of a client. It blocks, so it gets a thread of its own."""
+async def in_thread(live: Live, call: Callable[[ApiClient], T]) -> T:
+    """Call the blocking client in a thread."""
     return await trio.to_thread.run_sync(call, ApiClient(f"http://{live.address}"))
 
 
 async def test_names_arrive_as_they_are() -> None:
     agent = three()
     async with serving_api(agent) as live:
-        assert await asked(live, lambda api: api.join(["127.0.0.3", "a b&c=d/ä"])) == (2, "")
-        await asked(live, lambda api: api.force_leave("s\udcff", prune=True))
+        assert await in_thread(live, lambda api: api.join(["127.0.0.3", "a b&c=d/ä"])) == (2, "")
+        await in_thread(live, lambda api: api.force_leave("s\udcff", prune=True))
     assert agent.fake.calls == [("join", "127.0.0.3", "a b&c=d/ä"), ("force_leave", "s\udcff", True)]
 
 
@@ -39,7 +40,7 @@ async def test_the_log_comes_line_by_line_however_it_is_cut() -> None:
     async with serving_api(agent) as live, trio.open_nursery() as nursery:
 
         async def follow() -> None:
-            lines = await asked(live, lambda api: list(itertools.islice(api.log([("log_level", "info")]), 3)))
+            lines = await in_thread(live, lambda api: list(itertools.islice(api.log([("log_level", "info")]), 3)))
             assert lines == ["one", long, "z\u00fcrich"]
 
         nursery.start_soon(follow)
@@ -47,35 +48,23 @@ async def test_the_log_comes_line_by_line_however_it_is_cut() -> None:
         agent.log("info", f"one\n{long}\nz\u00fcrich")
 
 
-@pytest.mark.parametrize(
-    "body", [b"hello", b"[1]", b"{" * 2_000_000, b'{"Data":5}', b'{"Data":"x"}', b'{"":' + b"[" * 9999]
-)
-async def test_other_responses_than_a_log_are_an_error(body: bytes) -> None:
-    async def answer(request: Request) -> Response:
-        return Response(body)
-
-    async with serving(answer) as live:
-        with pytest.raises(ApiError, match="what answers sends no log"):
-            await asked(live, lambda api: list(api.log()))
-
-
 async def test_an_error_has_the_status_and_the_body() -> None:
     async with serving_api(three()) as live:
         with pytest.raises(ApiError, match=r"^Not Found \(HTTP 404\)$"):
-            await asked(live, lambda api: api.request("GET", "/nope"))
+            await in_thread(live, lambda api: api.request("GET", "/nope"))
         with pytest.raises(ApiError, match=r"^missing node to force leave \(HTTP 400\)$") as caught:
-            await asked(live, lambda api: api.force_leave(""))
+            await in_thread(live, lambda api: api.force_leave(""))
         assert (caught.value.status, caught.value.body) == (400, "missing node to force leave")
 
 
 @pytest.mark.parametrize("token", ["a\ud800", "\u20ac", "a\nb"])
 def test_a_token_that_cannot_be_sent_is_refused(token: str) -> None:
-    with pytest.raises(ValueError, match="a token is printable ASCII"):
+    with pytest.raises(ValueError, match="the token must be printable ASCII"):
         ApiClient("http://127.0.0.1:1", token=token)
 
 
 def test_a_name_that_cannot_be_sent_is_refused() -> None:
-    with pytest.raises(ValueError, match=r"'a\\ud800' cannot be sent: it contains a lone surrogate"):
+    with pytest.raises(ValueError, match="surrogates not allowed"):
         ApiClient("http://127.0.0.1:1").force_leave("a\ud800")
 
 
@@ -85,24 +74,14 @@ async def test_the_token_and_a_path_before_the_api_are_sent() -> None:
 
     async with serving(note) as live:
         api = ApiClient(f"http://{live.address}/behind/", token="secret")
-        said = await trio.to_thread.run_sync(api.request, "GET", "/v1/status/peers", [("region", "e u")])
-        assert said == b"/behind/v1/status/peers?region=e+u secret"
-        assert (await asked(live, lambda api: api.request("GET", "/"))).endswith(b"None")
-
-
-@pytest.mark.parametrize("body", [b"<html>", b"", b"[1, 2", b'"text"', b"\xff"])
-async def test_other_responses_than_an_object_are_an_error(body: bytes) -> None:
-    async def other(request: Request) -> Response:
-        return Response(body)
-
-    async with serving(other) as live:
-        with pytest.raises(ApiError, match="does not speak the agent's API"):
-            await asked(live, lambda api: api.members())
+        body = await trio.to_thread.run_sync(api.request, "GET", "/v1/status/peers", [("region", "e u")])
+        assert body == b"/behind/v1/status/peers?region=e+u secret"
+        assert (await in_thread(live, lambda api: api.request("GET", "/"))).endswith(b"None")
 
 
 @contextmanager
 def answering(answer: bytes | None) -> Iterator[str]:
-    """A listener that sends these bytes and hangs up, or with None says nothing until the end."""
+    """A listener that sends these bytes and hangs up, or with None stays silent."""
     done = threading.Event()
 
     def serve() -> None:
@@ -125,21 +104,21 @@ def answering(answer: bytes | None) -> Iterator[str]:
 
 
 @pytest.mark.parametrize(
-    ("answer", "why"),
+    ("answer", "reason"),
     [
         (None, "timed out"),
-        (b"", r"it hung up without an answer.*Is that the agent's HTTP port\?"),
-        (b"SSH-2.0-x\r\n", "what answers does not speak HTTP"),
-        (b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n{", "its answer broke off"),
+        (b"", r"connection closed without a response.*Is that the agent's HTTP port\?"),
+        (b"SSH-2.0-x\r\n", "the response is not HTTP"),
+        (b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n{", "the response is incomplete"),
     ],
 )
-def test_a_service_without_http_is_an_error_that_says_what_happened(answer: bytes | None, why: str) -> None:
-    with answering(answer) as address, pytest.raises(Unreachable, match=why):
+def test_a_service_without_http_is_an_error_that_says_what_happened(answer: bytes | None, reason: str) -> None:
+    with answering(answer) as address, pytest.raises(Unreachable, match=reason):
         ApiClient(address, timeout=0.3 if answer is None else 30).agent()
 
 
 @pytest.mark.parametrize(
-    ("url", "why"),
+    ("url", "reason"),
     [
         (
             "http://127.41.0.9:1",
@@ -148,15 +127,15 @@ def test_a_service_without_http_is_an_error_that_says_what_happened(answer: byte
         ("http://nobody.invalid:1", "host name is unknown"),
     ],
 )
-def test_an_address_without_an_agent_is_an_error_that_says_what_to_do(url: str, why: str) -> None:
-    with pytest.raises(Unreachable, match=why) as caught:
+def test_an_address_without_an_agent_is_an_error_that_says_what_to_do(url: str, reason: str) -> None:
+    with pytest.raises(Unreachable, match=reason) as caught:
         ApiClient(url).members()
     assert caught.value.status == 0
 
 
 @pytest.mark.parametrize("url", ["ftp://x", "http://", "http://x:port", "http://x:99999", "", "unix:///x"])
 def test_a_wrong_address_is_refused(url: str) -> None:
-    with pytest.raises(ValueError, match="is no address of an agent"):
+    with pytest.raises(ValueError, match="is not a valid agent address"):
         ApiClient(url)
 
 
@@ -170,3 +149,17 @@ def test_a_wrong_address_is_refused(url: str) -> None:
 )
 def test_port_and_scheme_have_defaults(given: str, url: str) -> None:
     assert ApiClient(given).url == url
+
+
+@pytest.mark.parametrize(
+    "body", [b"hello", b"[1]", b"{" * 2_000_000, b'{"Data":5}', b'{"Data":"x"}', b'{"":' + b"[" * 9999], ids=len
+)
+def test_a_malformed_log_is_an_error(body: bytes) -> None:
+    with answering(OK + body) as address, pytest.raises(ApiError, match="the response is not a log"):
+        list(ApiClient(address).log())
+
+
+@pytest.mark.parametrize("body", [b"<html>", b"", b"[1, 2", b'"text"', b"\xff"])
+def test_a_response_must_be_a_json_object(body: bytes) -> None:
+    with answering(OK + body) as address, pytest.raises(ApiError, match="does not speak the agent's API"):
+        ApiClient(address).members()

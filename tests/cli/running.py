@@ -25,16 +25,16 @@ MOOT = launching.MOOT
 
 @dataclass(frozen=True)
 class Done:
-    """What a command returned and printed."""
+    """The exit code and the output of a command."""
 
     returncode: int
     stdout: str
     stderr: str
 
 
-def moot(*arguments: str, said: str | bytes = "", **environment: str) -> Done:
-    """Run a command inside this process, with `said` on its standard input."""
-    with CliRunner(env=environment).isolation(said) as (output, errors, _), warnings.catch_warnings():
+def moot(*arguments: str, stdin: str | bytes = "", **environment: str) -> Done:
+    """Run a command inside this process, with `stdin` on its standard input."""
+    with CliRunner(env=environment).isolation(stdin) as (output, errors, _), warnings.catch_warnings():
         warnings.simplefilter("ignore", ResourceWarning)  # files stay open, and clusters may outlive the command
         try:
             code = main.run(arguments)
@@ -45,13 +45,19 @@ def moot(*arguments: str, said: str | bytes = "", **environment: str) -> Done:
         return Done(code, output.getvalue().decode(), errors.getvalue().decode())
 
 
+def complete(line: str, **environment: str) -> list[str]:
+    """The completions that bash offers for a command line."""
+    done = moot(_MOOT_COMPLETE="bash_complete", COMP_WORDS=line, COMP_CWORD=str(line.count(" ")), **environment)
+    return [item.removeprefix("plain,") for item in done.stdout.split()]
+
+
 def until(holds: Callable[[], bool], what: str) -> None:
-    """Wait for a condition; fails the test with `what` when it does not come."""
+    """Wait for a condition; fails the test with `what` after a timeout."""
     launching.until(what, holds, PATIENCE)
 
 
 def running(pid: int) -> bool:
-    """The process is there and no zombie."""
+    """Whether the process exists and is not a zombie."""
     return started_at(pid) is not None
 
 
@@ -65,14 +71,14 @@ class RunningAgent:
 
     @property
     def client(self) -> ApiClient:
-        return ApiClient(f"http://{self.started['http']}", timeout=PATIENCE)
+        return ApiClient(self.url, timeout=PATIENCE)
 
     @property
     def url(self) -> str:
         return f"http://{self.started['http']}"
 
     def text(self) -> str:
-        """All it has written, errors too."""
+        """The agent's stdout and stderr."""
         return self._output.read_text(errors="replace")
 
     def lines(self, message: str) -> list[dict[str, Any]]:
@@ -88,13 +94,13 @@ class RunningAgent:
         return self.lines(message)[number - 1]
 
     def signal(self, *numbers: signal.Signals) -> int:
-        """Send signals; the exit code."""
+        """Send signals, and return the exit code."""
         for number in numbers:
             self.process.send_signal(number)
         return self.process.wait(PATIENCE)
 
     def statuses(self) -> dict[str, str]:
-        """Member name to status, as it answers over HTTP; empty when it does not."""
+        """Each member's status by name; empty if the agent does not respond."""
         try:
             return {member["Name"]: member["Status"] for member in self.client.members()["Members"]}
         except ApiError:
@@ -103,7 +109,7 @@ class RunningAgent:
 
 @contextlib.contextmanager
 def launched(*arguments: str, ready: bool = True, program: Sequence[str] = MOOT) -> Iterator[RunningAgent]:
-    """An agent on any free ports of 127.0.0.1, ended after the block. With `ready` it serves HTTP already."""
+    """An agent on any free ports of 127.0.0.1, ended after the block. `ready` waits until it serves HTTP."""
     with tempfile.NamedTemporaryFile() as output:
         ports = ["--http-port", "0", "--rpc-port", "0", "--serf-port", "0"]
         log = Path(output.name)
@@ -127,15 +133,15 @@ def pool(count: int, *arguments: str) -> Iterator[list[RunningAgent]]:
             seed = ["--join", agents[0].started["gossip"]] if agents else []
             given = ["--node", f"n{number}", "--profile", "local", *seed, *arguments]
             agents.append(stack.enter_context(launched(*given)))
-        until(lambda: all(agrees(agent, "alive", count) for agent in agents), "a pool that is whole")
+        until(lambda: all(agrees(agent, "alive", count) for agent in agents), "a complete pool")
         yield agents
 
 
 def agrees(agent: RunningAgent, status: str, count: int) -> bool:
-    """The agent sees so many members with that status."""
+    """Whether the agent sees `count` members with that status."""
     return list(agent.statuses().values()).count(status) == count
 
 
 def all_see(agents: Sequence[RunningAgent], name: str, status: str) -> bool:
-    """Every agent sees the member with that status."""
+    """Whether every agent sees the member with that status."""
     return all(agent.statuses().get(name) == status for agent in agents)

@@ -47,14 +47,14 @@ def test_commands_that_ask_an_agent_load_neither_the_engine_nor_large_libraries(
 
 
 @pytest.mark.parametrize(
-    ("arguments", "words"),
+    ("arguments", "expected"),
     [
         ("membrs", "No such command 'membrs'. Did you mean 'members'?"),
         ("zzzzz", "No such command 'zzzzz'."),
         ("join", "Missing argument 'ADDR...'"),
         ("members --status (", "is not a regular expression"),
         ("members --tag x", "'x' must be KEY=VALUE"),
-        ("members --address ftp://x", "is no address of an agent"),
+        ("members --address ftp://x", "is not a valid agent address"),
         ("agent --zzz", "No such option '--zzz'"),
         ("keys install", "Missing argument 'KEY'"),
         ("chaos loss", "write it as: loss PERCENT"),
@@ -64,10 +64,10 @@ def test_commands_that_ask_an_agent_load_neither_the_engine_nor_large_libraries(
         ("chaos random --faults smile", "'smile' cannot be drawn"),
     ],
 )
-def test_wrong_usage_is_exit_code_2_and_points_to_help(arguments: str, words: str) -> None:
+def test_wrong_usage_is_exit_code_2_and_points_to_help(arguments: str, expected: str) -> None:
     done = moot(*arguments.split())
     assert (done.returncode, done.stderr[:6]) == (2, "moot: ")
-    assert words in done.stderr
+    assert expected in done.stderr
     assert "--help`" in done.stderr
 
 
@@ -104,7 +104,7 @@ def test_commands_send_the_access_token_of_the_environment(tmp_path: Path) -> No
 
 
 @pytest.mark.parametrize(
-    ("redirected", "code", "told"),
+    ("redirected", "code", "message"),
     [
         ("keygen >/dev/full", 1, "moot: No space left on device\n"),
         ("keygen >&-", 0, ""),
@@ -114,15 +114,15 @@ def test_commands_send_the_access_token_of_the_environment(tmp_path: Path) -> No
     ],
 )
 def test_closed_and_full_files_give_no_traceback(
-    redirected: str, code: int, told: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    redirected: str, code: int, message: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path))
     command = ["sh", "-c", f"{shlex.join(MOOT)} {redirected}"]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
-    assert (done.returncode, done.stderr[: len(told) or None]) == (code, told)
+    assert (done.returncode, done.stderr[: len(message) or None]) == (code, message)
 
 
-def test_a_reader_that_has_gone_gives_no_traceback() -> None:
+def test_a_closed_pipe_gives_no_traceback() -> None:
     reader, writer = os.pipe()
     os.close(reader)
     with open(writer, "wb") as output:
@@ -130,7 +130,7 @@ def test_a_reader_that_has_gone_gives_no_traceback() -> None:
     assert (done.returncode, done.stderr) == (1, b"")
 
 
-def test_a_server_that_is_no_agent_is_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_server_that_is_not_an_agent_is_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ApiClient, "members", lambda _: {})
     with pytest.raises(click.ClickException, match="does not speak the agent's API"):
         members_of(ApiClient())
@@ -140,14 +140,6 @@ def test_keygen_makes_a_new_key_of_32_bytes() -> None:
     first, second = (base64.b64decode(moot("keygen").stdout, validate=False) for _ in range(2))
     assert len(first) == len(second) == 32
     assert first != second
-
-
-@pytest.mark.parametrize(
-    ("words", "offered"), [("moot me", "members"), ("moot members --det", "--detailed"), ("moot cluster d", "down")]
-)
-def test_completion_offers_commands_and_options(words: str, offered: str) -> None:
-    variables = {"COMP_WORDS": words, "COMP_CWORD": str(words.count(" ")), "_MOOT_COMPLETE": "bash_complete"}
-    assert moot(**variables).stdout.splitlines() == [f"plain,{offered}"]
 
 
 # ---- signals
@@ -188,7 +180,7 @@ TIME = "2026-11-24T00:07:26.123Z"
 
 
 @pytest.mark.parametrize(
-    ("event", "words"),
+    ("event", "expected"),
     [
         ({"kind": "failed", "member": MEMBER, "accuser": "a"}, "failed     b\\x1b[31m 127.0.0.2:7946 accused by a"),
         ({"kind": "user-event", "name": "deploy", "text": "a\nb"}, "user-event deploy 'a\\nb'"),
@@ -196,19 +188,19 @@ TIME = "2026-11-24T00:07:26.123Z"
         ({"kind": "gap", "lost": 70}, "gap        70 events are missing"),
     ],
 )
-def test_an_event_is_a_line_without_control_characters(event: Mapping[str, Any], words: str) -> None:
+def test_an_event_is_a_line_without_control_characters(event: Mapping[str, Any], expected: str) -> None:
     line = event_line({"time": TIME, **event})
-    assert words in line
+    assert expected in line
     assert line.isprintable()
 
 
 def test_responses_are_printed_without_control_characters() -> None:
-    def shown(**content: str) -> str:
+    def text(**content: str) -> str:
         return reply_text({"type": "response", "from": "n1", **content})
 
-    assert shown(text="0.5\n") == "n1: 0.5"
-    assert shown(text="a\n\x1b[31mb\n") == "n1:\n  a\n  \\x1b[31mb"
-    assert shown(payload="/w==") == "n1: 1 byte; see --json"
+    assert text(text="0.5\n") == "n1: 0.5"
+    assert text(text="a\n\x1b[31mb\n") == "n1:\n  a\n  \\x1b[31mb"
+    assert text(payload="/w==") == "n1: 1 byte; see --json"
 
 
 def test_a_view_shows_suspicions(monkeypatch: pytest.MonkeyPatch) -> None:

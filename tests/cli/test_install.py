@@ -36,9 +36,9 @@ def test_an_installed_wheel_runs_clusters_and_serves_the_live_page(own_runtime_d
     (packages,) = home.glob("lib/python*/site-packages")
     (packages / "dependencies.pth").write_text(sysconfig.get_path("purelib"))
 
-    def run(*words: str) -> str:
+    def run(*command: str) -> str:
         variables = os.environ | {"PATH": f"{home}/bin:{os.environ['PATH']}"}
-        return subprocess.run(words, env=variables, cwd=tmp_path, stdout=-1, text=True, check=True).stdout
+        return subprocess.run(command, env=variables, cwd=tmp_path, stdout=-1, text=True, check=True).stdout
 
     assert Path(run(f"{home}/bin/python", "-c", "import moot; print(moot.__file__)")).is_relative_to(home)
     assert run("moot", "--version") == f"moot {__version__}\n"
@@ -49,9 +49,9 @@ def test_an_installed_wheel_runs_clusters_and_serves_the_live_page(own_runtime_d
     loaded: dict[str, str] = {}
     waiting = [url.partition("#")[0]]
     while waiting:
-        each = waiting.pop()
-        with urlopen(each, timeout=10) as response:
-            loaded[each] = response.read().decode()
-        waiting += {urljoin(each, name) for name in LINKED.findall(loaded[each])} - {*loaded, *waiting}
+        link = waiting.pop()
+        with urlopen(link, timeout=10) as response:
+            loaded[link] = response.read().decode()
+        waiting += {urljoin(link, name) for name in LINKED.findall(loaded[link])} - {*loaded, *waiting}
     assets = {path.name for path in (ROOT / "agent/page/assets").iterdir() if path.suffix in (".js", ".css")}
     assert {name.rpartition("/")[2] for name in loaded} == {"", *assets}

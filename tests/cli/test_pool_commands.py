@@ -23,9 +23,9 @@ def three() -> Iterator[list[RunningAgent]]:
         yield agents
 
 
-def ask(agent: RunningAgent, *words: str, code: int = 0, said: str | bytes = "") -> str:
-    """The output of a command about an agent; that on stderr if it must fail."""
-    done = moot(*words, "--address", agent.url, said=said)
+def ask(agent: RunningAgent, *arguments: str, code: int = 0, stdin: str | bytes = "") -> str:
+    """Run a command against an agent. Returns stdout, or stderr if `code` is not 0."""
+    done = moot(*arguments, "--address", agent.url, stdin=stdin)
     assert done.returncode == code, done
     return done.stderr if code else done.stdout
 
@@ -61,13 +61,13 @@ def test_filters_match_whole_values(three: list[RunningAgent], options: list[str
 
 
 def test_info_shows_the_agent_and_its_figures(three: list[RunningAgent]) -> None:
-    said = ask(three[0], "info")
-    assert {"agent", "  gossip_name = n1.global", "  members = 3"} <= set(said.splitlines())
-    assert " = 0\n" not in said.partition("counters\n")[2].partition("\nhttp")[0]
+    output = ask(three[0], "info")
+    assert {"agent", "  gossip_name = n1.global", "  members = 3"} <= set(output.splitlines())
+    assert " = 0\n" not in output.partition("counters\n")[2].partition("\nhttp")[0]
     assert json.loads(ask(three[0], "info", "--json"))["agent"]["pid"] == three[0].process.pid
 
 
-def test_a_view_tells_which_members_answer_and_how_fast(three: list[RunningAgent]) -> None:
+def test_a_view_shows_which_members_answer_and_how_fast(three: list[RunningAgent]) -> None:
     def row() -> list[str]:
         return ask(three[0], "view", "n2").splitlines()[2].split()
 
@@ -83,29 +83,18 @@ def test_a_round_trip_time_is_estimated_after_the_first_probes(three: list[Runni
 
 
 def test_tags_change_for_the_whole_pool(three: list[RunningAgent]) -> None:
-    shown = ask(three[2], "tags", "--set", "note=a=b", "--delete", "note2").splitlines()
-    assert {"note=a=b", "rack=7", "role=nomad"} <= set(shown)
+    output = ask(three[2], "tags", "--set", "note=a=b", "--delete", "note2").splitlines()
+    assert {"note=a=b", "rack=7", "role=nomad"} <= set(output)
 
     def seen() -> list[str]:
-        tags = next(it["Tags"] for it in three[1].client.members()["Members"] if it["Name"] == NAMES[2])
+        tags = next(row["Tags"] for row in three[1].client.members()["Members"] if row["Name"] == NAMES[2])
         return [f"{key}={value}" for key, value in sorted(tags.items())]
 
-    until(lambda: seen() == shown, "the tags in the other's view")
-
-
-def test_names_of_members_are_completed(three: list[RunningAgent]) -> None:
-    def offered(*words: str, address: str = three[0].url) -> list[str]:
-        variables = {"COMP_WORDS": " ".join(words), "COMP_CWORD": str(len(words) - 1)}
-        said = moot(**variables, _MOOT_COMPLETE="bash_complete", MOOT_ADDR=address).stdout
-        return [line.partition(",")[2] for line in said.splitlines() if line]
-
-    assert offered("moot", "rtt", "n") == NAMES
-    assert offered("moot", "query", "load", "--node", "n2") == ["n2.global"]
-    assert offered("moot", "rtt", "n", address="http://127.0.0.1:9") == []
+    until(lambda: seen() == output, "the tags in the other's view")
 
 
 @pytest.mark.parametrize(
-    ("words", "message"),
+    ("arguments", "message"),
     [
         (["force-leave", "n22.global"], "n1 knows no member n22.global; did you mean n2.global?"),
         (["rtt", "zzz"], "n1 knows no member zzz; `moot members` lists them"),
@@ -118,8 +107,8 @@ def test_names_of_members_are_completed(three: list[RunningAgent]) -> None:
         (["events", "--kind", "x"], "there is no kind x"),
     ],
 )
-def test_a_refusal_has_its_reason(three: list[RunningAgent], words: list[str], message: str) -> None:
-    assert message in ask(three[0], *words, code=1)
+def test_a_refusal_has_its_reason(three: list[RunningAgent], arguments: list[str], message: str) -> None:
+    assert message in ask(three[0], *arguments, code=1)
 
 
 def test_force_leave_with_an_address_names_the_member(three: list[RunningAgent]) -> None:
@@ -141,21 +130,21 @@ def test_join_prints_a_result_for_each_address(three: list[RunningAgent]) -> Non
 
 def test_events_and_queries_are_shown_by_every_agent(three: list[RunningAgent]) -> None:
     first, second, third = three
-    sent = json.loads(ask(first, "event", "odd", "-", "--json", said=b"\xff"))
+    sent = json.loads(ask(first, "event", "odd", "-", "--json", stdin=b"\xff"))
     assert sent == {"name": "odd", "size": 1, "coalesce": False}
     ask(second, "event", "deploy", "v7")
     ask(second, "query", "load", "--timeout", "0.2")
     kinds = ("--kind", "user-event", "--kind", "query")
     lines = ask(third, "events", "--json", *kinds, "--since", "1h", "--count", "3").splitlines()
     events = [json.loads(line) for line in lines]
-    found = {it["name"]: it for it in events}
+    found = {event["name"]: event for event in events}
     assert found["deploy"]["text"] == "v7"
     assert (found["odd"]["payload"], "text" in found["odd"]) == ("/w==", False)
     assert (found["load"]["kind"], found["load"]["sender"]) == ("query", "n2.global")
     assert ask(third, "events", "--no-follow", "--since", events[-1]["id"], "--kind", "user-event") == ""
-    shown = ask(third, "events", "--no-follow", "--since", "feed.7", *kinds)
-    for words in ("gap        events may be missing\n", "user-event deploy 'v7'", "odd with a binary payload"):
-        assert words in shown
+    output = ask(third, "events", "--no-follow", "--since", "feed.7", *kinds)
+    for line in ("gap        events may be missing\n", "user-event deploy 'v7'", "odd with a binary payload"):
+        assert line in output
 
 
 def test_a_query_asks_the_members_that_match(three: list[RunningAgent]) -> None:
@@ -238,25 +227,25 @@ def test_keys_are_listed_changed_and_rotated() -> None:
     # members have twice the time to list their keys as with the local profile
     with pool(3, "--encrypt", OLD, "--profile", "lan") as (first, second, third):
 
-        def held() -> dict[str, list[str]]:
+        def installed() -> dict[str, list[str]]:
             """The ids of the keys of each member."""
-            return {it["name"]: it["keys"] for it in json.loads(ask(first, "keys", "list", "--json"))["members"]}
+            return {row["name"]: row["keys"] for row in json.loads(ask(first, "keys", "list", "--json"))["members"]}
 
         lines = ask(first, "keys", "list").splitlines()
         assert lines[0] == "3 of 3 members listed their keys"
         assert [line.split() for line in lines[1:]] == [["Id", "Held", "by", "Primary", "of"], [OLD_ID, "3", "3"]]
         assert ask(first, "keys", "list", "--show").split()[-1] == OLD
         assert ask(first, "keys", "install", NEW) == f"key {NEW_ID} installed on 3 of 3 members\n"
-        assert ask(second, "keys", "use", "-", said=NEW + "\n") == f"key {NEW_ID} used on 3 of 3 members\n"
+        assert ask(second, "keys", "use", "-", stdin=NEW + "\n") == f"key {NEW_ID} used on 3 of 3 members\n"
         removed = json.loads(ask(third, "keys", "remove", OLD_ID, "--json"))
         assert (removed["done"], removed["failed"], removed["silent"]) == (NAMES, {}, [])
-        assert held() == {name: [NEW_ID] for name in NAMES}
-        rotated = json.loads(ask(first, "keys", "rotate", "--new", "-", "--keep-old", "--json", said=OLD))
+        assert installed() == {name: [NEW_ID] for name in NAMES}
+        rotated = json.loads(ask(first, "keys", "rotate", "--new", "-", "--keep-old", "--json", stdin=OLD))
         assert ([step["step"] for step in rotated["steps"]], rotated["done"]) == (["check", "install", "use"], True)
-        assert held() == {name: [OLD_ID, NEW_ID] for name in NAMES}
+        assert installed() == {name: [OLD_ID, NEW_ID] for name in NAMES}
         steps = ask(second, "keys", "rotate").splitlines()
         assert [line.split()[0] for line in steps] == ["check", "install", "use", "remove", "remove", "rotated"]
-        ((fresh,),) = {tuple(ids) for ids in held().values()}
+        ((fresh,),) = {tuple(ids) for ids in installed().values()}
         assert fresh not in (OLD_ID, NEW_ID)
         assert all(agrees(agent, "alive", 3) for agent in (first, second, third))
 

@@ -1,4 +1,4 @@
-"""What people see on a terminal: colours, live views, Ctrl-C."""
+"""Output on a terminal: colours, live views, Ctrl-C."""
 
 import contextlib
 import os
@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.running import MOOT, PATIENCE, moot, running
+from tests.cli.running import MOOT, PATIENCE, complete, moot, running
 
 pytestmark = pytest.mark.live
 GREEN = "\x1b[32m"
@@ -27,15 +27,15 @@ class Terminal:
         self._fd = fd
         self.screen = ""
 
-    def read_until(self, words: str) -> None:
-        """Read on until the words are there; the test fails when they do not come."""
+    def read_until(self, text: str) -> None:
+        """Read until the text appears; fails the test after a timeout."""
         deadline = time.monotonic() + PATIENCE
-        while words not in self.screen:
-            assert time.monotonic() < deadline, f"{words!r} is not on the screen:\n{self.screen}"
+        while text not in self.screen:
+            assert time.monotonic() < deadline, f"{text!r} is not on the screen:\n{self.screen}"
             self._read()
 
     def finish(self) -> int:
-        """Read to the end; the exit code."""
+        """Read to the end, and return the exit code."""
         while self.process.poll() is None:
             self._read()
         self._read()
@@ -46,7 +46,7 @@ class Terminal:
 
     def _read(self) -> None:
         if select.select([self._fd], [], [], 0.1)[0]:
-            with contextlib.suppress(OSError):  # Linux says so when the other side is closed
+            with contextlib.suppress(OSError):  # EIO when the other side is closed
                 self.screen += os.read(self._fd, 65536).decode()
 
 
@@ -79,28 +79,28 @@ sys.exit(40 + len(came))
 """
 
 
-def test_ctrl_c_reaches_the_command_of_a_cluster_once(tmp_path: Path) -> None:
+def test_ctrl_c_reaches_the_command_of_a_cluster_once(own_runtime_dir: Path) -> None:
     command = ["cluster", "run", "1", "--", sys.executable, "-c", COUNTS_INTERRUPTS]
-    with on_terminal(*command, XDG_RUNTIME_DIR=str(tmp_path)) as terminal:
+    with on_terminal(*command) as terminal:
         terminal.read_until("counting")
         terminal.press(b"\x03")
         assert terminal.finish() == 41
-    assert list((tmp_path / "moot").iterdir()) == []
+    assert list(own_runtime_dir.iterdir()) == []
 
 
-def test_ctrl_c_on_a_live_cluster_ends_all_agents_cleanly(tmp_path: Path) -> None:
-    with on_terminal("cluster", "up", "2", "--name", "t", XDG_RUNTIME_DIR=str(tmp_path)) as terminal:
+def test_ctrl_c_on_a_live_cluster_ends_all_agents_cleanly(own_runtime_dir: Path) -> None:
+    with on_terminal("cluster", "up", "2", "--name", "t") as terminal:
         terminal.read_until("live page: ")
         pids = [int(pid) for pid in re.findall(r"http://\S+ +(\d+)", terminal.screen)]
         assert len(set(pids)) == 2
         assert all(map(running, pids))
-        with on_terminal("cluster", "views", "--watch", XDG_RUNTIME_DIR=str(tmp_path)) as watched:
+        with on_terminal("cluster", "views", "--watch") as watched:
             watched.read_until("all 2 running agents agree")
             watched.read_until(GREEN + "+")
             watched.press(b"\x03")
             assert watched.finish() == 130
             assert "Traceback" not in watched.screen
-        with on_terminal("cluster", "views", NO_COLOR="1", XDG_RUNTIME_DIR=str(tmp_path)) as plain:
+        with on_terminal("cluster", "views", NO_COLOR="1") as plain:
             assert plain.finish() == 0
             assert "all 2 running agents agree" in plain.screen
             assert GREEN not in plain.screen
@@ -108,32 +108,33 @@ def test_ctrl_c_on_a_live_cluster_ends_all_agents_cleanly(tmp_path: Path) -> Non
         assert terminal.finish() == 0
         assert "ending 2 agents" in terminal.screen
     assert not any(map(running, pids))
-    assert moot("cluster", "status", XDG_RUNTIME_DIR=str(tmp_path)).stdout.startswith("no cluster is running")
+    assert moot("cluster", "status").stdout.startswith("no cluster is running")
 
 
 def test_output_fits_80_columns_and_operations_say_how_to_undo_them(own_runtime_dir: Path) -> None:
     assert moot("cluster", "up", "12", "--detach").returncode == 0
 
-    def shown(*arguments: str) -> list[str]:
+    def screen(*arguments: str) -> list[str]:
         with on_terminal(*arguments, COLUMNS="80") as terminal:
             assert terminal.finish() == 0
         return re.sub(r"\x1b\[\d*m|\r", "", terminal.screen).splitlines()
 
-    assert shown("chaos", "kill", "3") == ["killed moot-3", "undo: moot chaos start 3"]
-    assert shown("chaos", "cut", "1>2") == ["faults: cut moot-1>moot-2", "undo: moot chaos heal cut '1>2'"]
+    assert screen("chaos", "kill", "3") == ["killed moot-3", "undo: moot chaos start 3"]
+    assert screen("chaos", "cut", "1>2") == ["faults: cut moot-1>moot-2", "undo: moot chaos heal cut '1>2'"]
     for command in ("members", "members --detailed", "view", "cluster status", "cluster views", "lab list"):
-        lines = shown(*command.split())
+        lines = screen(*command.split())
         assert max(map(len, lines)) <= 80, command
         assert any(re.match(r"(12 )?moot-12|partition-heals", line) for line in lines), command
 
 
-def test_the_shell_offers_the_agents_of_a_cluster(own_runtime_dir: Path) -> None:
+def test_the_shell_completes_commands_options_and_names(own_runtime_dir: Path) -> None:
     assert moot("cluster", "up", "2", "--detach").returncode == 0
-    for words, offered in {
-        "moot chaos kill moot-": "plain,moot-1\nplain,moot-2\n",
-        "moot cluster logs moot-2": "plain,moot-2\n",
-        "moot cluster status --name m": "plain,moot\n",
-        "moot force-leave moot-1": "plain,moot-1.global\n",
-    }.items():
-        variables = {"COMP_WORDS": words, "COMP_CWORD": str(words.count(" "))}
-        assert moot(**variables, _MOOT_COMPLETE="bash_complete").stdout == offered
+    assert complete("moot me") == ["members"]
+    assert complete("moot members --det") == ["--detailed"]
+    assert complete("moot cluster d") == ["down"]
+    assert complete("moot chaos kill moot-") == ["moot-1", "moot-2"]
+    assert complete("moot cluster logs moot-2") == ["moot-2"]
+    assert complete("moot cluster status --name m") == ["moot"]
+    assert complete("moot force-leave moot-1") == complete("moot query load --node moot-1") == ["moot-1.global"]
+    assert complete("moot rtt m") == ["moot-1.global", "moot-2.global"]
+    assert complete("moot rtt m", MOOT_ADDR="http://127.0.0.1:9") == []

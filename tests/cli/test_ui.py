@@ -25,13 +25,13 @@ def served(*arguments: str, until: Callable[[dict[str, Any]], bool]) -> list[dic
         request = urllib.request.Request(f"{url}v1/ui/history", headers={"X-Moot-Token": token})
         records: list[dict[str, Any]] = []
 
-        def asked() -> bool:
+        def has_record() -> bool:
             with urllib.request.urlopen(request) as answer:
                 records[:] = map(json.loads, answer.read().splitlines())
             return any(map(until, records))
 
         try:
-            eventually(asked, "the record")
+            eventually(has_record, "the record")
         finally:
             process.send_signal(signal.SIGINT)
         assert process.wait(30) == 0
@@ -47,7 +47,7 @@ def test_a_recorded_run(tmp_path: Path) -> None:
 
 @pytest.mark.live
 @pytest.mark.usefixtures("own_runtime_dir")
-def test_agents_elsewhere() -> None:
+def test_remote_agents() -> None:
     with Cluster.start(ClusterConfig(size=3, name="far")) as cluster:
         cluster.start_agents()
         assert cluster.wait("agreed", PATIENCE, starting=True) is not None

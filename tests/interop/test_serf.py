@@ -38,7 +38,7 @@ def two_and_two(pool: Pool, *options: str) -> list[Agent]:
 
 def ask(agent: Agent, *words: str, code: int = 0, said: str = "") -> str:
     """The output of a command of ours about an agent of ours."""
-    done = moot(*words, "--address", agent.api.url, said=said)
+    done = moot(*words, "--address", agent.api.url, stdin=said)
     assert done.returncode == code, done
     return done.stdout + done.stderr
 
