@@ -58,8 +58,9 @@ async def test_a_run_is_one_file_that_keys_move_through_time(browser_binary: str
 
 async def test_a_folder_of_runs_is_served_and_news_replays_slowly(browser_binary: str, tmp_path: Path) -> None:
     noticed = [saw(11, "a", "c", "failed"), saw(11.004, "b", "c", "failed")]
+    unrelated = Command(9.9, "heal", "a")
     files = [
-        write(tmp_path, "crash", history(crash(10, "c"), FaultBegan(10.5, "delay 1ms a"), noticed)),
+        write(tmp_path, "crash", history(unrelated, crash(10, "c"), FaultBegan(10.5, "delay 1ms a"), noticed)),
         write(tmp_path, "calm", history(names=NAMES)),
     ]
     async with opened(browser_binary, RecordedRuns(files).handlers) as browser:

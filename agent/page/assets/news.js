@@ -5,6 +5,7 @@ const OLD_NEWS = 30; // seconds after which the same news is a new item
 const FORMING = 3; // seconds in which agents that start together learn of each other
 const MERGED = 60; // seconds in which rows about the same change are one
 const OWN_EFFECT = 0.25; // seconds in which a process or a fault changes because of an action
+const CHANGES_PROCESSES = /^(add|clear|clone|cont|fresh|kill|leave|move|restart|start|stop)\b/;
 const EVENT = 6; // a colour beside those of the statuses
 
 export class News {
@@ -124,7 +125,8 @@ export class News {
 function isEffect(item, section, commands) {
   if (isCommand(item)) return isOneCommand(section.cause, item);
   if (!section.cause && item.kind === "life" && item.what === "started") return true;
-  return commands.some(({ began, at }) => began - OWN_EFFECT < item.began && item.began < at + OWN_EFFECT);
+  const causes = commands.filter(({ words }) => item.kind !== "life" || CHANGES_PROCESSES.test(words));
+  return causes.some(({ began, at }) => began - OWN_EFFECT < item.began && item.began < at + OWN_EFFECT);
 }
 
 function isCommand(item) {
