@@ -1,4 +1,4 @@
-"""`moot chaos` and `moot cluster` with a cluster of our agents and real serf agents, which all feel the faults."""
+"""`moot chaos` and `moot cluster` with a cluster of moot agents and real serf agents."""
 
 import json
 import signal
@@ -19,7 +19,7 @@ pytestmark = pytest.mark.live
 
 @pytest.fixture(scope="module")
 def mixed(serf_binary: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """Two agents of ours and two real serf agents. Each test leaves all running and without faults."""
+    """Two moot agents and two real serf agents. Each test leaves all running and without faults."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("XDG_RUNTIME_DIR", str(tmp_path_factory.mktemp("chaos")))
         key = "q9Wz4VxjWnHyYtBRw9XqQx1w6vG6sI8p8OGd2rYpN5s="
@@ -59,13 +59,13 @@ def test_processes_are_stopped_killed_and_leave(mixed: Cluster) -> None:
     assert mixed.do("clear").faults == []
     assert mixed.do("kill 1,4").undo == "start 1,4"
     reach(mixed, "1 failed")
-    for words, reason in (
+    for operation, reason in (
         ("kill 4", "moot-4 is not running"),
         ("kill 9", "no member 9"),
         ("restart 2 via 9", "no member 9"),
     ):
         with pytest.raises(ClusterError, match=reason):
-            mixed.do(words)
+            mixed.do(operation)
     mixed.do("start 1,4")
     reach(mixed, "agreed")
     mixed.do("leave 2,4")
@@ -99,9 +99,9 @@ def test_random_faults_are_undone_at_the_end_and_on_ctrl_c(mixed: Cluster) -> No
     reach(mixed, "agreed")
 
 
-def test_logs_are_shown_by_member_and_followed(mixed: Cluster, tmp_path: Path) -> None:
-    shown = moot("cluster", "logs", "3-4", "-n", "2").stdout.splitlines()
-    assert [line.split(":")[0] for line in shown] == ["moot-3"] * 2 + ["moot-4"] * 2
+def test_logs_are_printed_by_member_and_followed(mixed: Cluster, tmp_path: Path) -> None:
+    lines = moot("cluster", "logs", "3-4", "-n", "2").stdout.splitlines()
+    assert [line.split(":")[0] for line in lines] == ["moot-3"] * 2 + ["moot-4"] * 2
     assert moot("cluster", "logs", "9").returncode == 2
     output = tmp_path / "followed"
     command = [*MOOT, "cluster", "logs", "1", "-f", "-n", "1"]

@@ -27,7 +27,7 @@ from moot.gossip.errors import ConfigError
 from moot.http.client import ApiClient
 from tests.cli.running import MOOT, PATIENCE, moot, running, until
 
-pytestmark = pytest.mark.usefixtures("own_runtime_dir")
+pytestmark = pytest.mark.usefixtures("own_runtime_dir", "files")
 STEPS = ["form", "join", "crash", "force-leave"]
 POOL = """
 [cluster]
@@ -44,6 +44,13 @@ cluster = {size = 3, pool = "nomad"}
 network = {latency = {model = "constant", time = "60s"}}
 """
 """A cluster whose agents receive nothing from each other for a minute."""
+
+
+@pytest.fixture
+def files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    for name, text in {"pool": POOL, "far": FAR_APART, "wrong": "[cluster]\nsize = 3\nprofile = 'fast'"}.items():
+        Path(f"{name}.toml").write_text(text)
 
 
 # the directory
@@ -69,12 +76,11 @@ def test_a_name_is_taken_while_a_supervisor_listens_and_free_after_that() -> Non
     other.close()
 
 
-# what is printed
+# output
 
 
 def agent(name: str, kind: Kind = "moot", state: State = "running") -> ClusterAgent:
-    places = {"host": "127.1.1.1", "http_port": 2, "rpc_port": 3, "gossip_port": 1}
-    return convert({"name": name, "member": name, "kind": kind, **places, "state": state, "pid": 7}, ClusterAgent)
+    return ClusterAgent(name, name, kind, "127.1.1.1", http_port=2, rpc_port=3, gossip_port=1, pid=7, state=state)
 
 
 def cluster(views: dict[str, dict[str, str]], *agents: ClusterAgent) -> ClusterStatus:
@@ -83,7 +89,7 @@ def cluster(views: dict[str, dict[str, str]], *agents: ClusterAgent) -> ClusterS
     return convert({**about, "agents": agents, "views": views, **now}, ClusterStatus)
 
 
-def test_the_matrix_shows_each_view_and_who_agrees() -> None:
+def test_the_matrix_shows_each_view_and_the_groups_that_agree() -> None:
     views = {
         "a-1": {"a-1": "alive", "a-2": "failed", "\x1b[31mred": "left"},
         "a-3": {"a-1": "alive", "a-2": "leaving", "a-3": "suspect"},
@@ -121,7 +127,7 @@ def test_the_table_has_a_row_for_each_member_clone_and_client() -> None:
 
 
 @pytest.mark.parametrize(
-    ("arguments", "words"),
+    ("arguments", "message"),
     [
         ("up 0", "choose between 1 and 200 agents, not 0"),
         ("up many", "many is neither a number of agents nor a file"),
@@ -134,15 +140,10 @@ def test_the_table_has_a_row_for_each_member_clone_and_client() -> None:
         ("down --name ../x", "'../x' cannot be the name of a cluster"),
     ],
 )
-def test_wrong_usage_is_exit_code_2(
-    arguments: str, words: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.chdir(tmp_path)
-    Path("pool.toml").write_text(POOL)
-    Path("wrong.toml").write_text("[cluster]\nsize = 3\nprofile = 'fast'")
+def test_wrong_usage_is_exit_code_2(arguments: str, message: str) -> None:
     done = moot("cluster", *arguments.split())
     assert done.returncode == 2
-    assert words in done.stderr
+    assert message in done.stderr
 
 
 def test_without_a_cluster_commands_say_how_to_start_one() -> None:
@@ -159,7 +160,7 @@ Attached: TypeAlias = "tuple[subprocess.Popen[str], list[int]]"
 
 
 def detached(*options: str) -> dict[str, Any]:
-    """Start a cluster that outlives the command; what that prints."""
+    """Start a cluster that outlives the command; returns the JSON output."""
     done = moot("cluster", "up", "--detach", "--json", *options)
     assert done.returncode == 0, done.stderr
     found: dict[str, Any] = json.loads(done.stdout)
@@ -193,10 +194,8 @@ def test_a_detached_cluster_serves_the_documented_endpoints_at_every_address() -
 
 
 @pytest.mark.live
-def test_of_two_clusters_a_command_needs_the_name_of_one(serf_binary: str, tmp_path: Path) -> None:
-    file = tmp_path / "pool.toml"
-    file.write_text(POOL)
-    first = detached(str(file), "--name", "x")
+def test_of_two_clusters_a_command_needs_the_name_of_one(serf_binary: str) -> None:
+    first = detached("pool.toml", "--name", "x")
     assert (first["pool"], first["profile"], first["encrypted"]) == ("serf", "lan", True)
     assert [agent["kind"] for agent in first["agents"]] == ["moot", "moot", "serf"]
     keys = json.loads(moot("keys", "list", "--json", "--address", first["agents"][0]["http"]).stdout)
@@ -282,10 +281,8 @@ def test_no_process_and_no_port_remains_after_kill_9(victim: str, serf_binary: s
 
 
 @pytest.mark.live
-def test_a_signal_during_the_start_is_the_exit_code(tmp_path: Path) -> None:
-    file = tmp_path / "far.toml"
-    file.write_text(FAR_APART)
-    with subprocess.Popen([*MOOT, "cluster", "up", str(file)], stderr=subprocess.PIPE, text=True) as up:
+def test_a_signal_during_the_start_is_the_exit_code() -> None:
+    with subprocess.Popen([*MOOT, "cluster", "up", "far.toml"], stderr=subprocess.PIPE, text=True) as up:
         until(lambda: len(running_clusters()) == 1, "a supervisor")
         up.send_signal(signal.SIGTERM)
         _, errors = up.communicate(timeout=PATIENCE)
@@ -294,10 +291,8 @@ def test_a_signal_during_the_start_is_the_exit_code(tmp_path: Path) -> None:
 
 
 @pytest.mark.live
-def test_a_cluster_that_does_not_become_ready_ends_and_says_why(tmp_path: Path) -> None:
-    file = tmp_path / "far.toml"
-    file.write_text(FAR_APART)
-    done = moot("cluster", "up", str(file), "--timeout", "1")
+def test_a_cluster_that_does_not_become_ready_ends_and_says_why() -> None:
+    done = moot("cluster", "up", "far.toml", "--timeout", "1")
     assert (done.returncode, running_clusters()) == (1, [])
     assert "the agents do not agree after 1 s; they see [1, 1, 1] members alive" in done.stderr
     tags = [part for number in range(30) for part in ("--tag", f"long-{number}={'x' * 30}")]
@@ -321,8 +316,8 @@ def test_a_command_gets_the_address_of_a_cluster_that_ends_with_it() -> None:
         exported = moot("cluster", "env").stdout
         plain = {name: value for name, value in os.environ.items() if name not in ("NOMAD_ADDR", "MOOT_ADDR")}
         for shell in filter(shutil.which, ("sh", "bash", "zsh")):
-            words = [shell, "-c", 'eval "$1"; printenv NOMAD_ADDR MOOT_ADDR', shell, exported]
-            assert subprocess.run(words, env=plain, capture_output=True, text=True).stdout == f"{url}\n{url}\n"
+            arguments = [shell, "-c", 'eval "$1"; printenv NOMAD_ADDR MOOT_ADDR', shell, exported]
+            assert subprocess.run(arguments, env=plain, capture_output=True, text=True).stdout == f"{url}\n{url}\n"
         run.send_signal(signal.SIGTERM)
         rest, errors = run.communicate(timeout=PATIENCE)
     assert (run.returncode, rest) == (128 + signal.SIGTERM, "")

@@ -68,7 +68,7 @@ def lab_prints(code: int, *arguments: str) -> str:
     return done.stdout
 
 
-# ---- scenarios and histories
+# scenarios and histories
 
 
 def test_the_library_is_listed_and_shown() -> None:
@@ -85,33 +85,33 @@ def test_a_check_reports_mistakes_with_line_and_key() -> None:
     assert done.stdout == "sound.toml: sound, 3 members, 1 step, 0 operations, 1 expectation\n"
     assert "bad.toml:6: step.1.until: " in done.stderr
     assert "missing.toml: No such file" in done.stderr
-    assert [bool(each["error"]) for each in json.loads(lab_prints(1, "check", "bad.toml", "--json"))] == [True]
+    assert [bool(entry["error"]) for entry in json.loads(lab_prints(1, "check", "bad.toml", "--json"))] == [True]
 
 
 def test_runs_as_expected_end_with_0() -> None:
     printed = lab_prints(0, "run", "sound.toml", "--sim", "--repeat", "2", "--seed", "3")
-    for words in (
+    for expected in (
         "sound (seed 3), simulator: as expected",
         f"digest  {run(load(SOUND), 3).digest}",
         "sound (seed 4), simulator: as expected",
         "2 of 2 runs as expected",
     ):
-        assert words in printed
+        assert expected in printed
     answer = json.loads(lab_prints(0, "run", "sound.toml", "--sim", "--json"))
     assert (answer["as_expected"], answer["runs"][0]["properties"][0]["outcome"]) == (True, "holds")
 
 
 @pytest.mark.parametrize(
-    ("name", "code", "words"),
+    ("name", "code", "expected"),
     [
         ("violated", 1, "holds (expected: violated)  reached"),
         ("unknown", 2, "unknown (expected: holds)  completeness: no crash was observed"),
         ("idle", 2, "idle (seed 1), simulator: nothing was asked\n"),
     ],
 )
-def test_other_results_end_with_1_and_missing_ones_with_2(name: str, code: int, words: str) -> None:
+def test_other_results_end_with_1_and_missing_ones_with_2(name: str, code: int, expected: str) -> None:
     printed = lab_prints(code, "run", f"{name}.toml", "--sim")
-    assert words in printed
+    assert expected in printed
     assert f"replay  moot lab run {name}.toml --sim --seed 1\n" in printed
 
 
@@ -123,15 +123,19 @@ def test_an_exception_in_the_engine_is_a_violation(monkeypatch: pytest.MonkeyPat
     assert "crash  dead-seed (seed 1): AssertionError: planted" in lab_prints(1, "run", "dead-seed", "--sim")
 
 
-def test_a_run_that_could_not_be_made_is_in_its_report(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_run_that_could_not_start_is_in_its_report(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def fails(*_: object, **__: object) -> NoReturn:
         raise ClusterError("no free addresses")
 
     monkeypatch.setattr(Cluster, "start", fails)
     printed = lab_prints(2, "run", "tcp-cut", "--report", str(tmp_path))
     assert "could not be run  tcp-cut (seed 1): no free addresses" in printed
-    for file, words in (("junit.xml", 'errors="1"'), ("junit.xml", "no free"), ("index.html", "no free addresses")):
-        assert words in (tmp_path / file).read_text()
+    for file, expected in (
+        ("junit.xml", 'errors="1"'),
+        ("junit.xml", "no free"),
+        ("index.html", "no free addresses"),
+    ):
+        assert expected in (tmp_path / file).read_text()
 
 
 def test_a_saved_history_is_judged_again() -> None:
@@ -146,7 +150,7 @@ def test_a_saved_history_is_judged_again() -> None:
 
 
 @pytest.mark.parametrize(
-    ("arguments", "words"),
+    ("arguments", "expected"),
     [
         ("run", "give a scenario's name or file"),
         ("run nowhere", "there is no scenario nowhere; there are broken-link, "),
@@ -161,13 +165,13 @@ def test_a_saved_history_is_judged_again() -> None:
         ("trace dead-seed --member 99", "99"),
     ],
 )
-def test_wrong_usage_is_exit_code_2(arguments: str, words: str) -> None:
+def test_wrong_usage_is_exit_code_2(arguments: str, expected: str) -> None:
     done = moot("lab", *arguments.split())
     assert done.returncode == 2
-    assert words in done.stderr
+    assert expected in done.stderr
 
 
-# ---- real agents
+# real agents
 
 
 @pytest.mark.parametrize(
@@ -198,7 +202,7 @@ def test_each_run_has_a_name_of_its_own() -> None:
     assert run_names(runs) == ["a-b-processes-1", "a-b-processes-2", "a-b-processes-1-again-1"]
 
 
-# ---- searches
+# searches
 
 
 def test_a_violation_is_found_reproduced_and_shrunk_with_any_number_of_processes() -> None:
@@ -220,11 +224,11 @@ def test_an_exploration_that_keeps_going_finds_all_seeds(tmp_path: Path, monkeyp
     monkeypatch.setattr(Membership, "choose_failed", lambda self: None)
     options = ["--seeds", "3", "--jobs", "1", "--keep-going", "--out", str(tmp_path), "--json"]
     (found,) = json.loads(lab_prints(1, "explore", "partition-heals", *options))
-    seeds = {each["check"]: each["seeds"] for each in found["violations"]}
+    seeds = {entry["check"]: entry["seeds"] for entry in found["violations"]}
     assert (found["runs"], seeds) == (3, {"convergence": [1, 2, 3], "reached": [1, 2, 3]})
 
 
-def test_sound_scenarios_and_expected_violations_are_no_findings() -> None:
+def test_sound_scenarios_and_expected_violations_are_not_findings() -> None:
     printed = lab_prints(0, "explore", "dead-seed", "--seeds", "4", "--jobs", "1", "--faults", "kill,loss")
     assert printed == "dead-seed: 4 runs, no violation\n"
     lab_prints(0, "explore", "force-left-by-both", "--seeds", "2", "--jobs", "1")
@@ -255,7 +259,7 @@ def test_a_setting_is_varied_over_a_list_or_range(text: str, values: list[object
 
 
 @pytest.mark.parametrize("wrong", ["size", "=1", "size=5..2..3", "speed=1", "size=2", "size=x", "loss=2", "buddy=3"])
-def test_settings_that_cannot_be_varied_so_are_refused(wrong: str) -> None:
+def test_invalid_settings_of_a_sweep_are_refused(wrong: str) -> None:
     lab_prints(2, "sweep", "hasty.toml", "--vary", wrong, "--seeds", "1", "--jobs", "1")
 
 
@@ -266,7 +270,7 @@ def cpu_ticks(pid: int) -> int:
 def workers_of(pid: int) -> list[int]:
     """The worker processes of a search."""
     children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
-    return [int(each) for each in children if b"spawn_main" in Path(f"/proc/{each}/cmdline").read_bytes()]
+    return [int(child) for child in children if b"spawn_main" in Path(f"/proc/{child}/cmdline").read_bytes()]
 
 
 @pytest.mark.live
@@ -287,13 +291,13 @@ def test_a_search_and_its_workers_end_together(target: str) -> None:
     until(lambda: not any(map(running, workers)), "the end of all workers")
 
 
-# ---- Dask
+# Dask
 
 
 @contextmanager
-def dask(log: Path, module: str, *words: str) -> Iterator["subprocess.Popen[bytes]"]:
+def dask(log: Path, module: str, *options: str) -> Iterator["subprocess.Popen[bytes]"]:
     """A scheduler or a worker."""
-    command = [sys.executable, "-m", f"distributed.cli.{module}", "--no-dashboard", "--host", "127.88.0.1", *words]
+    command = [sys.executable, "-m", f"distributed.cli.{module}", "--no-dashboard", "--host", "127.88.0.1", *options]
     with log.open("wb") as output:
         process = subprocess.Popen(command, stdout=output, stderr=output)
     try:
@@ -330,7 +334,7 @@ def test_a_scheduler_that_does_not_answer_is_an_error() -> None:
     assert "no Dask scheduler answers at nonsense://x" in done.stderr
 
 
-# ---- traces
+# traces
 
 
 def test_a_trace_shows_messages_between_members() -> None:
@@ -342,7 +346,7 @@ def test_a_trace_shows_messages_between_members() -> None:
     assert "waited for ready, " in lab_prints(0, "trace", "zombie-after-prune", "--to", "6s", "--member", "2")
     messages = json.loads(lab_prints(0, *window, "--member", "2", "--json"))["messages"]
     assert messages
-    assert all("moot-2" in (each["from"], each["to"]) and 14.0 <= each["at"] <= 14.8 for each in messages)
+    assert all("moot-2" in (entry["from"], entry["to"]) and 14.0 <= entry["at"] <= 14.8 for entry in messages)
     assert moot("lab", "trace", "dead-seed", "--from", "900s").stderr == "nothing happened then\n"
     whole = moot("lab", "trace", "random-faults")
     assert len(whole.stdout.splitlines()) == 401

@@ -11,7 +11,6 @@ import pytest
 from moot.agent.cluster.client import find
 from moot.agent.cluster.directory import running_clusters
 from moot.agent.history import EventDelivered, History, KeyState, Life, Sample, Seen
-from moot.agent.lab import library
 from moot.agent.lab import processes as lab
 from moot.agent.lab.library import history_of
 from moot.agent.scenario import load
@@ -119,19 +118,17 @@ def test_all_operations_are_done_to_real_agents_and_recorded(tmp_path: Path) -> 
 
 def test_real_serf_agents_are_observers_and_subjects_too(serf_binary: str, tmp_path: Path) -> None:
     history = play(MIXED, tmp_path)
-    seen = {(each.observer, each.subject, each.status) for each in history.of(Seen)}
+    seen = {(record.observer, record.subject, record.status) for record in history.of(Seen)}
     assert {("moot-4", "moot-1", "failed"), ("moot-4", "moot-1", "left"), ("moot-2", "moot-3", "left")} <= seen
     assert {event.agent for event in history.of(EventDelivered)} >= {"moot-2", "moot-4"}
     assert {sample.agent for sample in history.of(Sample)} == set(history.names)
 
 
 def test_two_scenarios_run_side_by_side_with_the_results_of_the_simulator(tmp_path: Path) -> None:
-    files = []
-    for name in ("one-name-twice", "two-pools-merge"):
-        files.append(tmp_path / f"{name}.toml")
-        files[-1].write_text(library.text(name).replace('settle = "20s"', 'settle = "1s"'))
     report, began = tmp_path / "report", time.time()
-    done = moot("lab", "run", *map(str, files), "--jobs", "2", "--report", str(report), "--json")
+    done = moot(
+        "lab", "run", "one-name-twice", "two-pools-merge", "--quick", "--jobs", "2", "--report", str(report), "--json"
+    )
     assert (done.returncode, len(json.loads(done.stdout)["runs"])) == (0, 2), done
     assert (report / "logs" / "two-pools-merge-processes-1" / "moot-6.log").read_text()
     # the time of the run itself, by which the page places the lines of the logs

@@ -57,7 +57,7 @@ def test_agents_have_addresses_tags_and_logs(three: BlockingCluster) -> None:
     assert "moot agent started" in three.log(3)
 
 
-def test_what_does_not_happen_in_time_shows_the_views_and_faults(three: BlockingCluster) -> None:
+def test_a_timeout_shows_the_views_and_faults(three: BlockingCluster) -> None:
     with pytest.raises(NotReached, match=r"`2 left`\n  moot-1: \{.*\}\n  moot-2: .*\n  moot-3: .*\n  faults: none"):
         three.until("2 left", within=0.2)
     with pytest.raises(NotReached, match="the condition"):
@@ -73,16 +73,16 @@ async def test_the_traceback_ends_at_the_line_of_the_test(three: BlockingCluster
     ]
 
 
-def test_without_its_extra_it_says_what_to_install() -> None:
+def test_the_import_error_names_the_missing_extra() -> None:
     code = "import sys; sys.modules['anyio'] = None; import moot.testing"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False)
     assert done.stderr.endswith("ModuleNotFoundError: moot.testing needs anyio: pip install 'moot[testing]'\n")
 
 
-@pytest.mark.parametrize("words", ["explode 1", "kill 9", "start 1", "until agreed"])
-def test_what_cannot_be_done_raises(three: BlockingCluster, words: str) -> None:
+@pytest.mark.parametrize("operation", ["explode 1", "kill 9", "start 1", "until agreed"])
+def test_an_invalid_operation_raises(three: BlockingCluster, operation: str) -> None:
     with pytest.raises(ClusterError):
-        three.do(words)
+        three.do(operation)
 
 
 async def test_an_async_test_sees_events_and_may_be_cancelled(three: BlockingCluster) -> None:

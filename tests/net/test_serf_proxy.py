@@ -32,89 +32,94 @@ class End:
         self.received.append((data, source))
 
 
-class Stage:
+class ProxiedAgent:
     """An agent behind its proxy, and two members that communicate with it."""
 
     def __init__(self) -> None:
         self.injector = FaultInjector("serf", relays=True, owner=lambda source, here: "one", seed=1)
-        self.proxy, self.agent, self.one, self.two = End(self.injector), End(), End(), End()
+        self.proxy, self.agent, self.first, self.second = End(self.injector), End(), End(), End()
         self.apply()
 
     def apply(self, *operations: str) -> None:
         """Replace the faults."""
         conditions, names = Conditions(), ["serf", "one", "two"]
-        for each in operations:
-            apply(conditions, Operation(each), names)
-        addresses = dict(zip(names, ([end.address] for end in (self.agent, self.one, self.two)), strict=True))
+        for operation in operations:
+            apply(conditions, Operation(operation), names)
+        addresses = dict(zip(names, ([end.address] for end in (self.agent, self.first, self.second)), strict=True))
         self.injector.update(conditions, addresses, frozenset(names))
 
 
 @asynccontextmanager
-async def staged(*, gone: bool = False) -> AsyncIterator[Stage]:
-    """Run all of them. With `gone`, no agent listens at the address that the proxy uses."""
+async def proxied(*, gone: bool = False) -> AsyncIterator[ProxiedAgent]:
+    """Run the agent, its proxy and the members. With `gone`, no agent listens at the address that the proxy uses."""
 
     async def respond(stream: ByteStream) -> None:
         async with stream:
             await stream.send_all(b"re: " + await stream.receive_some(100))
 
-    stage = Stage()
-    agent = stage.agent.transport
+    setup = ProxiedAgent()
+    agent = setup.agent.transport
     address = Address.parse("127.41.4.2", agent.address.port) if gone else agent.address
-    with closing(stage.proxy.transport), closing(agent), closing(stage.one.transport), closing(stage.two.transport):
+    with (
+        closing(setup.proxy.transport),
+        closing(agent),
+        closing(setup.first.transport),
+        closing(setup.second.transport),
+    ):
         async with trio.open_nursery() as nursery:
-            for end in (stage.agent, stage.one, stage.two):
+            for end in (setup.agent, setup.first, setup.second):
                 nursery.start_soon(end.transport.receive_packets, end.handle)
             nursery.start_soon(agent.accept_streams, respond, nursery)
-            nursery.start_soon(SerfProxy(stage.proxy.transport, address).run)  # type: ignore[arg-type]  # checked above
+            nursery.start_soon(SerfProxy(setup.proxy.transport, address).run)  # type: ignore[arg-type]  # checked above
             await trio.testing.wait_all_tasks_blocked()
-            yield stage
+            yield setup
             nursery.cancel_scope.cancel()
 
 
 async def test_packets_reach_the_agent_and_its_responses_their_senders() -> None:
-    async with staged() as stage:
-        stage.one.send(b"1", stage.proxy.address)
-        stage.two.send(b"2", stage.proxy.address)
-        await until(lambda: len(stage.agent.received) == 2)
-        for data, source in stage.agent.received:
-            stage.agent.send(b"re: " + data, source)
-        await until(lambda: stage.one.received == [(b"re: 1", stage.proxy.address)])
-        await until(lambda: stage.two.received == [(b"re: 2", stage.proxy.address)])
-        stage.apply("cut one>serf")
-        stage.one.send(b"lost", stage.proxy.address)
-        stage.two.send(b"3", stage.proxy.address)
-        await until(lambda: len(stage.agent.received) == 3)
-        assert stage.agent.received[-1][0] == b"3"
+    async with proxied() as setup:
+        setup.first.send(b"1", setup.proxy.address)
+        setup.second.send(b"2", setup.proxy.address)
+        await until(lambda: len(setup.agent.received) == 2)
+        for data, source in setup.agent.received:
+            setup.agent.send(b"re: " + data, source)
+        await until(lambda: setup.first.received == [(b"re: 1", setup.proxy.address)])
+        await until(lambda: setup.second.received == [(b"re: 2", setup.proxy.address)])
+        setup.apply("cut one>serf")
+        setup.first.send(b"lost", setup.proxy.address)
+        setup.second.send(b"3", setup.proxy.address)
+        await until(lambda: len(setup.agent.received) == 3)
+        assert setup.agent.received[-1][0] == b"3"
 
 
 async def test_streams_pass_with_the_faults_of_passive_members() -> None:
-    async with staged() as stage:
+    async with proxied() as setup:
         for operations, least in (((), 0.0), (("delay 100ms one<>serf tcp",), 0.2)):
-            stage.apply(*operations)
+            setup.apply(*operations)
             began = trio.current_time()
             with trio.fail_after(PATIENCE):
-                async with await stage.one.transport.dial(stage.proxy.address) as stream:
+                async with await setup.first.transport.dial(setup.proxy.address) as stream:
                     await stream.send_all(b"hello")
                     assert await stream.receive_some(100) == b"re: hello"
             assert trio.current_time() - began >= least
 
 
 async def test_a_stream_ends_if_the_agent_has_ended() -> None:
-    async with staged(gone=True) as stage:
-        stage.one.send(b"lost", stage.proxy.address)
+    async with proxied(gone=True) as setup:
+        setup.first.send(b"lost", setup.proxy.address)
         with trio.fail_after(PATIENCE), suppress(trio.BrokenResourceError):
-            async with await stage.one.transport.dial(stage.proxy.address) as stream:
+            async with await setup.first.transport.dial(setup.proxy.address) as stream:
                 assert await stream.receive_some(10) == b""
 
 
 async def test_the_proxy_forgets_the_peer_that_was_silent_longest(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(serf_proxy, "ROUTES_MAX", 1)
-    async with staged() as stage:
-        stage.one.send(b"x", stage.proxy.address)
-        await until(lambda: len(stage.agent.received) == 1)
-        stage.two.send(b"x", stage.proxy.address)
-        await until(lambda: len(stage.agent.received) == 2)
-        for _, source in stage.agent.received:
-            stage.agent.send(b"response", source)
-        await until(lambda: len(stage.two.received) == 1)
-        assert stage.one.received == []
+    async with proxied() as setup:
+        setup.first.send(b"x", setup.proxy.address)
+        await until(lambda: len(setup.agent.received) == 1)
+        setup.second.send(b"x", setup.proxy.address)
+        await until(lambda: len(setup.agent.received) == 2)
+        for _, source in setup.agent.received:
+            setup.agent.send(b"response", source)
+        await until(lambda: len(setup.second.received) == 1)
+        assert setup.first.received == []

@@ -1,6 +1,6 @@
-"""Whatever befalls a simulated pool, in whatever order: when it is over, the lab's checkers find nothing wrong.
+"""A simulated pool recovers from any sequence of operations, and the lab's checkers find no violation.
 
-A failure prints the scenario as a file, and the command that plays it. `make explore` tries many times as much.
+A failure prints the scenario as a file, and the command that plays it. `make explore` tries many more examples.
 """
 
 import os
@@ -24,31 +24,31 @@ SIZE_MAX = 5
 STEPS = 20
 MOMENT = 0.1
 SETTLE = 30.0
-LOOK_AGAIN = 15.0
-CALM_WITHIN = 150.0
-# not `resurrection`: who wakes up after the others have forgotten somebody dead says once more that it lives
+RECHECK_AFTER = 15.0
+CONVERGE_WITHIN = 150.0
+# not `resurrection`: an agent that continues after a stop may announce a dead member that the others have forgotten
 INVARIANTS: tuple[Expect, ...] = (
-    Expect(check="convergence", bounds={"within": CALM_WITHIN}),
+    Expect(check="convergence", bounds={"within": CONVERGE_WITHIN}),
     Expect(check="never-falls", bounds={}),
     Expect(check="reached", bounds={}),
 )
 
-whom = st.integers(1, SIZE_MAX)
+members = st.integers(1, SIZE_MAX)
 others = st.integers(2, SIZE_MAX)
-carried = st.sampled_from(("", " udp", " tcp"))
+transports = st.sampled_from(("", " udp", " tcp"))
 shares = st.sampled_from((5, 20, 50))
 
 
 class PoolMachine(RuleBasedStateMachine):
-    """A pool, and what is done to it. Member 1 never ends, so that there is always somebody to come back to."""
+    """A pool and its operations. Member 1 never ends, so that the others can always rejoin."""
 
     begun = False
 
     @initialize(
-        seed=st.integers(0, 999), size=st.integers(2, SIZE_MAX), snapshots=st.booleans(), sealed=st.booleans()
+        seed=st.integers(0, 999), size=st.integers(2, SIZE_MAX), snapshots=st.booleans(), encrypted=st.booleans()
     )
-    def begin(self, seed: int, size: int, snapshots: bool, sealed: bool) -> None:
-        cluster = ClusterSpec(size=size, snapshots=snapshots, keys=("first",) if sealed else ())
+    def begin(self, seed: int, size: int, snapshots: bool, encrypted: bool) -> None:
+        cluster = ClusterSpec(size=size, snapshots=snapshots, keys=("first",) if encrypted else ())
         self.scenario = Scenario(name="found-by-hypothesis", cluster=cluster, expects=INVARIANTS)
         self.seed = seed
         self.steps: list[AnyStep] = []
@@ -59,50 +59,51 @@ class PoolMachine(RuleBasedStateMachine):
         self.begun = self.player.await_ready()
         assert self.begun
 
-    # what can be done
+    # operations
 
-    @rule(verb=st.sampled_from(("kill", "leave", "start", "restart", "move")), who=others, fresh=st.booleans())
-    def process(self, verb: str, who: int, fresh: bool) -> None:
-        if self.member(who) != "1":
-            self.do(f"{verb} {self.member(who)}{' fresh' if fresh and 'fresh' in FORMS[verb] else ''}")
+    @rule(verb=st.sampled_from(("kill", "leave", "start", "restart", "move")), number=others, fresh=st.booleans())
+    def process(self, verb: str, number: int, fresh: bool) -> None:
+        if self.member(number) != "1":
+            self.do(f"{verb} {self.member(number)}{' fresh' if fresh and 'fresh' in FORMS[verb] else ''}")
 
-    @rule(verb=st.sampled_from(("stop", "cont")), who=whom)
-    def halt(self, verb: str, who: int) -> None:
-        self.do(f"{verb} {self.member(who)}")
+    @rule(verb=st.sampled_from(("stop", "cont")), number=members)
+    def pause_process(self, verb: str, number: int) -> None:
+        self.do(f"{verb} {self.member(number)}")
 
-    @rule(side=st.sets(whom, min_size=1, max_size=3))
+    @rule(side=st.sets(members, min_size=1, max_size=3))
     def partition(self, side: set[int]) -> None:
-        self.do(f"partition {','.join(sorted({self.member(who) for who in side}))}")
+        self.do(f"partition {','.join(sorted({self.member(number) for number in side}))}")
 
-    @rule(one=whom, other=whom, way=st.sampled_from((">", "<>")), by=carried)
-    def cut(self, one: int, other: int, way: str, by: str) -> None:
-        self.do(f"cut {self.member(one)}{way}{self.member(other)}{by}")
+    @rule(source=members, to=members, way=st.sampled_from((">", "<>")), by=transports)
+    def cut(self, source: int, to: int, way: str, by: str) -> None:
+        self.do(f"cut {self.member(source)}{way}{self.member(to)}{by}")
 
-    @rule(kind=st.sampled_from(("loss", "duplicate", "corrupt")), share=shares, by=carried)
-    def spoil(self, kind: str, share: int, by: str) -> None:
+    @rule(kind=st.sampled_from(("loss", "duplicate", "corrupt")), share=shares, by=transports)
+    def damage_packets(self, kind: str, share: int, by: str) -> None:
         self.do(f"{kind} {share}%{by}")
 
-    @rule(words=st.sampled_from(("delay 50ms±40ms", "reorder 30% 500ms", "bandwidth 4KB/s", "delay 2s tcp")))
-    def hamper(self, words: str) -> None:
-        self.do(words)
+    @rule(operation=st.sampled_from(("delay 50ms±40ms", "reorder 30% 500ms", "bandwidth 4KB/s", "delay 2s tcp")))
+    def slow_down_links(self, operation: str) -> None:
+        self.do(operation)
 
     @rule(
-        who=whom, words=st.sampled_from(("slow {} 700ms", "clock {} +30s", "clock {} -5s drift 1%", "disk-full {}"))
+        number=members,
+        operation=st.sampled_from(("slow {} 700ms", "clock {} +30s", "clock {} -5s drift 1%", "disk-full {}")),
     )
-    def ail(self, who: int, words: str) -> None:
-        self.do(words.format(self.member(who)))
+    def impair_member(self, number: int, operation: str) -> None:
+        self.do(operation.format(self.member(number)))
 
-    @rule(words=st.sampled_from(("heal", "heal partition", "clear")))
-    def mend(self, words: str) -> None:
-        self.do(words)
+    @rule(operation=st.sampled_from(("heal", "heal partition", "clear")))
+    def heal(self, operation: str) -> None:
+        self.do(operation)
 
-    @rule(verb=st.sampled_from(("force-leave", "prune")), who=others)
-    def remove(self, verb: str, who: int) -> None:
-        # by one side alone: of two that declare each other gone neither looks for the other, see force-left-by-both
-        if self.member(who) != "1":
-            self.do(f"{verb} {self.member(who)} by 1")
+    @rule(verb=st.sampled_from(("force-leave", "prune")), number=others)
+    def remove(self, verb: str, number: int) -> None:
+        # always by member 1: two members that force-leave each other never reconnect, see force-left-by-both
+        if self.member(number) != "1":
+            self.do(f"{verb} {self.member(number)} by 1")
 
-    @rule(verb=st.sampled_from(("event deploy", "query uptime")), by=whom)
+    @rule(verb=st.sampled_from(("event deploy", "query uptime")), by=members)
     def ask(self, verb: str, by: int) -> None:
         self.do(f"{verb} by {self.member(by)}")
 
@@ -111,38 +112,38 @@ class PoolMachine(RuleBasedStateMachine):
         self.pause += seconds
 
     @invariant()
-    def who_runs_and_does_not_leave_holds_itself_for_alive(self) -> None:
+    def a_running_member_never_sees_itself_as_gone(self) -> None:
         if not self.begun:
             return
         lives = [life for life in self.lab.history.of(Life) if life.what in ("started", "leaving")]
         last = {life.agent: life.what for life in lives}
         for name in self.lab.cluster.hosts:
-            held = self.lab.cluster.serf(name).member(name)
-            assert held is not None
-            assert last[name] == "leaving" or held.status in (MemberStatus.ALIVE, MemberStatus.LEAVING), held
+            own = self.lab.cluster.serf(name).member(name)
+            assert own is not None
+            assert last[name] == "leaving" or own.status in (MemberStatus.ALIVE, MemberStatus.LEAVING), own
 
-    # how it is done, and written down
+    # running and recording
 
-    def member(self, who: int) -> str:
-        return str((who - 1) % self.scenario.cluster.size + 1)
+    def member(self, number: int) -> str:
+        return str((number - 1) % self.scenario.cluster.size + 1)
 
-    def do(self, words: str) -> None:
-        """An operation, a moment after the one before. One that cannot be carried out is none."""
+    def do(self, operation: str) -> None:
+        """Carry out an operation shortly after the previous one, and record it unless it is refused."""
         self.pause += MOMENT
         self.lab.pass_time(self.lab.now + self.pause)
         try:
-            self.lab.do(Operation(words))
+            self.lab.do(Operation(operation))
         except GossipError:
             self.skipped += self.pause
         else:
-            self.steps.append(Step(do=(Operation(words),), after=round(self.pause + self.skipped, 3)))
+            self.steps.append(Step(do=(Operation(operation),), after=round(self.pause + self.skipped, 3)))
             self.skipped = 0.0
         self.pause = 0.0
 
     def teardown(self) -> None:
-        """Everything is mended, who is down starts again; then all must be well, and have been well.
+        """End all faults, start the members that are down, and judge the whole run.
 
-        A member that moved may find its name in use, or a leave may end, a little later, so it is looked twice.
+        This takes two rounds, because a member may still end after a leave or a name conflict.
         """
         if not self.begun:
             return
@@ -152,9 +153,9 @@ class PoolMachine(RuleBasedStateMachine):
                 if name not in self.lab.cluster.hosts:
                     self.do(f"start {number} via 1")
                 elif len(self.lab.cluster.view(name)) == 1:
-                    # it left, so its snapshot names nobody; whoever runs it has to say where the pool is
+                    # it left, so its snapshot is empty and it needs a join
                     self.do(f"join {number} 1")
-            self.pause += LOOK_AGAIN
+            self.pause += RECHECK_AFTER
             self.do("clear")
         self.player.await_ready()
         self.lab.pass_time(self.lab.now + SETTLE)

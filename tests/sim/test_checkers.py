@@ -1,4 +1,4 @@
-"""Every checker: when it holds, when it is violated, and when it cannot tell."""
+"""Every checker: when it holds, when it is violated, and when its outcome is unknown."""
 
 import pytest
 from hypothesis import given
@@ -46,7 +46,7 @@ LEFT = [Life(10, "c", "leaving"), Life(12, "c", "left"), *all_saw(11, "c", "leav
         ("answered", [Life(9, "a", "stopped"), Sample(10, "a", http=-2.0)]),
     ],
 )
-def test_a_checker_cannot_tell_without_its_events_or_enough_time(checker: str, records: list[Record]) -> None:
+def test_a_checker_is_unknown_without_its_events_or_enough_time(checker: str, records: list[Record]) -> None:
     if checker == "never-falls":
         assert outcome(History(["a"]), checker) is UNKNOWN
     else:
@@ -186,7 +186,7 @@ def test_a_lasting_fault_of_one_member_does_not_hide_that_others_disagree(lastin
 
 
 @pytest.mark.parametrize("words", ["loss 30%", "slow d 1s", "cut all>d", "cut d udp", "flood d", "partition a,b"])
-def test_convergence_cannot_tell_while_a_fault_can_make_all_views_wrong(words: str) -> None:
+def test_convergence_is_unknown_while_a_fault_can_make_all_views_wrong(words: str) -> None:
     run = history(fault(10, 200, words), saw(15, "a", "c", "failed"), names="abcd")
     assert outcome(run, "convergence", within=30.0) is UNKNOWN
 
@@ -248,7 +248,7 @@ def test_incarnations_and_lamport_times_of_one_life_never_fall() -> None:
     before = saw(10, "a", "b", "alive", incarnation=3, ltime=5)
     assert outcome(history(before, saw(20, "a", "b", "suspect", incarnation=3, ltime=5)), "never-falls") is HOLDS
     found = verdict(history(before, saw(20, "a", "b", "suspect", incarnation=2, ltime=4)), "never-falls")
-    assert [each.text for each in found.evidence] == [
+    assert [piece.text for piece in found.evidence] == [
         "a: incarnation of b fell from 3 to 2",
         "a: Lamport time of b fell from 5 to 4",
     ]
@@ -301,7 +301,7 @@ SENT = EventSent(10, "a", "deploy", "v")
 )
 def test_each_event_is_delivered_to_each_member_once(records: list[Record], evidence: list[str]) -> None:
     found = verdict(history(*records), "delivery")
-    assert [each.text for each in found.evidence] == evidence
+    assert [piece.text for piece in found.evidence] == evidence
     assert found.outcome is (VIOLATED if evidence else HOLDS)
 
 
@@ -334,20 +334,20 @@ def test_http_answers_commands_and_waits_end_in_time() -> None:
 
 
 def records() -> st.SearchStrategy[Record]:
-    who = st.sampled_from("abc")
+    member = st.sampled_from("abc")
     at = st.floats(0, 100)
     status = st.sampled_from(["alive", "suspect", "leaving", "left", "failed", "none"])
     what = st.sampled_from(["started", "stopped", "continued", "leaving", "left", "killed", "ended"])
     small = st.integers(0, 3)
     return st.one_of(
-        st.builds(saw, at, who, who, status, status, incarnation=small, ltime=small),
-        st.builds(Life, at, who, what),
-        st.builds(prune, at, who),
-        st.builds(EventSent, at, who, who),
-        st.builds(EventDelivered, at, who, who),
-        st.builds(Sample, at, who, small, small, small, small, st.floats(-2, 2)),
-        st.builds(KeyState, at, who, st.tuples(who)),
-        st.builds(Waited, at, who, at, st.booleans()),
+        st.builds(saw, at, member, member, status, status, incarnation=small, ltime=small),
+        st.builds(Life, at, member, what),
+        st.builds(prune, at, member),
+        st.builds(EventSent, at, member, member),
+        st.builds(EventDelivered, at, member, member),
+        st.builds(Sample, at, member, small, small, small, small, st.floats(-2, 2)),
+        st.builds(KeyState, at, member, st.tuples(member)),
+        st.builds(Waited, at, member, at, st.booleans()),
     )
 
 

@@ -4,32 +4,20 @@ import pytest
 
 from moot.agent.history import Seen
 from moot.agent.lab.simulation import Simulation
-from moot.agent.scenario import ClusterSpec, Scenario, Step
+from moot.agent.scenario import ClusterSpec, Scenario
 from moot.gossip.faults.conditions import Clock, Fault
-from moot.gossip.faults.operations import Operation
-from moot.gossip.serf.events import JoinDone, MemberChange, MemberEvent, QueryDone, UserEventReceived
+from moot.gossip.serf.events import JoinDone, QueryDone, UserEventReceived
 from moot.gossip.serf.messages import Question
 from moot.gossip.sim.cluster import SimCluster
 from moot.gossip.sim.host import Disk
 from moot.gossip.swim.events import ProbeFailed, PushPullFailed
-
-
-def pool(n: int = 5) -> SimCluster:
-    cluster = SimCluster(n, seed=1)
-    cluster.boot_converged()
-    cluster.run_for(5.0)
-    return cluster
-
-
-def failures(cluster: SimCluster) -> int:
-    return sum(event.change is MemberChange.FAILED for _, _, event in cluster.events_of(MemberEvent))
-
+from tests.sim.support import do, failures, joined, settled
 
 # members
 
 
 def test_a_slow_member_receives_everything_late_and_recovers() -> None:
-    cluster = pool()
+    cluster = settled()
     cluster.conditions.slow["n3"] = 3.0
     began = cluster.now
     cluster.serf("n0").user_events.send(began, "deploy")
@@ -42,7 +30,7 @@ def test_a_slow_member_receives_everything_late_and_recovers() -> None:
 
 
 def test_a_clock_may_run_fast_jump_forward_or_stand_still() -> None:
-    cluster = pool()
+    cluster = settled()
     before = {name: cluster.serf(name).counters.probes for name in cluster.hosts}
     cluster.conditions.clocks = {"n1": Clock(drift=1.0), "n2": Clock(offset=-10.0)}
     cluster.run_for(9.5)
@@ -61,9 +49,7 @@ def test_a_clock_may_run_fast_jump_forward_or_stand_still() -> None:
 
 @pytest.mark.parametrize("full", [False, True])
 def test_a_member_returns_by_its_snapshot_unless_its_disk_was_full(full: bool) -> None:
-    cluster = SimCluster(4, seed=1, snapshots=True)
-    cluster.boot_cold()
-    cluster.run_until(cluster.converged, 60.0)
+    cluster = joined(4, snapshots=True)
     if full:
         cluster.disks["n0"] = Disk()
         cluster.conditions.disk_full.add("n0")
@@ -82,21 +68,21 @@ def test_a_member_returns_by_its_snapshot_unless_its_disk_was_full(full: bool) -
 
 def test_packets_and_streams_replace_each_other() -> None:
     for transport in ("packet", "stream"):
-        cluster = pool()
+        cluster = settled()
         cluster.conditions.faults["junk"] = Fault(transport=transport, corrupt=1.0)
         cluster.run_for(120.0)
         reasons = {event.reason.rpartition(": ")[2] for _, _, event in cluster.events_of(PushPullFailed)}
         assert reasons == ({"connection reset by peer"} if transport == "stream" else set())
-        assert failures(cluster) == 0
+        assert not failures(cluster)
         assert cluster.converged()
 
 
 @pytest.mark.parametrize(("bandwidth", "suffices"), [(100_000.0, True), (10.0, False)])
 def test_members_fail_if_their_links_are_too_narrow(bandwidth: float, suffices: bool) -> None:
-    cluster = pool()
+    cluster = settled()
     cluster.conditions.faults["narrow"] = Fault(bandwidth=bandwidth)
     cluster.run_for(120.0)
-    assert (failures(cluster) == 0) is suffices
+    assert (not failures(cluster)) is suffices
 
 
 def test_members_with_different_labels_ignore_each_other() -> None:
@@ -125,7 +111,7 @@ def join(cluster: SimCluster, wait: float) -> tuple[float, str | None]:
     ids=["delayed", "corrupted"],
 )
 def test_a_refused_connection_crosses_the_same_link(fault: Fault, after: float, error: str) -> None:
-    cluster = pool()
+    cluster = settled()
     cluster.conditions.faults["bad"] = fault
     cluster.crash("n1")
     took, reason = join(cluster, 8.0)
@@ -135,7 +121,7 @@ def test_a_refused_connection_crosses_the_same_link(fault: Fault, after: float, 
 
 @pytest.mark.parametrize(("dark", "error"), [(False, "connection reset by peer"), (True, "i/o timeout")])
 def test_a_stream_ends_with_the_process_and_times_out_if_the_host_is_down(dark: bool, error: str) -> None:
-    cluster = pool(2)
+    cluster = settled(2)
     cluster.conditions.slow["n1"] = 5.0  # it has received the request, and would answer later
     cluster.queue.after(1.0, lambda: cluster.crash("n1", dark=dark))
     took, reason = join(cluster, 30.0)
@@ -145,7 +131,7 @@ def test_a_stream_ends_with_the_process_and_times_out_if_the_host_is_down(dark: 
 
 @pytest.mark.parametrize(("seconds", "joins"), [(3.0, True), (30.0, False)])
 def test_a_stream_survives_a_short_partition(seconds: float, joins: bool) -> None:
-    cluster = pool(2)
+    cluster = settled(2)
     cluster.conditions.partition(["n0"], ["n1"])
     cluster.queue.after(seconds, cluster.conditions.heal)
     assert (join(cluster, seconds + 5.0)[1] is None) is joins
@@ -156,7 +142,7 @@ def test_a_stream_survives_a_short_partition(seconds: float, joins: bool) -> Non
 
 def played(cluster: ClusterSpec, *operations: str, after: float = 0.0, settle: float = 0.0) -> Simulation:
     """A run with these operations, `after` seconds apart."""
-    steps = tuple(Step(do=(Operation(each),), after=after) for each in operations)
+    steps = tuple(do(operation, after=after) for operation in operations)
     lab = Simulation(Scenario(name="test", cluster=cluster, steps=steps, settle=settle))
     lab.play()
     return lab
@@ -184,4 +170,4 @@ def test_a_flood_reaches_the_members_that_its_packets_reach(
     cluster: ClusterSpec, operations: tuple[str, ...], arrives: bool
 ) -> None:
     seen = played(cluster, *operations, settle=10.0).history.of(Seen)
-    assert any(each.subject.startswith("ghost") for each in seen) is arrives
+    assert any(record.subject.startswith("ghost") for record in seen) is arrives

@@ -43,7 +43,9 @@ def test_every_scenario_has_its_name_a_story_and_a_source_and_can_be_written() -
 def test_the_scenarios_are_part_of_the_package() -> None:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())
     patterns = project["tool"]["setuptools"]["package-data"]["moot"]
-    assert set(library.names()) <= {path.stem for each in patterns for path in (ROOT / "src" / "moot").glob(each)}
+    assert set(library.names()) <= {
+        path.stem for pattern in patterns for path in (ROOT / "src" / "moot").glob(pattern)
+    }
 
 
 def test_the_page_about_scenarios_names_all_checkers_and_keys() -> None:

@@ -1,4 +1,4 @@
-"""A bug that is planted in the engine violates a scenario of the library, by the checkers that ask about it.
+"""A bug that is planted in the engine violates a scenario of the library, in the checkers that cover it.
 
 Without a bug none of them is violated: `test_library` plays the same scenarios with the same seeds.
 """
@@ -59,10 +59,10 @@ def suspicion_never_ends(patch: pytest.MonkeyPatch) -> None:
 def any_alive_claim_accepted(patch: pytest.MonkeyPatch) -> None:
     decide = member_state.decide_alive
 
-    def decide_alive(held: Member | None, heard: Member, me: str, reclaimable: bool) -> Decision:
-        if held is not None and held.name != me and held.status is Status.DEAD:
+    def decide_alive(known: Member | None, received: Member, me: str, reclaimable: bool) -> Decision:
+        if known is not None and known.name != me and known.status is Status.DEAD:
             return Decision.APPLY
-        return decide(held, heard, me, reclaimable)
+        return decide(known, received, me, reclaimable)
 
     patch.setattr(member_state, "decide_alive", decide_alive)
 

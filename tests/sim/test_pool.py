@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 from functools import partial
+from statistics import median
 
 import pytest
 
@@ -11,31 +12,17 @@ from moot.gossip.serf.events import MemberChange, MemberEvent, UserEventReceived
 from moot.gossip.serf.lamport import LEAP
 from moot.gossip.serf.messages import JoinIntent
 from moot.gossip.sim import SimCluster
-from moot.gossip.swim.events import MemberGone, MemberSuspected, Paused
+from moot.gossip.swim.events import CrashProven, MemberGone, MemberSuspected, Paused, ProbeFailed
 from moot.gossip.swim.member_state import suspicion_timeout
 from moot.gossip.swim.messages import User
 from moot.gossip.wire.serf_codec import encode_serf
-
-
-def settled(n: int, seed: int = 1, swim: SwimConfig = LAN) -> SimCluster:
-    """A pool in which all members know each other and nothing is left to gossip."""
-    cluster = SimCluster(n, seed=seed, swim=swim)
-    cluster.boot_converged()
-    cluster.run_for(10.0)
-    return cluster
-
-
-def failures(cluster: SimCluster) -> set[str]:
-    """The members that any other one has seen as failed."""
-    events = cluster.events_of(MemberEvent)
-    return {event.member.name for _, _, event in events if event.change is MemberChange.FAILED}
-
+from tests.sim.support import failures, joined, settled
 
 # joins and gossip
 
 
 @pytest.mark.parametrize(("n", "spread", "seed"), [(100, 1.0, 1), (60, 0.2, 1), (99, 0.2, 3)])
-def test_members_that_join_at_once_find_each_other_before_the_first_periodic_push_pull(
+def test_members_that_join_together_find_each_other_before_the_first_periodic_push_pull(
     n: int, spread: float, seed: int
 ) -> None:
     cluster = SimCluster(n, seed=seed)
@@ -43,7 +30,7 @@ def test_members_that_join_at_once_find_each_other_before_the_first_periodic_pus
     cluster.run_until(cluster.converged, 5)
 
 
-def test_without_loss_each_message_reaches_all_members_at_once() -> None:
+def test_without_loss_each_message_reaches_all_members_promptly() -> None:
     cluster = settled(100)
     cluster.serf("n17").user_events.send(cluster.now, "hello")
     cluster.run_for(0.1)
@@ -56,18 +43,14 @@ def test_without_loss_each_message_reaches_all_members_at_once() -> None:
 
 
 def test_swim_runs_without_the_layer_above() -> None:
-    cluster = SimCluster(30, seed=1, serf=None)
-    cluster.boot_cold()
-    cluster.run_until(cluster.converged, 10)
+    cluster = joined(30, serf=None)
     cluster.crash("n07")
     cluster.run_until(lambda: cluster.all_see({"n07": "dead"}), 60)
 
 
 @pytest.mark.parametrize("seed", range(3))
 def test_members_join_and_leave_a_pool_whose_lamport_clocks_were_advanced_by_an_attacker(seed: int) -> None:
-    cluster = SimCluster(6, seed=seed)
-    cluster.boot_cold()
-    cluster.run_until(cluster.converged, 60.0)
+    cluster = joined(6, seed)
     cluster.crash("n5")
     for host in cluster.hosts.values():
         for leap in (1, 2):
@@ -135,7 +118,7 @@ def test_a_member_that_left_and_returned_through_a_lossy_network_is_alive(n: int
 
 
 @pytest.mark.parametrize(("seconds", "failed"), [(3, set()), (60, {"n03"})])
-def test_a_paused_member_suspects_no_others_and_returns_at_once(seconds: float, failed: set[str]) -> None:
+def test_a_paused_member_suspects_no_others_and_returns_within_seconds(seconds: float, failed: set[str]) -> None:
     cluster = settled(20)
     cluster.pause("n03")
     cluster.run_for(seconds)
@@ -146,7 +129,7 @@ def test_a_paused_member_suspects_no_others_and_returns_at_once(seconds: float, 
 
 
 def pause(cluster: SimCluster, names: set[str]) -> None:
-    """Stop members. Their sockets are full at once, so that they receive nothing of what is sent meanwhile."""
+    """Stop members. Their socket buffers are full, so that they lose all packets until they continue."""
     cluster.conditions.faults["full"] = Fault(to=frozenset(names), transport="packet", loss=1.0)
     for name in names:
         cluster.pause(name)
@@ -194,7 +177,7 @@ def test_members_that_pause_again_and_again_suspect_no_others(
 # the simulator's own commands
 
 
-def test_waiting_ends_with_an_error_that_names_the_seed_or_at_once() -> None:
+def test_a_wait_ends_with_its_command_or_times_out_with_the_seed() -> None:
     cluster = SimCluster(1, seed=77)
     cluster.boot_cold()
     cluster.run_for(1.0)
@@ -202,3 +185,83 @@ def test_waiting_ends_with_an_error_that_names_the_seed_or_at_once() -> None:
     assert cluster.now < 2.0
     with pytest.raises(TimeoutError, match="seed 77"):
         cluster.run_until(lambda: False, 1)
+
+
+# crashes that a host reports with "port unreachable"
+
+
+def detection(cluster: SimCluster, name: str, *, dark: bool = False) -> tuple[float, float]:
+    """Kill a member; seconds until the first and until all others see it as failed."""
+    began = cluster.now
+    cluster.crash(name, dark=dark)
+    cluster.run_until(lambda: cluster.all_see({name: "failed"}), 90.0)
+    times = [at - began for at, _, event in cluster.events_of(MemberEvent) if event.change is MemberChange.FAILED]
+    return min(times), max(times)
+
+
+def refuse(cluster: SimCluster, name: str, victim: str) -> None:
+    """Report to a member that nothing listens at the address of another one."""
+    host = cluster.hosts[name]
+    for transport in ("packet", "stream"):
+        host.process(host.core.on_refused, cluster.addresses[victim], transport)
+
+
+def test_a_crash_is_known_everywhere_within_seconds_unless_the_host_is_down() -> None:
+    firsts, lasts = zip(*(detection(settled(100, seed), "n50") for seed in range(5)), strict=True)
+    assert median(firsts) < 1.9
+    assert median(lasts) < 2.4
+    cluster = settled(100)
+    assert detection(cluster, "n50", dark=True)[0] > 6.0
+    assert cluster.events_of(CrashProven) == []
+    assert cluster.events_of(MemberSuspected)
+    assert detection(settled(30, swim=replace(LAN, crash_evidence="off")), "n05")[0] > 4.0
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_a_member_that_restarts_quickly_has_not_failed(seed: int) -> None:
+    cluster = settled(30, seed)
+    for _ in range(20):
+        cluster.crash("n05")
+        cluster.run_for(0.15)
+        cluster.start("n05", ["n00"])
+        cluster.run_for(3.0)
+    assert [*cluster.events_of(CrashProven), *failures(cluster)] == []
+
+
+def test_forged_reports_about_a_running_member_only_cause_probes() -> None:
+    cluster = settled(5)
+    for _ in range(200):
+        for name in ("n0", "n1", "n2", "n4"):
+            refuse(cluster, name, "n3")
+        cluster.run_for(0.1)
+    assert [*cluster.events_of(MemberSuspected), *cluster.events_of(CrashProven)] == []
+    assert cluster.converged()
+
+
+def test_a_member_that_only_one_other_cannot_reach_has_not_failed() -> None:
+    """A firewall rejects what n0 sends to n3."""
+    cluster = settled(6)
+    n0, n3 = frozenset({"n0"}), frozenset({"n3"})
+    cluster.conditions.faults["firewall"] = Fault(source=n0, to=n3, both_ways=True, loss=1.0)
+    for _ in range(300):
+        refuse(cluster, "n0", "n3")
+        cluster.run_for(0.1)
+    assert [*cluster.events_of(CrashProven), *failures(cluster)] == []
+
+
+def test_only_members_that_can_reach_the_host_learn_of_a_crash() -> None:
+    cluster = settled(6)
+    cluster.conditions.partition(["n0", "n1", "n2"], ["n3", "n4", "n5"])
+    cluster.crash("n5")
+    cluster.run_for(3.0)
+    assert {name for _, name, _ in cluster.events_of(CrashProven)} <= {"n3", "n4"}
+
+
+def test_simultaneous_crashes_are_all_detected() -> None:
+    cluster = settled(60)
+    crashed = cluster.names[20:40]
+    for name in crashed:
+        cluster.crash(name)
+    cluster.run_until(lambda: cluster.all_see(dict.fromkeys(crashed, "failed")), 90.0)
+    assert failures(cluster) == set(crashed)
+    assert not {event.member.name for _, _, event in cluster.events_of(ProbeFailed)} & cluster.hosts.keys()

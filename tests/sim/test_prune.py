@@ -8,18 +8,12 @@ from moot.gossip.serf.members import SerfMember
 from moot.gossip.serf.membership import Membership
 from moot.gossip.serf.rejoin import PruneRecovery
 from moot.gossip.sim.cluster import SimCluster
-
-
-def pool(n: int, seed: int, swim: SwimConfig = LAN) -> SimCluster:
-    cluster = SimCluster(n, seed=seed, swim=swim)
-    cluster.boot_converged()
-    cluster.run_for(3.0)
-    return cluster
+from tests.sim.support import joined, settled
 
 
 def pruned(seed: int, swim: SwimConfig = LAN, *, missed_by: str = "") -> SimCluster:
     """A pool in which n5 failed and was pruned, while one member was cut off."""
-    cluster = pool(8, seed, swim)
+    cluster = settled(8, seed, swim)
     cluster.crash("n5", dark=True)
     cluster.run_until(lambda: cluster.all_see({"n5": "failed"}), 120.0)
     if missed_by:
@@ -67,7 +61,7 @@ def test_a_pruned_member_that_restarts_is_alive_everywhere_soon(after: float, jo
 
 
 def test_a_running_member_that_was_pruned_while_it_was_cut_off_returns() -> None:
-    cluster = pool(8, 1, LOCAL)
+    cluster = settled(8, 1, LOCAL)
     cluster.conditions.partition(["n7"])
     others = [name for name in cluster.hosts if name != "n7"]
     cluster.run_until(lambda: all(cluster.view(name).get("n7") == "failed" for name in others), 120.0)
@@ -79,7 +73,7 @@ def test_a_running_member_that_was_pruned_while_it_was_cut_off_returns() -> None
 
 
 def behave_like_serf(patch: pytest.MonkeyPatch, *, but: str) -> None:
-    """All members but one prune at once, remember no prunes, and do not list a running member again."""
+    """All members but one prune immediately, remember no prunes, and do not list a running member again."""
     remove, prune = Membership._remove_pruned, Membership._prune
 
     def remove_and_forget(self: Membership, now: float, member: SerfMember) -> None:
@@ -87,11 +81,11 @@ def behave_like_serf(patch: pytest.MonkeyPatch, *, but: str) -> None:
         if self._name != but:
             self.pruned.pop(member.name, None)
 
-    def prune_at_once(self: Membership, now: float, member: SerfMember) -> None:
+    def prune_immediately(self: Membership, now: float, member: SerfMember) -> None:
         (prune if self._name == but else remove_and_forget)(self, now, member)
 
     patch.setattr(Membership, "_remove_pruned", remove_and_forget)
-    patch.setattr(Membership, "_prune", prune_at_once)
+    patch.setattr(Membership, "_prune", prune_immediately)
     patch.setattr(Membership, "_relist", lambda self, name, ltime: False)
 
 
@@ -102,7 +96,7 @@ def test_a_running_member_that_agents_like_serf_have_pruned_makes_them_list_it_a
     behave_like_serf(monkeypatch, but="n3")
     if not recovers:
         monkeypatch.setattr(PruneRecovery, "check", lambda self, now, peer, reply: None)
-    cluster = pool(5, 1)
+    cluster = settled(5, 1)
     cluster.force_leave("n0", "n3", prune=True)
     cluster.run_for(7.0)
     assert not any("n3" in cluster.view(name) for name in cluster.hosts if name != "n3")
@@ -115,9 +109,7 @@ def test_a_running_member_that_agents_like_serf_have_pruned_makes_them_list_it_a
 
 
 def test_without_a_prune_no_member_announces_itself_again() -> None:
-    cluster = SimCluster(30, seed=1, swim=LOCAL)
-    cluster.boot_cold()
-    cluster.run_until(cluster.converged, 60.0)
+    cluster = joined(30, swim=LOCAL)
     cluster.conditions.partition(cluster.names[:10])
     cluster.run_for(100.0)
     cluster.conditions.heal()

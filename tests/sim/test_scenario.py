@@ -1,4 +1,4 @@
-"""Scenarios and histories: as files, with errors that name the line; and what a run of them does."""
+"""Scenarios and histories: their files, errors with line numbers, and simulated runs."""
 
 from pathlib import Path
 
@@ -6,17 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from moot.agent.history import (
-    Command,
-    FaultBegan,
-    FaultEnded,
-    History,
-    Life,
-    Record,
-    Waited,
-    line_of,
-    record_of,
-)
+from moot.agent.history import Command, FaultBegan, FaultEnded, History, Life, Record, Waited, line_of, record_of
 from moot.agent.history import load as load_history
 from moot.agent.lab.draws import DRAWS, draw
 from moot.agent.lab.player import Player
@@ -26,6 +16,7 @@ from moot.agent.scenario import Chance, ClusterSpec, Expect, Goal, Scenario, Ste
 from moot.gossip.errors import ConfigError
 from moot.gossip.faults.latency import Matrix
 from moot.gossip.faults.operations import Operation
+from tests.sim.support import do, scenario_of
 from tests.sim.test_checkers import records
 
 FIXTURES = Path(__file__).parents[1] / "fixtures"
@@ -153,8 +144,7 @@ def test_a_history_is_read_as_it_was_written(found: list[Record]) -> None:
     history = History(["a", "b"], "x", 7, "processes", 1_700_000_000.5)
     for record in found:
         history.add(record_of(line_of(record)))
-    back = load_history(history.dump())
-    assert back == history
+    assert load_history(history.dump()) == history
 
 
 def test_a_history_of_real_agents_is_written_as_it_was_read() -> None:
@@ -196,16 +186,8 @@ def test_a_seed_always_draws_the_same_faults() -> None:
 # running them
 
 
-def scenario_of(*steps: Step | Wait | Chance, size: int = 4, **more: object) -> Scenario:
-    return Scenario(name="test", cluster=ClusterSpec(size=size), steps=steps, **more)  # type: ignore[arg-type]  # any of its fields
-
-
-def do(*words: str, after: float = 1.0, lasts: float | None = None) -> Step:
-    return Step(do=tuple(map(Operation, words)), after=after, lasts=lasts)
-
-
 def course(*steps: Step | Wait | Chance) -> list[str]:
-    """The lives, faults and commands of a run, in words."""
+    """The lives, faults and commands of a run, as text."""
     lines = []
     for record in run(scenario_of(*steps, settle=15.0), 1).history.records:
         match record:
@@ -281,8 +263,7 @@ def test_a_wait_that_times_out_is_a_violation_without_an_expectation() -> None:
 
 def test_a_pool_that_was_never_ready_is_a_violation() -> None:
     latency = Matrix(("1-2", "3-4"), ((0.001, 60.0), (60.0, 0.001)))
-    cluster = ClusterSpec(size=4, latency=latency)
-    result = run(Scenario(name="far", cluster=cluster, expects=(Expect(check="accuracy", bounds={}),)), 1)
+    result = run(scenario_of(latency=latency, expects=(Expect(check="accuracy", bounds={}),)), 1)
     assert [expect.check for expect, _ in result.verdicts] == ["accuracy", "reached"]
     assert not result.as_expected
 
@@ -295,7 +276,7 @@ def test_a_pool_that_was_never_ready_is_a_violation() -> None:
         ([do("kill 2-3", lasts=5.0), do("start 3")], {"moot-2": "killed started", "moot-3": "killed started"}),
     ],
 )
-def test_only_what_an_operation_has_done_is_undone(steps: list[Step], expected: dict[str, str]) -> None:
+def test_only_the_effects_of_an_operation_are_undone(steps: list[Step], expected: dict[str, str]) -> None:
     history = run(scenario_of(*steps, settle=20.0), 1).history
     assert {name: " ".join(lives(history, name)[1:]) for name in expected} == expected
 
@@ -318,10 +299,8 @@ def test_expectations_of_the_other_driver_are_not_checked() -> None:
     assert [expect.check for expect, _ in result.verdicts] == ["accuracy"]
     assert result.outcome is Outcome.HOLDS
     result.history.source = "processes"
-    assert [verdict.outcome for _, verdict in judge(result.scenario, result.history)] == [
-        Outcome.UNKNOWN,
-        Outcome.HOLDS,
-    ]
+    verdicts = judge(result.scenario, result.history)
+    assert [verdict.outcome for _, verdict in verdicts] == [Outcome.UNKNOWN, Outcome.HOLDS]
 
 
 def test_random_faults_end_with_their_time() -> None:
@@ -378,18 +357,13 @@ def test_a_recorded_run_has_the_same_verdicts_when_it_is_read_again() -> None:
 
 def test_a_member_that_restarts_retries_its_own_join() -> None:
     """Each life numbers its tickets anew, so the end of the first join is not that of the second one."""
-    steps = (
-        Step(do=(Operation("delay 2s tcp"),), after=0.1),
-        Step(do=(Operation("move 2"),), after=0.1),
-        Step(do=(Operation("clear"),), after=0.1),
-        Wait(until=Goal("agreed"), after=1.0, within=60.0),
-    )
-    found = run(Scenario(name="moved", cluster=ClusterSpec(size=2), steps=steps), 0)
+    steps = [do(operation, after=0.1) for operation in ("delay 2s tcp", "move 2", "clear")]
+    found = run(scenario_of(*steps, Wait(until=Goal("agreed"), after=1.0), size=2), 0)
     assert [wait.reached for wait in found.history.of(Waited)] == [True, True]
 
 
 def test_an_agent_that_leaves_does_not_retry_its_join() -> None:
-    lab = Simulation(Scenario(name="leaving", cluster=ClusterSpec(size=3)), 1)
+    lab = Simulation(scenario_of(size=3), 1)
     lab.boot()
     lab.pass_time(10.0)
     lab.do(Operation("leave 2"))

@@ -14,15 +14,16 @@ from moot.agent.scenario import Chance, ClusterSpec, Expect, Goal, Scenario, Ste
 from moot.gossip.faults.operations import Operation
 from moot.gossip.faults.selectors import numbered, select
 from moot.gossip.serf.membership import Membership
+from tests.sim.support import do, scenario_of
 
 NAMES = ClusterSpec(size=5).names
 
 
-def steps(*words: str) -> tuple[Step, ...]:
-    return tuple(Step(do=(Operation(text),), after=1.0) for text in words)
+def steps(*operations: str) -> tuple[Step, ...]:
+    return tuple(map(do, operations))
 
 
-def words(scenario: Scenario) -> list[str]:
+def operations_of(scenario: Scenario) -> list[str]:
     return [str(operation) for step in scenario.steps if isinstance(step, Step) for operation in step.do]
 
 
@@ -34,28 +35,30 @@ def smallest(trial: Trial, fails: Callable[[Trial], bool]) -> Scenario:
 
 def test_only_the_operations_that_are_needed_remain() -> None:
     def fails(trial: Trial) -> bool:
-        return {"loss 10%", "heal"} <= set(words(trial.scenario)) and trial.scenario.cluster.size >= 2
+        return {"loss 10%", "heal"} <= set(operations_of(trial.scenario)) and trial.scenario.cluster.size >= 2
 
     many = steps("kill 3", "loss 10%", "stop 2", "partition 1,2 3-5", "cont 2", "slow 1 300ms", "heal", "clear")
     found = smallest(Trial(Scenario(name="many", settle=20.0, steps=many), 7), fails)
-    assert words(found) == ["loss 10%", "heal"]
+    assert operations_of(found) == ["loss 10%", "heal"]
     assert (found.cluster.size, found.settle) == (2, 0.0)
     assert [step.after for step in found.steps] == [0.0, 0.0]
 
 
 def test_operations_lose_the_members_that_are_not_needed() -> None:
     def fails(trial: Trial) -> bool:
-        groups = [group for each in words(trial.scenario) for group in Operation(each).parts["GROUPS"].split()]
+        groups = [
+            group for text in operations_of(trial.scenario) for group in Operation(text).parts["GROUPS"].split()
+        ]
         return trial.scenario.cluster.size == 5 and any("moot-2" in select(group, NAMES) for group in groups)
 
     found = smallest(Trial(Scenario(name="groups", steps=steps("partition 1-3 4-5")), 1), fails)
-    assert words(found) == ["partition 2"]
+    assert operations_of(found) == ["partition 2"]
 
 
 def test_settings_that_need_each_other_are_removed_together() -> None:
     cluster = ClusterSpec(size=1, settings={"probe_timeout": 0.05, "probe_interval": 0.1})
     scenario = Scenario(name="tight", cluster=cluster)
-    assert [each.cluster.settings for each in plainer_cluster(scenario)] == [{"probe_timeout": 0.05}]
+    assert [variant.cluster.settings for variant in plainer_cluster(scenario)] == [{"probe_timeout": 0.05}]
     assert smallest(Trial(scenario, 1), lambda trial: True).cluster.settings is None
 
 
@@ -82,11 +85,7 @@ def test_selectors_follow_members_that_are_renumbered(selector: str, renumbered:
 
 
 def test_clones_are_renumbered_with_their_members() -> None:
-    clones = Scenario(
-        name="clones",
-        steps=(Step(do=(Operation("clone 3 via 1"), Operation("kill moot-3~2"))),),
-        expects=(Expect(check="commands", bounds={}),),
-    )
+    clones = scenario_of(do("clone 3 via 1", "kill moot-3~2"), expects=(Expect(check="commands", bounds={}),))
     for seed in range(4):
         assert findings(varied(clones, seed), seed) == ()
 
@@ -98,7 +97,7 @@ def test_operations_on_removed_members_are_removed() -> None:
     scenario = Scenario(name="less", steps=(*acts, Wait(until=Goal("2 failed")), Wait(until=Goal("agreed"))))
     fewer = renamed(scenario, {1: 1, 3: 2})
     assert fewer is not None
-    assert words(fewer) == ["cut 1<>2 tcp", "prune 2", "start 2", "event deploy by 1"]
+    assert operations_of(fewer) == ["cut 1<>2 tcp", "prune 2", "start 2", "event deploy by 1"]
     assert [str(step.until) for step in fewer.steps if isinstance(step, Wait)] == ["agreed"]
     assert renamed(scenario, {}) is None
 
@@ -107,7 +106,7 @@ def test_a_drawn_scenario_can_be_written_and_gives_the_same_run() -> None:
     many = Scenario(name="many", cluster=ClusterSpec(size=2000), steps=(Chance(faults=("partition",), lasts=20.0),))
     assert load(dump(drawn(many, 1))).steps == drawn(many, 1).steps
     expects = (Expect(check="commands", bounds={}),)
-    # a member that is down cannot be killed again, which is no finding
+    # a member that is down cannot be killed again, which is not a finding
     chance = Chance(faults=("kill",), lasts=20.0, after=1.0)
     scenario = Scenario(name="dead", steps=(*steps("kill 1-4"), chance), expects=expects)
     written = load(dump(drawn(scenario, 1)))
@@ -119,14 +118,12 @@ def test_a_seed_always_gives_the_same_variation() -> None:
     scenario = library.scenario("zombie-after-prune")
     found = [varied(scenario, seed, ("loss", "kill")) for seed in (1, 1, 2)]
     assert found[0] == found[1] != found[2]
-    for each in found:
-        assert load(dump(each)) == each
+    for variant in found:
+        assert load(dump(variant)) == variant
 
 
-def test_a_verdict_that_may_be_any_is_no_finding() -> None:
-    scenario = Scenario(
-        name="any", steps=steps("kill 9"), expects=(Expect(check="commands", bounds={}, verdict="any"),)
-    )
+def test_a_verdict_that_may_be_any_is_not_a_finding() -> None:
+    scenario = scenario_of(do("kill 9"), expects=(Expect(check="commands", bounds={}, verdict="any"),))
     assert findings(scenario, 1) == ()
 
 
@@ -143,4 +140,4 @@ def test_a_planted_bug_is_shrunk_to_a_run_that_still_shows_it(monkeypatch: pytes
     found = smallest(Trial(replace(scenario, expects=(before.expect,)), 1), fails)
     assert load(dump(found)) == found
     assert found.cluster.size < scenario.cluster.size
-    assert {text.split()[0] for text in words(found)} == {"partition", "heal"}
+    assert {text.split()[0] for text in operations_of(found)} == {"partition", "heal"}

@@ -60,7 +60,7 @@ def test_encryption_does_not_change_the_history() -> None:
 
 
 @given(st.lists(st.floats(min_value=0.0, max_value=1000.0), max_size=50))
-def test_calls_are_made_in_the_order_of_time_and_never_early(times: list[float]) -> None:
+def test_calls_run_in_the_order_of_time_and_never_early(times: list[float]) -> None:
     queue = EventQueue()
     seen: list[tuple[float, float]] = []
     for when in times:
@@ -71,7 +71,7 @@ def test_calls_are_made_in_the_order_of_time_and_never_early(times: list[float])
     assert [now for now, _ in seen] == sorted(now for now, _ in seen)
 
 
-def test_calls_at_the_same_time_are_made_in_the_order_of_insertion() -> None:
+def test_calls_at_the_same_time_run_in_the_order_of_insertion() -> None:
     queue = EventQueue()
     seen: list[str] = []
     queue.at(0.5, lambda: queue.after(0.0, seen.append, "third"))
@@ -115,7 +115,7 @@ def traced(*, wire: bool = False) -> list[Sent]:
     return sent
 
 
-def test_the_trace_has_each_message_and_what_became_of_it() -> None:
+def test_the_trace_has_each_message_and_its_fate() -> None:
     trace = traced()
     assert {"", "lost", "refused", "host down"} <= {sent.fate for sent in trace}
     assert all(bool(sent.delays) == (sent.fate == "") for sent in trace)
@@ -124,7 +124,7 @@ def test_the_trace_has_each_message_and_what_became_of_it() -> None:
     assert [str(sent) for sent in trace] == [str(sent) for sent in traced(wire=True)]
 
 
-def test_messages_in_words() -> None:
+def test_messages_are_described_by_kind_and_fields() -> None:
     relay = IndirectPing(4, Address(b"\x0a\0\0\1", 7946), "b", True)
     assert words(Ping(3, "b")) == "Ping 3 b"
     assert words(Ack(3, b"coordinate")) == "Ack 3"

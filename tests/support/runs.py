@@ -25,7 +25,7 @@ def saw(at: float, observer: str, subject: str, status: str, before: str = "aliv
 
 
 def fault(began: float, ended: float, words: str) -> list[Record]:
-    """Something is wrong for some time."""
+    """A fault begins and ends."""
     return [FaultBegan(began, words), FaultEnded(ended, words)]
 
 
@@ -40,7 +40,7 @@ def prune(at: float, name: str) -> Record:
 
 
 def history(*parts: Record | Iterable[Record], end: float = 100.0, names: Sequence[str] = NAMES) -> History:
-    """A run of a pool in which this happened besides, in the order of time."""
+    """A run of a pool with these additional records, in the order of time."""
     records = pool(names)
     for part in parts:
         records += part if isinstance(part, Iterable) else [part]
@@ -49,10 +49,10 @@ def history(*parts: Record | Iterable[Record], end: float = 100.0, names: Sequen
 
 
 def outcome(run: History, checker: str, **bounds: Bound) -> Outcome:
-    """What a checker says in a word."""
+    """The outcome of a checker."""
     return verdict(run, checker, **bounds).outcome
 
 
 def verdict(run: History, checker: str, **bounds: Bound) -> Verdict:
-    """What a checker says."""
+    """The verdict of a checker."""
     return CHECKERS[checker](Timeline(run), **bounds)

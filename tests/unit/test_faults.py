@@ -1,6 +1,7 @@
 """Conditions: whether, when and how often a message arrives, and clocks that are wrong."""
 
 import copy
+from itertools import permutations
 from random import Random
 from typing import Any
 
@@ -13,15 +14,15 @@ from moot.gossip.faults.conditions import LINKS_MAX, TRUE_CLOCK, Arrival, Clock,
 RNG = Random(1)
 
 
-def one(**fault: Any) -> Conditions:
+def with_fault(**fault: Any) -> Conditions:
     """Conditions with a single fault."""
-    return Conditions(faults={"it": Fault(**fault)})
+    return Conditions(faults={"fault": Fault(**fault)})
 
 
-def test_messages_arrive_once_and_at_once_without_a_fault_that_affects_them() -> None:
+def test_messages_arrive_once_and_on_time_without_a_fault_that_affects_them() -> None:
     assert Conditions().packet("a", "b", RNG) == (Arrival(0.0),)
     assert Conditions().stream("a", "b", RNG) == Arrival(0.0)
-    conditions = one(source=frozenset("a"), to=frozenset("b"), transport="packet", delay=0.1, jitter=0.05)
+    conditions = with_fault(source=frozenset("a"), to=frozenset("b"), transport="packet", delay=0.1, jitter=0.05)
     (arrival,) = conditions.packet("a", "b", RNG)
     assert 0.1 <= arrival.delay <= 0.15
     assert conditions.packet("a", "c", RNG) == conditions.packet("b", "a", RNG) == (Arrival(0.0),)
@@ -29,7 +30,7 @@ def test_messages_arrive_once_and_at_once_without_a_fault_that_affects_them() ->
 
 
 def test_a_fault_of_both_directions_affects_each_message_once() -> None:
-    conditions = one(source=frozenset("ab"), to=frozenset("bc"), both_ways=True, delay=1.0)
+    conditions = with_fault(source=frozenset("ab"), to=frozenset("bc"), both_ways=True, delay=1.0)
     assert conditions.packet("b", "a", RNG) == conditions.packet("a", "b", RNG) == (Arrival(1.0),)
     assert conditions.packet("a", "d", RNG) == (Arrival(0.0),)
 
@@ -37,7 +38,7 @@ def test_a_fault_of_both_directions_affects_each_message_once() -> None:
 def test_a_partition_divides_the_named_groups_and_all_others() -> None:
     conditions = Conditions()
     conditions.partition({"a", "b"}, {"c"})
-    pairs = {(one, two) for one in "abcde" for two in "abcde" if one != two and conditions.packet(one, two, RNG)}
+    pairs = {pair for pair in permutations("abcde", 2) if conditions.packet(*pair, RNG)}
     assert pairs == {("a", "b"), ("b", "a"), ("d", "e"), ("e", "d")}
     assert conditions.stream("a", "c", RNG) is None
 
@@ -49,18 +50,18 @@ def test_faults_lose_their_share_of_packets(losses: list[float], least: float, m
     assert least <= sum(not conditions.packet("a", "b", rng) for _ in range(2000)) / 2000 <= most
 
 
-def test_a_stream_resends_what_is_lost_which_takes_time() -> None:
-    conditions, rng = one(loss=0.3), Random(3)
+def test_a_stream_resends_lost_data_which_takes_time() -> None:
+    conditions, rng = with_fault(loss=0.3), Random(3)
     crossings = [conditions.stream("a", "b", rng) for _ in range(200)]
     slow = [crossing.delay for crossing in crossings if crossing is not None and crossing.delay]
     assert None not in crossings
     assert 40 < len(slow) < 80
     assert min(slow) >= 0.2
-    assert one(loss=1.0).stream("a", "b", rng) is None
+    assert with_fault(loss=1.0).stream("a", "b", rng) is None
 
 
 def test_corrupt_and_duplicate_packets_arrive_and_corrupt_streams_are_reset() -> None:
-    conditions, rng = one(corrupt=0.3, duplicate=1.0), Random(5)
+    conditions, rng = with_fault(corrupt=0.3, duplicate=1.0), Random(5)
     copies = [copy for _ in range(1000) for copy in conditions.packet("a", "b", rng)]
     assert len(copies) == 2000
     assert 540 < sum(copy.spoiled for copy in copies) < 660
@@ -69,7 +70,7 @@ def test_corrupt_and_duplicate_packets_arrive_and_corrupt_streams_are_reset() ->
 
 
 def test_reordering_delays_some_packets_and_no_streams() -> None:
-    conditions, rng = one(reorder=0.25, reorder_delay=0.4), Random(5)
+    conditions, rng = with_fault(reorder=0.25, reorder_delay=0.4), Random(5)
     delays = [conditions.packet("a", "b", rng)[0].delay for _ in range(1000)]
     assert set(delays) == {0.0, 0.4}
     assert 200 < delays.count(0.4) < 300
@@ -77,7 +78,7 @@ def test_reordering_delays_some_packets_and_no_streams() -> None:
 
 
 def test_a_link_with_limited_bandwidth_delays_streams_and_loses_packets_that_would_wait_long() -> None:
-    conditions = one(bandwidth=1000.0)
+    conditions = with_fault(bandwidth=1000.0)
     assert conditions.needs_sizes
 
     def delay(source: str, to: str, now: float) -> float | None:
@@ -94,7 +95,7 @@ def test_a_link_with_limited_bandwidth_delays_streams_and_loses_packets_that_wou
 
 def test_heal_ends_the_faults_of_the_network_and_clear_also_those_of_members() -> None:
     members: dict[str, Any] = {"paused": {"a"}, "slow": {"a": 0.3}, "clocks": {"a": Clock(5.0)}, "disk_full": {"a"}}
-    conditions = Conditions(faults={"it": Fault(loss=1.0)}, **copy.deepcopy(members))
+    conditions = Conditions(faults={"fault": Fault(loss=1.0)}, **copy.deepcopy(members))
     conditions.partition({"a"})
     conditions.heal()
     assert conditions == Conditions(**members)
@@ -115,10 +116,10 @@ def test_a_skewed_clock_never_goes_back_and_its_timers_are_never_early(
     for wait, offset, drift, right in changes:
         now += wait
         state = TRUE_CLOCK if right else Clock(offset, drift)
-        shown = clock.read(now, state)
-        assert shown >= last
-        last = shown
-        due = shown + 1.0
+        reading = clock.read(now, state)
+        assert reading >= last
+        last = reading
+        due = reading + 1.0
         now += clock.until(now, state, due)
         last = clock.read(now, state)
         assert last >= due - 1e-6

@@ -1,4 +1,4 @@
-"""Operations, selectors and amounts: words to values and back, and what they do to Conditions."""
+"""Operations, selectors and amounts: parsing, formatting, and their effect on Conditions."""
 
 import pickle
 from random import Random
@@ -18,7 +18,7 @@ NAMES = [f"moot-{number}" for number in range(1, 13)]
 
 
 @pytest.mark.parametrize(
-    ("words", "parts"),
+    ("text", "parts"),
     [
         ("loss 0.1 udp", {"PERCENT": "0.1", "WAY": "", "udp|tcp": "udp"}),
         ("cut a→b tcp", {"WAY": "a→b", "udp|tcp": "tcp"}),
@@ -34,14 +34,14 @@ NAMES = [f"moot-{number}" for number in range(1, 13)]
         ("key install second", {"KEY": "install second", "BY": ""}),
     ],
 )
-def test_an_operation_has_the_parts_of_its_form(words: str, parts: dict[str, str]) -> None:
-    operation = Operation(words)
+def test_an_operation_has_the_parts_of_its_form(text: str, parts: dict[str, str]) -> None:
+    operation = Operation(text)
     assert operation.parts == parts
     assert operation.having() == operation == pickle.loads(pickle.dumps(operation))
 
 
 @pytest.mark.parametrize(
-    ("words", "fault"),
+    ("text", "fault"),
     [
         ("loss 10%", Fault(loss=0.1)),
         ("delay 50ms±20ms a>b", Fault(source=frozenset("a"), to=frozenset("b"), delay=0.03, jitter=0.04)),
@@ -55,12 +55,12 @@ def test_an_operation_has_the_parts_of_its_form(words: str, parts: dict[str, str
         ("cut all>1 tcp", Fault(to=frozenset("a"), transport="stream", loss=1.0)),
     ],
 )
-def test_operations_on_links_are_faults(words: str, fault: Fault) -> None:
-    assert list(afflicted(words).faults.values()) == [fault]
+def test_operations_on_links_are_faults(text: str, fault: Fault) -> None:
+    assert list(applied(text).faults.values()) == [fault]
 
 
 @pytest.mark.parametrize(
-    ("words", "hint"),
+    ("text", "hint"),
     [
         ("", "no operation"),
         ("explode 3", "no operation 'explode'"),
@@ -81,17 +81,17 @@ def test_operations_on_links_are_faults(words: str, fault: Fault) -> None:
         ("key list x", "key KEY"),
     ],
 )
-def test_wrong_words_are_refused_with_the_right_ones(words: str, hint: str) -> None:
+def test_an_invalid_operation_is_refused_with_a_hint(text: str, hint: str) -> None:
     with pytest.raises(ConfigError, match=hint):
-        Operation(words)
+        Operation(text)
 
 
 @given(
     st.text(alphabet="abx0123456789 ,<>-%±.+msKB/→!*[", max_size=40), st.sampled_from(["loss", "delay", "cut", ""])
 )
-def test_any_words_are_an_operation_or_a_config_error(words: str, verb: str) -> None:
+def test_any_text_is_an_operation_or_a_config_error(text: str, verb: str) -> None:
     try:
-        operation = Operation(f"{verb} {words}")
+        operation = Operation(f"{verb} {text}")
     except ConfigError:
         return
     assert operation.having() == operation
@@ -122,16 +122,16 @@ def test_selectors_name_members_in_their_order(selector: str, numbers: list[int]
 
 
 @pytest.mark.parametrize("selector", ["13", "0", "5-3", "nobody", "x*", "", "a b", "1,,2", "!"])
-def test_selectors_that_mean_nobody_are_refused(selector: str) -> None:
+def test_selectors_that_select_no_member_are_refused(selector: str) -> None:
     with pytest.raises(ConfigError):
         select(selector, NAMES)
 
 
-def afflicted(*words: str) -> Conditions:
+def applied(*text: str) -> Conditions:
     """The conditions after these operations on a, b, c and d."""
     conditions = Conditions()
-    for each in words:
-        assert apply(conditions, Operation(each), ["a", "b", "c", "d"])
+    for operation in text:
+        assert apply(conditions, Operation(operation), ["a", "b", "c", "d"])
     return conditions
 
 
@@ -149,30 +149,30 @@ def afflicted(*words: str) -> Conditions:
     ],
 )
 def test_a_fault_replaces_one_of_its_kind_and_way_until_it_is_healed(done: list[str], left: list[str]) -> None:
-    assert active(afflicted(*done)) == left
+    assert active(applied(*done)) == left
 
 
 def test_a_member_cannot_be_in_two_groups_of_a_partition() -> None:
-    conditions = afflicted("partition a,a b")
+    conditions = applied("partition a,a b")
     with pytest.raises(ConfigError, match="b is in two groups"):
         apply(conditions, Operation("partition 1,2 2-3"), ["a", "b", "c"])
     assert active(conditions) == ["partition a b"]
 
 
 def test_active_faults_are_listed_as_the_operations_that_cause_them() -> None:
-    said = [
+    operations = [
         *("partition a,b", "loss 10%", "delay 50ms±20ms a<>b", "duplicate 5% all>c udp", "cut d tcp"),
         *("reorder 10% 50ms a>all", "corrupt 1%", "bandwidth 64KB/s"),
         *("slow a 300ms", "clock b +5s drift -1%", "disk-full c"),
     ]
-    conditions = afflicted(*said)
-    assert active(conditions) == said
+    conditions = applied(*operations)
+    assert active(conditions) == operations
     assert msgspec.json.decode(msgspec.json.encode(conditions), type=Conditions) == conditions
-    assert afflicted(*said, "clear") == Conditions()
-    for words in said:
-        end = Operation(words).undoing
+    assert applied(*operations, "clear") == Conditions()
+    for text in operations:
+        end = Operation(text).undoing
         assert end is not None
-        assert active(afflicted(words, end)) == []
+        assert active(applied(text, end)) == []
 
 
 def test_operations_on_processes_do_not_change_conditions() -> None:
@@ -182,9 +182,9 @@ def test_operations_on_processes_do_not_change_conditions() -> None:
 
 
 def test_new_conditions_keep_the_queues_of_links_with_limited_bandwidth() -> None:
-    conditions = afflicted("bandwidth 1KB/s", "slow a 1s")
+    conditions = applied("bandwidth 1KB/s", "slow a 1s")
     rng = Random(1)
     assert conditions.packet("a", "b", rng, size=500, now=0.0) == (Arrival(0.5),)
-    conditions.become(afflicted("bandwidth 1KB/s"))
+    conditions.become(applied("bandwidth 1KB/s"))
     assert conditions.slow == {}
     assert conditions.packet("a", "b", rng, size=500, now=0.0) == (Arrival(1.0),)

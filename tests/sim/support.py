@@ -1,0 +1,41 @@
+"""Simulated pools and small scenarios."""
+
+from typing import Any
+
+from moot.agent.scenario import AnyStep, ClusterSpec, Expect, Scenario, Step
+from moot.gossip.config import LAN, SwimConfig
+from moot.gossip.faults.operations import Operation
+from moot.gossip.serf.events import MemberChange, MemberEvent
+from moot.gossip.sim import SimCluster
+
+
+def settled(n: int = 5, seed: int = 1, swim: SwimConfig = LAN) -> SimCluster:
+    """A pool in which all members know each other and nothing is left to gossip."""
+    cluster = SimCluster(n, seed=seed, swim=swim)
+    cluster.boot_converged()
+    cluster.run_for(10.0)
+    return cluster
+
+
+def joined(n: int, seed: int = 1, **options: Any) -> SimCluster:
+    """A pool whose members have just joined each other."""
+    cluster = SimCluster(n, seed=seed, **options)
+    cluster.boot_cold()
+    cluster.run_until(cluster.converged, 10.0)
+    return cluster
+
+
+def failures(cluster: SimCluster) -> set[str]:
+    """The members that any other one has seen as failed."""
+    events = cluster.events_of(MemberEvent)
+    return {event.member.name for _, _, event in events if event.change is MemberChange.FAILED}
+
+
+def do(*operations: str, after: float = 1.0, lasts: float | None = None) -> Step:
+    return Step(do=tuple(map(Operation, operations)), after=after, lasts=lasts)
+
+
+def scenario_of(*steps: AnyStep, settle: float = 0.0, expects: tuple[Expect, ...] = (), **cluster: Any) -> Scenario:
+    """A scenario with four members, unless `cluster` has another size."""
+    cluster.setdefault("size", 4)
+    return Scenario(name="test", cluster=ClusterSpec(**cluster), steps=steps, settle=settle, expects=expects)
