@@ -195,7 +195,7 @@ class Wait(_AnyStep, frozen=True, kw_only=True, tag=True):
     within: Seconds = 60.0
 
 
-class Chance(_AnyStep, frozen=True, kw_only=True, tag=True):
+class RandomFaults(_AnyStep, frozen=True, kw_only=True, tag=True):
     """Cause one of `faults` at random `every` few seconds, on one of `members`. The next one ends it.
 
     The same `seed` draws the same faults; it defaults to the seed of the run.
@@ -215,7 +215,7 @@ class Chance(_AnyStep, frozen=True, kw_only=True, tag=True):
             raise ConfigError("every: must be above zero")
 
 
-AnyStep: TypeAlias = Step | Wait | Chance
+AnyStep: TypeAlias = Step | Wait | RandomFaults
 
 
 class Expect(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -367,7 +367,7 @@ def _cluster(file: _File) -> ClusterSpec:
 
 
 def _step(file: _File, table: dict[str, Any], number: int) -> AnyStep:
-    kinds: dict[str, type[AnyStep]] = {"do": Step, "until": Wait, "random": Chance}
+    kinds: dict[str, type[AnyStep]] = {"do": Step, "until": Wait, "random": RandomFaults}
     for key, kind in kinds.items():
         if key in table:
             return file.read(kind, table, "step", number)

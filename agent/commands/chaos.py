@@ -123,11 +123,11 @@ def random_faults(seed: int, lasts: float, every: float, faults: str, members: s
     from moot.agent.history import History  # these load the lab
     from moot.agent.lab.player import Player
     from moot.agent.lab.processes import ProcessDriver
-    from moot.agent.scenario import Chance, Scenario
+    from moot.agent.scenario import RandomFaults, Scenario
 
     kinds = tuple(kind.strip() for kind in faults.split(",") if kind.strip())
     with usage_errors():
-        chance = Chance(faults=kinds, lasts=lasts, every=every, members=members)
+        chance = RandomFaults(faults=kinds, lasts=lasts, every=every, members=members)
     cluster, began = find(name), time.monotonic()
     dead = _dead(cluster)
 

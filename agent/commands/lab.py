@@ -29,7 +29,7 @@ from moot.agent.commands.lab_search import (
 )
 from moot.agent.history import FaultBegan, FaultEnded, Life, Record, Refuted, Seen, Waited
 from moot.agent.lab import library
-from moot.agent.lab.processes import Ran, Task, run_on_agents, simulate
+from moot.agent.lab.processes import Task, TaskResult, run_on_agents, simulate
 from moot.agent.lab.simulation import Result, Simulation
 from moot.agent.lab.verdicts import Outcome
 from moot.agent.page.report import write_report
@@ -148,7 +148,7 @@ def _adapt(scenario: Scenario, serf: int | None, *, quick: bool) -> Scenario:
     return replace(scenario, cluster=cluster, expects=expects)
 
 
-def _show(ran: Ran) -> None:
+def _show(ran: TaskResult) -> None:
     if ran.result is None:
         label, outcome = ("crash", Outcome.VIOLATED) if ran.crashed else ("could not be run", Outcome.UNKNOWN)
         _show_line(label, outcome, f"{ran.task}: {ran.error.splitlines()[-1]}")
@@ -185,7 +185,7 @@ def _show_line(label: str, outcome: Outcome, detail: str) -> None:
     click.echo(f"  {click.style(f'{label:>9}', fg=COLOURS[outcome])}  {text.printable(detail)}")
 
 
-def _conclude(runs: Sequence[Ran], report: Path | None, *, as_json: bool) -> NoReturn:
+def _conclude(runs: Sequence[TaskResult], report: Path | None, *, as_json: bool) -> NoReturn:
     """Print the JSON or a summary, write the report, and exit."""
     good = sum(ran.exit_code == 0 for ran in runs)
     if as_json:
@@ -197,7 +197,7 @@ def _conclude(runs: Sequence[Ran], report: Path | None, *, as_json: bool) -> NoR
     raise click.exceptions.Exit(max((ran.exit_code for ran in runs), key=(0, 2, 1).index))
 
 
-def _run_json(ran: Ran) -> dict[str, Any]:
+def _run_json(ran: TaskResult) -> dict[str, Any]:
     head = {"scenario": ran.task.scenario.name, "seed": ran.task.seed}
     result = ran.result
     if result is None:
@@ -241,7 +241,9 @@ def judge(files: tuple[Path, ...], scenario: str | None, report: Path | None, as
         with usage_errors():
             result = library.judged(file, scenario)
         history = result.history
-        runs.append(Ran(Task(result.scenario, history.seed, history.source), result, logs=library.logs_beside(file)))
+        runs.append(
+            TaskResult(Task(result.scenario, history.seed, history.source), result, logs=library.logs_beside(file))
+        )
         if not as_json:
             _show(runs[-1])
     _conclude(runs, report, as_json=as_json)

@@ -15,13 +15,13 @@ from msgspec.structs import replace
 from moot.agent import history
 from moot.agent.history import History
 from moot.agent.lab.simulation import Result, judge
-from moot.agent.scenario import Chance, Scenario, load
+from moot.agent.scenario import RandomFaults, Scenario, load
 from moot.gossip.errors import ConfigError
 
 SCENARIOS: Final = files("moot.agent.lab") / "scenarios"
 SUFFIX: Final = ".toml"
 QUICK_SETTLE: Final = 5.0
-QUICK_CHANCE: Final = 24.0
+QUICK_RANDOM: Final = 24.0
 FILE_NAME_MAX: Final = 80
 
 
@@ -56,7 +56,7 @@ def quick(scenario: Scenario) -> Scenario:
     It misses problems that show only later.
     """
     steps = tuple(
-        replace(step, lasts=min(step.lasts, QUICK_CHANCE)) if isinstance(step, Chance) else step
+        replace(step, lasts=min(step.lasts, QUICK_RANDOM)) if isinstance(step, RandomFaults) else step
         for step in scenario.steps
     )
     return replace(scenario, steps=steps, settle=min(scenario.settle, QUICK_SETTLE))

@@ -48,7 +48,7 @@ class Task:
 
 
 @frozen
-class Ran:
+class TaskResult:
     """The result of a task, or the error that prevented one. If the engine `crashed`, that is a violation.
 
     `logs` has the log file of each real agent.
@@ -95,7 +95,7 @@ def config_of(spec: ClusterSpec, name: str) -> ClusterConfig:
 
 def _play(
     task: Task, progress: Callable[[str], None], keep: bool, logs: Path | None, timeout: float, stop: threading.Event
-) -> Ran:
+) -> TaskResult:
     """Play a task on a new cluster, and judge it. Raises GossipError."""
     scenario, seed = task.scenario, task.seed
     check(scenario)
@@ -116,7 +116,7 @@ def _play(
         if keep:
             cluster.detach()
             progress(f"the cluster keeps running; `moot cluster down --name {cluster.name}` ends it")
-    return Ran(task, Result(scenario, history, judge(scenario, history)), logs=copied)
+    return TaskResult(task, Result(scenario, history, judge(scenario, history)), logs=copied)
 
 
 def _copy_logs(cluster: Cluster, folder: Path) -> dict[str, Path]:
@@ -181,17 +181,17 @@ class ProcessDriver:
         return replace(self.history, source="processes", began=observed.began, records=records)
 
 
-def simulate(tasks: Sequence[Task], jobs: int) -> Iterator[Ran]:
+def simulate(tasks: Sequence[Task], jobs: int) -> Iterator[TaskResult]:
     """Play tasks in the simulator, with `jobs` processes."""
     with workers(min(jobs, len(tasks))) as executor:
         yield from executor.map(_simulate, tasks)
 
 
-def _simulate(task: Task) -> Ran:
+def _simulate(task: Task) -> TaskResult:
     try:
-        return Ran(task, simulation.run(task.scenario, task.seed))
+        return TaskResult(task, simulation.run(task.scenario, task.seed))
     except BUGS:
-        return Ran(task, error=traceback.format_exc(), crashed=True)
+        return TaskResult(task, error=traceback.format_exc(), crashed=True)
 
 
 def run_on_agents(
@@ -202,7 +202,7 @@ def run_on_agents(
     keep: bool = False,
     logs: Path | None = None,
     timeout: float = 600.0,
-) -> Iterator[Ran]:
+) -> Iterator[TaskResult]:
     """Play tasks on real agents, `jobs` at a time. `progress` receives a line for each step.
 
     With `keep` their clusters keep running. `logs` gets a folder for each run, named like its page in a report.
@@ -211,11 +211,11 @@ def run_on_agents(
     stop = threading.Event()
     names = run_names((task.scenario.name, task.driver, task.seed) for task in tasks)
 
-    def play(task: Task, name: str) -> Ran:
+    def play(task: Task, name: str) -> TaskResult:
         try:
             return _play(task, partial(progress, task), keep, logs and logs / name, timeout, stop)
         except GossipError as error:
-            return Ran(task, error=str(error))
+            return TaskResult(task, error=str(error))
 
     with ThreadPoolExecutor(jobs) as threads:
         try:

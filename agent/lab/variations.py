@@ -8,7 +8,7 @@ from typing import Final, TypeAlias
 from msgspec.structs import replace
 
 from moot.agent.lab.draws import draw
-from moot.agent.scenario import AnyStep, Chance, Goal, Scenario, Step, Wait
+from moot.agent.scenario import AnyStep, Goal, RandomFaults, Scenario, Step, Wait
 from moot.gossip.errors import ConfigError
 from moot.gossip.faults.latency import Matrix
 from moot.gossip.faults.operations import ARROW, SELECTORS, Operation
@@ -46,7 +46,7 @@ def drawn(scenario: Scenario, seed: int, names: Sequence[str] = ()) -> Scenario:
     """
     steps: list[AnyStep] = []
     for step in scenario.steps:
-        steps += _drawn(step, seed, names or scenario.cluster.names) if isinstance(step, Chance) else [step]
+        steps += _drawn(step, seed, names or scenario.cluster.names) if isinstance(step, RandomFaults) else [step]
     return replace(scenario, steps=tuple(steps))
 
 
@@ -59,22 +59,22 @@ def _shifted(step: AnyStep, rng: Random) -> AnyStep:
 def _after_storm(scenario: Scenario, steps: list[AnyStep], faults: tuple[str, ...]) -> list[AnyStep]:
     later = STORM + 2 * STORM_EVERY
     return [
-        Chance(faults=faults, lasts=STORM, every=STORM_EVERY, after=1.0),
+        RandomFaults(faults=faults, lasts=STORM, every=STORM_EVERY, after=1.0),
         Wait(until=scenario.cluster.formed, within=120.0),
         *(step if step.at is None else replace(step, at=step.at + later) for step in steps),
     ]
 
 
-def _drawn(chance: Chance, seed: int, names: Sequence[str]) -> list[AnyStep]:
-    members = select(chance.members, names)
-    faults = draw(seed if chance.seed is None else chance.seed, chance.faults, members, chance.lasts, chance.every)
-    steps = [Step(do=(fault,), after=offset, lasts=chance.every, lenient=True) for offset, fault in faults]
-    steps.append(Step(do=(Operation("clear"),), after=chance.lasts + chance.every))
+def _drawn(spec: RandomFaults, seed: int, names: Sequence[str]) -> list[AnyStep]:
+    members = select(spec.members, names)
+    faults = draw(seed if spec.seed is None else spec.seed, spec.faults, members, spec.lasts, spec.every)
+    steps = [Step(do=(fault,), after=offset, lasts=spec.every, lenient=True) for offset, fault in faults]
+    steps.append(Step(do=(Operation("clear"),), after=spec.lasts + spec.every))
     # each step counts from the one before
     pauses = [step.after - before.after for before, step in pairwise(steps)]
-    first = replace(steps[0], after=chance.after + steps[0].after)
-    if chance.at is not None:
-        first = replace(first, at=chance.at + steps[0].after, after=0.0)
+    first = replace(steps[0], after=spec.after + steps[0].after)
+    if spec.at is not None:
+        first = replace(first, at=spec.at + steps[0].after, after=0.0)
     return [first, *(replace(step, after=pause) for step, pause in zip(steps[1:], pauses, strict=True))]
 
 

@@ -5,13 +5,13 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 from xml.etree import ElementTree as Xml
 
-from moot.agent.lab.processes import Ran
+from moot.agent.lab.processes import TaskResult
 from moot.agent.lab.verdicts import Outcome, Verdict, took
 
 NOT_XML: Final = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
 
 
-def junit(runs: Sequence[Ran], replays: Sequence[str]) -> bytes:
+def junit(runs: Sequence[TaskResult], replays: Sequence[str]) -> bytes:
     """Return the XML document. `replays` are the commands that play the runs again."""
     root = Xml.Element("testsuites", name="moot")
     for ran, replay in zip(runs, replays, strict=True):
@@ -26,7 +26,7 @@ def junit(runs: Sequence[Ran], replays: Sequence[str]) -> bytes:
     return f'<?xml version="1.0" encoding="utf-8"?>\n{Xml.tostring(root, encoding="unicode")}\n'.encode()
 
 
-def _cases(ran: Ran, replay: str) -> Iterator[Xml.Element]:
+def _cases(ran: TaskResult, replay: str) -> Iterator[Xml.Element]:
     if ran.result is None:
         yield _case("run", "failure" if ran.crashed else "error", ran.error.splitlines()[0], [ran.error, replay])
         return

@@ -9,7 +9,7 @@ from typing import Final
 
 from moot.agent.lab.checkers import CHECKERS
 from moot.agent.lab.library import run_names
-from moot.agent.lab.processes import Ran
+from moot.agent.lab.processes import TaskResult
 from moot.agent.lab.simulation import Result
 from moot.agent.lab.verdicts import Verdict, took
 from moot.agent.page.bundle import one_file
@@ -34,7 +34,7 @@ TABLE: Final = """<!doctype html>
 """
 
 
-def write_report(runs: Sequence[Ran], directory: Path) -> Path:
+def write_report(runs: Sequence[TaskResult], directory: Path) -> Path:
     """Write a report into a folder, which is created if missing; returns the page to open. Raises ConfigError."""
     names = run_names((ran.task.scenario.name, ran.task.driver, ran.task.seed) for ran in runs)
     replays = [_replay(ran, directory / f"{name}.toml") for ran, name in zip(runs, names, strict=True)]
@@ -61,7 +61,7 @@ def _write(path: Path, text: str) -> None:
     path.write_text(text, encoding="utf-8", errors="backslashreplace")
 
 
-def _replay(ran: Ran, scenario: Path) -> str:
+def _replay(ran: TaskResult, scenario: Path) -> str:
     """The command that plays a run again."""
     words = ["moot", "lab", "run", str(scenario), "--seed", str(ran.task.seed)]
     return shlex.join([*words, "--sim"] if ran.task.driver == "simulator" else words)
@@ -102,7 +102,7 @@ def _as_expected(result: Result, expect: Expect, verdict: Verdict) -> bool:
     return result.expected(expect) in ("", verdict.outcome.value)
 
 
-def _table(runs: Sequence[Ran], names: Sequence[str]) -> str:
+def _table(runs: Sequence[TaskResult], names: Sequence[str]) -> str:
     rows = []
     for ran, name in zip(runs, names, strict=True):
         if ran.result is None:

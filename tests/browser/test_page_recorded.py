@@ -7,7 +7,7 @@ import pytest
 
 from moot.agent.history import Command, FaultBegan, History, Life, Record, Refuted, Seen
 from moot.agent.lab import library, simulation
-from moot.agent.lab.processes import Ran, Task
+from moot.agent.lab.processes import Task, TaskResult
 from moot.agent.page.recorded import RecordedRuns
 from moot.agent.page.report import write_report
 from moot.agent.why import ANSWERS, Facts, findings
@@ -29,7 +29,7 @@ def write(folder: Path, name: str, run: History) -> Path:
 
 async def test_a_run_is_one_file_that_keys_move_through_time(browser_binary: str, tmp_path: Path) -> None:
     scenario = library.scenario("partition-heals")
-    file = write_report([Ran(Task(scenario, 1, "simulator"), simulation.run(scenario, 1))], tmp_path)
+    file = write_report([TaskResult(Task(scenario, 1, "simulator"), simulation.run(scenario, 1))], tmp_path)
     async with chromium(browser_binary, {}) as browser:
         await complaining(browser)
         await browser.size(400, 800)

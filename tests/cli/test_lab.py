@@ -18,7 +18,7 @@ from moot.agent.lab import library, search
 from moot.agent.lab import processes as lab
 from moot.agent.lab.library import run_names
 from moot.agent.lab.simulation import run
-from moot.agent.scenario import Chance, load
+from moot.agent.scenario import RandomFaults, load
 from moot.gossip.errors import ConfigError
 from moot.gossip.serf.membership import Membership
 from moot.gossip.swim.core import Swim
@@ -192,7 +192,7 @@ def test_the_quick_form_takes_the_same_steps_in_less_time() -> None:
     whole = library.scenario("random-faults")
     quick = library.quick(whole)
     assert (len(quick.steps), quick.settle) == (len(whole.steps), library.QUICK_SETTLE)
-    assert [step.lasts for step in quick.steps if isinstance(step, Chance)] == [library.QUICK_CHANCE]
+    assert [step.lasts for step in quick.steps if isinstance(step, RandomFaults)] == [library.QUICK_RANDOM]
     assert (quick.expects, quick.cluster) == (whole.expects, whole.cluster)
     assert library.quick(quick) == quick
 

@@ -12,7 +12,7 @@ from moot.agent.lab.draws import DRAWS, draw
 from moot.agent.lab.player import Player
 from moot.agent.lab.simulation import Result, Simulation, judge, run
 from moot.agent.lab.verdicts import Outcome
-from moot.agent.scenario import Chance, ClusterSpec, Expect, Goal, Scenario, Step, Wait, dump, load
+from moot.agent.scenario import ClusterSpec, Expect, Goal, RandomFaults, Scenario, Step, Wait, dump, load
 from moot.gossip.errors import ConfigError
 from moot.gossip.faults.latency import Matrix
 from moot.gossip.faults.operations import Operation
@@ -82,7 +82,7 @@ def test_a_scenario_is_read_and_written() -> None:
         steps=(
             Step(do=(Operation("partition 1 2"), Operation("loss 10%")), at=2.0, lasts=20.0),
             Wait(until=Goal("3 failed"), within=30.0, after=1.0),
-            Chance(faults=("kill", "cut"), lasts=60.0, seed=7, members="2-4"),
+            RandomFaults(faults=("kill", "cut"), lasts=60.0, seed=7, members="2-4"),
         ),
         expects=(Expect(check="accuracy", bounds={"most": 2.0, "grace": 10.0}, on="processes", serf="violated"),),
     )
@@ -186,7 +186,7 @@ def test_a_seed_always_draws_the_same_faults() -> None:
 # running them
 
 
-def course(*steps: Step | Wait | Chance) -> list[str]:
+def course(*steps: Step | Wait | RandomFaults) -> list[str]:
     """The lives, faults and commands of a run, as text."""
     lines = []
     for record in run(scenario_of(*steps, settle=15.0), 1).history.records:
@@ -304,7 +304,9 @@ def test_expectations_of_the_other_driver_are_not_checked() -> None:
 
 
 def test_random_faults_end_with_their_time() -> None:
-    scenario = scenario_of(Chance(faults=tuple(DRAWS), lasts=60.0, every=3.0), Wait(until=Goal("agreed")), size=6)
+    scenario = scenario_of(
+        RandomFaults(faults=tuple(DRAWS), lasts=60.0, every=3.0), Wait(until=Goal("agreed")), size=6
+    )
     lab = Simulation(scenario, 3)
     history = lab.play()
     assert len(lab.cluster.hosts) == 6
@@ -335,12 +337,12 @@ class SlowDriver:
 @pytest.mark.parametrize(
     "steps",
     [
-        [Chance(faults=("partition",), lasts=20.0, every=5.0, seed=1), do("event x")],
+        [RandomFaults(faults=("partition",), lasts=20.0, every=5.0, seed=1), do("event x")],
         [do("partition 1", lasts=5.0), Step(do=(Operation("partition 2"),), at=6.0, lasts=20.0)],
     ],
     ids=["by chance", "in turn"],
 )
-def test_the_end_of_a_fault_does_not_end_the_next_one_of_its_kind(steps: list[Step | Chance]) -> None:
+def test_the_end_of_a_fault_does_not_end_the_next_one_of_its_kind(steps: list[Step | RandomFaults]) -> None:
     lines: list[str] = []
     Player(scenario_of(*steps), 1, SlowDriver(), lines.append).play()
     verbs = [words.partition(" ")[0] for words in lines if "partition" in words]

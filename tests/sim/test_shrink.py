@@ -10,7 +10,7 @@ from moot.agent.lab.finding import findings
 from moot.agent.lab.shrink import Trial, plainer_cluster, smaller_trials
 from moot.agent.lab.simulation import run
 from moot.agent.lab.variations import drawn, moved, renamed, varied
-from moot.agent.scenario import Chance, ClusterSpec, Expect, Goal, Scenario, Step, Wait, dump, load
+from moot.agent.scenario import ClusterSpec, Expect, Goal, RandomFaults, Scenario, Step, Wait, dump, load
 from moot.gossip.faults.operations import Operation
 from moot.gossip.faults.selectors import numbered, select
 from moot.gossip.serf.membership import Membership
@@ -103,11 +103,13 @@ def test_operations_on_removed_members_are_removed() -> None:
 
 
 def test_a_drawn_scenario_can_be_written_and_gives_the_same_run() -> None:
-    many = Scenario(name="many", cluster=ClusterSpec(size=2000), steps=(Chance(faults=("partition",), lasts=20.0),))
+    many = Scenario(
+        name="many", cluster=ClusterSpec(size=2000), steps=(RandomFaults(faults=("partition",), lasts=20.0),)
+    )
     assert load(dump(drawn(many, 1))).steps == drawn(many, 1).steps
     expects = (Expect(check="commands", bounds={}),)
     # a member that is down cannot be killed again, which is not a finding
-    chance = Chance(faults=("kill",), lasts=20.0, after=1.0)
+    chance = RandomFaults(faults=("kill",), lasts=20.0, after=1.0)
     scenario = Scenario(name="dead", steps=(*steps("kill 1-4"), chance), expects=expects)
     written = load(dump(drawn(scenario, 1)))
     assert run(scenario, 1).digest == run(written, 1).digest
