@@ -25,7 +25,8 @@ from moot.agent.config.description import nomad_config, start_facts, statistics,
 from moot.agent.config.identity import advertised_address, http_names, listen_error, lock_directory, node_id
 from moot.agent.config.tls import TlsContexts, build_contexts
 from moot.agent.logs import Logs
-from moot.agent.nomad_rpc import NomadRpcClient, NomadRpcServer, RpcLimits
+from moot.agent.nomad_rpc.client import NomadRpcClient
+from moot.agent.nomad_rpc.server import NomadRpcServer, RpcLimits
 from moot.agent.pool_member import PoolMember
 from moot.gossip.counters import Counters, RpcCounters
 from moot.gossip.errors import CommandError, ConfigError, GossipError, LeaveUnderWay

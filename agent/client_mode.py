@@ -9,7 +9,7 @@ import trio
 
 from moot.agent.joining import RETRY_FIRST
 from moot.agent.logs import Log
-from moot.agent.nomad_rpc import NomadRpcClient, NomadRpcError, NoResponse
+from moot.agent.nomad_rpc.client import NomadRpcClient, NomadRpcError, NoResponse
 from moot.gossip.net.node import Node
 from moot.gossip.net.targets import PortError, ResolveError, resolve_target
 from moot.gossip.record import Address

@@ -93,7 +93,7 @@ class ClientRole(Protocol):
 
 
 class ServerCalls(Protocol):
-    """Nomad's RPC: `moot.agent.nomad_rpc.NomadRpcClient`."""
+    """Nomad's RPC: `moot.agent.nomad_rpc.client.NomadRpcClient`."""
 
     async def call_any(
         self, servers: list[str], method: str, kind: type[T], *, region: str, stale: bool, token: str

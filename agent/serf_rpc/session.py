@@ -21,7 +21,7 @@ import trio
 from moot.agent.config.description import runtime
 from moot.agent.event_handlers import Delivery, Event, EventFilter, parse_filter
 from moot.agent.logs import Log, Logs
-from moot.agent.nomad_rpc import rpc_member
+from moot.agent.nomad_rpc.server import rpc_member
 from moot.agent.serf_rpc.connection import RpcConnection
 from moot.agent.serf_rpc.protocol import AUTH_REQUIRED, COMMANDS, KEY_COMMANDS, VERSION, WITHOUT_ARGUMENTS, texts_of
 from moot.gossip import expressions

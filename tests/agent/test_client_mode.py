@@ -7,7 +7,7 @@ import trio
 
 from moot.agent import client_mode
 from moot.agent.client_mode import ClientMode
-from moot.agent.nomad_rpc import NomadRpcClient, NomadRpcError
+from moot.agent.nomad_rpc.client import NomadRpcClient, NomadRpcError
 from moot.gossip.serf.members import MemberStatus
 from moot.http.agent import ApiSettings
 from moot.http.agent_api import MembersResponse

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from moot.agent.nomad_rpc import NomadRpcClient, NomadRpcError
+from moot.agent.nomad_rpc.client import NomadRpcClient, NomadRpcError
 from moot.http.client import ApiClient, ApiError
 from tests.cli.running import PATIENCE, RunningAgent, launched
 from tests.support.certificates import Authority

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from moot.agent.config import Tls, tls
 from moot.agent.config.tls import TlsContexts, build_contexts
-from moot.agent.nomad_rpc import NomadRpcClient, NoResponse
+from moot.agent.nomad_rpc.client import NomadRpcClient, NoResponse
 from moot.gossip.errors import ConfigError
 from tests.api.live import Server, serving_rpc
 from tests.support.certificates import DAY, NOW, Authority, Pair

@@ -10,7 +10,8 @@ from typing import Any
 import httptools
 import trio
 
-from moot.agent.nomad_rpc import NomadRpcClient, NomadRpcServer, RpcLimits
+from moot.agent.nomad_rpc.client import NomadRpcClient
+from moot.agent.nomad_rpc.server import NomadRpcServer, RpcLimits
 from moot.gossip.record import Address
 from moot.http.api import build_app
 from moot.http.server import App, HttpServer, Limits

@@ -7,7 +7,8 @@ from typing import Any
 import trio
 import trio.testing
 
-from moot.agent.nomad_rpc import EMPTY, RESPONSE_MAX, Header, MessageReader, Mode, decode_result, encode_request
+from moot.agent.nomad_rpc import EMPTY, Header, MessageReader, Mode, encode_request
+from moot.agent.nomad_rpc.client import RESPONSE_MAX, decode_result
 from moot.gossip import pack
 from moot.http.agent_api import MembersResponse
 from tests.api.live import serving_rpc

@@ -13,17 +13,9 @@ import trio.testing
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from moot.agent import nomad_rpc
-from moot.agent.nomad_rpc import (
-    EMPTY,
-    REQUEST_MAX,
-    Header,
-    Mode,
-    NomadRpcClient,
-    NoResponse,
-    RpcLimits,
-    encode_request,
-)
+from moot.agent.nomad_rpc import EMPTY, Header, Mode, encode_request
+from moot.agent.nomad_rpc.client import NomadRpcClient, NomadRpcError, NoResponse
+from moot.agent.nomad_rpc.server import REQUEST_MAX, RpcLimits
 from tests.api.live import Server, serving_rpc
 from tests.api.scripted import fake_member, server_tags
 from tests.support.pool import PATIENCE, until
@@ -145,7 +137,7 @@ async def test_a_large_result_is_not_copied_for_clients_that_do_not_read_it() ->
 
 
 async def test_requests_to_a_region_that_does_not_respond_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(nomad_rpc, "FORWARDS_MAX", 2)
+    monkeypatch.setattr("moot.agent.nomad_rpc.server.FORWARDS_MAX", 2)
     calls: list[object] = []
 
     async def hang(*arguments: object, **_: object) -> None:
@@ -165,7 +157,7 @@ async def test_requests_to_a_region_that_does_not_respond_are_limited(monkeypatc
         await server.ping()
         # a forwarded request is not forwarded again
         client = NomadRpcClient("global", is_server=True)
-        with pytest.raises(nomad_rpc.NomadRpcError, match="No path to region"):
+        with pytest.raises(NomadRpcError, match="No path to region"):
             await client.call(server.address, "Status.Leader", str, region="eu")
 
 

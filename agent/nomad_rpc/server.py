@@ -1,252 +1,35 @@
-"""Nomad's internal RPC, as far as client agents and other regions need it.
+"""Serves Nomad's RPC to client agents and to the servers of other regions."""
 
-The first byte of a connection selects its mode: 1 is plain RPC, and 4 is TLS, after which another mode byte follows.
-RPC is Go's net/rpc in MessagePack. A request consists of a map `{ServiceMethod, Seq}` and a map of arguments, a
-response of a map `{ServiceMethod, Seq, Error}` and the result.
-"""
-
-import enum
-import os
 import resource
 import socket
 import ssl
 import traceback
 from collections import Counter
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 import trio
 
 from moot.agent.logs import Log
-from moot.agent.serf_rpc.protocol import ObjectReader, decode
+from moot.agent.nomad_rpc import EMPTY, HEADER_MAX, Header, MessageReader, Mode
 from moot.gossip import pack
 from moot.gossip.counters import RpcCounters
-from moot.gossip.errors import CommandError, LimitExceeded, WireError
-from moot.gossip.net.streams import RPC, refuse_protocol, wrong_port
+from moot.gossip.errors import CommandError, WireError
+from moot.gossip.net.streams import RPC, refuse_protocol
 from moot.gossip.record import Address, frozen
 from moot.gossip.serf.members import SerfMember
 from moot.http.agent import ApiAgent
 from moot.http.agent_api import NO_PATH, MemberInfo, MembersResponse, Regions
-from moot.http.app import PERMISSION_DENIED, TOKEN_NOT_FOUND, check_token
+from moot.http.app import check_token
 from moot.http.messages import HttpError
 
-HEADER_MAX: Final = 4096
 REQUEST_MAX: Final = 16 * 1024
 """Bytes of a request's arguments. Those of the methods served here take a few hundred."""
-RESPONSE_MAX: Final = 16 * 1024 * 1024
-"""Bytes of a result. 10,000 members take a third of it."""
-CONTAINERS_MAX: Final = 1 << 17
-"""Maps and arrays in a result. Each member has two."""
-RECEIVE_BYTES: Final = 16 * 1024
 SEND_BYTES: Final = 64 * 1024
 """TLS encrypts a whole piece at once, so large results are sent in several."""
 FORWARDS_MAX: Final = 32
 """Requests that are being forwarded to other regions at a time; further ones wait."""
-TRIES_MAX: Final = 3
-"""Servers that one call tries."""
-TIMEOUT: Final = 10.0
-EMPTY: Final = pack.pack({})
-
-CHECK: Final = "Check that this is an RPC port (4647 by default), and that both sides use TLS or neither"
-"""Advice when a server does not respond properly."""
-
 METHODS: Final = frozenset({"Status.Ping", "Status.Leader", "Status.Peers", "Status.Members", "Region.List"})
-
-T = TypeVar("T")
-
-
-class Mode(enum.IntEnum):
-    """The first byte of a connection."""
-
-    RPC = 1
-    TLS = 4
-
-
-class NomadRpcError(HttpError):
-    """A server refused a call. The HTTP API passes status and text on to its own caller."""
-
-    def __init__(self, text: str) -> None:
-        if text in (PERMISSION_DENIED, TOKEN_NOT_FOUND):
-            super().__init__(403, text)
-        else:
-            super().__init__(500, f"rpc error: {text}")
-
-
-class NoResponse(NomadRpcError):
-    """A server could not be reached, or did not respond properly."""
-
-
-@frozen
-class Header:
-    """The first object of a request or a response. An empty `error` means success."""
-
-    method: str
-    seq: int
-    error: str = ""
-
-    def encode(self) -> bytes:
-        """Encode it as the header of a response."""
-        return pack.pack({"Error": self.error, "Seq": self.seq, "ServiceMethod": self.method})
-
-
-def encode_request(method: str, seq: int, arguments: dict[str, object]) -> bytes:
-    return pack.pack({"Seq": seq, "ServiceMethod": method}) + pack.pack(arguments)
-
-
-class MessageReader:
-    """Reads requests or responses from a stream. Sizes and nesting are checked before anything is decoded."""
-
-    def __init__(self, stream: trio.abc.ReceiveStream, size_max: int) -> None:
-        self._stream = stream
-        self._objects = ObjectReader(size_max)
-        self.first = b""
-        """The first bytes received."""
-
-    async def read(self) -> tuple[Header, bytes] | None:
-        """The next header and the encoded object after it; None at the end of the stream. Raises WireError."""
-        encoded = await self._read_object()
-        body = await self._read_object()
-        if encoded is None or body is None:
-            return None
-        if len(encoded) > HEADER_MAX:
-            raise LimitExceeded("size", f"a header above {HEADER_MAX} bytes")
-        fields = pack.as_fields(pack.unpack(encoded), (b"ServiceMethod", b"Seq", b"Error"))
-        header = Header(pack.text(fields, b"ServiceMethod"), pack.u64(fields, b"Seq"), pack.text(fields, b"Error"))
-        return header, body
-
-    async def _read_object(self) -> bytes | None:
-        while (found := self._objects.take()) is None:
-            data = await self._stream.receive_some(RECEIVE_BYTES)
-            if not data:
-                return None
-            self.first = self.first or bytes(data[:HEADER_MAX])
-            self._objects.feed(data)
-        return found
-
-
-# ---- calls to servers
-
-
-class NomadRpcClient:
-    """Calls servers, each time on a new connection, which uses TLS while `tls` is set.
-
-    A server connects to servers of the region that it asks about. A client-only agent asks the servers of its own
-    region, which forward the call.
-    """
-
-    def __init__(self, region: str, *, is_server: bool) -> None:
-        self._region = region
-        self._is_server = is_server
-        self.tls: ssl.SSLContext | None = None
-
-    async def call_any(
-        self,
-        servers: list[str],
-        method: str,
-        kind: type[T],
-        *,
-        region: str = "",
-        stale: bool = False,
-        token: str = "",
-    ) -> T:
-        """The result of the first server that responds. Raises NomadRpcError.
-
-        Servers that do not respond move to the end of the list, so that the next call tries the others first.
-        """
-        failure = NoResponse("no servers")
-        for address in servers[:TRIES_MAX]:
-            try:
-                return await self.call(address, method, kind, region=region, stale=stale, token=token)
-            except NoResponse as error:
-                failure = error
-                servers.remove(address)
-                servers.append(address)
-        raise failure
-
-    async def call(
-        self,
-        address: str,
-        method: str,
-        kind: type[T],
-        *,
-        region: str = "",
-        stale: bool = False,
-        token: str = "",
-        within: float = TIMEOUT,
-    ) -> T:
-        """The result of a call to the server at `IP:PORT`, checked to be of the type `kind`. Raises NomadRpcError."""
-        region = region or self._region
-        arguments = {"AllowStale": stale, "AuthToken": token, "Forwarded": self._is_server, "Region": region}
-        server_name = f"server.{region if self._is_server else self._region}.nomad"
-        try:
-            with trio.fail_after(within):
-                header, body = await self._exchange(address, server_name, encode_request(method, 1, arguments))
-            if not header.error:
-                return decode_result(body, kind)
-        except trio.TooSlowError:
-            raise NoResponse(f"failed to get conn: dial tcp {address}: i/o timeout") from None
-        except (OSError, OverflowError, trio.BrokenResourceError, WireError) as error:
-            raise NoResponse(f"failed to get conn: dial tcp {address}: {_reason(error)}") from error
-        raise NomadRpcError(header.error)
-
-    async def _exchange(self, address: str, server_name: str, request: bytes) -> tuple[Header, bytes]:
-        host, _, port = address.rpartition(":")
-        stream: trio.abc.Stream = await trio.open_tcp_stream(host.strip("[]"), int(port))
-        try:
-            if self.tls is not None:
-                await stream.send_all(bytes([Mode.TLS]))
-                stream = trio.SSLStream(stream, self.tls, server_hostname=server_name)
-            await stream.send_all(bytes([Mode.RPC]) + request)
-            reader = MessageReader(stream, RESPONSE_MAX)
-            response = await reader.read()
-        except WireError:
-            if found := wrong_port(reader.first, address, "RPC uses 4647 by default"):
-                raise NoResponse(found) from None
-            raise
-        finally:
-            await trio.aclose_forcefully(stream)
-        if response is None:
-            raise trio.BrokenResourceError(f"EOF. {CHECK}")
-        return response
-
-
-def decode_result(body: bytes, kind: type[T]) -> T:
-    """Raises WireError when the result has another type."""
-    value = _with_text(decode(body, CONTAINERS_MAX))
-    try:
-        result = msgspec.convert([] if value is None else value, kind)  # Go sends an empty list as nil
-    except msgspec.ValidationError as error:
-        raise WireError("field", str(error)) from None
-    if isinstance(result, MembersResponse):
-        for member in result.members:  # the IP comes as 4 or 16 bytes
-            member.addr = Address((member.addr or "").encode("utf-8", "surrogateescape"), 0).host
-    return result
-
-
-def _with_text(value: object) -> object:
-    """The value with text instead of byte strings, at all levels."""
-    if isinstance(value, bytes):
-        return value.decode("utf-8", "surrogateescape")
-    if isinstance(value, list):
-        return [_with_text(item) for item in value]
-    if isinstance(value, dict):
-        return {_with_text(key): _with_text(item) for key, item in value.items()}
-    return value
-
-
-def _reason(error: Exception) -> str:
-    """The cause of a failed call. System errors are phrased as in Go."""
-    cause = error.__cause__ or error
-    if isinstance(cause, ExceptionGroup):  # from trio.open_tcp_stream
-        cause = cause.exceptions[0]
-    if isinstance(cause, OSError) and cause.errno and not isinstance(cause, ssl.SSLError):
-        return f"connect: {os.strerror(cause.errno).lower()}"
-    if isinstance(cause, ssl.SSLError) and cause.reason == "WRONG_VERSION_NUMBER":
-        return f"the response is not TLS. {CHECK}"
-    return str(cause)
-
-
-# ---- the server
 
 
 @frozen(kw_only=True)

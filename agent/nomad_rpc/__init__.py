@@ -1,0 +1,75 @@
+"""Nomad's internal RPC, as far as client agents and other regions need it.
+
+The first byte of a connection selects its mode: 1 is plain RPC, and 4 is TLS, after which another mode byte follows.
+RPC is Go's net/rpc in MessagePack. A request consists of a map `{ServiceMethod, Seq}` and a map of arguments, a
+response of a map `{ServiceMethod, Seq, Error}` and the result.
+"""
+
+import enum
+from typing import Final
+
+import trio
+
+from moot.agent.serf_rpc.protocol import ObjectReader
+from moot.gossip import pack
+from moot.gossip.errors import LimitExceeded
+from moot.gossip.record import frozen
+
+HEADER_MAX: Final = 4096
+RECEIVE_BYTES: Final = 16 * 1024
+EMPTY: Final = pack.pack({})
+
+
+class Mode(enum.IntEnum):
+    """The first byte of a connection."""
+
+    RPC = 1
+    TLS = 4
+
+
+@frozen
+class Header:
+    """The first object of a request or a response. An empty `error` means success."""
+
+    method: str
+    seq: int
+    error: str = ""
+
+    def encode(self) -> bytes:
+        """Encode it as the header of a response."""
+        return pack.pack({"Error": self.error, "Seq": self.seq, "ServiceMethod": self.method})
+
+
+def encode_request(method: str, seq: int, arguments: dict[str, object]) -> bytes:
+    return pack.pack({"Seq": seq, "ServiceMethod": method}) + pack.pack(arguments)
+
+
+class MessageReader:
+    """Reads requests or responses from a stream. Sizes and nesting are checked before anything is decoded."""
+
+    def __init__(self, stream: trio.abc.ReceiveStream, size_max: int) -> None:
+        self._stream = stream
+        self._objects = ObjectReader(size_max)
+        self.first = b""
+        """The first bytes received."""
+
+    async def read(self) -> tuple[Header, bytes] | None:
+        """The next header and the encoded object after it; None at the end of the stream. Raises WireError."""
+        encoded = await self._read_object()
+        body = await self._read_object()
+        if encoded is None or body is None:
+            return None
+        if len(encoded) > HEADER_MAX:
+            raise LimitExceeded("size", f"a header above {HEADER_MAX} bytes")
+        fields = pack.as_fields(pack.unpack(encoded), (b"ServiceMethod", b"Seq", b"Error"))
+        header = Header(pack.text(fields, b"ServiceMethod"), pack.u64(fields, b"Seq"), pack.text(fields, b"Error"))
+        return header, body
+
+    async def _read_object(self) -> bytes | None:
+        while (found := self._objects.take()) is None:
+            data = await self._stream.receive_some(RECEIVE_BYTES)
+            if not data:
+                return None
+            self.first = self.first or bytes(data[:HEADER_MAX])
+            self._objects.feed(data)
+        return found

@@ -1,0 +1,162 @@
+"""Calls servers over Nomad's RPC."""
+
+import os
+import ssl
+from typing import Final, TypeVar
+
+import msgspec
+import trio
+
+from moot.agent.nomad_rpc import Header, MessageReader, Mode, encode_request
+from moot.agent.serf_rpc.protocol import decode
+from moot.gossip.errors import WireError
+from moot.gossip.net.streams import wrong_port
+from moot.gossip.record import Address
+from moot.http.agent_api import MembersResponse
+from moot.http.app import PERMISSION_DENIED, TOKEN_NOT_FOUND
+from moot.http.messages import HttpError
+
+RESPONSE_MAX: Final = 16 * 1024 * 1024
+"""Bytes of a result. 10,000 members take a third of it."""
+CONTAINERS_MAX: Final = 1 << 17
+"""Maps and arrays in a result. Each member has two."""
+TRIES_MAX: Final = 3
+"""Servers that one call tries."""
+TIMEOUT: Final = 10.0
+CHECK: Final = "Check that this is an RPC port (4647 by default), and that both sides use TLS or neither"
+"""Advice when a server does not respond properly."""
+
+T = TypeVar("T")
+
+
+class NomadRpcError(HttpError):
+    """A server refused a call. The HTTP API passes status and text on to its own caller."""
+
+    def __init__(self, text: str) -> None:
+        if text in (PERMISSION_DENIED, TOKEN_NOT_FOUND):
+            super().__init__(403, text)
+        else:
+            super().__init__(500, f"rpc error: {text}")
+
+
+class NoResponse(NomadRpcError):
+    """A server could not be reached, or did not respond properly."""
+
+
+class NomadRpcClient:
+    """Calls servers, each time on a new connection, which uses TLS while `tls` is set.
+
+    A server connects to servers of the region that it asks about. A client-only agent asks the servers of its own
+    region, which forward the call.
+    """
+
+    def __init__(self, region: str, *, is_server: bool) -> None:
+        self._region = region
+        self._is_server = is_server
+        self.tls: ssl.SSLContext | None = None
+
+    async def call_any(
+        self,
+        servers: list[str],
+        method: str,
+        kind: type[T],
+        *,
+        region: str = "",
+        stale: bool = False,
+        token: str = "",
+    ) -> T:
+        """The result of the first server that responds. Raises NomadRpcError.
+
+        Servers that do not respond move to the end of the list, so that the next call tries the others first.
+        """
+        failure = NoResponse("no servers")
+        for address in servers[:TRIES_MAX]:
+            try:
+                return await self.call(address, method, kind, region=region, stale=stale, token=token)
+            except NoResponse as error:
+                failure = error
+                servers.remove(address)
+                servers.append(address)
+        raise failure
+
+    async def call(
+        self,
+        address: str,
+        method: str,
+        kind: type[T],
+        *,
+        region: str = "",
+        stale: bool = False,
+        token: str = "",
+        within: float = TIMEOUT,
+    ) -> T:
+        """The result of a call to the server at `IP:PORT`, checked to be of the type `kind`. Raises NomadRpcError."""
+        region = region or self._region
+        arguments = {"AllowStale": stale, "AuthToken": token, "Forwarded": self._is_server, "Region": region}
+        server_name = f"server.{region if self._is_server else self._region}.nomad"
+        try:
+            with trio.fail_after(within):
+                header, body = await self._exchange(address, server_name, encode_request(method, 1, arguments))
+            if not header.error:
+                return decode_result(body, kind)
+        except trio.TooSlowError:
+            raise NoResponse(f"failed to get conn: dial tcp {address}: i/o timeout") from None
+        except (OSError, OverflowError, trio.BrokenResourceError, WireError) as error:
+            raise NoResponse(f"failed to get conn: dial tcp {address}: {_reason(error)}") from error
+        raise NomadRpcError(header.error)
+
+    async def _exchange(self, address: str, server_name: str, request: bytes) -> tuple[Header, bytes]:
+        host, _, port = address.rpartition(":")
+        stream: trio.abc.Stream = await trio.open_tcp_stream(host.strip("[]"), int(port))
+        try:
+            if self.tls is not None:
+                await stream.send_all(bytes([Mode.TLS]))
+                stream = trio.SSLStream(stream, self.tls, server_hostname=server_name)
+            await stream.send_all(bytes([Mode.RPC]) + request)
+            reader = MessageReader(stream, RESPONSE_MAX)
+            response = await reader.read()
+        except WireError:
+            if found := wrong_port(reader.first, address, "RPC uses 4647 by default"):
+                raise NoResponse(found) from None
+            raise
+        finally:
+            await trio.aclose_forcefully(stream)
+        if response is None:
+            raise trio.BrokenResourceError(f"EOF. {CHECK}")
+        return response
+
+
+def decode_result(body: bytes, kind: type[T]) -> T:
+    """Raises WireError when the result has another type."""
+    value = _with_text(decode(body, CONTAINERS_MAX))
+    try:
+        result = msgspec.convert([] if value is None else value, kind)  # Go sends an empty list as nil
+    except msgspec.ValidationError as error:
+        raise WireError("field", str(error)) from None
+    if isinstance(result, MembersResponse):
+        for member in result.members:  # the IP comes as 4 or 16 bytes
+            member.addr = Address((member.addr or "").encode("utf-8", "surrogateescape"), 0).host
+    return result
+
+
+def _with_text(value: object) -> object:
+    """The value with text instead of byte strings, at all levels."""
+    if isinstance(value, bytes):
+        return value.decode("utf-8", "surrogateescape")
+    if isinstance(value, list):
+        return [_with_text(item) for item in value]
+    if isinstance(value, dict):
+        return {_with_text(key): _with_text(item) for key, item in value.items()}
+    return value
+
+
+def _reason(error: Exception) -> str:
+    """The cause of a failed call. System errors are phrased as in Go."""
+    cause = error.__cause__ or error
+    if isinstance(cause, ExceptionGroup):  # from trio.open_tcp_stream
+        cause = cause.exceptions[0]
+    if isinstance(cause, OSError) and cause.errno and not isinstance(cause, ssl.SSLError):
+        return f"connect: {os.strerror(cause.errno).lower()}"
+    if isinstance(cause, ssl.SSLError) and cause.reason == "WRONG_VERSION_NUMBER":
+        return f"the response is not TLS. {CHECK}"
+    return str(cause)
