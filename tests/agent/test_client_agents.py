@@ -111,7 +111,7 @@ def test_commands_at_a_client_show_its_servers_view_or_name_the_agents_to_ask(po
     for command in (["tags"], ["event", "deploy"], ["keys", "list"], ["join", "127.0.0.9"]):
         done = moot(*command, "--address", url)
         assert done.returncode == 1
-        assert "Hint: this agent is a client, which is in no pool; ask" in done.stderr
+        assert "Hint: this agent is a client, not a member of a pool; ask" in done.stderr
 
 
 def test_new_certificates_of_rpc_are_used_on_both_sides_after_a_reload(tmp_path: Path) -> None:
