@@ -103,7 +103,7 @@ def test_every_series_is_on_the_dashboard() -> None:
 
 
 def table() -> str:
-    """All metrics but those of the process, which Prometheus' library words, as docs/monitoring.md lists them."""
+    """The table of metrics in docs/monitoring.md, which leaves out the process metrics."""
     lines = ["| name | type | labels | |", "| --- | --- | --- | --- |"]
     for family in text_string_to_metric_families(full()):
         if family.name.startswith("process_"):
@@ -118,11 +118,10 @@ def table() -> str:
 
 def test_the_table_of_metrics_is_made_of_what_is_exposed(request: pytest.FixtureRequest) -> None:
     page = ROOT / "docs" / "monitoring.md"
-    front, heading, held = page.read_text().rpartition("--rewrite` writes this table.\n\n")
+    prose = page.read_text().partition("| name | type |")[0]
     if request.config.getoption("--rewrite"):
-        page.write_text(front + heading + table())
-        return
-    assert held == table()
+        page.write_text(prose + table())
+    assert page.read_text() == prose + table()
 
 
 def test_the_panels_of_the_dashboard_do_not_overlap_and_have_units() -> None:
