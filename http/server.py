@@ -231,7 +231,7 @@ class HttpConnection:
         """Parsed and not served yet: more than one if the client sends ahead."""
         self._error: HttpError | None = None
         """The error to send after these requests. It ends the connection."""
-        self._begun = self._has_headers = self._expects_continue = False
+        self._begun = self._expects_continue = False
         """These and the following attributes describe the request that is being parsed."""
         self._url = b""
         self._headers: dict[str, str] = {}
@@ -324,8 +324,7 @@ class HttpConnection:
                 await self._stream.send_all(b"HTTP/1.1 100 Continue\r\n\r\n")
 
     def _parse(self, data: bytes | bytearray) -> None:
-        if not self._has_headers:
-            self._header_bytes += len(data)
+        self._header_bytes += len(data)  # trailers count as headers
         try:
             self._parser.feed_data(data)
         except httptools.HttpParserUpgrade:  # the request is served, the upgrade is not
@@ -355,13 +354,14 @@ class HttpConnection:
         self._headers.setdefault(key, value.decode("latin-1"))
 
     def on_headers_complete(self) -> None:
-        self._has_headers, self._header_bytes = True, 0
+        self._header_bytes = 0
         if "host" not in self._headers and self._parser.get_http_version() == "1.1":
             self._fail(400, "the request has no Host header")
         self._check_body(int(self._headers.get("content-length") or 0))
         self._expects_continue = self._headers.get("expect", "").lower() == "100-continue"
 
     def on_body(self, data: bytes) -> None:
+        self._header_bytes = 0
         self._body += data
         self._check_body(len(self._body))
 
@@ -370,6 +370,7 @@ class HttpConnection:
             self._fail(413, f"the body must not exceed {self._limits.body_bytes_max} bytes")
 
     def on_message_complete(self) -> None:
+        self._header_bytes = 0
         if len(self._requests) == PIPELINED_MAX:
             self._fail(429, f"more than {PIPELINED_MAX} requests at once")
         try:
@@ -380,7 +381,7 @@ class HttpConnection:
             method, keep_alive = self._parser.get_method().decode(), self._parser.should_keep_alive()
             connection = (self.client, self._secure, keep_alive)
             self._requests.append(Request(method, path, query, self._headers, bytes(self._body), *connection))
-        self._begun = self._has_headers = self._expects_continue = False
+        self._begun = self._expects_continue = False
         self._url, self._headers, self._body = b"", {}, bytearray()
 
     # ---- sending

@@ -100,10 +100,12 @@ async def test_bodies_are_read_in_chunks_and_after_a_continue() -> None:
         (b"FOO / HTTP/1.1\r\nHost: x\r\n\r\n", 405),
         (b"GET / HTTP/1.1\r\nHost: x\r\nX: " + b"y" * 200_000 + b"\r\n\r\n", 431),
         (b"GET /" + b"y" * 200_000, 431),
+        (b"PUT / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n0\r\nTrailer: " + b"y" * 200_000, 431),
         (b"PUT / HTTP/1.1\r\nHost: x\r\nContent-Length: 9999999\r\nExpect: 100-continue\r\n\r\n", 413),
         (b"PUT / HTTP/1.1\r\nHost: x\r\nContent-Length: 900000\r\n\r\n" + b"x" * 900_000, 413),
         (b"PUT / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n" + b"6\r\nabcdef\r\n" * 20_000, 413),
     ],
+    ids=lambda value: repr(value)[:80],
 )
 async def test_wrong_requests_are_rejected_and_the_connection_is_closed(junk: bytes, status: int) -> None:
     async with serving(echo) as live, await live.connect() as stream:
