@@ -104,7 +104,7 @@ def cluster() -> None:
 @click.option(
     "--pool",
     type=click.Choice(["nomad", "serf"]),
-    help="Nomad's names and endpoints, or a pool that serf agents can join.  [default: nomad, with --with-serf serf]",
+    help="Nomad's names and endpoints, or a pool that serf agents can join.  [default: nomad, unless --with-serf]",
 )
 @click.option(
     "--with-serf",
