@@ -24,7 +24,7 @@ from moot.gossip.wire.codec import decode, encode, size_of
 from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.packet import DecodedPacket, PacketCodec, gossip_cache
 from moot.gossip.wire.stream import StreamReader, frame
-from tests.support.swim import Desk
+from tests.support.swim import SwimDriver
 
 Case: TypeAlias = tuple[str, int, Callable[[], object]]
 """A name, the number of items per call, and the function to call."""
@@ -113,16 +113,16 @@ def exchange_cases() -> Iterator[Case]:
     """A whole push/pull between two members that already agree."""
     for count in (1000, 10_000):
         members = [member(index) for index in range(count)]
-        desk = Desk()
+        node = SwimDriver()
         data = frame(PushPull(False, members), PLAIN, None, dialer=True)
-        yield f"push_pull_exchange_{count}", 1, partial(exchange, desk, data)
+        yield f"push_pull_exchange_{count}", 1, partial(exchange, node, data)
 
 
-def exchange(desk: Desk, data: bytes) -> bytes:
+def exchange(node: SwimDriver, data: bytes) -> bytes:
     """Decode and merge a push/pull, and return the encoded response."""
     message = read_stream(data)
     assert isinstance(message, PushPull)
-    answer = desk.request(message)
+    answer = node.request(message)
     assert answer is not None
     return frame(answer, PLAIN, None, dialer=False)
 

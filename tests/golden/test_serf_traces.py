@@ -1,8 +1,4 @@
-"""Packets and streams that were sent to real agents, and what those showed: our Serf must show the same.
-
-The steps of tests/vectors/state_trace.json and serf_trace.json are replayed in order as the bytes they were,
-through the wire, with no time passing but the 0.12 s between the packets.
-"""
+"""Replays the bytes that were sent to real agents, and expects the results that were observed there."""
 
 import json
 from pathlib import Path
@@ -11,14 +7,14 @@ from typing import Any
 import pytest
 
 from moot.gossip.config import LAN, WireConfig
-from moot.gossip.record import Address, Ticket
+from moot.gossip.record import Address
 from moot.gossip.serf.events import UserEventReceived
 from moot.gossip.serf.messages import RESPONSE_ACK, QueryResponse, SerfPushPull
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.messages import PushPull, StreamMessage, User
 from moot.gossip.wire.packet import PacketCodec
 from moot.gossip.wire.stream import StreamReader
-from tests.support.serf import SerfDesk
+from tests.support.serf import SerfDriver
 from tests.support.swim import alive
 
 VECTORS = Path(__file__).parent.parent / "vectors"
@@ -33,29 +29,27 @@ def steps_of(name: str) -> list[dict[str, Any]]:
     return loaded
 
 
-class Agent(SerfDesk):
-    """The agent of the traces: n1, tag role=web, and a sender that speaks bytes."""
+class Agent(SerfDriver):
+    """The agent of the traces: n1, tag role=web, with inputs in hex."""
 
     def __init__(self) -> None:
-        super().__init__(me="n1", tags={"role": "web"})
+        super().__init__(name="n1", tags={"role": "web"})
 
     def packet(self, hexed: str) -> None:
-        self.out.now += GAP
+        self.now += GAP
         opened = PACKETS.decode(bytes.fromhex(hexed))
         assert opened.errors == []
-        self.hear(*opened.messages, source=SENDER)
+        self.receive(*opened.messages, source=SENDER)
 
     def stream(self, hexed: str) -> StreamMessage | None:
-        """Open a stream with these bytes; what the agent answers."""
+        """Open a stream with these bytes and return the reply."""
         reader = StreamReader(WireConfig(), None, expect_label=True)
         request = reader.feed(bytes.fromhex(hexed))
         assert request is not None
         assert reader.errors == []
-        self._tickets += 1
-        self.serf.on_stream(self.now, SENDER, Ticket(self._tickets), request)
-        return self.out.replies.get(Ticket(self._tickets))
+        return self.request(request)
 
-    def shown(self, name: str) -> dict[str, str] | None:
+    def listing(self, name: str) -> dict[str, str] | None:
         """A member as `serf members` shows it, None when it is not listed."""
         member = self.serf.member(name)
         if member is None:
@@ -68,44 +62,35 @@ class Agent(SerfDesk):
         }
 
 
-def test_members_stand_as_in_real_agents_after_each_step() -> None:
+def test_members_are_listed_as_in_real_agents_after_each_step() -> None:
     agent = Agent()
     steps = steps_of("state_trace.json")
     assert len(steps) == 27
     for step in steps[:-1]:
         for hexed in step["send_udp_hex"]:
             agent.packet(hexed)
-        agent.only_timers(Timer.PORT_CHECK)  # ours first asks at the old address of a member that left
-        agent.run(LAN.probe_timeout)
-        assert agent.shown(step["member"]) == step["expect"], step["step"]
-
-
-def test_the_agent_itself_stays_alive_after_the_last_step() -> None:
-    agent = Agent()
-    for step in steps_of("state_trace.json"):
-        for hexed in step["send_udp_hex"]:
-            agent.packet(hexed)
+        agent.run(LAN.probe_timeout, Timer.PORT_CHECK)  # moot first checks the old address of a member that left
+        assert agent.listing(step["member"]) == step["expect"], step["step"]
+    for hexed in steps[-1]["send_udp_hex"]:  # a leave intent about n1 with Lamport time 100
+        agent.packet(hexed)
     agent.run(1.0)
-    mine = agent.shown("n1")
-    assert mine is not None
-    assert mine["status"] == "alive"
-    # the trace accuses n1 by 100: the refutation is later than that
+    assert agent.member("n1").status.value == "alive"
     assert agent.ltime("n1") > 100
 
 
 class Trace:
-    """serf_trace.json, replayed up to a step; what was seen in it."""
+    """Replays serf_trace.json step by step."""
 
     def __init__(self) -> None:
         self.agent = Agent()
-        self.agent.hear(alive("py", at=SENDER))  # else its queries are not answered
+        self.agent.receive(alive("py", at=SENDER))  # else its queries are not answered
         self._steps = iter(steps_of("serf_trace.json"))
 
     def to(self, prefix: str) -> tuple[Any, list[StreamMessage | None]]:
-        """Play on to the step whose name begins so. What real agents showed, and the replies of its streams."""
+        """Play up to the step with this prefix. Returns its recorded result, and the replies on its streams."""
         for step in self._steps:
-            self.agent.out.events.clear()
-            self.agent.out.packets.clear()
+            self.agent.events.clear()
+            self.agent.packets.clear()
             replies = []
             for sent in step["send"]:
                 if "udp_hex" in sent:
@@ -117,8 +102,8 @@ class Trace:
         raise AssertionError(f"no step {prefix}")
 
     def events(self) -> list[list[object]]:
-        """User events delivered, an empty payload as null: as 0.9.4 shows it."""
-        taken = self.agent.out.took(UserEventReceived)
+        """The delivered user events. An empty payload is None, as in the output of serf 0.9.4."""
+        taken = self.agent.take(UserEventReceived)
         return [[e.event.ltime, e.event.name, e.event.payload.decode() or None] for e in taken]
 
 
@@ -128,44 +113,19 @@ def state_in(reply: StreamMessage | None) -> SerfPushPull:
     return reply.state
 
 
-QUERY_STEPS = [step["step"] for step in steps_of("serf_trace.json")[:15]]
-
-
-def acknowledged(agent: Agent) -> bool:
-    """Whether an ack went out since the step began."""
-    return any(
-        isinstance(user.body, QueryResponse) and user.body.flags & RESPONSE_ACK for _, user in agent.out.sent(User)
-    )
-
-
-@pytest.mark.parametrize("step", QUERY_STEPS)
-def test_queries_are_acknowledged_as_by_real_agents(step: str) -> None:
-    """Repeated ones, old ones, filtered ones: what means an agent is acknowledged, and nothing else."""
+def test_queries_are_acknowledged_as_by_real_agents() -> None:
     trace = Trace()
-    observed, _ = trace.to(step)
-    assert acknowledged(trace.agent) is observed
+    for step in steps_of("serf_trace.json")[:15]:
+        observed, _ = trace.to(step["step"])
+        responses = [user.body for _, user in trace.agent.sent(User) if isinstance(user.body, QueryResponse)]
+        assert any(response.flags & RESPONSE_ACK for response in responses) is observed, step["step"]
 
 
-def test_every_step_with_a_query_is_tried() -> None:
-    assert QUERY_STEPS[0] == "query ack"
-    assert QUERY_STEPS[-1] == "just in window"
-    assert len(set(QUERY_STEPS)) == 15
-
-
-@pytest.mark.parametrize("step", ["event", "dup", "same LTime other payload", "other LTime", "in window"])
-def test_events_are_delivered_as_by_real_agents(step: str) -> None:
+def test_events_are_delivered_as_by_real_agents() -> None:
     trace = Trace()
-    observed, _ = trace.to(step)
-    assert trace.events() == observed
-
-
-def test_far_and_old_events_are_told_apart_as_by_real_agents() -> None:
-    trace = Trace()
-    trace.to("other LTime")
-    observed, _ = trace.to("far")
-    assert trace.events() == observed
-    observed, _ = trace.to("too old")
-    assert trace.events() == observed == []
+    for step in ("event", "dup", "same LTime other payload", "other LTime", "far", "too old", "in window"):
+        observed, _ = trace.to(step)
+        assert trace.events() == observed, step
 
 
 def test_before_coalescing_both_events_are_delivered_the_kept_one_last() -> None:
@@ -187,19 +147,19 @@ def test_events_of_a_push_pull_are_delivered_and_move_the_clocks() -> None:
 def test_a_failed_member_listed_as_left_is_left() -> None:
     trace = Trace()
     observed, _ = trace.to("failed")
-    assert trace.agent.held("pf").status.value == observed
+    assert trace.agent.member("pf").status.value == observed
     observed, _ = trace.to("LeftMembers")
-    assert trace.agent.held("pf").status.value == observed
+    assert trace.agent.member("pf").status.value == observed
     observed, (reply,) = trace.to("StatusLTimes+1")
-    told = state_in(reply)
-    assert [told.status_ltimes["pf"], told.ltime, told.left_members] == observed
+    state = state_in(reply)
+    assert [state.status_ltimes["pf"], state.ltime, state.left_members] == observed
     observed, _ = trace.to("Join echoed")
     assert isinstance(reply, PushPull)
     assert reply.join is observed
 
 
 @pytest.mark.parametrize("step", ["dead in push/pull", "left in push/pull"])
-def test_what_a_push_pull_says_of_the_dead_and_the_left(step: str) -> None:
+def test_dead_and_left_members_in_a_push_pull(step: str) -> None:
     trace = Trace()
     observed, replies = trace.to(step)
     reply = replies[-1]

@@ -1,14 +1,13 @@
-"""The snapshot of a real agent: what it says, and that we would have written the same."""
+"""Reads the snapshot of a real agent, and writes the same one."""
 
 import json
 from pathlib import Path
 
 from moot.gossip.record import Address
-from moot.gossip.serf.events import MemberChange, MemberEvent, QueryReceived, UserEventReceived
-from moot.gossip.serf.members import MemberStatus, SerfMember
-from moot.gossip.serf.messages import Query, UserEvent
+from moot.gossip.serf.events import MemberChange, MemberEvent, UserEventReceived
+from moot.gossip.serf.messages import UserEvent
 from moot.gossip.serf.snapshot import FAILED, SnapshotRecorder, replay
-from tests.support.swim import PEER, member
+from tests.support.serf import member_event, query_event
 
 CONTENT: bytes = json.loads((Path(__file__).parent.parent / "vectors" / "snapshot.json").read_text())[
     "content"
@@ -17,15 +16,11 @@ NODES = {f"n{number}": Address(bytes((127, 0, 1, number)), 7946) for number in (
 
 
 def changed(change: MemberChange, name: str) -> MemberEvent:
-    return MemberEvent(change, SerfMember(member(name, at=NODES[name]), MemberStatus.ALIVE))
+    return member_event(change, name, NODES[name])
 
 
 def event(ltime: int) -> UserEventReceived:
     return UserEventReceived(UserEvent(ltime, "deploy"))
-
-
-def query(ltime: int) -> QueryReceived:
-    return QueryReceived(Query(ltime, 1, PEER, "n1", (), 0, 0, 0, "load"), 1.0)
 
 
 def test_the_snapshot_of_a_real_agent_is_replayed() -> None:
@@ -35,14 +30,14 @@ def test_the_snapshot_of_a_real_agent_is_replayed() -> None:
     assert restored.complaints == []
 
 
-def test_after_a_leave_a_real_snapshot_says_nothing_but_the_clock_that_followed() -> None:
+def test_after_a_leave_a_real_snapshot_restores_only_the_later_clock() -> None:
     restored = replay([CONTENT], rejoin_after_leave=False)
     assert restored.alive == {}
     assert (restored.clock, restored.event_clock, restored.query_clock) == (6, 0, 0)
     assert restored.complaints == []
 
 
-def test_the_same_events_make_the_same_lines_but_for_our_own_about_failed_members() -> None:
+def test_the_same_events_produce_the_same_lines_except_for_failed_members() -> None:
     recorder = SnapshotRecorder()
     join, failed, leave = MemberChange.JOIN, MemberChange.FAILED, MemberChange.LEAVE
     lines = [
@@ -51,7 +46,7 @@ def test_the_same_events_make_the_same_lines_but_for_our_own_about_failed_member
         recorder.record(changed(join, "n3"), 1),
         recorder.advance(2, 1, 1),
         *(recorder.record(event(ltime), 2) for ltime in (1, 2)),
-        *(recorder.record(query(ltime), 2) for ltime in (1, 2, 3, 4)),
+        *(recorder.record(query_event(ltime), 2) for ltime in (1, 2, 3, 4)),
         recorder.record(event(3), 2),
         recorder.record(changed(failed, "n3"), 2),
         recorder.record(changed(leave, "n3"), 3),

@@ -21,7 +21,7 @@ from moot.gossip.wire.limits import KEYS_MAX, PACKET_MAX, STREAM_MAX
 from moot.gossip.wire.packet import PacketCodec, compressed, gossip_cache
 from moot.gossip.wire.serf_codec import encode_filter
 from moot.gossip.wire.stream import StreamReader, frame, member_cache
-from tests.support.serf import SerfDesk
+from tests.support.serf import SerfDriver
 from tests.support.swim import member
 
 WIRE = WireConfig()
@@ -108,13 +108,13 @@ def test_no_packet_takes_much_longer_than_an_ordinary_one(filler: str) -> None:
 
 def test_queries_with_expensive_expressions_take_no_longer_than_others() -> None:
     def hear(expression: str) -> float:
-        desk = SerfDesk(tags={"role": "a" * 400})
+        node = SerfDriver(tags={"role": "a" * 400})
         wanted = encode_filter(TagFilter("role", expression))
         queries = [
             Query(5, number, Address(bytes(4), 1), "x", [wanted], 0, 0, 10**9, "q", b"") for number in range(15)
         ]
         before = time.process_time()
-        desk.told(*queries)
+        node.receive_serf(*queries)
         return time.process_time() - before
 
     ordinary = best(lambda: hear("b" * 900))

@@ -11,90 +11,87 @@ from moot.gossip.swim.messages import Alive, Dead, PushPull
 from moot.gossip.swim.push_pull import MERGE_MAX
 from moot.gossip.wire.stream import StreamReader, frame
 from tests.support.counting import calls_in
-from tests.support.serf import SerfDesk, push_pull
-from tests.support.swim import Desk, member
+from tests.support.serf import SerfDriver, push_pull
+from tests.support.swim import SwimDriver, member
 
 MANY = [member(f"m{number}") for number in range(3 * MERGE_MAX)]
 
 
 def test_many_new_members_are_merged_in_several_steps() -> None:
-    desk = SerfDesk()
-    desk.sync(push_pull(), MANY)
-    assert len(desk.serf.members()) == MERGE_MAX + 1
-    desk.sync(push_pull(), MANY)  # contains some of those that wait
-    assert len(desk.serf.members()) == 2 * MERGE_MAX + 1
-    desk.only_timers(Timer.MERGE)
-    desk.run(0.1)
-    assert len(desk.serf.members()) == 3 * MERGE_MAX + 1
-    assert not desk.out.timers
+    node = SerfDriver()
+    node.sync(push_pull(), MANY)
+    assert len(node.serf.members()) == MERGE_MAX + 1
+    node.sync(push_pull(), MANY)  # contains some of those that wait
+    assert len(node.serf.members()) == 2 * MERGE_MAX + 1
+    node.run(0.1, Timer.MERGE)
+    assert len(node.serf.members()) == 3 * MERGE_MAX + 1
+    assert not node.timers
 
 
 def test_unknown_names_cost_little_and_the_others_are_merged() -> None:
-    desk = SerfDesk()
-    desk.in_status("failed", MemberStatus.FAILED)
-    desk.alive("there")
+    node = SerfDriver()
+    node.in_status("failed", MemberStatus.FAILED)
+    node.alive("there")
     names = [f"n{number}" for number in range(400_000)]
     state = push_pull({**dict.fromkeys(names, 9), "there": 9}, left=[*names, "failed", "failed"])
-    assert calls_in(lambda: desk.sync(state)) < len(names) / 2
-    assert desk.status("failed") is MemberStatus.LEFT
-    assert desk.ltime("there") == 9
+    assert calls_in(lambda: node.sync(state)) < len(names) / 2
+    assert node.status("failed") is MemberStatus.LEFT
+    assert node.ltime("there") == 9
 
 
 def test_members_that_left_long_ago_do_not_delay_others() -> None:
     """Old agents list all members that ever left in every push/pull."""
-    desk = SerfDesk()
+    node = SerfDriver()
     left = [member(f"gone{number}", 1, Status.LEFT) for number in range(2 * MERGE_MAX)]
-    desk.sync(push_pull(), [*left, member("b")], join=True)
-    assert desk.status("b") is MemberStatus.ALIVE
-    assert all(timer.kind is not Timer.MERGE for timer in desk.out.timers)
+    node.sync(push_pull(), [*left, member("b")], join=True)
+    assert node.status("b") is MemberStatus.ALIVE
+    assert all(timer.kind is not Timer.MERGE for timer in node.timers)
 
 
 def test_a_member_that_left_is_merged_after_many_others() -> None:
-    desk = SerfDesk()
-    desk.alive("b")
-    desk.sync(push_pull({"b": 4}, left=["b"]), [*MANY[: 2 * MERGE_MAX], member("b", 1, Status.LEFT)])
-    desk.only_timers(Timer.MERGE)
-    desk.run(0.1)
-    assert desk.status("b") is MemberStatus.LEFT
-    assert len(desk.serf.members()) == 2 * MERGE_MAX + 2
+    node = SerfDriver("b")
+    node.sync(push_pull({"b": 4}, left=["b"]), [*MANY[: 2 * MERGE_MAX], member("b", 1, Status.LEFT)])
+    node.run(0.1, Timer.MERGE)
+    assert node.status("b") is MemberStatus.LEFT
+    assert len(node.serf.members()) == 2 * MERGE_MAX + 2
 
 
 def test_a_prune_is_not_repeated_while_its_member_waits_to_be_merged() -> None:
-    desk = SerfDesk()
-    desk.in_status("b", MemberStatus.FAILED)
-    desk.leave_intent("b", 9, prune=True)
-    desk.gossip_all()
-    desk.serf.swim.members.drop("b")
-    desk.sync(push_pull({"b": 0}), [*MANY[:MERGE_MAX], member("b")])
-    assert desk.gossip() == []
+    node = SerfDriver()
+    node.in_status("b", MemberStatus.FAILED)
+    node.leave_intent("b", 9, prune=True)
+    node.gossip_all()
+    node.serf.swim.members.drop("b")
+    node.sync(push_pull({"b": 0}), [*MANY[:MERGE_MAX], member("b")])
+    assert node.gossip() == []
 
 
 def test_simulated_tables_are_merged_in_as_few_steps_as_real_ones() -> None:
     """The simulator shares records, which are compared by identity, but each view has its own dead members."""
     name_index = NameIndex(shared=True)
     table = MemberTable(name_index)
-    desk = Desk(name_index=name_index)
+    node = SwimDriver(name_index=name_index)
     for other in MANY[: MERGE_MAX + 1]:
-        desk.swim.members.put(0.0, member(other.name, 1, Status.DEAD))
+        node.swim.members.put(0.0, member(other.name, 1, Status.DEAD))
         table.put(0.0, member(other.name, 1, Status.DEAD))
-    desk.request(PushPull(False, table.snapshot()))
-    assert all(timer.kind is not Timer.MERGE for timer in desk.out.timers)
+    node.request(PushPull(False, table.snapshot()))
+    assert all(timer.kind is not Timer.MERGE for timer in node.timers)
 
 
 def test_a_peer_can_read_the_push_pull_of_an_agent_at_all_its_limits() -> None:
     wire, address = WireConfig(), Address(bytes(16), 65535)
-    desk = SerfDesk()
+    node = SerfDriver()
     # long names without meta take most space in Serf's state, those with meta in SWIM's
     for wave, meta in ((0, 0), (1, 512), (2, 512), (3, 0)):
         for number in range(wave * 8000, (wave + 1) * 8000):
             claim = Member(f"{number:01000}", address, 2**32 - 2, Status.ALIVE, bytes(meta))
-            desk.hear(Alive(claim))
+            node.receive(Alive(claim))
             if wave < 3:
-                desk.hear(Dead(claim.incarnation, claim.name, "other"))
-                desk.leave_intent(claim.name, 2**33)
+                node.receive(Dead(claim.incarnation, claim.name, "other"))
+                node.leave_intent(claim.name, 2**33)
     for ltime in range(600):
-        desk.told(UserEvent(2**33 + ltime, "flood", bytes(9200)))
-    sent = desk.sync(SerfPushPull(1, {}, [], 1, [], 1), join=True)
+        node.receive_serf(UserEvent(2**33 + ltime, "flood", bytes(9200)))
+    sent = node.sync(SerfPushPull(1, {}, [], 1, [], 1), join=True)
     assert isinstance(sent, PushPull)
     data = frame(sent, wire, None, dialer=False)
     assert len(data) > 18 * 2**20

@@ -6,13 +6,10 @@ from hypothesis import strategies as st
 from moot.gossip.serf.events import PERIOD, Coalescer, MemberChange, MemberEvent, MemberEvents, UserEventReceived
 from moot.gossip.serf.members import MemberStatus, SerfMember
 from moot.gossip.serf.messages import UserEvent
+from tests.support.serf import member_event
 from tests.support.swim import address, member
 
-changes = st.builds(
-    lambda change, name: MemberEvent(change, SerfMember(member(name), MemberStatus.ALIVE)),
-    st.sampled_from(MemberChange),
-    st.sampled_from("abc"),
-)
+changes = st.builds(member_event, st.sampled_from(MemberChange), st.sampled_from("abc"))
 user_events = st.builds(
     lambda *parts: UserEventReceived(UserEvent(*parts)),
     st.integers(1, 4),
@@ -24,10 +21,10 @@ histories = st.lists(st.tuples(st.floats(0.0, 1.5), changes | user_events), max_
 Delivery = tuple[float, object]
 
 
-def played(history: list[tuple[float, object]]) -> tuple[list[Delivery], list[Delivery]]:
-    """What came and what was delivered, each with its instant; the driver is punctual."""
+def play(history: list[tuple[float, object]]) -> tuple[list[Delivery], list[Delivery]]:
+    """The added and the delivered events with their times, if `flush` is called on time."""
     coalescer = Coalescer()
-    now, came, delivered = 0.0, list[Delivery](), list[Delivery]()
+    now, added, delivered = 0.0, list[Delivery](), list[Delivery]()
     for after, event in (*history, (2 * PERIOD, None)):
         while coalescer.due is not None and coalescer.due <= now + after:
             due = coalescer.due
@@ -35,10 +32,10 @@ def played(history: list[tuple[float, object]]) -> tuple[list[Delivery], list[De
             assert coalescer.due is None or coalescer.due > due
         now += after
         if event is not None:
-            came.append((now, event))
+            added.append((now, event))
             delivered += [(now, found) for found in coalescer.add(now, event)]
     assert coalescer.close() == []
-    return came, delivered
+    return added, delivered
 
 
 members = st.builds(
@@ -52,7 +49,7 @@ GONE = {MemberStatus.FAILED: MemberChange.FAILED, MemberStatus.LEFT: MemberChang
 
 
 def expected(last: SerfMember | None, now: SerfMember) -> MemberChange | None:
-    """What is to be reported of a member, by how it was last reported and how it is now."""
+    """The event for a member, given its last reported and its current state."""
     if now.status in GONE:
         return None if last and last.status is now.status else GONE[now.status]
     if last is None or last.status in GONE:
@@ -61,7 +58,7 @@ def expected(last: SerfMember | None, now: SerfMember) -> MemberChange | None:
 
 
 @given(st.lists(st.tuples(st.floats(0.0, 1.5), members), max_size=30))
-def test_a_member_is_reported_by_what_is_different_since_the_last_report(
+def test_member_events_report_the_difference_from_the_last_report(
     history: list[tuple[float, SerfMember]],
 ) -> None:
     coalescer = Coalescer()
@@ -70,12 +67,12 @@ def test_a_member_is_reported_by_what_is_different_since_the_last_report(
         now += after
         if coalescer.due is not None and coalescer.due <= now:
             reported = [
-                (one, event.change)
+                (item, event.change)
                 for event in coalescer.flush(now)
                 if isinstance(event, MemberEvents)
-                for one in event.members
+                for item in event.members
             ]
-            due = [(one, change) for one in current.values() if (change := expected(last.get(one.name), one))]
+            due = [(item, change) for item in current.values() if (change := expected(last.get(item.name), item))]
             assert sorted(reported, key=str) == sorted(due, key=str)
             last = dict(current)
         if changed is not None:
@@ -86,30 +83,25 @@ def test_a_member_is_reported_by_what_is_different_since_the_last_report(
 
 
 @given(histories)
-def test_user_events_are_delivered_once_and_only_older_ones_of_a_name_are_left_out(
+def test_user_events_are_delivered_once_within_the_period_unless_superseded(
     history: list[tuple[float, object]],
 ) -> None:
-    came, delivered = played(history)
+    added, delivered = play(history)
     out = [event for _, event in delivered if isinstance(event, UserEventReceived)]
-    for _, event in came:
+    for _, event in added:
         if not isinstance(event, UserEventReceived):
             continue
-        if any(event is one for one in out):
+        if any(event is item for item in out):
             out.remove(event)
         else:
             assert event.event.coalesce
             assert any(
-                one.event.name == event.event.name and one.event.ltime > event.event.ltime
-                for _, one in came
-                if isinstance(one, UserEventReceived)
+                item.event.name == event.event.name and item.event.ltime > event.event.ltime
+                for _, item in added
+                if isinstance(item, UserEventReceived)
             )
     assert out == []
-
-
-@given(histories)
-def test_nothing_waits_longer_than_the_period(history: list[tuple[float, object]]) -> None:
-    came, delivered = played(history)
-    arrivals = {id(event): at for at, event in came}
+    arrivals = {id(event): at for at, event in added}
     for at, event in delivered:
         if isinstance(event, UserEventReceived):
             assert at - arrivals[id(event)] <= PERIOD + 1e-9

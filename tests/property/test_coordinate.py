@@ -1,24 +1,16 @@
-"""Whatever the peers claim, our coordinate stays one that others can use."""
+"""The local coordinate stays valid for any coordinates that peers send."""
 
 import math
 from random import Random
 
-from hypothesis import assume, given, settings
+from hypothesis import assume, given
 from hypothesis import strategies as st
 
-from moot.gossip.serf.coordinate import (
-    DURATION_MAX,
-    HEIGHT_MIN,
-    NANO,
-    ORIGIN,
-    SOUND_MAX,
-    CoordinateClient,
-    distance,
-)
+from moot.gossip.serf.coordinate import DURATION_MAX, HEIGHT_MIN, NANO, ORIGIN, SOUND_MAX, CoordinateClient, distance
 from moot.gossip.serf.messages import Coordinate
 
-wild = st.floats() | st.sampled_from((0.0, -0.0, 1e308, -1e308, 5e-324, SOUND_MAX, -SOUND_MAX))
-tame = st.floats(-350.0, 350.0) | st.sampled_from((0.0, 1e-6, 1.1e-6, 2e-6))
+extreme = st.floats() | st.sampled_from((0.0, -0.0, 1e308, -1e308, 5e-324, SOUND_MAX, -SOUND_MAX))
+moderate = st.floats(-350.0, 350.0) | st.sampled_from((0.0, 1e-6, 1.1e-6, 2e-6))
 
 
 def coordinates(parts: st.SearchStrategy[float], dimensions: st.SearchStrategy[int]) -> st.SearchStrategy[Coordinate]:
@@ -26,41 +18,35 @@ def coordinates(parts: st.SearchStrategy[float], dimensions: st.SearchStrategy[i
     return st.builds(Coordinate, vec, parts.map(abs), parts, parts.map(abs))
 
 
-claims = coordinates(tame, st.just(8)) | coordinates(wild, st.sampled_from((8, 8, 7, 9, 0)))
-finite = coordinates(wild.filter(math.isfinite), st.just(8))
-updates = st.lists(st.tuples(st.sampled_from("abc"), claims, st.floats(0, 10) | wild), max_size=60)
+remotes = coordinates(moderate, st.just(8)) | coordinates(extreme, st.sampled_from((8, 8, 7, 9, 0)))
+finite = coordinates(extreme.filter(math.isfinite), st.just(8))
+updates = st.lists(st.tuples(st.sampled_from("abc"), remotes, st.floats(0, 10) | extreme), max_size=60)
 
 
 @given(updates, st.integers(0, 3))
-@settings(deadline=None)
-def test_our_own_coordinate_is_always_finite_and_within_bounds(
-    heard: list[tuple[str, Coordinate, float]], seed: int
+def test_the_local_coordinate_is_bounded_reproducible_and_accepted_by_peers(
+    acks: list[tuple[str, Coordinate, float]], seed: int
 ) -> None:
-    vivaldi = CoordinateClient(Random(seed))
-    for name, claim, rtt in heard:
+    vivaldi, twin, peer = (CoordinateClient(Random(number)) for number in (seed, seed, 9))
+    assert peer.update("me", ORIGIN, 0.1)
+    for name, remote, rtt in acks:
         before = vivaldi.coordinate
-        if not vivaldi.update(name, claim, rtt):
+        if not vivaldi.update(name, remote, rtt):
             assert vivaldi.coordinate == before
-        ours = vivaldi.coordinate
-        assert len(ours.vec) == 8
-        assert math.hypot(*ours.vec) <= SOUND_MAX * 1.001
-        assert 0.0 <= ours.error <= 1.5
-        assert abs(ours.adjustment) <= SOUND_MAX
-        assert HEIGHT_MIN <= ours.height <= SOUND_MAX
-        held = vivaldi.of(name)
-        assert held is None or 0.0 <= distance(ours, held) <= DURATION_MAX
+        local = vivaldi.coordinate
+        twin.update(name, remote, rtt)
+        assert twin.coordinate == local
+        assert peer.update("me", local, 0.01)
+        assert len(local.vec) == 8
+        assert math.hypot(*local.vec) <= SOUND_MAX * 1.001
+        assert 0.0 <= local.error <= 1.5
+        assert abs(local.adjustment) <= SOUND_MAX
+        assert HEIGHT_MIN <= local.height <= SOUND_MAX
+        stored = vivaldi.of(name)
+        assert stored is None or 0.0 <= distance(local, stored) <= DURATION_MAX
 
 
-@given(updates)
-@settings(deadline=None)
-def test_a_peer_with_the_same_rules_never_refuses_our_coordinate(heard: list[tuple[str, Coordinate, float]]) -> None:
-    ours, peer = CoordinateClient(Random(1)), CoordinateClient(Random(2))
-    for name, claim, rtt in heard:
-        ours.update(name, claim, rtt)
-        assert peer.update("us", ours.coordinate, 0.01)
-
-
-@given(coordinates(tame, st.just(8)), coordinates(tame, st.just(8)))
+@given(coordinates(moderate, st.just(8)), coordinates(moderate, st.just(8)))
 def test_distance_is_the_same_both_ways(a: Coordinate, b: Coordinate) -> None:
     # adding up in another order may cost a nanosecond, and the sign where nothing is left after the adjustments
     left = math.dist(a.vec, b.vec) + a.height + b.height + a.adjustment + b.adjustment
@@ -69,21 +55,5 @@ def test_distance_is_the_same_both_ways(a: Coordinate, b: Coordinate) -> None:
 
 
 @given(finite, finite)
-def test_distance_is_a_duration_whatever_the_points(a: Coordinate, b: Coordinate) -> None:
+def test_distance_is_a_duration_for_any_points(a: Coordinate, b: Coordinate) -> None:
     assert 0.0 <= distance(a, b) <= DURATION_MAX
-
-
-@given(updates, updates)
-@settings(deadline=None)
-def test_the_same_probes_give_the_same_coordinate(
-    heard: list[tuple[str, Coordinate, float]], others: list[tuple[str, Coordinate, float]]
-) -> None:
-    first, second = CoordinateClient(Random(9)), CoordinateClient(Random(9))
-    for name, claim, rtt in (*heard, *others):
-        first.update(name, claim, rtt)
-        second.update(name, claim, rtt)
-    assert first.coordinate == second.coordinate
-
-
-def test_the_origin_is_sound() -> None:
-    assert CoordinateClient(Random(1)).update("b", ORIGIN, 0.1)

@@ -1,6 +1,5 @@
-"""Whatever befalls a small pool, when it is over all see those who run as alive."""
+"""A small pool recovers from any sequence of faults, and delivers no event twice."""
 
-from collections.abc import Callable
 from contextlib import suppress
 
 from hypothesis import given, settings
@@ -12,107 +11,57 @@ from moot.gossip.serf.events import UserEventReceived
 from moot.gossip.sim import SimCluster
 
 SIZE = 5
-members = st.integers(0, SIZE - 1)
-Step = tuple[str, int, int]
-steps = st.lists(
-    st.tuples(
-        st.sampled_from(
-            ("crash", "leave", "restart", "force-leave", "prune", "part", "heal", "lose", "event", "wait", "pause")
-        ),
-        members,
-        members,
-    ),
-    max_size=14,
-)
+ACTIONS = ("crash", "leave", "restart", "force-leave", "prune", "partition", "heal", "loss", "event", "wait", "pause")
+names = st.sampled_from([f"n{number}" for number in range(SIZE)])
 
 
-class Trial:
-    """A pool, and the steps that happen to it. Member 0 never ends, so that there is always somebody to join."""
-
-    def __init__(self, seed: int) -> None:
-        self.pool = SimCluster(SIZE, seed=seed)
-        self.pool.boot_cold()
-        self.pool.run_until(self.pool.converged, 120)
-        self._event_count = 0
-        self._steps: dict[str, Callable[[str, str], None]] = {
-            "crash": self._crash,
-            "leave": self._leave,
-            "restart": self._restart,
-            "force-leave": lambda who, whom: self._force_leave(who, whom, False),
-            "prune": lambda who, whom: self._force_leave(who, whom, True),
-            "part": lambda who, _: self.pool.conditions.partition([who]),
-            "heal": lambda *_: self.pool.conditions.heal(),
-            "lose": lambda *_: self.pool.conditions.faults.update(loss=Fault(loss=0.2, duplicate=0.1, jitter=0.05)),
-            "event": self._event,
-            "wait": lambda who, whom: self.pool.run_for(1 + 3 * int(who[1:]) + int(whom[1:])),
-            "pause": self._pause,
-        }
-
-    def step(self, kind: str, one: int, other: int) -> None:
-        self._steps[kind](f"n{one}", f"n{other}")
-        self.pool.run_for(0.3)
-
-    def end(self) -> None:
-        """Everything is mended; who is down is started again, who reached nobody tries again, as agents do."""
-        self.pool.conditions.heal()
-        for name in self.pool.names:
-            if name not in self.pool.hosts:
-                self.pool.start(name, ["n0"])
-            elif len(self.pool.view(name)) == 1:
-                self.pool.join(name, ["n0"])
-
-    def _crash(self, who: str, _: str) -> None:
-        if who != "n0" and who in self.pool.hosts:
-            self.pool.crash(who)
-
-    def _leave(self, who: str, _: str) -> None:
-        if who != "n0" and who in self.pool.hosts:
-            self.pool.leave(who)
-
-    def _restart(self, who: str, _: str) -> None:
-        if who != "n0":
-            self.pool.restart(who, ["n0"])
-
-    def _force_leave(self, who: str, whom: str, prune: bool) -> None:
-        if who in self.pool.hosts:
-            with suppress(CommandError):  # it may time out while the network is parted
-                self.pool.force_leave(who, whom, prune=prune)
-
-    def _event(self, who: str, _: str) -> None:
-        if who in self.pool.hosts:
-            self._event_count += 1
-            self.pool.serf(who).user_events.send(self.pool.now, "trial", str(self._event_count).encode())
-
-    def _pause(self, who: str, _: str) -> None:
-        if who in self.pool.hosts:
-            self.pool.pause(who)
-            self.pool.run_for(2)
-            self.pool.resume(who)
+def apply(pool: SimCluster, action: str, name: str, other: str) -> None:
+    """Apply an action if it is possible. n0 keeps running, so that the others can always join."""
+    running = name in pool.hosts
+    match action:
+        case "crash" if running and name != "n0":
+            pool.crash(name)
+        case "leave" if running and name != "n0":
+            pool.leave(name)
+        case "restart" if name != "n0":
+            pool.restart(name, ["n0"])
+        case "force-leave" | "prune" if running:
+            with suppress(CommandError):  # it may time out during a partition
+                pool.force_leave(name, other, prune=action == "prune")
+        case "partition":
+            pool.conditions.partition([name])
+        case "heal":
+            pool.conditions.heal()
+        case "loss":
+            pool.conditions.faults.update(loss=Fault(loss=0.2, duplicate=0.1, jitter=0.05))
+        case "event" if running:
+            pool.serf(name).user_events.send(pool.now, "deploy", str(pool.now).encode())
+        case "wait":
+            pool.run_for(1 + 3 * int(name[1:]) + int(other[1:]))
+        case "pause" if running:
+            pool.pause(name)
+            pool.run_for(2)
+            pool.resume(name)
 
 
-@given(st.integers(0, 1000), steps)
-@settings(max_examples=150, deadline=None)
-def test_nobody_stays_leaving_or_failed_when_it_is_there(seed: int, taken: list[Step]) -> None:
-    trial = Trial(seed)
-    for step in taken:
-        trial.step(*step)
-    trial.end()
-    everybody = dict.fromkeys(trial.pool.names, "alive")
-    trial.pool.run_until(lambda: trial.pool.all_see(everybody), 300)
-
-
-@given(st.integers(0, 1000), steps)
-@settings(max_examples=100, deadline=None)
-def test_no_agent_is_told_of_an_event_twice(seed: int, taken: list[Step]) -> None:
-    trial = Trial(seed)
-    told: set[tuple[str, int, int, bytes]] = set()
-    seen = 0
-    for step in taken:
-        trial.step(*step)
-        for _, name, heard in trial.pool.history[seen:]:
-            if isinstance(heard, UserEventReceived):
-                # one that restarts has forgotten what it was told
-                key = (name, trial.pool.starts[name], heard.event.ltime, heard.event.payload)
-                assert key not in told
-                told.add(key)
-        seen = len(trial.pool.history)
+@given(st.integers(0, 1000), st.lists(st.tuples(st.sampled_from(ACTIONS), names, names), max_size=14))
+@settings(max_examples=150)
+def test_a_pool_recovers_and_delivers_no_event_twice(seed: int, steps: list[tuple[str, str, str]]) -> None:
+    pool = SimCluster(SIZE, seed=seed)
+    pool.boot_cold()
+    pool.run_until(pool.converged, 120)
+    delivered: list[object] = []
+    for step in steps:
+        apply(pool, *step)
+        pool.run_for(0.3)
+        for _, name, received in pool.events_of(UserEventReceived):
+            delivered.append((name, pool.starts[name], received.event))  # a restart clears the event buffer
+        pool.history.clear()
+    assert len(set(delivered)) == len(delivered)
+    pool.conditions.heal()
+    for name in pool.names:
+        if name not in pool.hosts:
+            pool.start(name, ["n0"])
+        elif len(pool.view(name)) == 1:
+            pool.join(name, ["n0"])  # as an agent's retry-join does
+    pool.run_until(lambda: pool.all_see(dict.fromkeys(pool.names, "alive")), 300)

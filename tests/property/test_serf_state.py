@@ -1,4 +1,4 @@
-"""Whatever a Serf took in, its part of a push/pull is read back whole: nobody can make it silence itself."""
+"""Peers can read the push/pull of a member after any flood of user events."""
 
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
@@ -7,7 +7,7 @@ from moot.gossip.config import WireConfig
 from moot.gossip.serf.messages import SerfPushPull
 from moot.gossip.swim.messages import PushPull
 from moot.gossip.wire.stream import StreamReader, frame
-from tests.support.serf import SerfDesk
+from tests.support.serf import SerfDriver
 
 WIRE = WireConfig()
 
@@ -29,12 +29,12 @@ floods = st.lists(
 @example([(5, 1, "", 16_000)])
 @example([(5, 1, "\U0001f600" * 4000, 0)])
 @settings(max_examples=25, deadline=None)
-def test_the_event_ring_is_read_back_as_it_was_sent(heard: list[tuple[int, int, str, int]]) -> None:
-    desk = SerfDesk()
-    for ltime, count, name, size in heard:
+def test_the_event_buffer_is_read_back_as_it_was_sent(received: list[tuple[int, int, str, int]]) -> None:
+    node = SerfDriver()
+    for ltime, count, name, size in received:
         for number in range(count):
-            desk.event(ltime, f"{name}{number}", bytes(size))
-    state = desk.serf.local_state(False)
+            node.event(ltime, f"{name}{number}", bytes(size))
+    state = node.serf.local_state(False)
     slots = [(slot.ltime, list(slot.events)) for slot in state.events if slot]
     message = PushPull(False, [], state)
     reader = StreamReader(WIRE, None, expect_label=True)

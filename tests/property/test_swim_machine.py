@@ -1,4 +1,4 @@
-"""Whatever the network says to a Swim, in whatever order, these hold."""
+"""Invariants of Swim under any messages, timers and commands in any order."""
 
 from dataclasses import replace
 
@@ -24,7 +24,7 @@ from moot.gossip.swim.messages import (
     StreamMessage,
     Suspect,
 )
-from tests.support.swim import Desk
+from tests.support.swim import SwimDriver
 
 NAMES = ("me", "b", "c", "d", "")
 names = st.sampled_from(NAMES)
@@ -38,14 +38,14 @@ versions = st.sampled_from([VERSIONS, VERSIONS, b"", bytes(6), bytes((1, 2, 9, 1
 members = st.builds(
     Member, names, addresses, incarnations, st.sampled_from(Status), st.sampled_from([b"", b"x"]), versions
 )
-claims = st.one_of(
+state_messages = st.one_of(
     st.builds(lambda member: Alive(replace(member, status=Status.ALIVE)), members),
     st.builds(Suspect, incarnations, names, names),
     st.builds(Dead, incarnations, names, names),
 )
 seqs = st.integers(0, 12)
 packet_messages: st.SearchStrategy[PacketMessage] = st.one_of(
-    claims,
+    state_messages,
     st.builds(Ping, seqs, names, st.none() | addresses, names),
     st.builds(IndirectPing, seqs, addresses, names, st.booleans(), st.none() | addresses, names),
     st.builds(Ack, seqs, st.binary(max_size=3)),
@@ -60,77 +60,73 @@ stream_messages: st.SearchStrategy[StreamMessage] = st.one_of(
 
 
 class SwimMachine(RuleBasedStateMachine):
-    """One Swim among liars."""
+    """One Swim with hostile peers."""
 
     def __init__(self) -> None:
         super().__init__()
-        self.desk = Desk()
+        self.node = SwimDriver()
         self.left = False
         self.joins: set[Ticket] = set()
-        self.spreads: set[Ticket] = set()
+        self.broadcasts: set[Ticket] = set()
         self.before: dict[str, Member] = {}
-        self.there: set[str] = set()
+        self.live: set[str] = set()
 
     @initialize(more=st.lists(st.sampled_from(NAMES[1:4]), unique=True))
     def some_members(self, more: list[str]) -> None:
         for at, name in enumerate(more):
-            self.desk.hear(Alive(Member(name, Address(bytes((127, 0, 0, 2 + at)), 7946), 1, Status.ALIVE)))
+            self.node.receive(Alive(Member(name, Address(bytes((127, 0, 0, 2 + at)), 7946), 1, Status.ALIVE)))
 
     @rule(messages=st.lists(packet_messages, max_size=4), source=addresses)
-    def hear(self, messages: list[PacketMessage], source: Address) -> None:
-        self.desk.hear(*messages, source=source)
+    def receive(self, messages: list[PacketMessage], source: Address) -> None:
+        self.node.receive(*messages, source=source)
 
     @rule(message=stream_messages)
-    def be_asked(self, message: StreamMessage) -> None:
-        self.desk.request(message)
+    def request(self, message: StreamMessage) -> None:
+        self.node.request(message)
 
-    @precondition(lambda self: self.desk.out.streams)
+    @precondition(lambda self: self.node.streams)
     @rule(pick=st.integers(0, 30), reply=st.none() | stream_messages)
     def end_a_stream(self, pick: int, reply: StreamMessage | None) -> None:
-        streams = self.desk.out.streams
+        streams = self.node.streams
         stream = streams.pop(pick % len(streams))
         if reply is None:
-            self.desk.swim.on_stream_failed(self.desk.out.now, stream.ticket, "reset")
+            self.node.fail(stream)
         else:
-            self.desk.swim.on_stream_reply(self.desk.out.now, stream.ticket, reply)
+            self.node.reply(stream, reply)
 
     @rule(pick=st.integers(0, 30))
     def fire_any_timer(self, pick: int) -> None:
-        """Late is allowed, in any order: the clock is moved to the timer's instant if that is ahead."""
-        timers = self.desk.out.timers
-        timer = timers.pop(pick % len(timers))
-        self.desk.out.now = max(self.desk.out.now, timer.at)
-        self.desk.swim.on_timer(self.desk.out.now, timer.kind, timer.token)
+        self.node.fire(self.node.timers[pick % len(self.node.timers)])
 
     @rule(seconds=st.floats(0, 40))
     def time_passes(self, seconds: float) -> None:
-        self.desk.run(seconds)
+        self.node.run(seconds)
 
     @rule(to=st.lists(addresses, min_size=1, max_size=3))
     def join(self, to: list[Address]) -> None:
-        self.joins.add(self.desk.swim.join(self.desk.out.now, to))
+        self.joins.add(self.node.swim.join(self.node.now, to))
 
     @precondition(lambda self: not self.left)
     @rule(meta=st.binary(max_size=3))
     def set_meta(self, meta: bytes) -> None:
-        if self.desk.swim.me.incarnation < 0xFFFF_FFFF:
-            self.spreads.add(self.desk.swim.set_meta(self.desk.out.now, meta, 5.0))
+        if self.node.swim.me.incarnation < 0xFFFF_FFFF:
+            self.broadcasts.add(self.node.set_meta(meta))
         else:
             with pytest.raises(CommandError):
-                self.desk.swim.set_meta(self.desk.out.now, meta, 5.0)
+                self.node.set_meta(meta)
 
     @rule()
     def leave(self) -> None:
         self.left = True
-        self.spreads.add(self.desk.swim.leave(self.desk.out.now, 5.0))
+        self.broadcasts.add(self.node.leave())
 
     @invariant()
-    def i_am_alive_until_i_leave(self) -> None:
-        assert self.desk.swim.me.status is (Status.LEFT if self.left else Status.ALIVE)
+    def the_local_member_is_alive_until_it_leaves(self) -> None:
+        assert self.node.swim.me.status is (Status.LEFT if self.left else Status.ALIVE)
 
     @invariant()
     def incarnation_never_falls_while_the_address_stays(self) -> None:
-        now = {member.name: member for member in self.desk.swim.members}
+        now = {member.name: member for member in self.node.swim.members}
         for name, member in now.items():
             old = self.before.get(name)
             assert old is None or old.address != member.address or member.incarnation >= old.incarnation
@@ -138,40 +134,38 @@ class SwimMachine(RuleBasedStateMachine):
 
     @invariant()
     def joined_and_gone_alternate(self) -> None:
-        for event in self.desk.out.events:
+        for event in self.node.events:
             if isinstance(event, MemberJoined):
-                assert event.member.name not in self.there
-                self.there.add(event.member.name)
+                assert event.member.name not in self.live
+                self.live.add(event.member.name)
             elif isinstance(event, MemberGone):
-                self.there.remove(event.member.name)
-        for finished in self.desk.out.took(JoinFinished):
+                self.live.remove(event.member.name)
+        for finished in self.node.take(JoinFinished):
             self.joins.remove(finished.ticket)
-        for spread in self.desk.out.took(BroadcastFinished):
-            self.spreads.remove(spread.ticket)
-        self.desk.out.events.clear()
-        alive = {m.name for m in self.desk.swim.members if m.status <= Status.SUSPECT}
-        assert self.there == alive
+        for broadcast in self.node.take(BroadcastFinished):
+            self.broadcasts.remove(broadcast.ticket)
+        self.node.events.clear()
+        alive = {m.name for m in self.node.swim.members if m.status <= Status.SUSPECT}
+        assert self.live == alive
 
     @invariant()
     def everything_sent_fits_the_wire(self) -> None:
-        for packet in self.desk.out.packets:
+        for packet in self.node.packets:
             for message in packet.messages:
                 if isinstance(message, Suspect | Dead):
                     assert 0 <= message.incarnation <= 0xFFFF_FFFF
                 elif isinstance(message, Alive):
                     assert 0 < message.member.incarnation <= 0xFFFF_FFFF
-        self.desk.out.packets.clear()
+        self.node.packets.clear()
 
     def teardown(self) -> None:
-        """Given time and an end of every stream, every command has ended."""
-        for _ in range(len(self.joins) * 3 + 3):
-            for stream in [*self.desk.out.streams]:
-                self.desk.out.streams.remove(stream)
-                self.desk.swim.on_stream_failed(self.desk.out.now, stream.ticket, "closed")
-        self.desk.run(10.0)
+        """Every command ends once its streams have ended and time has passed."""
+        while self.node.streams:
+            self.node.fail(self.node.streams.pop(0))
+        self.node.run(10.0)
         self.joined_and_gone_alternate()
         assert not self.joins
-        assert not self.spreads
+        assert not self.broadcasts
 
 
 TestSwimMachine = SwimMachine.TestCase

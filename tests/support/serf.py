@@ -1,30 +1,31 @@
-"""A Serf on paper: what it hears is built in short, what it does is kept as values, time is turned by the test."""
+"""A driver for tests of Serf, and short ways to build its messages and events."""
 
 from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any
 
-from moot.gossip.config import LAN, SerfConfig, SwimConfig
+from moot.gossip.config import LAN, SerfConfig
 from moot.gossip.errors import WireError
 from moot.gossip.pack import Cursor, run_slices
-from moot.gossip.record import Address, Ticket
+from moot.gossip.record import Address
 from moot.gossip.serf.context import SerfState
 from moot.gossip.serf.core import Serf
-from moot.gossip.serf.events import MemberChange, MemberEvent
-from moot.gossip.serf.members import MemberStatus, MergeGuard, SerfMember
-from moot.gossip.serf.messages import EventSlot, JoinIntent, LeaveIntent, SerfMessage, SerfPushPull, UserEvent
-from moot.gossip.serf.received_queries import KeyStore
+from moot.gossip.serf.events import MemberChange, MemberEvent, QueryReceived
+from moot.gossip.serf.members import MemberStatus, SerfMember
+from moot.gossip.serf.messages import EventSlot, JoinIntent, LeaveIntent, Query, SerfMessage, SerfPushPull, UserEvent
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.members import Member
-from moot.gossip.swim.messages import Alive, Dead, PacketMessage, PushPull, StreamMessage, User
+from moot.gossip.swim.messages import Alive, Dead, PushPull, StreamMessage, User
 from moot.gossip.wire import serf_codec
-from tests.support.swim import PEER, Recorder, address, member
+from tests.support.swim import ME, PEER, Driver, address, member
 
 ASKER = address(9, 7946)
+SERF_TIMERS = [kind for kind in Timer if kind >= Timer.REAP]
+"""With only these timers, there are no probes and no gossip rounds."""
 
 
 def decode_any_serf(data: bytes, faults: list[WireError] | None = None) -> SerfMessage:
-    """A Serf message or Serf's part of a push/pull, wherever it stands."""
+    """Decode a Serf message or Serf's part of a push/pull."""
     if data[:1] == b"\x02":
         return run_slices(serf_codec.read_state(Cursor(data), ([] if faults is None else faults).append))
     return serf_codec.decode_serf(data)
@@ -39,139 +40,93 @@ def push_pull(
     event_ltime: int = 1,
     query_ltime: int = 1,
 ) -> SerfPushPull:
-    """Serf's part of a push/pull, of a peer that has seen nothing unless told."""
+    """Serf's part of a push/pull. The defaults are those of a new peer."""
     return SerfPushPull(ltime, ltimes or {}, left, event_ltime, events, query_ltime)
 
 
-class SerfDesk:
-    """A started Serf named `me` at 127.0.0.1 with its Recorder."""
+def member_event(change: MemberChange, name: str, at: Address = ME.address) -> MemberEvent:
+    gone = MemberStatus.FAILED if change is MemberChange.FAILED else MemberStatus.LEFT
+    status = MemberStatus.ALIVE if change in (MemberChange.JOIN, MemberChange.UPDATE) else gone
+    return MemberEvent(change, SerfMember(member(name, at=at), status))
 
-    def __init__(
-        self,
-        *,
-        config: SerfConfig | None = None,
-        swim: SwimConfig = LAN,
-        seed: int = 1,
-        me: str = "me",
-        tags: Mapping[str, str] | None = None,
-        guard: MergeGuard | None = None,
-        keyring: KeyStore | None = None,
-    ) -> None:
-        self.out = Recorder()
-        self.serf = Serf(
-            name=me,
-            address=address(1),
-            tags=tags or {},
-            swim_config=swim,
-            config=config or SerfConfig(),
-            effects=self.out,
-            rng=Random(seed),
-            guard=guard,
-            keyring=keyring,
-        )
+
+def query_event(ltime: int) -> QueryReceived:
+    return QueryReceived(Query(ltime, 1, PEER, "a", (), 0, 0, 0, "load"), 1.0)
+
+
+class SerfDriver(Driver):
+    """A started Serf at 127.0.0.1 that knows the members `peers`. `options` are arguments of Serf."""
+
+    def __init__(self, *peers: str, **options: Any) -> None:
+        super().__init__()
+        defaults = {"name": "me", "tags": {}, "swim_config": LAN, "config": SerfConfig(), "rng": Random(1)}
+        arguments: dict[str, Any] = defaults | options
+        self.core = self.serf = Serf(address=address(1), effects=self, **arguments)
         self.serf.start(0.0)
-        self.out.events.clear()
-        self._tickets = 1_000_000
+        self.alive(*peers)
+        self.events.clear()
 
-    @property
-    def now(self) -> float:
-        return self.out.now
-
-    def hear(self, *messages: PacketMessage, source: Address = PEER) -> None:
-        """A packet arrives."""
-        self.serf.on_packet(self.now, source, messages)
-
-    def told(self, *bodies: object) -> None:
-        """Serf messages arrive by gossip, each with bytes of its own."""
-        self.hear(*(User(body, repr(body).encode()) for body in bodies))
+    def receive_serf(self, *bodies: object) -> None:
+        """Receive Serf messages in one packet."""
+        self.receive(*(User(body, repr(body).encode()) for body in bodies))
 
     def join_intent(self, node: str, ltime: int) -> None:
-        self.told(JoinIntent(ltime, node))
+        self.receive_serf(JoinIntent(ltime, node))
 
     def leave_intent(self, node: str, ltime: int, prune: bool = False) -> None:
-        self.told(LeaveIntent(ltime, node, prune))
+        self.receive_serf(LeaveIntent(ltime, node, prune))
 
     def event(self, ltime: int, name: str = "deploy", payload: bytes = b"") -> None:
-        self.told(UserEvent(ltime, name, payload))
-
-    def alive(self, *names: str, inc: int = 1) -> None:
-        """Members announce themselves."""
-        self.hear(*(Alive(member(name, inc)) for name in names))
+        self.receive_serf(UserEvent(ltime, name, payload))
 
     def dies(self, name: str) -> None:
-        """Somebody declares a member dead."""
-        self.hear(Dead(self._incarnation(name), name, "judge"))
+        """Another member declares this one dead."""
+        self.receive(Dead(self._incarnation(name), name, "judge"))
 
-    def goes(self, name: str) -> None:
-        """A member says itself that it is gone."""
-        self.hear(Dead(self._incarnation(name), name, name))
+    def leaves(self, name: str) -> None:
+        """A member leaves Swim, without an intent."""
+        self.receive(Dead(self._incarnation(name), name, name))
 
     def in_status(self, name: str, status: MemberStatus) -> None:
-        """Bring a new member into a status, by the way that real ones take. Its Lamport time is 5 at most."""
+        """Add a member and send the messages that lead to this status. Its Lamport time is 5 at most."""
         self.alive(name)
         if status in (MemberStatus.LEAVING, MemberStatus.LEFT):
             self.leave_intent(name, 5)
         if status is MemberStatus.LEFT:
-            self.goes(name)
+            self.leaves(name)
         elif status is MemberStatus.FAILED:
             self.dies(name)
         assert self.status(name) is status
-        self.out.events.clear()
+        self.events.clear()
 
     def sync(
         self, state: SerfPushPull, members: Sequence[Member] = (), *, join: bool = False
     ) -> StreamMessage | None:
-        """A peer opens a push/pull; what it is answered."""
-        self._tickets += 1
-        ticket = Ticket(self._tickets)
-        self.serf.on_stream(self.now, PEER, ticket, PushPull(join, members, state))
-        return self.out.replies.get(ticket)
+        """Start a push/pull as a peer, and return the reply."""
+        return self.request(PushPull(join, members, state))
 
     def state(self) -> SerfPushPull:
-        """What we tell in a push/pull."""
+        """Serf's part of the reply to a push/pull."""
         reply = self.sync(push_pull())
         assert isinstance(reply, PushPull)
         assert isinstance(reply.state, SerfPushPull)
         return reply.state
 
-    def run(self, seconds: float) -> None:
-        """Let time pass: every timer that falls due fires, in order."""
-        until = self.now + seconds
-        while True:
-            due = [timer for timer in self.out.timers if timer.at <= until]
-            if not due:
-                break
-            timer = min(due, key=lambda armed: armed.at)
-            self.out.timers.remove(timer)
-            self.out.now = max(self.now, timer.at)
-            self.serf.on_timer(self.now, timer.kind, timer.token)
-        self.out.now = until
-
-    def only_timers(self, *kinds: Timer) -> None:
-        """Of the timers set so far, let only these fire: the rest of the world stands still."""
-        self.out.timers = [timer for timer in self.out.timers if timer.kind in kinds]
-
-    def only_serf_timers(self) -> None:
-        """Let nothing of Swim's fire: nobody is probed, nothing is sent."""
-        self.only_timers(*(kind for kind in Timer if kind >= Timer.REAP))
-
-    def held(self, name: str) -> SerfMember:
-        """A member that is listed."""
+    def member(self, name: str) -> SerfMember:
         found = self.serf.member(name)
         assert found is not None, f"{name} is not listed"
         return found
 
     def status(self, name: str) -> MemberStatus | None:
-        """How it is listed, None when it is not."""
         found = self.serf.member(name)
         return None if found is None else found.status
 
     def ltime(self, name: str) -> int:
         """The Lamport time of the last intent applied."""
-        return self.held(name).ltime
+        return self.member(name).ltime
 
-    def life(self) -> SerfState:
-        """Where we are in our life; asked by a call, as it changes."""
+    def own_state(self) -> SerfState:
+        """A method, because mypy assumes that a property does not change between assertions."""
         return self.serf.state
 
     def clock(self, which: str = "member") -> int:
@@ -179,11 +134,11 @@ class SerfDesk:
         return int(self.serf.stats()[f"{which}_time"])
 
     def changes(self) -> list[tuple[str, str]]:
-        """Member events since the last look: name of the event, name of the member."""
-        return [(event.change.value, event.member.name) for event in self.out.took(MemberEvent)]
+        """The kind and member name of each member event since the last call."""
+        return [(event.change.value, event.member.name) for event in self.take(MemberEvent)]
 
     def changed(self, change: MemberChange, name: str) -> bool:
-        """Whether that one event was the only one since the last look."""
+        """Whether this was the only member event since the last call."""
         return self.changes() == [(change.value, name)]
 
     def gossip(self) -> list[object]:
@@ -191,7 +146,7 @@ class SerfDesk:
         return [user.body for user in self.serf.get_broadcasts(self.now, 2, 1400)]
 
     def gossip_all(self) -> None:
-        """Send what waits, until nothing does."""
+        """Empty the broadcast queues."""
         while self.gossip():
             continue
 
@@ -201,16 +156,16 @@ class SerfDesk:
         return found.incarnation
 
 
-class AskedDesk(SerfDesk):
-    """One that knows a member `asker` at ASKER, whose queries it answers."""
+class Responder(SerfDriver):
+    """Knows the member `asker` at ASKER, and so answers its queries."""
 
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
-        self.hear(Alive(member("asker", at=ASKER)))
-        self.out.events.clear()
+        self.receive(Alive(member("asker", at=ASKER)))
+        self.events.clear()
 
 
-def answer_join(desk: SerfDesk, state: SerfPushPull, *, index: int = 0) -> None:
-    """The peer that was contacted first, or the one with this index, sends its state."""
-    stream = desk.out.streams[index]
-    desk.serf.on_stream_reply(desk.now, stream.ticket, PushPull(True, [member("b", at=stream.to)], state))
+def answer_join(node: SerfDriver, state: SerfPushPull, *, index: int = 0) -> None:
+    """Reply on the stream with this index as the member `b`."""
+    stream = node.streams[index]
+    node.reply(stream, PushPull(True, [member("b", at=stream.to)], state))

@@ -1,24 +1,24 @@
-"""A Swim on paper: effects as values to compare, and short ways to build what it hears."""
+"""A driver for tests of Swim, and short ways to build members and messages."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from random import Random
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from moot.gossip.config import LAN, SwimConfig
-from moot.gossip.counters import Counters
 from moot.gossip.record import Address, Ticket
+from moot.gossip.serf.core import Serf
 from moot.gossip.swim.core import Swim
 from moot.gossip.swim.delegate import Delegate
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.members import VERSIONS, Member, NameIndex, Status
-from moot.gossip.swim.messages import Alive, PacketMessage, StreamMessage
+from moot.gossip.swim.messages import Alive, PacketMessage, Ping, StreamMessage
 from moot.gossip.swim.state import Contacts
 
 E = TypeVar("E")
 
-CALM = replace(LAN, catch_ups_max=0)
-"""Where no push/pull comes in between: whoever hears of as many members as he knew would begin one soon."""
+QUIET = replace(LAN, catch_ups_max=0)
+"""Without the extra push/pulls that follow when many members join."""
 PEER = Address(bytes((127, 9, 9, 9)), 7946)
 
 
@@ -43,13 +43,16 @@ def member(
 def alive(
     name: str, inc: int = 1, *, at: Address | None = None, meta: bytes = b"", versions: bytes = VERSIONS
 ) -> Alive:
-    """An Alive claim about such a member."""
+    """An alive message about `member(...)`."""
     return Alive(member(name, inc, at=at, meta=meta, versions=versions))
+
+
+ME = member("me", at=address(1))
 
 
 @dataclass
 class Sent:
-    """One packet that went out."""
+    """A packet that the core sent."""
 
     to: Address
     messages: tuple[PacketMessage, ...]
@@ -58,7 +61,7 @@ class Sent:
 
 @dataclass
 class Opened:
-    """One stream that was opened."""
+    """A stream that the core opened."""
 
     to: Address
     first: StreamMessage
@@ -68,25 +71,27 @@ class Opened:
 
 @dataclass
 class Armed:
-    """One timer that was set."""
+    """A timer that the core set."""
 
     at: float
     kind: Timer
     token: int
 
 
-@dataclass
-class Recorder:
-    """Effects as lists. `now` has to be set by whoever calls the core, so that timers get an instant."""
+class Driver:
+    """Feeds inputs to a core and records its effects. Time passes only in `run`."""
 
-    now: float = 0.0
-    packets: list[Sent] = field(default_factory=list)
-    streams: list[Opened] = field(default_factory=list)
-    replies: dict[Ticket, StreamMessage] = field(default_factory=dict)
-    timers: list[Armed] = field(default_factory=list)
-    events: list[object] = field(default_factory=list)
-    log: list[object] = field(default_factory=list)
-    """Packets, streams opened and events in the order they came; whoever reads it empties it."""
+    core: Swim | Serf
+
+    def __init__(self) -> None:
+        self.now = 0.0
+        self.packets: list[Sent] = []
+        self.streams: list[Opened] = []
+        self.timers: list[Armed] = []
+        self.events: list[object] = []
+        self.log: list[object] = []
+        """Packets, streams and events in their order."""
+        self._replies: dict[Ticket, StreamMessage] = {}
 
     def send_packet(self, to: Address, messages: Sequence[PacketMessage], crc: bool, /) -> None:
         self.packets.append(Sent(to, tuple(messages), crc))
@@ -97,8 +102,8 @@ class Recorder:
         self.log.append(self.streams[-1])
 
     def reply_stream(self, ticket: Ticket, message: StreamMessage, /) -> None:
-        assert ticket not in self.replies, "answered twice"
-        self.replies[ticket] = message
+        assert ticket not in self._replies, "answered twice"
+        self._replies[ticket] = message
 
     def set_timer(self, after: float, kind: Timer, token: int, /) -> None:
         assert after >= 0
@@ -108,71 +113,94 @@ class Recorder:
         self.events.append(event)
         self.log.append(event)
 
-    def took(self, kind: type[E]) -> list[E]:
-        """The events of one kind so far; they are taken off the list."""
+    def take(self, kind: type[E]) -> list[E]:
+        """Remove and return the events of one kind."""
         taken = [event for event in self.events if isinstance(event, kind)]
         self.events = [event for event in self.events if not isinstance(event, kind)]
         return taken
 
     def sent(self, kind: type[E]) -> list[tuple[Address, E]]:
-        """The messages of one kind in all packets so far, with where they went."""
+        """The messages of one kind in all packets so far, with their destinations."""
         return [(packet.to, m) for packet in self.packets for m in packet.messages if isinstance(m, kind)]
 
+    def opened(self, kind: type) -> list[Opened]:
+        """The streams that began with a message of one kind."""
+        return [stream for stream in self.streams if isinstance(stream.first, kind)]
 
-class Desk:
-    """A started Swim named `me` at 127.0.0.1 with its Recorder, and time that the test turns."""
+    def receive(self, *messages: PacketMessage, source: Address = PEER) -> None:
+        self.core.on_packet(self.now, source, messages)
+
+    def alive(self, *names: str, inc: int = 1) -> None:
+        self.receive(*(alive(name, inc) for name in names))
+
+    def request(self, message: StreamMessage) -> StreamMessage | None:
+        """Open a stream to the core and return its reply."""
+        self.core.on_stream(self.now, PEER, Ticket(-1), message)
+        return self._replies.pop(Ticket(-1), None)
+
+    def reply(self, stream: Opened, message: StreamMessage) -> None:
+        self.core.on_stream_reply(self.now, stream.ticket, message)
+
+    def fail(self, *streams: Opened) -> None:
+        for stream in streams:
+            self.core.on_stream_failed(self.now, stream.ticket, "refused")
+
+    def fire(self, timer: Armed) -> None:
+        """Fire one timer, and advance the clock if the timer is not due yet."""
+        self.timers.remove(timer)
+        self.now = max(self.now, timer.at)
+        self.core.on_timer(self.now, timer.kind, timer.token)
+
+    def run(self, seconds: float, *only: Timer) -> None:
+        """Advance the clock and fire timers in order. With `only`, first drop the timers of other kinds."""
+        until = self.now + seconds
+        if only:
+            self.timers = [timer for timer in self.timers if timer.kind in only]
+        while due := [timer for timer in self.timers if timer.at <= until]:
+            self.fire(min(due, key=lambda timer: timer.at))
+        self.now = until
+
+
+class SwimDriver(Driver):
+    """A started Swim at 127.0.0.1 that knows the members `peers`. `settings` replace those of `config`."""
 
     def __init__(
         self,
-        *,
-        config: SwimConfig = CALM,
-        seed: int = 1,
-        me: str = "me",
-        delegate: Delegate | None = None,
-        meta: bytes = b"",
-        counters: Counters | None = None,
-        contacts: Contacts | None = None,
+        *peers: str,
+        config: SwimConfig = QUIET,
+        me: Member = ME,
+        delegate: type[Delegate] = Delegate,
         name_index: NameIndex | None = None,
+        **settings: Any,
     ) -> None:
-        self.out = Recorder()
-        self.swim = Swim(
-            member=Member(me, address(1), 1, Status.ALIVE, meta),
-            config=config,
-            effects=self.out,
-            rng=Random(seed),
-            delegate=delegate or Delegate(self.out),
-            counters=counters or Counters(),
-            contacts=contacts,
+        super().__init__()
+        self.contacts = Contacts()
+        self.core = self.swim = Swim(
+            member=me,
+            config=replace(config, **settings),
+            effects=self,
+            rng=Random(1),
+            delegate=delegate(self),
+            contacts=self.contacts,
             name_index=name_index or NameIndex(),
         )
         self.swim.start(0.0)
-        self._tickets = 1_000_000
+        self.alive(*peers)
 
-    def hear(self, *messages: PacketMessage, source: Address = PEER) -> None:
-        """A packet arrives."""
-        self.swim.on_packet(self.out.now, source, messages)
-
-    def request(self, message: StreamMessage) -> StreamMessage | None:
-        """A peer opens a stream; what it is answered."""
-        self._tickets += 1
-        ticket = Ticket(self._tickets)
-        self.swim.on_stream(self.out.now, PEER, ticket, message)
-        return self.out.replies.get(ticket)
-
-    def run(self, seconds: float) -> None:
-        """Let time pass: every timer that falls due fires, in order."""
-        until = self.out.now + seconds
-        while True:
-            due = [timer for timer in self.out.timers if timer.at <= until]
-            if not due:
-                break
-            timer = min(due, key=lambda armed: armed.at)
-            self.out.timers.remove(timer)
-            self.out.now = max(self.out.now, timer.at)
-            self.swim.on_timer(self.out.now, timer.kind, timer.token)
-        self.out.now = until
+    def member(self, name: str) -> Member | None:
+        return self.swim.members.get(name)
 
     def status(self, name: str) -> Status | None:
-        """How the member stands in our table."""
-        held = self.swim.members.get(name)
-        return None if held is None else held.status
+        known = self.member(name)
+        return None if known is None else known.status
+
+    def next_probe(self) -> Ping:
+        """Run until the next probe starts, and return its ping."""
+        self.run(self.swim.prober.tick_due - self.now)
+        return self.sent(Ping)[-1][1]
+
+    def leave(self, timeout: float = 5.0) -> Ticket:
+        return self.swim.leave(self.now, timeout)
+
+    def set_meta(self, meta: bytes) -> Ticket:
+        return self.swim.set_meta(self.now, meta, 5.0)

@@ -11,23 +11,17 @@ from moot.gossip.serf.events import (
     WAITING_MAX,
     Coalescer,
     MemberChange,
-    MemberEvent,
     MemberEvents,
     MemberLeaving,
-    QueryReceived,
     UserEventReceived,
 )
 from moot.gossip.serf.members import MemberStatus, SerfMember
-from moot.gossip.serf.messages import Query, UserEvent
-from tests.support.swim import PEER, member
+from moot.gossip.serf.messages import UserEvent
+from tests.support.serf import member_event, query_event
+from tests.support.swim import member
 
 JOIN, LEAVE, FAILED = MemberChange.JOIN, MemberChange.LEAVE, MemberChange.FAILED
 UPDATE, REAP = MemberChange.UPDATE, MemberChange.REAP
-STATUS = {LEAVE: MemberStatus.LEFT, FAILED: MemberStatus.FAILED, REAP: MemberStatus.LEFT}
-
-
-def changed(change: MemberChange, name: str) -> MemberEvent:
-    return MemberEvent(change, SerfMember(member(name), STATUS.get(change, MemberStatus.ALIVE)))
 
 
 def user(name: str, ltime: int, payload: bytes = b"", coalesce: bool = True) -> UserEventReceived:
@@ -36,26 +30,27 @@ def user(name: str, ltime: int, payload: bytes = b"", coalesce: bool = True) -> 
 
 def members(events: list[object]) -> list[tuple[str, list[str]]]:
     """The kind and the names of each event."""
-    return [(it.change.value, [one.name for one in it.members]) for it in events if isinstance(it, MemberEvents)]
+    batches = [event for event in events if isinstance(event, MemberEvents)]
+    return [(batch.change.value, [member.name for member in batch.members]) for batch in batches]
 
 
 def test_events_are_delivered_after_a_quiet_time_or_a_period() -> None:
     coalescer = Coalescer()
     assert [*coalescer.flush(1e9), *coalescer.close()] == []
-    assert coalescer.add(10.0, changed(JOIN, "a")) == ()
-    coalescer.add(10.5, changed(JOIN, "b"))
+    assert coalescer.add(10.0, member_event(JOIN, "a")) == ()
+    coalescer.add(10.5, member_event(JOIN, "b"))
     assert coalescer.due == 10.5 + QUIESCENCE
     assert coalescer.flush(11.4) == []
     assert members(coalescer.flush(11.5)) == [("member-join", ["a", "b"])]
     for tenths in range(30):
-        coalescer.add(20 + tenths / 10, changed(JOIN, f"m{tenths}"))
+        coalescer.add(20 + tenths / 10, member_event(JOIN, f"m{tenths}"))
     assert coalescer.due == 20.0 + PERIOD
 
 
 def test_each_kind_of_change_is_one_event_in_the_order_of_the_changes() -> None:
     coalescer = Coalescer()
     for change, name in ((FAILED, "a"), (JOIN, "b"), (FAILED, "c"), (LEAVE, "d"), (JOIN, "e")):
-        coalescer.add(0.0, changed(change, name))
+        coalescer.add(0.0, member_event(change, name))
     assert members(coalescer.flush(1.0)) == [
         ("member-failed", ["a", "c"]),
         ("member-join", ["b", "e"]),
@@ -63,7 +58,7 @@ def test_each_kind_of_change_is_one_event_in_the_order_of_the_changes() -> None:
     ]
     # a member that changes again is listed where it changed last
     for change, name in ((JOIN, "a"), (REAP, "d"), (JOIN, "c"), (FAILED, "e"), (UPDATE, "a")):
-        coalescer.add(2.0, changed(change, name))
+        coalescer.add(2.0, member_event(change, name))
     assert members(coalescer.flush(3.0)) == [
         ("member-join", ["c", "a"]),
         ("member-failed", ["e"]),
@@ -99,7 +94,7 @@ def test_a_real_agent_delivers_the_same_of_two_user_events() -> None:
     "event",
     [
         user("deploy", 5, coalesce=False),
-        QueryReceived(Query(1, 2, PEER, "a", (), 0, 0, 0, "load"), 3.0),
+        query_event(1),
         MemberLeaving(SerfMember(member("a"), MemberStatus.LEAVING)),
     ],
     ids=lambda event: type(event).__name__,
@@ -111,7 +106,7 @@ def test_other_events_are_delivered_at_once(event: object) -> None:
 def test_members_and_user_events_are_due_independently() -> None:
     coalescer = Coalescer()
     coalescer.add(0.0, user("deploy", 5))
-    coalescer.add(0.9, changed(JOIN, "a"))
+    coalescer.add(0.9, member_event(JOIN, "a"))
     assert coalescer.due == 1.0
     assert coalescer.flush(1.0) == [user("deploy", 5)]
     assert coalescer.due == 1.9
@@ -123,9 +118,9 @@ def test_members_and_user_events_are_due_independently() -> None:
 def test_too_many_waiting_events_are_delivered_at_once() -> None:
     coalescer = Coalescer()
     for number in range(WAITING_MAX):
-        assert coalescer.add(0.0, changed(JOIN, f"m{number}")) == ()
+        assert coalescer.add(0.0, member_event(JOIN, f"m{number}")) == ()
         assert coalescer.add(0.0, user(f"e{number // 2}", 1)) == ()
-    (event,) = coalescer.add(0.0, changed(JOIN, "one more"))
+    (event,) = coalescer.add(0.0, member_event(JOIN, "one more"))
     assert isinstance(event, MemberEvents)
     assert len(event.members) == WAITING_MAX + 1
     assert len(coalescer.add(0.0, user("one more", 1))) == WAITING_MAX + 1

@@ -10,7 +10,7 @@ from moot.gossip.config import SerfConfig
 from moot.gossip.serf.coordinate import DURATION_MAX, HEIGHT_MIN, ORIGIN, SOUND_MAX, CoordinateClient, distance
 from moot.gossip.serf.messages import Coordinate
 from moot.gossip.wire.serf_codec import decode_coordinate, encode_coordinate
-from tests.support.serf import SerfDesk
+from tests.support.serf import SerfDriver
 
 INF, NAN = math.inf, math.nan
 
@@ -97,8 +97,8 @@ def test_the_times_of_a_member_are_forgotten_with_it() -> None:
     node.forget("unknown")
     assert node.of("b") is None
     other.coordinate = node.coordinate
-    for each in (node, other):
-        each.update("b", at(0.02), 0.01)
+    for vivaldi in (node, other):
+        vivaldi.update("b", at(0.02), 0.01)
     assert node.coordinate.error == other.coordinate.error
 
 
@@ -115,29 +115,28 @@ def test_an_extreme_coordinate_is_reset_together_with_the_adjustment() -> None:
 
 
 def test_acks_carry_the_current_coordinate_and_those_of_others_are_kept() -> None:
-    desk = SerfDesk()
-    desk.alive("b")
-    record = desk.held("b").record
+    node = SerfDriver("b")
+    record = node.member("b").record
     for _ in range(3):
-        payload = desk.serf.ack_payload()
-        coordinate = desk.serf.coordinate()
+        payload = node.serf.ack_payload()
+        coordinate = node.serf.coordinate()
         assert coordinate is not None
         assert decode_coordinate(payload) == replace(coordinate, vec=list(coordinate.vec))
-        assert desk.serf.ack_payload() is payload
-        desk.serf.on_rtt(0.0, record, 0.05, encode_coordinate(at(0.1)))
-        assert desk.serf.ack_payload() != payload
-    kept = desk.serf.coordinate("b")
+        assert node.serf.ack_payload() is payload
+        node.serf.on_rtt(0.0, record, 0.05, encode_coordinate(at(0.1)))
+        assert node.serf.ack_payload() != payload
+    kept = node.serf.coordinate("b")
     for invalid in (b"\x02\x80", b"junk", b"\x01\xc1", encode_coordinate(INVALID[-2])):
-        desk.serf.on_rtt(0.0, record, 0.05, invalid)
-    desk.serf.on_rtt(0.0, record, 0.05, b"")  # from a member without coordinates
-    assert desk.serf.coordinate("b") == kept == replace(at(0.1), vec=list(at(0.1).vec))
-    assert desk.serf.counters.refused["coordinate"] == 4
+        node.serf.on_rtt(0.0, record, 0.05, invalid)
+    node.serf.on_rtt(0.0, record, 0.05, b"")  # from a member without coordinates
+    assert node.serf.coordinate("b") == kept == replace(at(0.1), vec=list(at(0.1).vec))
+    assert node.serf.counters.refused["coordinate"] == 4
 
 
 def test_coordinates_can_be_disabled() -> None:
-    desk = SerfDesk(config=SerfConfig(coordinates=False))
-    desk.in_status("b", desk.held("me").status)
-    desk.serf.on_rtt(0.0, desk.held("b").record, 0.05, encode_coordinate(at(0.1)))
-    assert (desk.serf.ack_payload(), desk.serf.coordinate(), desk.serf.coordinate("b")) == (b"", None, None)
-    assert "coordinate_resets" not in desk.serf.stats()
-    desk.leave_intent("b", 9, prune=True)
+    node = SerfDriver(config=SerfConfig(coordinates=False))
+    node.in_status("b", node.member("me").status)
+    node.serf.on_rtt(0.0, node.member("b").record, 0.05, encode_coordinate(at(0.1)))
+    assert (node.serf.ack_payload(), node.serf.coordinate(), node.serf.coordinate("b")) == (b"", None, None)
+    assert "coordinate_resets" not in node.serf.stats()
+    node.leave_intent("b", 9, prune=True)

@@ -5,7 +5,7 @@ import pytest
 from moot.gossip.serf.members import MemberStatus, encode_tags, is_nomad_server, nomad_guard
 from moot.gossip.swim.events import MergeRefused
 from moot.gossip.swim.members import Member
-from tests.support.serf import SerfDesk, push_pull
+from tests.support.serf import SerfDriver, push_pull
 from tests.support.swim import alive, member
 
 SERVER = {"role": "nomad", "port": "4647", "build": "1.8.0", "region": "global", "dc": "dc1", "vsn": "1"}
@@ -35,21 +35,21 @@ def test_the_tags_of_a_nomad_server(key: str, valid: tuple[str, ...], invalid: t
     assert is_nomad_server(without) is (key not in ("role", "port", "build"))
 
 
-def test_a_join_is_refused_if_one_member_is_no_server() -> None:
-    desk = SerfDesk(tags=SERVER, guard=nomad_guard)
-    desk.sync(push_pull({"s1": 3}, ltime=50), [server("s1"), member("plain"), member("other")], join=True)
-    assert [refused.reason for refused in desk.out.took(MergeRefused)] == ["member 'plain' is not a server"]
-    assert (desk.status("s1"), desk.clock()) == (None, 1)
-    desk.sync(push_pull({"s1": 3}), [server("s1")], join=True)
-    assert desk.status("s1") is MemberStatus.ALIVE
+def test_a_join_is_refused_if_one_member_is_not_a_server() -> None:
+    node = SerfDriver(tags=SERVER, guard=nomad_guard)
+    node.sync(push_pull({"s1": 3}, ltime=50), [server("s1"), member("plain"), member("other")], join=True)
+    assert [refused.reason for refused in node.take(MergeRefused)] == ["member 'plain' is not a server"]
+    assert (node.status("s1"), node.clock()) == (None, 1)
+    node.sync(push_pull({"s1": 3}), [server("s1")], join=True)
+    assert node.status("s1") is MemberStatus.ALIVE
 
 
-def test_gossip_about_a_member_that_is_no_server_is_refused() -> None:
-    desk = SerfDesk(tags=SERVER, guard=nomad_guard)
+def test_gossip_about_a_member_that_is_not_a_server_is_refused() -> None:
+    node = SerfDriver(tags=SERVER, guard=nomad_guard)
     meta = encode_tags(SERVER)
-    desk.hear(alive("plain"), alive("unversioned", meta=meta, versions=b""), alive("s1", meta=meta))
-    assert [each.name for each in desk.serf.members()] == ["me", "s1"]
-    assert desk.serf.counters.guard_refusals == 2
-    desk = SerfDesk()
-    desk.hear(alive("plain", versions=b""))
-    assert desk.status("plain") is MemberStatus.ALIVE
+    node.receive(alive("plain"), alive("unversioned", meta=meta, versions=b""), alive("s1", meta=meta))
+    assert [listed.name for listed in node.serf.members()] == ["me", "s1"]
+    assert node.serf.counters.guard_refusals == 2
+    node = SerfDriver()
+    node.receive(alive("plain", versions=b""))
+    assert node.status("plain") is MemberStatus.ALIVE

@@ -7,15 +7,14 @@ from moot.gossip.serf import snapshot
 from moot.gossip.serf.events import (
     GivenUp,
     MemberChange,
-    MemberEvent,
     MemberLeaving,
-    QueryReceived,
     UserEventReceived,
 )
 from moot.gossip.serf.members import MemberStatus, SerfMember
-from moot.gossip.serf.messages import Query, UserEvent
+from moot.gossip.serf.messages import UserEvent
 from moot.gossip.serf.snapshot import COMPLAINTS_MAX, LINE_MAX, Restored, SnapshotRecorder, replay
-from tests.support.swim import PEER, address, member
+from tests.support.serf import member_event, query_event
+from tests.support.swim import address, member
 
 A, B = address(1), address(2)
 JOIN, LEAVE, FAILED = MemberChange.JOIN, MemberChange.LEAVE, MemberChange.FAILED
@@ -25,10 +24,6 @@ UPDATE, REAP = MemberChange.UPDATE, MemberChange.REAP
 def read(*lines: str | bytes, rejoin: bool = False) -> Restored:
     raw = [line if isinstance(line, bytes) else line.encode() for line in lines]
     return replay([b"".join(line + b"\n" for line in raw)], rejoin_after_leave=rejoin)
-
-
-def changed(change: MemberChange, name: str, at: Address = A) -> MemberEvent:
-    return MemberEvent(change, SerfMember(member(name, at=at), MemberStatus.ALIVE))
 
 
 def recorded(*events: object, recorder: SnapshotRecorder | None = None) -> list[str]:
@@ -149,7 +144,7 @@ def test_the_oldest_of_too_many_members_are_dropped(monkeypatch: pytest.MonkeyPa
     names = [f"n{number}" for number in range(20, 60)]
     assert list(read(*(f"alive: {name} 127.0.0.1:7946" for name in names)).alive) == names[-10:]
     recorder = SnapshotRecorder()
-    recorded(*(changed(JOIN, name) for name in names), recorder=recorder)
+    recorded(*(member_event(JOIN, name) for name in names), recorder=recorder)
     assert list(replay([recorder.content()], rejoin_after_leave=False).alive) == names[-10:]
 
 
@@ -165,18 +160,18 @@ def test_the_oldest_of_too_many_members_are_dropped(monkeypatch: pytest.MonkeyPa
     ],
 )
 def test_changes_of_members_are_recorded(changes: tuple[MemberChange, ...], lines: list[str]) -> None:
-    assert recorded(*(changed(change, "a") for change in changes)) == lines
+    assert recorded(*(member_event(change, "a") for change in changes)) == lines
 
 
 def test_members_without_a_valid_address_or_name_are_not_recorded_as_alive() -> None:
     for invalid in (Address(b"", 7946), Address(b"123", 7946), Address(bytes(4), 0), Address(bytes(4), 65536)):
-        events = (changed(JOIN, "a"), changed(JOIN, "a", invalid), changed(FAILED, "b", invalid))
+        events = (member_event(JOIN, "a"), member_event(JOIN, "a", invalid), member_event(FAILED, "b", invalid))
         assert recorded(*events)[1:] == ["not-alive: a", "not-alive: b"]
     recorder = SnapshotRecorder()
     forged = "a 127.0.0.1:7946\nalive: evil"
-    assert recorded(*(changed(change, forged) for change in MemberChange), recorder=recorder) == []
+    assert recorded(*(member_event(change, forged) for change in MemberChange), recorder=recorder) == []
     assert b"evil" not in recorder.content()
-    line = recorder.record(changed(JOIN, "ü \udcff\r\t"), 1)
+    line = recorder.record(member_event(JOIN, "ü \udcff\r\t"), 1)
     assert line == b"alive: \xc3\xbc \xff\r\t 127.0.0.1:7946\n"
 
 
@@ -185,14 +180,14 @@ def test_clocks_are_recorded_when_they_have_advanced() -> None:
         UserEventReceived(UserEvent(5, "deploy")),
         UserEventReceived(UserEvent(5, "other")),
         UserEventReceived(UserEvent(4, "old")),
-        QueryReceived(Query(7, 1, PEER, "a", (), 0, 0, 0, "load"), 1.0),
+        query_event(7),
         MemberLeaving(SerfMember(member("a"), MemberStatus.LEAVING)),
     ]
     assert recorded(*events) == ["event-clock: 5", "query-clock: 7"]
     recorder = SnapshotRecorder()
     assert recorder.advance(1, 1, 1) == b""
-    assert recorder.record(changed(JOIN, "a"), 5) == b"alive: a 127.0.0.1:7946\nclock: 4\n"
-    assert recorder.record(changed(UPDATE, "a"), 6) == b"clock: 5\n"
+    assert recorder.record(member_event(JOIN, "a"), 5) == b"alive: a 127.0.0.1:7946\nclock: 4\n"
+    assert recorder.record(member_event(UPDATE, "a"), 6) == b"clock: 5\n"
     assert recorder.advance(6, 3, 9) == b"event-clock: 2\nquery-clock: 8\n"
     assert recorder.advance(6, 3, 9) == b""
 
@@ -205,7 +200,9 @@ def test_a_compacted_file_has_the_members_the_clocks_and_a_leave() -> None:
     clocks = ["clock: 3", "event-clock: 4", "query-clock: 0"]
     assert recorder.content().decode().splitlines() == [*members, *clocks]
     assert [recorder.leave(), recorder.leave()] == [b"leave\n", b""]
-    assert recorded(changed(JOIN, "d"), UserEventReceived(UserEvent(5, "x")), GivenUp("a"), recorder=recorder) == []
+    assert (
+        recorded(member_event(JOIN, "d"), UserEventReceived(UserEvent(5, "x")), GivenUp("a"), recorder=recorder) == []
+    )
     assert recorder.content().decode().splitlines() == [*members, *clocks, "leave"]
     assert recorder.advance(10, 11, 12) == b"clock: 9\n"
     assert recorder.content().decode().splitlines() == [*members, *clocks, "leave", "clock: 9"]
@@ -214,7 +211,7 @@ def test_a_compacted_file_has_the_members_the_clocks_and_a_leave() -> None:
 def test_a_file_may_have_twice_the_size_of_a_compacted_one() -> None:
     recorder = SnapshotRecorder()
     assert recorder.size_max == 128 * 1024
-    recorded(*(changed(JOIN, f"n{number}") for number in range(1000)), recorder=recorder)
+    recorded(*(member_event(JOIN, f"n{number}") for number in range(1000)), recorder=recorder)
     assert recorder.size_max == 256 * 1000
-    recorded(*(changed(FAILED, f"{'long' * 100}{number}") for number in range(1000)), recorder=recorder)
+    recorded(*(member_event(FAILED, f"{'long' * 100}{number}") for number in range(1000)), recorder=recorder)
     assert recorder.size_max >= 2 * len(recorder.content())

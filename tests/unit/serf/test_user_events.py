@@ -21,13 +21,13 @@ from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.messages import PushPull, User
 from moot.gossip.wire.codec import size_of
 from moot.gossip.wire.serf_codec import encode_serf
-from tests.support.serf import ASKER, SerfDesk, answer_join, push_pull
+from tests.support.serf import ASKER, SerfDriver, answer_join, push_pull
 from tests.support.swim import address, member
 
 
-def events(desk: SerfDesk) -> list[tuple[int, str, bytes]]:
+def events(node: SerfDriver) -> list[tuple[int, str, bytes]]:
     """The events delivered since the last call."""
-    received = [it.event for it in desk.out.took(UserEventReceived)]
+    received = [delivery.event for delivery in node.take(UserEventReceived)]
     return [(event.ltime, event.name, event.payload) for event in received]
 
 
@@ -81,64 +81,58 @@ def test_a_full_slot_keeps_its_keys_and_accepts_no_more() -> None:
 # receiving
 
 
-def test_an_event_is_delivered_once_and_gossiped_as_the_bytes_received() -> None:
-    desk = SerfDesk()
+def test_an_event_is_delivered_once_and_gossiped_as_the_bytes_received(node: SerfDriver) -> None:
     user = User(UserEvent(5, "a", b"x", True), b"bytes as they came")
-    desk.hear(user, user)
-    assert desk.out.took(UserEventReceived) == [UserEventReceived(UserEvent(5, "a", b"x", True))]
-    assert desk.serf.get_broadcasts(0.0, 2, 1400) == [user]
-    assert desk.clock("event") == 6
+    node.receive(user, user)
+    assert node.take(UserEventReceived) == [UserEventReceived(UserEvent(5, "a", b"x", True))]
+    assert node.serf.get_broadcasts(0.0, 2, 1400) == [user]
+    assert node.clock("event") == 6
     for ltime, payload in ((5, b"y"), (6, b"x"), (LTIME_MAX, b"")):
-        desk.event(ltime, "a", payload)
-    assert events(desk) == [(5, "a", b"y"), (6, "a", b"x")]
+        node.event(ltime, "a", payload)
+    assert events(node) == [(5, "a", b"y"), (6, "a", b"x")]
 
 
-def test_events_older_than_the_buffer_are_dropped() -> None:
-    desk = SerfDesk()
+def test_events_older_than_the_buffer_are_dropped(node: SerfDriver) -> None:
     for ltime in (1000, 488, 489, 1001, 489):
-        desk.event(ltime)
-    assert [ltime for ltime, _, _ in events(desk)] == [1000, 489, 1001]
-    assert [slot.ltime for slot in desk.state().events if slot] == [1000, 1001]
+        node.event(ltime)
+    assert [ltime for ltime, _, _ in events(node)] == [1000, 489, 1001]
+    assert [slot.ltime for slot in node.state().events if slot] == [1000, 1001]
 
 
-def test_events_that_a_push_pull_could_not_contain_are_dropped() -> None:
-    desk = SerfDesk()
-    desk.event(5, payload=bytes(SLOT_BUDGET_BYTES))
-    assert desk.gossip() == []
+def test_events_that_a_push_pull_could_not_contain_are_dropped(node: SerfDriver) -> None:
+    node.event(5, payload=bytes(SLOT_BUDGET_BYTES))
+    assert node.gossip() == []
     for number in range(SLOT_EVENTS_MAX + 1):
-        desk.event(6, str(number))
-    assert len(events(desk)) == SLOT_EVENTS_MAX
+        node.event(6, str(number))
+    assert len(events(node)) == SLOT_EVENTS_MAX
     for number in range(3000):
-        desk.event(7 + number // 100, "flood", number.to_bytes(4, "big") * 2304)
-    sizes = [sum(len(payload) for _, payload in slot.events) for slot in desk.state().events if slot]
+        node.event(7 + number // 100, "flood", number.to_bytes(4, "big") * 2304)
+    sizes = [sum(len(payload) for _, payload in slot.events) for slot in node.state().events if slot]
     assert sum(sizes) <= BUDGET_BYTES
     assert max(sizes) <= SLOT_BUDGET_BYTES
 
 
-def test_an_event_may_arrive_on_a_stream() -> None:
-    desk = SerfDesk()
-    desk.serf.on_stream(0.0, address(9), desk.serf.swim.new_ticket(), User(UserEvent(5, "a"), b"raw"))
-    assert events(desk) == [(5, "a", b"")]
+def test_an_event_may_arrive_on_a_stream(node: SerfDriver) -> None:
+    node.request(User(UserEvent(5, "a"), b"raw"))
+    assert events(node) == [(5, "a", b"")]
 
 
-def test_unknown_messages_are_counted_and_not_gossiped() -> None:
-    desk = SerfDesk()
-    desk.told(Unknown(77))
-    assert desk.serf.counters.unknown_messages[77] == 1
+def test_unknown_messages_are_counted_and_not_gossiped(node: SerfDriver) -> None:
+    node.receive_serf(Unknown(77))
+    assert node.serf.counters.unknown_messages[77] == 1
     others = [b"bytes", push_pull(), ConflictResponse(None), KeyRequest(), KeyResponse(True)]
-    desk.hear(*(User(body, b"") for body in others))
-    assert desk.serf.counters.refused["user-message"] == len(others)
-    assert desk.gossip() == []
+    node.receive(*(User(body, b"") for body in others))
+    assert node.serf.counters.refused["user-message"] == len(others)
+    assert node.gossip() == []
 
 
-def test_events_of_exactly_the_limit_can_be_sent() -> None:
-    desk = SerfDesk()
+def test_events_of_exactly_the_limit_can_be_sent(node: SerfDriver) -> None:
     overhead = len(encode_serf(UserEvent(1, "deploy", bytes(400)))) - 400
-    desk.serf.user_events.send(0.0, "deploy", bytes(512 - overhead))
+    node.serf.user_events.send(0.0, "deploy", bytes(512 - overhead))
     for size, error in ((513 - overhead, "after encoding"), (506, "after encoding"), (507, "before encoding")):
         with pytest.raises(CommandError, match=f"exceeds configured limit of 512 bytes {error}"):
-            desk.serf.user_events.send(0.0, "deploy", bytes(size))
-    assert len(events(desk)) == len(desk.gossip()) == 1
+            node.serf.user_events.send(0.0, "deploy", bytes(size))
+    assert len(events(node)) == len(node.gossip()) == 1
 
 
 # push/pulls and joins
@@ -150,14 +144,14 @@ def state_with(*names: str) -> SerfPushPull:
     return push_pull(event_ltime=len(names) + 1, events=slots)
 
 
-def merge(desk: SerfDesk, way: str, state: SerfPushPull) -> list[str]:
+def merge(node: SerfDriver, way: str, state: SerfPushPull) -> list[str]:
     """A push/pull of this kind. Returns the names of the events that it delivers."""
     if way == "join":
-        desk.serf.join(desk.now, [address(2)])
-        answer_join(desk, state, index=len(desk.out.streams) - 1)
+        node.serf.join(node.now, [address(2)])
+        answer_join(node, state, index=len(node.streams) - 1)
     else:
-        desk.sync(state, [member("b")], join=way == "join by a peer")
-    return [name for _, name, _ in events(desk)]
+        node.sync(state, [member("b")], join=way == "join by a peer")
+    return [name for _, name, _ in events(node)]
 
 
 WAYS = ("join", "join by a peer", "periodic push/pull")
@@ -166,100 +160,92 @@ WAYS = ("join", "join by a peer", "periodic push/pull")
 @pytest.mark.parametrize("first", WAYS)
 @pytest.mark.parametrize("second", WAYS)
 def test_a_new_member_ignores_only_the_events_from_before_its_first_push_pull(first: str, second: str) -> None:
-    desk = SerfDesk()
-    assert merge(desk, first, state_with("old", "older")) == []
-    assert merge(desk, second, state_with("old", "older", "missed")) == ["missed"]
-    assert merge(desk, second, state_with("old", "older", "missed")) == []
+    node = SerfDriver()
+    assert merge(node, first, state_with("old", "older")) == []
+    assert merge(node, second, state_with("old", "older", "missed")) == ["missed"]
+    assert merge(node, second, state_with("old", "older", "missed")) == []
 
 
 @pytest.mark.parametrize("way", WAYS)
 def test_with_replay_past_events_are_delivered(way: str) -> None:
-    assert merge(SerfDesk(config=SerfConfig(replay=True)), way, state_with("old")) == ["old"]
-    desk = SerfDesk()
-    desk.serf.join(0.0, [address(2)], replay=True)
-    answer_join(desk, state_with("old"))
-    assert events(desk) == [(1, "old", b"")]
+    assert merge(SerfDriver(config=SerfConfig(replay=True)), way, state_with("old")) == ["old"]
+    node = SerfDriver()
+    node.serf.join(0.0, [address(2)], replay=True)
+    answer_join(node, state_with("old"))
+    assert events(node) == [(1, "old", b"")]
 
 
 def test_a_restarted_member_receives_the_events_that_it_missed() -> None:
     for event_clock, known in ((1, {}), (0, {"b": address(2)})):
-        desk = SerfDesk()
-        desk.serf.restore(1, event_clock, 0)
-        desk.serf.rejoin(0.0, known, {"me": address(1)})
-        assert merge(desk, "periodic push/pull", state_with("first", "missed")) == ["first", "missed"][event_clock:]
+        node = SerfDriver()
+        node.serf.restore(1, event_clock, 0)
+        node.serf.rejoin(0.0, known, {"me": address(1)})
+        assert merge(node, "periodic push/pull", state_with("first", "missed")) == ["first", "missed"][event_clock:]
 
 
-def test_a_join_ignores_past_events_even_after_the_reply_of_another_new_member() -> None:
-    desk = SerfDesk()
-    desk.serf.join(0.0, [address(1), address(2), address(3)])
-    desk.serf.on_stream_reply(0.0, desk.out.streams[0].ticket, PushPull(True, [member("me")], push_pull()))
-    answer_join(desk, push_pull(), index=1)
-    answer_join(desk, state_with("old"), index=2)
-    assert events(desk) == []
+def test_a_join_ignores_past_events_even_after_the_reply_of_another_new_member(node: SerfDriver) -> None:
+    node.serf.join(0.0, [address(1), address(2), address(3)])
+    node.reply(node.streams[0], PushPull(True, [member("me")], push_pull()))
+    answer_join(node, push_pull(), index=1)
+    answer_join(node, state_with("old"), index=2)
+    assert events(node) == []
 
 
-def test_gossiped_events_wait_for_the_reply_to_a_join() -> None:
-    desk = SerfDesk()
-    desk.serf.join(0.0, [address(2)])
-    desk.told(UserEvent(11, "old"), UserEvent(12, "new"))
-    assert events(desk) == []
-    answer_join(desk, push_pull(event_ltime=12))
-    desk.told(UserEvent(13, "newer"))
-    assert [name for _, name, _ in events(desk)] == ["new", "newer"]
-    desk = SerfDesk()
-    desk.serf.join(0.0, [address(2)])
-    desk.told(*(UserEvent(1, f"e{number}") for number in range(WAITING_MAX + 1)))
-    assert len(events(desk)) == 1
-    desk.serf.on_stream_failed(0.0, desk.out.streams[0].ticket, "refused")
-    assert len(events(desk)) == WAITING_MAX
+def test_gossiped_events_wait_for_the_reply_to_a_join(node: SerfDriver) -> None:
+    node.serf.join(0.0, [address(2)])
+    node.receive_serf(UserEvent(11, "old"), UserEvent(12, "new"))
+    assert events(node) == []
+    answer_join(node, push_pull(event_ltime=12))
+    node.receive_serf(UserEvent(13, "newer"))
+    assert [name for _, name, _ in events(node)] == ["new", "newer"]
+    node = SerfDriver()
+    node.serf.join(0.0, [address(2)])
+    node.receive_serf(*(UserEvent(1, f"e{number}") for number in range(WAITING_MAX + 1)))
+    assert len(events(node)) == 1
+    node.fail(node.streams[0])
+    assert len(events(node)) == WAITING_MAX
 
 
 def test_a_push_pull_delivers_a_limited_number_of_events() -> None:
-    desk = SerfDesk(config=SerfConfig(replay=True))
+    node = SerfDriver(config=SerfConfig(replay=True))
     slots = [EventSlot(ltime, [("", b"%d" % number) for number in range(900)]) for ltime in range(1, 101)]
-    desk.sync(push_pull(events=[None, *slots], event_ltime=101))
-    assert len(events(desk)) <= EVENTS_MAX
-    desk.event(101)
-    assert len(events(desk)) == 1
+    node.sync(push_pull(events=[None, *slots], event_ltime=101))
+    assert len(events(node)) <= EVENTS_MAX
+    node.event(101)
+    assert len(events(node)) == 1
 
 
 # broadcast queues
 
 
-def test_intents_are_gossiped_before_queries_and_those_before_events() -> None:
-    desk = SerfDesk()
-    desk.event(3)
-    desk.event(4)
-    desk.told(Query(3, 1, ASKER, "asker", (), 0, 0, 10**9, "load"))
-    desk.join_intent("b", 3)
-    messages = desk.serf.get_broadcasts(0.0, 2, 1400)
+def test_intents_are_gossiped_before_queries_and_those_before_events(node: SerfDriver) -> None:
+    node.event(3)
+    node.event(4)
+    node.receive_serf(Query(3, 1, ASKER, "asker", (), 0, 0, 10**9, "load"))
+    node.join_intent("b", 3)
+    messages = node.serf.get_broadcasts(0.0, 2, 1400)
     assert [type(user.body).__name__ for user in messages] == ["JoinIntent", "Query", "UserEvent", "UserEvent"]
     size = sum(2 + size_of(user) for user in messages)
-    assert len(desk.serf.get_broadcasts(0.0, 2, size - 1)) == 3
+    assert len(node.serf.get_broadcasts(0.0, 2, size - 1)) == 3
 
 
-def test_long_queues_are_reported_and_cut() -> None:
-    desk = SerfDesk()
+def test_long_queues_are_reported_and_cut(node: SerfDriver) -> None:
     for number in range(127):
-        desk.event(1 + number)
-    desk.only_timers(Timer.QUEUE_CHECK)
-    desk.run(31)
-    assert desk.out.took(QueueDeep) == []
-    desk.event(200)
-    desk.only_timers(Timer.QUEUE_CHECK)
-    desk.run(31)
-    assert desk.out.took(QueueDeep) == [QueueDeep("event", 128, 0)]
+        node.event(1 + number)
+    node.run(31, Timer.QUEUE_CHECK)
+    assert node.take(QueueDeep) == []
+    node.event(200)
+    node.run(31, Timer.QUEUE_CHECK)
+    assert node.take(QueueDeep) == [QueueDeep("event", 128, 0)]
     for number in range(9000):
-        desk.event(201 + number // 100, payload=number.to_bytes(4, "big"))
-    assert 4096 < int(desk.serf.stats()["event_queue"]) <= 2 * 4096
-    desk.only_timers(Timer.QUEUE_CHECK)
-    desk.run(31)
-    (report,) = desk.out.took(QueueDeep)
-    assert (int(desk.serf.stats()["event_queue"]), report.depth - report.dropped) == (4096, 4096)
+        node.event(201 + number // 100, payload=number.to_bytes(4, "big"))
+    assert 4096 < int(node.serf.stats()["event_queue"]) <= 2 * 4096
+    node.run(31, Timer.QUEUE_CHECK)
+    (report,) = node.take(QueueDeep)
+    assert (int(node.serf.stats()["event_queue"]), report.depth - report.dropped) == (4096, 4096)
 
 
-def test_a_message_that_fits_into_no_packet_is_processed_but_not_queued() -> None:
-    desk = SerfDesk()
-    desk.hear(User(UserEvent(5, "long"), bytes(1396)), User(UserEvent(6, "fits"), bytes(1395)))
-    assert [name for _, name, _ in events(desk)] == ["long", "fits"]
-    assert desk.serf.stats()["event_queue"] == "1"
+def test_a_message_that_fits_into_no_packet_is_processed_but_not_queued(node: SerfDriver) -> None:
+    node.receive(User(UserEvent(5, "long"), bytes(1396)), User(UserEvent(6, "fits"), bytes(1395)))
+    assert [name for _, name, _ in events(node)] == ["long", "fits"]
+    assert node.serf.stats()["event_queue"] == "1"

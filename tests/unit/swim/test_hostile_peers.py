@@ -1,168 +1,150 @@
-"""What one lying peer must not achieve: memory, time, or a pool that cannot sync any more."""
+"""A hostile peer cannot exhaust memory or time, remove a member, or stop push/pulls."""
 
 from dataclasses import replace
 
 import pytest
 
 from moot.gossip.config import LAN
-from moot.gossip.errors import CommandError, ConfigError
+from moot.gossip.errors import CommandError
 from moot.gossip.record import Address
 from moot.gossip.swim.effects import Timer
-from moot.gossip.swim.events import JoinFinished
 from moot.gossip.swim.members import TABLE_BYTES_MAX, VERSIONS, MemberTable, NameIndex, Status, entry_bytes
-from moot.gossip.swim.messages import Alive, Dead, PushPull, Suspect
+from moot.gossip.swim.messages import Ack, Alive, Dead, IndirectPing, Ping, PushPull, Suspect
+from moot.gossip.swim.state import UINT32_MAX
 from moot.gossip.wire.codec import size_of
-from tests.support.swim import Desk, Recorder, address, alive, member
-from tests.unit.swim.test_spread_and_sync import Guarded
+from tests.support.swim import ME, PEER, Sent, SwimDriver, address, alive, member
 
 A = Status.ALIVE
 
 
-def test_the_table_is_bounded_in_bytes_and_keeps_whom_it_has() -> None:
-    desk = Desk()
-    fat = bytes(512)
-    desk.hear(alive("b"))
-    count = TABLE_BYTES_MAX // entry_bytes(member("x" * 1000, meta=fat)) + 50
+def test_a_full_table_accepts_no_large_member_until_others_are_removed() -> None:
+    node = SwimDriver()
+    meta = bytes(512)
+    node.alive("b")
+    count = TABLE_BYTES_MAX // entry_bytes(member("x" * 1000, meta=meta)) + 50
     names = [f"{number:01000}" for number in range(count)]
-    desk.hear(*(alive(name, at=address(5), meta=fat) for name in names))
-    table = desk.swim.members
+    node.receive(*(alive(name, at=address(5), meta=meta) for name in names))
+    table = node.swim.members
     assert table.wire_bytes <= TABLE_BYTES_MAX
     assert len(table) < count
-    # there is no room for one more of these, nor for a known one to become like them; small news is taken
-    desk.hear(alive("late" * 250, meta=fat), alive("b", 2))
-    assert desk.status("late" * 250) is None
-    held = table.get("b")
-    assert held is not None
-    assert held.incarnation == 2
-    desk.hear(*(Dead(1, name, "x") for name in names))
-    desk.run(LAN.gossip_to_the_dead_time + 10)
-    desk.hear(alive("late" * 250, meta=fat))
-    assert desk.status("late" * 250) is A
+    node.receive(alive("late" * 250, meta=meta), alive("b", 2))
+    assert node.status("late" * 250) is None
+    assert node.member("b") == member("b", 2)
+    node.receive(*(Dead(1, name, "x") for name in names))
+    node.run(LAN.gossip_to_the_dead_time + 10)
+    node.receive(alive("late" * 250, meta=meta))
+    assert node.status("late" * 250) is A
 
 
 def test_the_byte_count_never_underestimates_an_entry() -> None:
     table = MemberTable(NameIndex())
     for name in ("a", "ä" * 100, "\udcff" * 3, "x" * 900):
         before = table.wire_bytes
-        held = member(name, 0xFFFF_FFFF, meta=bytes(512), at=Address(bytes(16), 65535))
-        table.put(0.0, held)
+        known = member(name, 0xFFFF_FFFF, meta=bytes(512), at=Address(bytes(16), 65535))
+        table.put(0.0, known)
         # an Alive has all the fields of a push/pull entry; the names of two of them differ by one byte
-        assert table.wire_bytes - before >= size_of(Alive(held)) - 1
+        assert table.wire_bytes - before >= size_of(Alive(known)) - 1
 
 
-def test_a_claim_that_fits_into_no_packet_is_not_queued() -> None:
-    desk = Desk()
-    desk.run(1.0)
-    before = len(desk.swim.gossip.queue)
-    desk.hear(alive("x" * 1000, meta=bytes(500)))
-    desk.hear(Suspect(1, "x" * 1000, "y" * 1000))
-    assert desk.status("x" * 1000) is Status.SUSPECT
-    assert len(desk.swim.gossip.queue) == before
+def test_a_message_that_fits_into_no_packet_is_not_queued() -> None:
+    node = SwimDriver()
+    node.run(1.0)
+    before = len(node.swim.gossip.queue)
+    node.receive(alive("x" * 1000, meta=bytes(500)))
+    node.receive(Suspect(1, "x" * 1000, "y" * 1000))
+    assert node.status("x" * 1000) is Status.SUSPECT
+    assert len(node.swim.gossip.queue) == before
 
 
-def test_what_is_forgotten_is_not_gossiped_any_more() -> None:
-    desk = Desk(config=replace(LAN, gossip_interval=1e6))
-    desk.hear(*(alive(f"n{number}") for number in range(50)))
-    desk.hear(*(Dead(1, f"n{number}", "x") for number in range(50)))
-    assert len(desk.swim.gossip.queue) == 51
-    desk.run(LAN.gossip_to_the_dead_time + 5)
-    assert len(desk.swim.gossip.queue) <= 1
+def test_removed_members_are_no_longer_gossiped() -> None:
+    node = SwimDriver(gossip_interval=1e6)
+    node.receive(*(alive(f"n{number}") for number in range(50)))
+    node.receive(*(Dead(1, f"n{number}", "x") for number in range(50)))
+    assert len(node.swim.gossip.queue) == 51
+    node.run(LAN.gossip_to_the_dead_time + 5)
+    assert len(node.swim.gossip.queue) <= 1
 
 
 def test_a_flood_of_names_leaves_no_rows_behind() -> None:
-    desk = Desk()
+    node = SwimDriver()
     names = [f"n{number}" for number in range(5000)]
-    desk.hear(*(alive(name) for name in names), alive("b"))
-    desk.hear(*(Dead(1, name, "x") for name in names))
-    desk.run(LAN.gossip_to_the_dead_time + 5)
-    assert desk.swim.members.row_count < 100
-    held = desk.swim.members.get("b")
-    assert held is not None
-    assert held.name == "b"
+    node.receive(*(alive(name) for name in names), alive("b"))
+    node.receive(*(Dead(1, name, "x") for name in names))
+    node.run(LAN.gossip_to_the_dead_time + 5)
+    assert node.swim.members.row_count < 100
+    assert node.member("b") == member("b", 1, Status.SUSPECT)
 
 
-def test_a_reply_cannot_talk_its_way_past_the_guard() -> None:
-    out = Recorder()
-    desk = Desk(delegate=Guarded(out))
-    desk.swim.join(0.0, [address(20)])
-    (stream,) = desk.out.streams
-    desk.swim.on_stream_reply(0.1, stream.ticket, PushPull(False, [member("bad"), member("b")]))
-    (finished,) = out.took(JoinFinished)
-    assert finished.results == ((address(20), "member 'bad' is bad"),)
-    assert desk.status("b") is None
+def test_flapping_leaves_few_timers_behind() -> None:
+    node = SwimDriver(*"bcdefgh")
+    for inc in range(1, 2000):
+        node.receive(Suspect(inc, "b", "x"), Suspect(inc, "b", "y"), alive("b", inc + 1))
+    assert sum(timer.kind is Timer.SUSPICION for timer in node.timers) <= 4
+
+
+def test_messages_that_cannot_be_refuted_are_ignored() -> None:
+    node = SwimDriver()
+    node.receive(alive("b", UINT32_MAX), Suspect(UINT32_MAX, "b", "x"), Dead(UINT32_MAX, "b", "x"))
+    node.request(PushPull(False, [member("b", UINT32_MAX, status) for status in Status]))
+    assert node.status("b") is A
+
+
+def test_the_highest_incarnation_does_not_wrap_and_prevents_new_meta() -> None:
+    node = SwimDriver()
+    node.receive(Dead(0xFFFF_FFFE, "me", "x"), Dead(0xFFFF_FFFF, "me", "x"))
+    assert node.swim.me == replace(ME, incarnation=0xFFFF_FFFF)
+    with pytest.raises(CommandError, match="incarnation"):
+        node.set_meta(b"new")
+
+
+def test_pings_of_strangers_do_not_use_up_gossip() -> None:
+    node = SwimDriver(*"bcdef")
+    node.receive(Dead(1, "b", "x"))
+    for seq in range(20):
+        node.receive(Ping(seq, "me", member("c").address, "c"))
+    assert node.packets == [Sent(PEER, (Ack(seq),), False) for seq in range(20)]
+    node.run(1.0, Timer.GOSSIP)
+    assert len(node.sent(Dead)) == LAN.retransmit_mult
 
 
 @pytest.mark.parametrize("versions", [b"", bytes((1, 5, 2))])
 def test_a_member_without_versions_does_not_stop_push_pulls(versions: bytes) -> None:
-    desk = Desk()
-    desk.hear(alive("x", versions=versions))
-    assert desk.status("x") is A
-    reply = desk.request(PushPull(True, [member("b"), member("y", versions=versions)]))
-    assert desk.status("b") is A
-    assert desk.status("y") is None
+    node = SwimDriver()
+    node.receive(alive("x", versions=versions))
+    assert node.status("x") is A
+    reply = node.request(PushPull(True, [member("b"), member("y", versions=versions)]))
+    assert node.status("b") is A
+    assert node.status("y") is None
     assert isinstance(reply, PushPull)
     assert [m.name for m in reply.members] == ["me"]
 
 
 @pytest.mark.parametrize(
-    "versions", [bytes((1, 5, 2, 2, 5, 9)), bytes((3, 5, 3, 2, 5, 5)), bytes((1, 1, 1, 2, 5, 5))]
+    "versions", [(0, 5, 2), (1, 0, 2), (3, 2, 2, 2, 5, 5), (1, 5, 2, 2, 5, 9), (3, 5, 3, 2, 5, 5), (1, 1, 1, 2, 5, 5)]
 )
-def test_a_known_member_does_not_become_one_that_nobody_could_talk_to(versions: bytes) -> None:
-    desk = Desk()
-    desk.hear(alive("b"), alive("b", 2, versions=versions))
-    assert desk.swim.members.get("b") == member("b")
-    desk.request(PushPull(False, [member("c")]))
-    assert desk.status("c") is A
+def test_invalid_or_incompatible_versions_are_ignored(versions: tuple[int, ...]) -> None:
+    node = SwimDriver("b")
+    node.receive(alive("b", 2, versions=bytes(versions)), alive("x", versions=bytes(versions)))
+    node.request(PushPull(False, [member("c")]))
+    assert list(node.swim.members) == [ME, member("b"), member("c")]
 
 
 @pytest.mark.parametrize("length", range(6))
-def test_versions_that_make_real_agents_fail_are_not_passed_on(length: int) -> None:
-    desk = Desk()
+def test_incomplete_versions_are_not_gossiped_and_do_not_replace_complete_ones(length: int) -> None:
+    node = SwimDriver()
     short = VERSIONS[:length]
-    desk.hear(alive("b"), alive("b", 2, versions=short), alive("x", versions=short))
-    assert desk.status("x") is A
-    desk.run(1.0)
-    told = [claim.member for _, claim in desk.out.sent(Alive)]
-    assert member("b", 2) in told
-    assert {len(each.versions) for each in told} == {6}
+    node.receive(alive("b"), alive("b", 2, versions=short), alive("x", versions=short))
+    assert (node.status("x"), node.member("b")) == (A, member("b", 2))
+    node.run(1.0)
+    sent = [message.member for _, message in node.sent(Alive)]
+    assert member("b", 2) in sent
+    assert {len(record.versions) for record in sent} == {6}
 
 
-@pytest.mark.parametrize(
-    "versions", [bytes((1, 5, 2, 2, 5, 9)), bytes((3, 5, 3, 2, 5, 5)), bytes((1, 1, 1, 2, 5, 5))]
-)
-def test_a_member_that_nobody_could_talk_to_is_not_taken(versions: bytes) -> None:
-    desk = Desk()
-    desk.hear(alive("x", versions=versions))
-    assert desk.status("x") is None
-
-
-def test_flapping_leaves_few_timers_behind() -> None:
-    desk = Desk()
-    desk.hear(*(alive(name) for name in "bcdefgh"))
-    for inc in range(1, 2000):
-        desk.hear(Suspect(inc, "b", "x"), Suspect(inc, "b", "y"), alive("b", inc + 1))
-    assert sum(timer.kind is Timer.SUSPICION for timer in desk.out.timers) <= 4
-
-
-def test_port_zero_means_our_own_port() -> None:
-    desk = Desk()
-    desk.hear(alive("b", at=Address(bytes((127, 0, 0, 7)), 0)))
-    held = desk.swim.members.get("b")
-    assert held is not None
-    assert held.address == address(7, 7946)
-    desk.run(0.3)
-    told = [claim.member.address.port for _, claim in desk.out.sent(Alive) if claim.member.name == "b"]
-    assert told
-    assert set(told) == {7946}
-
-
-def test_tags_cannot_be_changed_once_somebody_drove_our_incarnation_to_its_end() -> None:
-    desk = Desk()
-    desk.hear(Suspect(0xFFFF_FFFE, "me", "x"))
-    with pytest.raises(CommandError, match="incarnation"):
-        desk.swim.set_meta(0.0, b"new", 5.0)
-
-
-def test_a_name_that_fits_into_no_packet_is_refused_at_the_start() -> None:
-    with pytest.raises(ConfigError, match="too long"):
-        Desk(me="m" * 700)
+def test_port_zero_stands_for_the_local_port() -> None:
+    node = SwimDriver()
+    node.receive(alive("b", at=address(7, 0)), IndirectPing(40, address(60, 0), "b", False))
+    assert node.member("b") == member("b", at=address(7))
+    assert [to for to, _ in node.sent(Ping)] == [address(60)]
+    node.run(0.3)
+    assert {message.member.address for _, message in node.sent(Alive)} == {ME.address, address(7)}

@@ -1,341 +1,259 @@
-"""One probe round in all its endings, and the relaying of others' probes."""
+"""Probes and their results, answers to pings, and relayed probes."""
 
-from dataclasses import replace
+from typing import Any
 
 import pytest
 
 from moot.gossip.config import LAN
-from moot.gossip.counters import Counters
 from moot.gossip.record import Address
 from moot.gossip.swim.delegate import Delegate
 from moot.gossip.swim.events import MemberForgotten, ProbeFailed, StreamPingOnly
-from moot.gossip.swim.members import Status
+from moot.gossip.swim.members import Member, Status
 from moot.gossip.swim.messages import Ack, Alive, Dead, IndirectPing, Nack, Ping, Suspect, short_ping
-from tests.support.swim import CALM, PEER, Desk, Recorder, address, alive, member
+from moot.gossip.swim.state import Contact
+from tests.support.swim import ME, PEER, Sent, SwimDriver, address, alive, member
 
 
-def probing(desk: Desk, *names: str) -> Ping:
-    """Members join; time passes until the first probe goes out."""
-    desk.hear(*(alive(name) for name in names))
-    while not desk.out.sent(Ping):
-        desk.run(0.05)
-    ((_, ping),) = desk.out.sent(Ping)
-    return ping
-
-
-def test_an_answered_probe_improves_health_and_tells_the_round_trip() -> None:
-    heard: list[tuple[float, bytes]] = []
-
-    class Timing(Delegate):
-        def on_rtt(self, now: float, member: object, rtt: float, payload: bytes, /) -> None:
-            heard.append((rtt, payload))
-
-    desk = Desk(delegate=Timing(Recorder()))
-    desk.hear(Suspect(1, "me", "x"))
-    ping = probing(desk, "b")
-    at = desk.out.now
-    desk.run(0.1)
-    desk.hear(Ack(ping.seq, b"where"))
-    assert desk.swim.health_score == 0
-    ((rtt, payload),) = heard
-    assert rtt == pytest.approx(0.1, abs=0.06)
-    assert rtt <= desk.out.now - at + 0.051
-    assert payload == b"where"
-    desk.run(1.5)
-    assert desk.out.sent(IndirectPing) == []
-
-
-def test_without_an_answer_others_are_asked_and_tcp_is_tried_at_the_probe_timeout() -> None:
-    desk = Desk()
-    ping = probing(desk, "b", "c", "d", "e", "f")
-    target = ping.node
-    desk.run(LAN.probe_timeout)
-    asked = desk.out.sent(IndirectPing)
-    assert len(asked) == 3
-    assert all(request.seq == ping.seq and request.node == target and request.nack for _, request in asked)
-    held = desk.swim.members.get(target)
-    assert held is not None
-    assert held.address not in [to for to, _ in asked]
-    (stream,) = desk.out.streams
-    assert stream.to == held.address
-    assert isinstance(stream.first, Ping)
-
-
-def test_silence_until_the_deadline_makes_a_suspect_and_costs_missing_nacks() -> None:
-    desk = Desk()
-    ping = probing(desk, "b", "c", "d")
-    desk.run(0.6)
-    desk.hear(Nack(ping.seq))
-    desk.run(0.6)
-    assert desk.status(ping.node) is Status.SUSPECT
-    (failed,) = desk.out.took(ProbeFailed)
-    assert (failed.nacks_expected, failed.nacks_heard) == (2, 1)
-    assert desk.swim.health_score == 1
-
-
-def test_a_failed_probe_without_relays_costs_one_point() -> None:
-    desk = Desk()
-    probing(desk, "b")
-    desk.run(1.1)
-    assert desk.status("b") is Status.SUSPECT
-    assert desk.swim.health_score == 1
-
-
-def test_poor_health_stretches_the_next_probe() -> None:
-    desk = Desk()
-    desk.hear(Suspect(1, "me", "x"), Suspect(2, "me", "x"))
-    assert desk.swim.health_score == 2
-    probing(desk, "b")
-    desk.run(2.8)
-    assert desk.status("b") is Status.ALIVE
-    desk.run(0.4)
-    assert desk.status("b") is Status.SUSPECT
-
-
-def test_an_ack_by_a_relay_saves_the_target_without_a_round_trip_time() -> None:
-    heard: list[float] = []
-
-    class Timing(Delegate):
-        def on_rtt(self, now: float, member: object, rtt: float, payload: bytes, /) -> None:
-            heard.append(rtt)
-
-    out = Recorder()
-    desk = Desk(delegate=Timing(out))
-    ping = probing(desk, "b", "c")
-    desk.run(0.7)
-    desk.hear(Ack(ping.seq))
-    desk.run(0.5)
-    assert desk.status(ping.node) is Status.ALIVE
-    assert out.took(ProbeFailed) == []
-    assert heard == []
-
-
-def test_a_member_that_only_tcp_reaches_stays_alive_and_is_told() -> None:
-    desk = Desk()
-    ping = probing(desk, "b")
-    desk.run(0.6)
-    (stream,) = desk.out.streams
-    desk.swim.on_stream_reply(desk.out.now, stream.ticket, Ack(ping.seq))
-    desk.run(0.6)
-    assert desk.status("b") is Status.ALIVE
-    assert len(desk.out.took(StreamPingOnly)) == 1
-
-
-def test_a_tcp_ack_with_another_number_does_not_count() -> None:
-    desk = Desk()
-    ping = probing(desk, "b")
-    desk.run(0.6)
-    (stream,) = desk.out.streams
-    desk.swim.on_stream_reply(desk.out.now, stream.ticket, Ack(ping.seq + 1))
-    desk.run(0.6)
-    assert desk.status("b") is Status.SUSPECT
-
-
-def test_stream_pings_can_be_switched_off() -> None:
-    desk = Desk(config=replace(CALM, stream_pings=False))
-    probing(desk, "b")
-    desk.run(1.1)
-    assert desk.out.streams == []
-
-
-def test_the_suspect_hears_of_it_first_in_one_packet_with_the_ping() -> None:
-    desk = Desk()
-    desk.hear(alive("b"), Suspect(1, "b", "x"))
-    desk.out.packets.clear()
-    desk.run(1.1)
-    packet = next(p for p in desk.out.packets if isinstance(p.messages[0], Ping))
-    ping, accusation = packet.messages
-    assert isinstance(ping, Ping)
-    assert accusation == Suspect(1, "b", "me")
-    assert packet.crc
-
-
-def test_a_suspicion_that_nobody_lifts_ends_in_death_by_our_own_word() -> None:
-    desk = Desk()
-    desk.hear(alive("b"), Suspect(1, "b", "x"))
-    desk.run(4.1)
-    assert desk.status("b") is Status.DEAD
-    assert any(claim == Dead(1, "b", "me") for _, claim in desk.out.sent(Dead))
-
-
-def test_confirmations_bring_the_end_forward() -> None:
-    desk = Desk()
-    desk.hear(*(alive(name) for name in "bcdefgh"))
-    desk.hear(Suspect(1, "b", "x"))
-    desk.run(4.5)
-    assert desk.status("b") is Status.SUSPECT
-    desk.hear(Suspect(1, "b", "y"), Suspect(1, "b", "y"), Suspect(1, "b", "z"))
-    desk.run(0.0)
-    assert desk.status("b") is Status.DEAD
-
-
-def test_a_refuted_suspicion_leaves_a_stale_timer_without_effect() -> None:
-    desk = Desk()
-    desk.hear(alive("b"), Suspect(1, "b", "x"), alive("b", 2))
-    prober = [timer for timer in desk.out.timers if timer.kind.name == "SUSPICION"]
-    for timer in prober:
-        desk.swim.on_timer(timer.at, timer.kind, timer.token)
-    assert desk.status("b") is Status.ALIVE
-
-
-class Payload(Delegate):
-    """A layer above that has something to say in acks."""
+class Payloads(Delegate):
+    """Adds a payload to acks, and reports each round trip as the event `(rtt, payload)`."""
 
     def ack_payload(self) -> bytes:
         return b"coordinate"
 
-
-def test_an_ack_goes_back_to_where_the_ping_came_from_and_has_a_payload_for_members_only() -> None:
-    desk = Desk(delegate=Payload(Recorder()))
-    desk.hear(alive("b", at=address(50)))
-    desk.hear(Ping(7, "me", address(50), "b"), source=address(50, 1))
-    desk.hear(Ping(8, "me", address(50), "b"))
-    desk.hear(Ping(9, "me"))
-    acks = [(address(50, 1), (Ack(7, b"coordinate"),)), (PEER, (Ack(8),)), (PEER, (Ack(9),))]
-    assert [(packet.to, packet.messages) for packet in desk.out.packets] == acks
+    def on_rtt(self, now: float, member: Member, rtt: float, payload: bytes, /) -> None:
+        self._effects.notify((rtt, payload))
 
 
-def test_a_ping_that_names_nobody_is_answered_to_members_only() -> None:
-    desk = Desk()
-    desk.hear(alive("b", at=address(50)))
-    desk.hear(Ping(7, ""))
-    desk.hear(Ping(8, "", None, "b"), source=address(50))
-    assert desk.out.sent(Ack) == [(address(50), Ack(8))]
+def test_a_direct_ack_improves_health_and_yields_a_round_trip_time() -> None:
+    node = SwimDriver("b", delegate=Payloads)
+    node.receive(Suspect(1, "me", "x"))
+    ping = node.next_probe()
+    assert node.contacts.get("b", "packet") is None
+    node.run(0.1)
+    node.receive(Ack(ping.seq, b"remote"))
+    ((rtt, payload),) = node.take(tuple)
+    assert (rtt, payload, node.swim.health_score) == (pytest.approx(0.1), b"remote", 0)
+    assert node.contacts.get("b", "packet") == Contact(node.now, True, node.now, rtt)
+    node.run(0.8)
+    assert node.streams == []
 
 
-def test_a_member_that_is_believed_dead_learns_of_it_when_it_pings_and_contradicts() -> None:
-    desk = Desk()
-    desk.hear(alive("b", 3, at=address(50)), Dead(3, "b", "c"))
-    desk.hear(Ping(7, "me", None, "b"), source=address(50))
-    (packet,) = desk.out.packets
-    assert packet.messages == (Ack(7), Dead(3, "b", "me"))
-    member = Desk(me="b")
-    member.hear(alive("me", at=address(50)))
-    member.swim.member_states.announce_self(0.0, above=5)
-    member.run(member.swim.prober.tick_due)
-    ((_, ping),) = member.out.sent(Ping)
-    before = len(member.out.packets)
-    member.hear(*packet.messages)
-    assert len(member.out.packets) == before, "others could make it send claims"
-    member.hear(Ack(ping.seq), *packet.messages[1:] * 2)
-    assert [(sent.to, sent.messages) for sent in member.out.packets[before:]] == [
-        (address(50), (Alive(member.swim.me),))
-    ]
+def test_indirect_and_tcp_pings_follow_at_the_probe_timeout() -> None:
+    node = SwimDriver(*"bcdef")
+    ping = node.next_probe()
+    target = member(ping.node).address
+    node.run(LAN.probe_timeout)
+    requests = dict(node.sent(IndirectPing))
+    assert list(requests.values()) == [IndirectPing(ping.seq, target, ping.node, True, ME.address, "me")] * 3
+    assert target not in requests
+    assert [(stream.to, stream.first) for stream in node.streams] == [(target, ping)]
 
 
-def test_a_datagram_is_answered_once() -> None:
-    desk = Desk()
-    desk.hear(alive("b"))
-    desk.hear(*(Ping(number, "me") for number in range(9)), *(IndirectPing(9, PEER, "b", True) for _ in range(9)))
-    desk.run(LAN.probe_timeout)
-    assert [packet.messages for packet in desk.out.packets if packet.to == PEER] == [(Ack(0),)]
+@pytest.mark.parametrize(
+    ("protocol", "settings", "nack", "streams"),
+    [
+        (2, {}, False, 0),
+        (3, {}, False, 1),
+        (4, {}, True, 1),
+        (5, {"stream_pings": False}, True, 0),
+        (5, {"lha_probe": False}, False, 1),
+    ],
+)
+def test_nacks_and_tcp_pings_need_support(protocol: int, settings: dict[str, Any], nack: bool, streams: int) -> None:
+    node = SwimDriver(**settings)
+    node.receive(*(alive(name, versions=bytes((1, protocol, 2, 2, 5, 5))) for name in "bc"))
+    node.next_probe()
+    node.run(0.6)
+    assert ([request.nack for _, request in node.sent(IndirectPing)], len(node.streams)) == ([nack], streams)
 
 
-def test_a_ping_for_another_name_is_ignored() -> None:
-    desk = Desk()
-    desk.hear(Ping(7, "somebody", None))
-    assert desk.out.sent(Ack) == []
-    assert desk.request(Ping(7, "somebody")) is None
-    assert desk.request(Ping(7, "me")) == Ack(7)
+@pytest.mark.parametrize(("peers", "nacks"), [("bcd", 1), ("b", 0)])
+def test_a_failed_probe_starts_a_suspicion_and_missing_nacks_worsen_health(peers: str, nacks: int) -> None:
+    node = SwimDriver(*peers)
+    node.receive(Ack(99), Nack(99))  # these belong to no probe
+    ping = node.next_probe()
+    node.run(0.95)
+    node.receive(*[Nack(ping.seq)] * nacks)
+    assert (node.swim.counters.probes, node.swim.counters.probes_failed) == (1, 0)
+    node.run(0.1)
+    assert node.status(ping.node) is Status.SUSPECT
+    assert node.take(ProbeFailed) == [ProbeFailed(member(ping.node), len(peers) - 1, nacks)]
+    assert node.swim.health_score == node.swim.counters.probes_failed == 1
 
 
-def test_a_relay_sends_a_ping_with_nothing_else_and_passes_the_ack_on() -> None:
-    desk = Desk()
-    desk.hear(alive("far"), IndirectPing(40, address(60), "far", True, address(50), "asker"))
-    (packet,) = desk.out.packets
-    (ping,) = packet.messages
-    assert isinstance(ping, Ping)
-    assert (packet.to, ping) == (address(60), short_ping(ping.seq, "far"))
-    desk.hear(Ack(ping.seq, b"payload"))
-    assert desk.out.sent(Ack) == [(PEER, Ack(40))]
-    desk.run(1.0)
-    assert desk.out.sent(Nack) == []
+def test_poor_health_stretches_the_next_probe() -> None:
+    node = SwimDriver("b")
+    node.receive(Suspect(1, "me", "x"), Suspect(2, "me", "x"))
+    assert node.swim.health_score == 2
+    node.next_probe()
+    node.run(2.8)
+    assert node.status("b") is Status.ALIVE
+    node.run(0.4)
+    assert node.status("b") is Status.SUSPECT
 
 
-@pytest.mark.parametrize("wanted", [True, False])
-def test_a_relay_that_hears_nothing_sends_a_nack_if_asked(wanted: bool) -> None:
-    desk = Desk()
-    desk.hear(alive("far"), IndirectPing(40, address(60), "far", wanted, address(50), "asker"))
-    desk.run(LAN.probe_timeout)
-    assert desk.out.sent(Nack) == ([(PEER, Nack(40))] if wanted else [])
+@pytest.mark.parametrize("on", [True, False])
+def test_the_health_score_changes_only_with_lifeguard(on: bool) -> None:
+    node = SwimDriver(*"bcdef", lha_probe=on)
+    node.receive(Suspect(1, "me", "x"))
+    assert node.swim.health_score == (1 if on else 0)
+    node.run(30.0)
+    assert node.swim.health_score == (LAN.awareness_max - 1 if on else 0)
+    probed = {ping.seq for _, ping in node.sent(Ping)}
+    # no ping is ever answered, so a round lasts as long as its deadline: 2, 5 and 8 seconds, or one
+    assert len(probed) == pytest.approx(5 if on else 30, abs=1)
 
 
-def test_a_name_that_is_no_members_is_not_pinged() -> None:
-    desk = Desk()
-    desk.hear(IndirectPing(40, address(60), "far", True, address(50), "asker"))
-    desk.run(LAN.probe_timeout)
-    assert desk.out.packets == []
+@pytest.mark.parametrize("direct", [True, False])
+def test_a_late_ack_ends_the_probe_without_a_round_trip_time(direct: bool) -> None:
+    node = SwimDriver("b", "c", delegate=Payloads)
+    ping = node.next_probe()
+    node.run(0.7)
+    node.receive(Ack(ping.seq), source=member(ping.node).address if direct else PEER)
+    node.run(0.5)
+    assert (node.status(ping.node), node.take(ProbeFailed), node.take(tuple)) == (Status.ALIVE, [], [])
+    contact = node.contacts.get(ping.node, "packet")
+    assert contact is not None
+    assert contact.answered is direct
 
 
-def test_a_relay_request_without_a_port_means_our_own_port() -> None:
-    desk = Desk()
-    desk.hear(alive("far"), IndirectPing(40, Address(bytes((127, 0, 0, 60)), 0), "far", False))
-    ((to, _),) = desk.out.sent(Ping)
-    assert to == address(60, 7946)
+@pytest.mark.parametrize(("offset", "status"), [(0, Status.ALIVE), (1, Status.SUSPECT)])
+def test_a_tcp_ack_with_the_right_sequence_number_keeps_a_member_alive(offset: int, status: Status) -> None:
+    node = SwimDriver("b")
+    ping = node.next_probe()
+    node.run(0.6)
+    node.reply(node.streams[0], Ack(ping.seq + offset))
+    node.run(0.6)
+    assert node.status("b") is status
+    assert len(node.take(StreamPingOnly)) == (status is Status.ALIVE)
 
 
-def test_only_a_bounded_number_of_probes_is_relayed_at_a_time() -> None:
-    desk = Desk()
-    desk.hear(alive("far"))
-    for number in range(5000):
-        desk.hear(IndirectPing(number, address(60), "far", True))
-    assert len(desk.out.sent(Ping)) == 4096
+def test_failed_contacts_keep_the_last_success_until_the_member_is_forgotten() -> None:
+    node = SwimDriver("b")
+    node.contacts.note(-5.0, "b", "packet", True, 0.02)
+    node.next_probe()
+    node.run(1.0)
+    node.fail(*node.streams)  # after the end of the probe
+    assert node.contacts.get("b", "packet") == Contact(node.now, False, -5.0, 0.02)
+    assert node.contacts.get("b", "stream") == Contact(node.now, False, None, None, "refused")
+    node.contacts.forget("b")
+    node.contacts.forget("unknown")
+    assert (node.contacts.get("b", "packet"), node.contacts.get("b", "stream")) == (None, None)
 
 
-def test_unknown_acks_and_nacks_are_nothing() -> None:
-    desk = Desk()
-    desk.hear(Ack(99), Nack(99))
-    assert desk.swim.health_score == 0
+def test_recording_contacts_does_not_change_behaviour() -> None:
+    recording, plain = SwimDriver(*"bcd"), SwimDriver(*"bcd")
+    plain.swim.contacts = None
+    recording.run(10.0)
+    plain.run(10.0)
+    assert recording.log == plain.log
 
 
-def test_the_dead_are_forgotten_after_a_while_and_not_probed() -> None:
-    desk = Desk()
-    desk.hear(alive("b"), Dead(1, "b", "x"))
-    desk.run(LAN.gossip_to_the_dead_time + 5)
-    assert desk.status("b") is None
-    assert len(desk.out.took(MemberForgotten)) == 1
-    assert desk.out.sent(Ping) == []
+@pytest.mark.parametrize("buddy", [True, False])
+def test_the_buddy_system_sends_the_suspicion_with_the_ping(buddy: bool) -> None:
+    node = SwimDriver("b", buddy=buddy)
+    node.receive(Suspect(1, "b", "x"))
+    ping = node.next_probe()
+    assert (Sent(member("b").address, (ping, Suspect(1, "b", "me")), True) in node.packets) is buddy
+
+
+def test_dead_members_are_not_probed_and_are_removed_after_a_while() -> None:
+    node = SwimDriver()
+    node.receive(alive("b"), Dead(1, "b", "x"))
+    node.run(LAN.gossip_to_the_dead_time + 5)
+    assert node.status("b") is None
+    assert len(node.take(MemberForgotten)) == 1
+    assert node.sent(Ping) == []
 
 
 def test_every_member_is_probed_once_per_pass() -> None:
-    desk = Desk()
-    names = [f"n{number}" for number in range(20)]
-    desk.hear(*(Alive(member(name, at=address(10 + at))) for at, name in enumerate(names)))
-    probed: list[str] = []
-    for _ in range(2000):
-        desk.run(0.01)
-        for _, ping in desk.out.sent(Ping):
-            probed.append(ping.node)
-            desk.hear(Ack(ping.seq))
-        desk.out.packets.clear()
-    assert sorted(probed[:20]) == sorted(names)
+    node = SwimDriver(*map(str, range(20)))
+    for _ in range(20):
+        node.receive(Ack(node.next_probe().seq))
+    assert sorted(int(ping.node) for _, ping in node.sent(Ping)) == list(range(20))
 
 
-@pytest.mark.parametrize(("protocol_max", "wants"), [(3, False), (4, True), (5, True)])
-def test_nacks_are_asked_only_of_who_knows_them(protocol_max: int, wants: bool) -> None:
-    desk = Desk()
-    versions = bytes((1, protocol_max, 2, 2, 5, 5))
-    desk.hear(alive("b", versions=versions), alive("c", versions=versions))
-    desk.run(1.6)
-    assert {request.nack for _, request in desk.out.sent(IndirectPing)} == {wants}
+# pings of other members
+
+B = member("b").address
 
 
-@pytest.mark.parametrize(("protocol_max", "dials"), [(2, 0), (3, 1)])
-def test_tcp_pings_go_only_to_who_knows_them(protocol_max: int, dials: int) -> None:
-    desk = Desk()
-    desk.hear(alive("b", versions=bytes((1, protocol_max, 2, 2, 5, 5))))
-    while not desk.out.sent(Ping):
-        desk.run(0.1)
-    desk.run(0.6)
-    assert len(desk.out.streams) == dials
+@pytest.mark.parametrize(
+    ("ping", "source", "acks"),
+    [
+        (Ping(7, "me", B, "b"), Address(B.ip, 1), [Ack(7, b"coordinate")]),
+        (Ping(7, "", None, "b"), B, [Ack(7, b"coordinate")]),
+        (Ping(7, "me", B, "b"), PEER, [Ack(7)]),
+        (Ping(7, "me"), PEER, [Ack(7)]),
+        (Ping(7, ""), PEER, []),
+        (Ping(7, "other"), PEER, []),
+    ],
+)
+def test_acks_go_to_the_sender_and_only_members_get_a_payload(ping: Ping, source: Address, acks: list[Ack]) -> None:
+    node = SwimDriver("b", delegate=Payloads)
+    node.receive(ping, source=source)
+    assert node.packets == [Sent(source, (ack,), False) for ack in acks]
 
 
-def test_probes_are_counted() -> None:
-    counters = Counters()
-    desk = Desk(counters=counters)
-    probing(desk, "b")
-    assert (counters.probes, counters.probes_failed) == (1, 0)
-    desk.run(0.95)
-    assert counters.probes == 1
-    desk.run(0.1)
-    assert counters.probes_failed == 1
+def test_a_tcp_ping_for_another_name_is_ignored() -> None:
+    assert [SwimDriver().request(Ping(7, name)) for name in ("me", "other")] == [Ack(7), None]
+
+
+def test_the_ack_to_a_dead_member_carries_the_dead_message() -> None:
+    node = SwimDriver("b")
+    node.receive(Dead(3, "b", "c"), Ping(7, "me", None, "b"), source=B)
+    assert [packet.messages for packet in node.packets] == [(Ack(7), Dead(3, "b", "me"))]
+
+
+def test_an_old_dead_message_is_corrected_once_and_only_after_the_ack_of_a_probe() -> None:
+    node, dead = SwimDriver("b"), Dead(3, "me", "b")
+    node.swim.member_states.announce_self(0.0, above=5)
+    ping = node.next_probe()
+    node.packets.clear()
+    node.receive(Ack(ping.seq + 1), dead)
+    assert node.packets == []
+    node.receive(Ack(ping.seq), dead, dead)
+    assert node.packets == [Sent(B, (Alive(node.swim.me),), False)]
+
+
+def test_a_datagram_is_answered_once() -> None:
+    node = SwimDriver("b")
+    node.receive(*(Ping(number, "me") for number in range(9)), *(IndirectPing(9, PEER, "b", True) for _ in range(9)))
+    node.run(LAN.probe_timeout)
+    assert [packet.messages for packet in node.packets if packet.to == PEER] == [(Ack(0),)]
+
+
+def test_a_relay_sends_a_short_ping_and_forwards_the_ack() -> None:
+    node = SwimDriver()
+    node.receive(alive("far"), IndirectPing(40, address(60), "far", True, address(50), "asker"))
+    (packet,) = node.packets
+    (ping,) = packet.messages
+    assert isinstance(ping, Ping)
+    assert (packet.to, ping) == (address(60), short_ping(ping.seq, "far"))
+    node.receive(Ack(ping.seq, b"payload"))
+    assert node.sent(Ack) == [(PEER, Ack(40))]
+    node.run(1.0)
+    assert node.sent(Nack) == []
+
+
+@pytest.mark.parametrize("lifeguard", [True, False])
+@pytest.mark.parametrize("wanted", [True, False])
+def test_a_relay_sends_a_requested_nack_if_the_target_is_silent(wanted: bool, lifeguard: bool) -> None:
+    node = SwimDriver(lha_probe=lifeguard)
+    node.receive(alive("far"), IndirectPing(40, address(60), "far", wanted, address(50), "asker"))
+    node.run(LAN.probe_timeout)
+    assert node.sent(Nack) == ([(PEER, Nack(40))] if wanted else [])
+
+
+def test_a_relay_does_not_ping_unknown_names() -> None:
+    node = SwimDriver()
+    node.receive(IndirectPing(40, address(60), "far", True, address(50), "asker"))
+    node.run(LAN.probe_timeout)
+    assert node.packets == []
+
+
+def test_only_a_bounded_number_of_probes_is_relayed_at_a_time() -> None:
+    node = SwimDriver("far")
+    for number in range(5000):
+        node.receive(IndirectPing(number, address(60), "far", True))
+    assert len(node.sent(Ping)) == 4096

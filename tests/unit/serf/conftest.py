@@ -1,0 +1,8 @@
+import pytest
+
+from tests.support.serf import SerfDriver
+
+
+@pytest.fixture
+def node() -> SerfDriver:
+    return SerfDriver()

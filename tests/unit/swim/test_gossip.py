@@ -1,0 +1,175 @@
+"""The broadcast queue, gossip rounds, and the broadcasts of a leave and of new meta."""
+
+import json
+import math
+from collections import Counter
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from typing import Any, TypeVar
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from moot.gossip.config import LAN
+from moot.gossip.errors import ConfigError
+from moot.gossip.swim.effects import Timer
+from moot.gossip.swim.events import BroadcastFinished, MemberUpdated
+from moot.gossip.swim.gossip import BroadcastQueue
+from moot.gossip.swim.members import Status
+from moot.gossip.swim.messages import Alive, Dead, Ping, Suspect
+from moot.gossip.wire.codec import size_of
+from tests.support.swim import SwimDriver, alive, member
+
+T = TypeVar("T")
+TRACE = Path(__file__).parents[2] / "vectors" / "broadcast_queue.json"
+
+
+def append_to(ended: list[T], message: T) -> Callable[[float], None]:
+    return lambda _: ended.append(message)
+
+
+def test_the_trace_of_the_real_queue_is_reproduced() -> None:
+    operations: list[dict[str, Any]] = json.loads(TRACE.read_text())["operations"]
+    queue: BroadcastQueue[str] = BroadcastQueue(0, lambda: 0)
+    finished: list[str] = []
+    for step in operations:
+        finished.clear()
+        if step["op"] == "config":
+            queue = BroadcastQueue(step["retransmit_mult"], partial(int, step["num_nodes"]))
+            continue
+        if step["op"] == "queue":
+            text = step["msg"]
+            queue.put(0.0, text, len(text), step["name"] or None, append_to(finished, text))
+        else:
+            assert queue.get_broadcasts(0.0, step["overhead"], step["limit"]) == step["result"], step
+            assert len(queue) == step["remaining"], step
+        assert finished == (step["finished"] or []), step
+
+
+def test_a_message_larger_than_the_room_waits_without_blocking_smaller_ones() -> None:
+    queue: BroadcastQueue[str] = BroadcastQueue(4, lambda: 10)
+    queue.put(0.0, "x" * 50, 50)
+    queue.put(0.0, "small", 5)
+    assert queue.get_broadcasts(0.0, 2, 20) == ["small"]
+    assert len(queue) == 2
+
+
+def test_pruning_drops_the_most_sent_first() -> None:
+    queue: BroadcastQueue[str] = BroadcastQueue(4, lambda: 10)
+    dropped: list[str] = []
+    queue.put(0.0, "old", 3, done=lambda _: dropped.append("old"))
+    queue.get_broadcasts(0.0, 2, 100)
+    queue.put(0.0, "new", 3, done=lambda _: dropped.append("new"))
+    assert queue.prune(0.0, 1) == 1
+    assert dropped == ["old"]
+
+
+PUTS = st.tuples(st.sampled_from(["a", "b", "c", None]), st.integers(1, 40))
+
+
+@given(st.lists(PUTS | st.integers(0, 90), max_size=60), st.integers(1, 200))
+def test_messages_end_once_and_within_the_limit(steps: list[tuple[str | None, int] | int], members: int) -> None:
+    queue: BroadcastQueue[tuple[int, int]] = BroadcastQueue(2, lambda: members)
+    sent: Counter[tuple[int, int]] = Counter()
+    ended: list[tuple[int, int]] = []
+    queued = 0
+    limit = 2 * math.ceil(math.log10(members + 1))
+    for step in steps:
+        if isinstance(step, int):
+            batch = queue.get_broadcasts(0.0, 3, step)
+            assert len(set(batch)) == len(batch)
+            assert sum(3 + size for _, size in batch) <= max(step, 0)
+            sent.update(batch)
+        else:
+            name, size = step
+            queued += 1
+            message = (queued, size)
+            queue.put(0.0, message, size, name, append_to(ended, message))
+    assert all(count <= limit for count in sent.values())
+    assert len(set(ended)) == len(ended)
+    assert len(queue) + len(ended) == queued
+
+
+@pytest.fixture
+def idle() -> SwimDriver:
+    """A member with five peers, no probes and nothing to gossip."""
+    node = SwimDriver(*"bcdef", probe_interval=1e6, push_pull_interval=1e6)
+    node.run(60.0)
+    node.packets.clear()
+    return node
+
+
+def test_gossip_starts_immediately_and_stops_at_the_retransmit_limit(idle: SwimDriver) -> None:
+    idle.alive("b", inc=2)
+    idle.run(0.0)
+    assert len(idle.sent(Alive)) == LAN.gossip_nodes
+    idle.run(10.0)
+    assert len(idle.sent(Alive)) == LAN.retransmit_mult
+    assert not any(timer.kind is Timer.GOSSIP for timer in idle.timers)
+
+
+def test_constant_changes_cause_one_round_per_interval(idle: SwimDriver) -> None:
+    for number in range(200):
+        idle.receive(alive("b", 2 + number))
+        idle.run(0.05)
+    rounds = 10.0 / LAN.gossip_interval + LAN.gossip_burst
+    assert len(idle.packets) <= (rounds + 1) * LAN.gossip_nodes
+
+
+def test_dead_members_receive_gossip_for_a_while_and_left_members_none() -> None:
+    node = SwimDriver()
+    node.receive(alive("dead"), alive("left"), Dead(1, "dead", "x"), Dead(1, "left", "left"))
+    node.run(1.0)
+    reached = {packet.to for packet in node.packets}
+    assert member("dead").address in reached
+    assert member("left").address not in reached
+    node.run(LAN.gossip_to_the_dead_time)
+    node.packets.clear()
+    node.receive(Suspect(1, "me", "x"))
+    node.run(2.0)
+    assert node.packets == []
+
+
+def test_packets_stay_within_their_budget() -> None:
+    node = SwimDriver(packet_size_max=400, packet_overhead=29)
+    node.receive(*(alive(f"n{number}") for number in range(50)))
+    node.run(3.0)
+    fullest = max(sum(2 + size_of(message) for message in packet.messages) for packet in node.packets)
+    assert 400 - 2 - 29 - 60 < fullest <= 400 - 2 - 29
+
+
+def test_a_ping_carries_broadcasts() -> None:
+    node = SwimDriver("b", gossip_interval=60.0)
+    node.run(1.1)
+    packet = next(p for p in node.packets if isinstance(p.messages[0], Ping))
+    assert any(isinstance(message, Alive) for message in packet.messages[1:])
+    assert not packet.crc
+
+
+@pytest.mark.parametrize(("peers", "timeout", "seconds"), [("b", 5.0, 2.0), ("", 5.0, 0.0), ("b", 0.01, 0.02)])
+def test_a_leave_ends_after_its_broadcast_or_its_timeout(peers: str, timeout: float, seconds: float) -> None:
+    node = SwimDriver(*peers)
+    ticket = node.leave(timeout)
+    assert (node.status("me"), node.take(BroadcastFinished)) == (Status.LEFT, [])
+    node.run(seconds)
+    assert node.take(BroadcastFinished) == [BroadcastFinished(ticket, timeout < seconds)]
+    assert set(node.sent(Dead)) == {(member(name).address, Dead(1, "me", "me")) for name in peers}
+
+
+def test_new_meta_is_broadcast_with_a_new_incarnation() -> None:
+    node = SwimDriver("b")
+    ticket = node.set_meta(b"new")
+    assert (node.swim.me.incarnation, node.swim.me.meta) == (2, b"new")
+    assert len(node.take(MemberUpdated)) == 1
+    node.run(2.0)
+    assert node.take(BroadcastFinished) == [BroadcastFinished(ticket, False)]
+
+
+def test_long_meta_and_names_are_refused() -> None:
+    with pytest.raises(ConfigError, match="512"):
+        SwimDriver().set_meta(bytes(513))
+    for me, error in ((member("me", meta=bytes(513)), "512"), (member("m" * 700), "too long")):
+        with pytest.raises(ConfigError, match=error):
+            SwimDriver(me=me)

@@ -1,0 +1,206 @@
+"""How alive, suspect and dead messages change a member."""
+
+from dataclasses import replace
+
+import pytest
+
+from moot.gossip.config import LAN
+from moot.gossip.record import MAPPED_IPV4, Address
+from moot.gossip.swim.effects import Timer
+from moot.gossip.swim.events import (
+    MemberGone,
+    MemberJoined,
+    MemberSuspected,
+    MemberUpdated,
+    NameConflict,
+    Refutation,
+    SuspicionLifted,
+)
+from moot.gossip.swim.member_state import Decision, decide_alive, decide_dead, decide_suspect
+from moot.gossip.swim.members import Member, Status
+from moot.gossip.swim.messages import Alive, Dead, Suspect
+from tests.support.swim import ME, SwimDriver, address, alive, member
+
+A, S, D, L = Status.ALIVE, Status.SUSPECT, Status.DEAD, Status.LEFT
+STALE, APPLY, REFUTE, CONFLICT = Decision.STALE, Decision.APPLY, Decision.REFUTE, Decision.CONFLICT
+MOVED = address(77)
+
+
+@pytest.mark.parametrize(
+    ("status", "suspect", "dead"),
+    [(A, APPLY, APPLY), (S, Decision.CONFIRM, APPLY), (D, STALE, STALE), (L, STALE, STALE)],
+)
+def test_decisions_by_status_and_incarnation(status: Status, suspect: Decision, dead: Decision) -> None:
+    known = member("b", 5, status)
+    assert [decide_alive(known, member("b", inc), "me", False) for inc in (4, 5, 6)] == [STALE, STALE, APPLY]
+    assert [decide_suspect(known, Suspect(inc, "b", "x"), "me") for inc in (4, 5, 6)] == [STALE, suspect, suspect]
+    assert [decide_dead(known, Dead(inc, "b", "x"), "me", False) for inc in (4, 5, 6)] == [STALE, dead, dead]
+
+
+def test_only_an_alive_message_adds_an_unknown_member() -> None:
+    assert [decide_alive(None, member("b", inc), "me", False) for inc in (0, 1)] == [STALE, APPLY]
+    assert decide_suspect(None, Suspect(5, "b", "x"), "me") is STALE
+    assert decide_dead(None, Dead(5, "b", "x"), "me", False) is STALE
+
+
+@pytest.mark.parametrize("status", Status)
+@pytest.mark.parametrize("reclaimable", [False, True])
+def test_only_the_reclaimable_name_of_a_dead_or_left_member_moves(status: Status, reclaimable: bool) -> None:
+    known = member("b", 5, status)
+    moves = APPLY if reclaimable and status in (D, L) else CONFLICT
+    for at in (MOVED, Address(MAPPED_IPV4 + known.address.ip, 7946)):  # addresses are compared as bytes
+        decisions = [decide_alive(known, member("b", inc, at=at), "me", reclaimable) for inc in (0, 1, 9)]
+        assert decisions == [STALE, moves, moves]
+
+
+@pytest.mark.parametrize(
+    ("received", "decision"),
+    [
+        (member("me", 4, at=address(1)), STALE),
+        (member("me", 5, at=address(1)), STALE),
+        (member("me", 5, at=address(1), meta=b"other"), REFUTE),
+        (member("me", 5, at=address(1), versions=bytes(6)), REFUTE),
+        (member("me", 6, at=address(1)), REFUTE),
+        (member("me", 9, at=MOVED), CONFLICT),
+    ],
+)
+def test_alive_messages_about_the_local_member(received: Member, decision: Decision) -> None:
+    assert decide_alive(member("me", 5, at=address(1)), received, "me", False) is decision
+
+
+def test_a_dead_message_about_the_local_member_is_refuted_unless_it_leaves() -> None:
+    me = member("me", 5)
+    assert decide_dead(me, Dead(4, "me", "x"), "me", False) is STALE
+    assert decide_dead(me, Dead(5, "me", "x"), "me", False) is REFUTE
+    assert decide_dead(me, Dead(5, "me", "me"), "me", True) is APPLY
+
+
+def test_a_refutation_has_the_next_higher_incarnation() -> None:
+    node = SwimDriver()
+    node.receive(Suspect(0, "me", "x"), Dead(0, "me", "x"))  # outdated
+    node.receive(Suspect(5, "me", "x"), Dead(9, "me", "y"), alive("me", 14, at=ME.address))
+    assert node.take(Refutation) == [Refutation(6, "x"), Refutation(10, "y"), Refutation(15, "me")]
+    assert node.swim.me == replace(ME, incarnation=15)
+    assert node.swim.health_score == node.swim.counters.refutations == 3
+
+
+def test_a_member_that_left_stops_refuting_but_still_learns_of_others() -> None:
+    node = SwimDriver()
+    node.leave()
+    node.receive(alive("b"), alive("me", 9, at=ME.address), Suspect(9, "me", "x"), Dead(9, "me", "x"))
+    assert list(node.swim.members) == [replace(ME, status=L), member("b")]
+    assert node.take(Refutation) == []
+
+
+def test_each_change_of_a_member_is_an_event() -> None:
+    node = SwimDriver()
+    for message, event in (
+        (alive("b", 1), MemberJoined),
+        (alive("b", 2, meta=b"new"), MemberUpdated),
+        (Suspect(2, "b", "x"), MemberSuspected),
+        (alive("b", 3, meta=b"new"), SuspicionLifted),
+        (Dead(3, "b", "x"), MemberGone),
+        (alive("b", 4), MemberJoined),
+        (Dead(4, "b", "b"), MemberGone),
+    ):
+        node.events.clear()
+        node.receive(message)
+        assert list(map(type, node.events)) == [event]
+    assert (node.status("b"), node.swim.counters.suspicions) == (L, 1)
+
+
+def test_a_name_conflict_is_reported_and_changes_nothing() -> None:
+    node = SwimDriver("b")
+    node.receive(alive("b", 9, at=MOVED))
+    node.run(LAN.probe_timeout)  # the old address is silent, but refuses nothing
+    assert node.take(NameConflict) == [NameConflict(member("b"), member("b", 9, at=MOVED))]
+    assert node.member("b") == member("b")
+
+
+def test_a_dead_members_name_is_free_only_after_the_reclaim_time() -> None:
+    node = SwimDriver(dead_node_reclaim_time=10.0, gossip_to_the_dead_time=1000.0)
+    node.receive(alive("b", 5), Dead(5, "b", "x"))
+    node.run(9)
+    node.receive(alive("b", 9, at=MOVED))
+    assert node.status("b") is D
+    node.run(2)
+    node.receive(alive("b", 1, at=MOVED))
+    assert node.member("b") == member("b", at=MOVED)
+
+
+def test_new_versions_replace_the_old_ones() -> None:
+    node = SwimDriver()
+    newer = bytes((1, 5, 2, 2, 5, 4))
+    node.receive(alive("b", 1), alive("b", 2, versions=newer))
+    assert node.member("b") == member("b", 2, versions=newer)
+
+
+def test_members_and_senders_outside_the_allowed_networks_are_ignored() -> None:
+    node = SwimDriver(networks_allowed=("127.0.0.0/24",))
+    inside, outside = address(9), Address.parse("127.0.1.5", 7946)
+    node.receive(alive("b"), alive("c", at=outside), Dead(1, "b", "b"), source=inside)
+    node.receive(alive("d"), source=outside)
+    assert (node.status("c"), node.status("d")) == (None, None)
+    for at, status in ((outside, L), (inside, A)):
+        node.receive(alive("b", 2, at=at), source=inside)
+        node.run(LAN.probe_timeout)
+        assert node.status("b") is status
+
+
+# suspicions
+
+
+def test_a_suspect_that_does_not_refute_is_declared_dead() -> None:
+    node = SwimDriver()
+    node.receive(alive("b"), Suspect(1, "b", "x"))
+    node.run(4.1)
+    assert node.status("b") is Status.DEAD
+    assert any(message == Dead(1, "b", "me") for _, message in node.sent(Dead))
+
+
+@pytest.mark.parametrize("lifeguard", [True, False])
+def test_with_lifeguard_a_suspicion_lasts_longer_until_it_is_confirmed(lifeguard: bool) -> None:
+    node = SwimDriver(*"bcdefgh", lha_suspicion=lifeguard)
+    node.receive(Suspect(1, "b", "x"))
+    node.run(3.9)
+    assert node.status("b") is S
+    node.run(0.2)
+    assert node.status("b") is (S if lifeguard else D)
+    node.receive(Suspect(1, "b", "y"), Suspect(1, "b", "y"), Suspect(1, "b", "z"))
+    node.run(0.0)
+    assert node.status("b") is D
+
+
+@pytest.mark.parametrize("lifeguard", [True, False])
+def test_with_lifeguard_a_confirmation_is_gossiped_once(lifeguard: bool) -> None:
+    node = SwimDriver(*"bcdef", probe_interval=1000.0, lha_suspicion=lifeguard)
+    node.receive(Suspect(1, "b", "x"))
+    for expected in (lifeguard, False):
+        node.run(2.0)
+        node.packets.clear()
+        node.receive(Suspect(1, "b", "y"))
+        node.run(0.5)
+        assert any(message.source == "y" for _, message in node.sent(Suspect)) is expected
+
+
+@pytest.mark.parametrize("end", [alive("b", 2), Dead(1, "b", "z")])
+def test_the_timers_of_an_ended_suspicion_have_no_effect(end: Alive | Dead) -> None:
+    node = SwimDriver(*"bcdef")
+    node.receive(Suspect(1, "b", "y"), Suspect(1, "b", "x"))
+    suspicion = node.swim.member_states.suspicions["b"]
+    assert (suspicion.sources, suspicion.started, suspicion.confirmed) == (["y", "x"], 0.0, 1)
+    node.receive(end, alive("b", 3))
+    assert node.swim.member_states.suspicions == {}
+    node.run(100.0, Timer.SUSPICION)
+    assert node.status("b") is A
+
+
+def test_a_second_suspicion_gets_its_full_timeout() -> None:
+    node = SwimDriver(probe_interval=10.0, probe_timeout=5.0)
+    node.receive(alive("b"), Suspect(1, "b", "x"))
+    node.run(39)
+    node.receive(alive("b", 2), Suspect(2, "b", "x"))
+    node.run(39)
+    assert node.status("b") is S
+    node.run(2)
+    assert node.status("b") is D

@@ -1,0 +1,69 @@
+"""After a pause of the process, expired timers do not count against other members."""
+
+import pytest
+
+from moot.gossip.config import LAN
+from moot.gossip.swim.effects import Timer
+from moot.gossip.swim.events import MemberGone, MemberSuspected, Paused, ProbeFailed
+from moot.gossip.swim.members import Status
+from moot.gossip.swim.messages import Ack, Nack, Ping, Suspect
+from tests.support.swim import SwimDriver
+
+
+def pause(node: SwimDriver, seconds: float) -> None:
+    """Stop the process. When it continues, it reads a packet and then fires the overdue timers."""
+    node.now += seconds
+    node.receive(Nack(999_999))
+    node.run(0.0)
+
+
+@pytest.fixture
+def node() -> SwimDriver:
+    """A member that has just started a probe."""
+    node = SwimDriver(*"bcdef")
+    node.next_probe()
+    return node
+
+
+@pytest.mark.parametrize("after", [0.0, 0.6], ids=["before indirect pings", "after them"])
+def test_the_current_probe_is_discarded_and_probing_continues(node: SwimDriver, after: float) -> None:
+    node.run(after)
+    pause(node, 8.0)
+    assert (node.take(ProbeFailed), node.take(MemberSuspected), node.swim.health_score) == ([], [], 0)
+    assert [paused.seconds for paused in node.take(Paused)] == [pytest.approx(7.0 + after)]
+    node.run(2.5)
+    assert node.take(MemberSuspected)
+    assert sum(timer.kind is Timer.PROBE for timer in node.timers) == 1
+
+
+def test_an_ack_that_waited_yields_no_round_trip_time(node: SwimDriver) -> None:
+    node.now += 8.0
+    node.receive(Ack(node.sent(Ping)[0][1].seq))
+    assert sum(node.swim.counters.probe_rtts.counts) == 0
+
+
+@pytest.mark.parametrize(("after", "refutes"), [(3.5, False), (3.9, True)])
+def test_suspicions_are_extended(after: float, refutes: bool) -> None:
+    node = SwimDriver("b")
+    node.receive(Suspect(1, "b", "x"))
+    node.run(after)  # of 4 seconds
+    pause(node, 60.0)
+    node.run(0.9)
+    assert node.status("b") is Status.SUSPECT
+    if refutes:
+        node.alive("b", inc=2)
+    node.run(2.0)
+    assert bool(node.take(MemberGone)) is not refutes
+
+
+def test_a_sleep_counts_even_if_the_clock_stood_still(node: SwimDriver) -> None:
+    node.run(0.7)
+    node.swim.on_slept(node.now, 3600.0)
+    node.run(0.35)
+    assert node.take(ProbeFailed) == []
+    assert node.take(Paused) == [Paused(3600.0)]
+
+
+def test_a_slightly_late_timer_is_not_a_pause(node: SwimDriver) -> None:
+    pause(node, 1.0 + LAN.probe_timeout - 0.1)
+    assert node.take(Paused) == []

@@ -1,0 +1,154 @@
+"""Push/pulls: merging, joins, periodic ones, and extra ones after many members have joined."""
+
+from collections.abc import Collection
+from dataclasses import replace
+
+import pytest
+
+from moot.gossip.errors import CommandError
+from moot.gossip.swim.delegate import Delegate
+from moot.gossip.swim.events import JoinFinished, MergeRefused, PushPullFailed
+from moot.gossip.swim.members import Member, Status
+from moot.gossip.swim.messages import Ack, Dead, ErrorReply, PushPull
+from moot.gossip.swim.push_pull import versions_conflict
+from moot.gossip.swim.state import Contact
+from tests.support.swim import ME, PEER, SwimDriver, address, member
+
+
+class Guarded(Delegate):
+    """Refuses the member named `bad`."""
+
+    def guard_merge(self, members: Collection[Member], /) -> str | None:
+        return next((f"member '{m.name}' is bad" for m in members if m.name == "bad"), None)
+
+    def guard_alive(self, member: Member, /) -> str | None:
+        return self.guard_merge([member])
+
+
+def test_the_reply_has_the_table_from_before_the_merge() -> None:
+    node = SwimDriver()
+    reply = node.request(PushPull(True, [member("b"), member("c", 3, Status.LEFT), member("d", 1, Status.DEAD)]))
+    assert isinstance(reply, PushPull)
+    assert (reply.join, list(reply.members)) == (True, [ME])
+    assert list(node.swim.members) == [ME, member("b")]
+
+
+def test_dead_entries_are_merged_as_suspicions_and_left_entries_as_leaves() -> None:
+    node = SwimDriver("b", "c")
+    me = replace(ME, incarnation=7, status=Status.DEAD)
+    node.request(PushPull(False, [member("b", 1, Status.DEAD), member("c", 1, Status.LEFT), me]))
+    assert (node.status("b"), node.status("c"), node.swim.me.incarnation) == (Status.SUSPECT, Status.LEFT, 8)
+
+
+def test_tables_with_incompatible_versions_are_not_merged() -> None:
+    node = SwimDriver()
+    node.request(PushPull(False, [member("b", versions=bytes((3, 5, 3, 2, 5, 5)))]))
+    assert node.status("b") is None
+    (refused,) = node.take(MergeRefused)
+    assert "protocol" in refused.reason
+    assert refused.peer.port
+
+
+@pytest.mark.parametrize(
+    ("remote", "fits"),
+    [
+        ([member("b")], True),
+        ([member("b", versions=bytes((1, 5, 2, 2, 5, 4)))], True),
+        ([member("b", versions=bytes((1, 5, 2, 2, 4, 5)))], False),
+        ([member("b", status=Status.DEAD, versions=bytes((1, 5, 0, 2, 5, 5)))], False),
+        ([member("b", status=Status.LEFT, versions=bytes((1, 5, 6, 2, 5, 5)))], False),
+    ],
+)
+def test_even_dead_members_need_versions_that_all_understand(remote: list[Member], fits: bool) -> None:
+    assert (versions_conflict(remote, [member("me")]) is None) is fits
+
+
+def test_a_guard_refuses_a_whole_join_but_otherwise_single_members() -> None:
+    node = SwimDriver("bad", delegate=Guarded)
+    members = [member("b"), member("bad")]
+    node.request(PushPull(True, members))
+    ticket = node.swim.join(0.0, [PEER])
+    node.reply(node.streams[0], PushPull(False, members))  # the reply denies that this is a join
+    assert node.take(JoinFinished) == [JoinFinished(ticket, ((PEER, "member 'bad' is bad"),))]
+    assert list(node.swim.members) == [ME]
+    node.request(PushPull(False, members))
+    assert list(node.swim.members) == [ME, member("b")]
+
+
+def test_a_join_reports_the_result_of_each_address_in_order() -> None:
+    node = SwimDriver()
+    addresses = [address(20), address(21), address(22), address(20)]
+    ticket = node.swim.join(0.0, addresses)
+    first, second, third, again = node.streams
+    node.reply(third, PushPull(True, [member("c", at=address(22))]))
+    node.fail(first)
+    node.reply(again, ErrorReply("no"))
+    assert node.take(JoinFinished) == []
+    node.reply(second, Ack(1))
+    errors = ("refused", "the peer answered with something other than its state", None, "remote error: no")
+    assert node.take(JoinFinished) == [JoinFinished(ticket, tuple(zip(addresses, errors, strict=True)))]
+    assert node.status("c") is Status.ALIVE
+
+
+def test_a_join_limits_its_parallel_streams() -> None:
+    node = SwimDriver(join_parallel_max=2)
+    node.swim.join(0.0, [address(number) for number in range(20, 25)])
+    assert len(node.streams) == 2
+    for number in range(5):
+        node.fail(node.streams[number])
+    (finished,) = node.take(JoinFinished)
+    assert len(finished.results) == 5
+
+
+def test_a_join_without_addresses_is_refused() -> None:
+    with pytest.raises(CommandError):
+        SwimDriver().swim.join(0.0, [])
+
+
+def test_a_periodic_push_pull_goes_to_an_alive_member_and_its_result_is_recorded() -> None:
+    node = SwimDriver("b", "gone", probe_interval=1000.0, push_pull_interval=10.0)
+    node.receive(Dead(1, "gone", "x"))
+    node.run(30.0)
+    first, second = node.streams
+    assert (first.to, first.first) == (member("b").address, PushPull(False, node.swim.members.snapshot()))
+    node.reply(first, PushPull(False, []))
+    assert node.contacts.get("b", "stream") == Contact(30.0, True, 30.0, None)
+    node.fail(second)
+    assert node.take(PushPullFailed) == [PushPullFailed(first.to, "refused")]
+
+
+def after_joins(*peers: str, catch_ups_max: int = 6) -> SwimDriver:
+    """A member without probes and periodic push/pulls, one second after these peers have joined."""
+    node = SwimDriver(*peers, catch_ups_max=catch_ups_max, probe_interval=1e6, push_pull_interval=1e6)
+    node.run(1.0)
+    return node
+
+
+@pytest.mark.parametrize("remote", ["bcd", "b"])
+def test_extra_push_pulls_continue_until_both_sides_have_the_same_members(remote: str) -> None:
+    node = after_joins("b", "c")
+    (first,) = node.streams
+    assert first.first == PushPull(False, node.swim.members.snapshot())
+    node.reply(first, PushPull(False, [ME, *map(member, remote)]))
+    node.run(2.0)
+    node.reply(node.streams[1], PushPull(False, list(node.swim.members)))
+    node.run(60.0)
+    assert len(node.streams) == 2
+
+
+def test_a_single_join_causes_no_extra_push_pull_in_a_large_pool() -> None:
+    node = after_joins(*map(str, range(20)))
+    node.reply(node.streams.pop(), PushPull(False, list(node.swim.members)))
+    node.alive("one-more")
+    node.run(60.0)
+    assert node.streams == []
+
+
+def test_extra_push_pulls_are_rate_limited() -> None:
+    assert after_joins("b", catch_ups_max=0).streams == []
+    node, minutes = after_joins("b", catch_ups_max=3), 5
+    for second in range(60 * minutes):
+        while node.streams:
+            node.reply(node.streams.pop(), PushPull(False, [member(f"forged-{second}")]))
+        node.run(1.0)
+    assert 2 * minutes < node.swim.counters.push_pulls <= 3 * (minutes + 1)
