@@ -8,8 +8,9 @@ import trio
 
 from moot.gossip.counters import Counters
 from moot.gossip.record import Address, frozen
-from moot.gossip.serf.events import QueryAcked, QueryAnswered, QueryDone, SerfEvent
+from moot.gossip.serf.events import QueryAcked, QueryAnswered, QueryDone
 from moot.gossip.serf.messages import Query
+from moot.gossip.swim.events import ProtocolEvent
 
 BUFFER = 1024
 """Default number of events that a reader may be behind; enough for the join of a large pool."""
@@ -48,7 +49,7 @@ class SnapshotNote:
     text: str
 
 
-NodeEvent: TypeAlias = SerfEvent | EventsLost | SnapshotNote | PeerUnreadable | StreamRefused
+NodeEvent: TypeAlias = ProtocolEvent | EventsLost | SnapshotNote | PeerUnreadable | StreamRefused
 """All events that subscribers can receive."""
 
 

@@ -6,8 +6,8 @@ failed member has left. Intents are gossiped, ordered by a *Lamport clock* (`lam
 intent applied to that member (`membership`). A member that stops answering after a leave intent has *left*. Any other
 has *failed*, and the agent tries to reconnect to it for a day.
 
-An operator can also *prune* a member, which removes it from the list. `prune` keeps gossip and push/pulls from adding
-it again, unless it is still running.
+An operator can also *prune* a member, which removes it from the list. Gossip and push/pulls do not add it
+again, unless it is still running.
 
 User events and queries are gossiped in the same way (`user_events`, `received_queries`, `sent_queries`). A buffer of
 recent Lamport times detects duplicates. Messages wait in three broadcast queues (`context`).

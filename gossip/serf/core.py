@@ -1,6 +1,7 @@
 """The entry point of the Serf layer: owns a Swim, and passes its messages and events to the parts of this package."""
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
+from functools import partial
 from random import Random
 
 from moot.gossip.config import SerfConfig, SwimConfig
@@ -27,21 +28,20 @@ from moot.gossip.serf.received_queries import KeyStore, ReceivedQueries
 from moot.gossip.serf.rejoin import NameCheck, PruneRecovery, Rejoin
 from moot.gossip.serf.sent_queries import SentQueries
 from moot.gossip.serf.user_events import UserEvents
-from moot.gossip.swim.core import Swim
+from moot.gossip.swim.core import OnBroadcastEnd, Swim
 from moot.gossip.swim.delegate import Delegate
 from moot.gossip.swim.effects import Effects, Timer
 from moot.gossip.swim.events import (
-    BroadcastFinished,
     JoinFinished,
     MemberForgotten,
     MemberGone,
     MemberJoined,
     MemberUpdated,
     NameConflict,
-    SwimEvent,
+    ProtocolEvent,
 )
 from moot.gossip.swim.members import VERSIONS, Member, NameIndex, Status
-from moot.gossip.swim.messages import StreamMessage, User
+from moot.gossip.swim.messages import PushPull, User
 from moot.gossip.swim.state import Contacts
 
 
@@ -80,13 +80,11 @@ class Serf(Delegate):
             effects=effects,
             rng=rng,
             delegate=self,
-            name_index=name_index or NameIndex(),
+            name_index=name_index,
             counters=self.counters,
             contacts=contacts,
         )
-        self._context = context = SerfContext(
-            name, config, swim_config, swim, effects, rng, self.counters, contacts, SerfTable(listed)
-        )
+        self._context = context = SerfContext(config, swim, SerfTable(listed))
         self.table = context.table
         self._config, self._effects, self._guard = config, effects, guard
         self._encrypted = keyring is not None
@@ -99,47 +97,17 @@ class Serf(Delegate):
         self._prune_recovery = PruneRecovery(context, self.membership)
         self._joins: set[Ticket] = set()
         """Joins that the program has requested."""
-        self._in_join = False
-        """Whether Swim is processing the reply to one of them."""
-        self._on_broadcast: dict[Ticket, Callable[[bool], None]] = {}
-        """Called with `(timed_out)` when a broadcast of Swim ends."""
-        # inputs that only concern Swim
-        self.on_packet, self.on_stream, self.on_stream_failed = swim.on_packet, swim.on_stream, swim.on_stream_failed
+        # Swim handles the driver's inputs, and calls the methods of Delegate
+        self.on_packet, self.on_timer, self.on_stream = swim.on_packet, swim.on_timer, swim.on_stream
+        self.on_stream_reply, self.on_stream_failed = swim.on_stream_reply, swim.on_stream_failed
         self.on_refused, self.on_slept = swim.on_refused, swim.on_slept
-
-    # inputs
 
     def start(self, now: float) -> None:
         """Start as the only member of a new pool, and set the timers. Must be called once, before any other input."""
         self.swim.start(now)
-        self._effects.set_timer(self._config.reap_interval, Timer.REAP, 0)
-        self._effects.set_timer(self._config.reconnect_interval, Timer.RECONNECT, 0)
-        self._effects.set_timer(self._config.queue_check_interval, Timer.QUEUE_CHECK, 0)
-
-    def on_timer(self, now: float, kind: Timer, token: int) -> None:
-        """Process a timer that has expired."""
-        if kind < Timer.REAP:
-            self.swim.on_timer(now, kind, token)
-        elif kind is Timer.REAP:
-            self.membership.reap(now)
-            self._effects.set_timer(self._config.reap_interval, kind, 0)
-        elif kind is Timer.RECONNECT:
-            self._reconnect(now)
-            self._effects.set_timer(self._config.reconnect_interval, kind, 0)
-        elif kind is Timer.QUEUE_CHECK:
-            self._context.queues.check(now)
-            self._effects.set_timer(self._config.queue_check_interval, kind, 0)
-        else:
-            self._context.timers.on_timer(now, token)
-
-    def on_stream_reply(self, now: float, ticket: Ticket, message: StreamMessage) -> None:
-        """Process the reply on a stream that this member opened."""
-        peer = self.swim.push_pulls.peer_of(ticket)
-        self._in_join = self.swim.push_pulls.join_of(ticket) in self._joins
-        self.swim.on_stream_reply(now, ticket, message)
-        self._in_join = False
-        if peer is not None:
-            self._prune_recovery.check(now, peer, message)
+        self.swim.timers.repeat(self._config.reap_interval, self.membership.reap, Timer.REAP)
+        self.swim.timers.repeat(self._config.reconnect_interval, self._reconnect, Timer.RECONNECT)
+        self.swim.timers.repeat(self._config.queue_check_interval, self._context.queues.check, Timer.QUEUE_CHECK)
 
     # commands
 
@@ -173,9 +141,9 @@ class Serf(Delegate):
             return ticket
 
         def leave_swim(at: float, timed_out: bool) -> None:
-            self._on_broadcast[self.swim.leave(at, self._config.broadcast_timeout)] = wait
+            self.swim.leave(at, self._config.broadcast_timeout, wait)
 
-        def wait(timed_out: bool) -> None:
+        def wait(at: float, timed_out: bool) -> None:
             self._context.timers.set(self._config.leave_propagate_delay, finish)
 
         def finish(at: float) -> None:
@@ -194,25 +162,16 @@ class Serf(Delegate):
         """
         check_text(name)
         ticket = self.swim.new_ticket()
-
-        def finish(at: float, timed_out: bool) -> None:
-            error = "timed out broadcasting node removal" if timed_out else None
-            self._effects.notify(CommandDone(ticket, error))
-
-        self._broadcast_leave(now, name, prune, finish)
+        self._broadcast_leave(now, name, prune, partial(self._finish, ticket, "node removal"))
         return ticket
 
     def set_tags(self, now: float, tags: Mapping[str, str]) -> Ticket:
         """Replace the tags of this member; ends in CommandDone. Raises ConfigError and CommandError."""
         if self.state is not SerfState.ALIVE:
             raise CommandError("Serf can't change tags after Leave or Shutdown")
-        ticket = self.swim.set_meta(now, encode_tags(tags), self._config.broadcast_timeout)
-
-        def finish(timed_out: bool) -> None:
-            error = "timed out broadcasting the change of tags" if timed_out else None
-            self._effects.notify(CommandDone(ticket, error))
-
-        self._on_broadcast[ticket] = finish
+        ticket = self.swim.new_ticket()
+        finish = partial(self._finish, ticket, "the change of tags")
+        self.swim.set_meta(now, encode_tags(tags), self._config.broadcast_timeout, finish)
         return ticket
 
     def restore(self, clock: int, event_clock: int, query_clock: int) -> None:
@@ -241,7 +200,7 @@ class Serf(Delegate):
         client = self._context.coordinates
         if client is None:
             return None
-        return client.coordinate if name is None or name == self.name else client.of(name)
+        return client.coordinate if name is None or name == self.name else client.coordinate_of(name)
 
     @property
     def state(self) -> SerfState:
@@ -283,7 +242,7 @@ class Serf(Delegate):
 
     # Delegate: calls from Swim
 
-    def on_event(self, now: float, event: SwimEvent, /) -> None:
+    def on_event(self, now: float, event: ProtocolEvent, /) -> None:
         """Apply events about members; notify the program of all others."""
         match event:
             case MemberJoined():
@@ -294,18 +253,15 @@ class Serf(Delegate):
                 self.membership.on_gone(now, event.member, event.source)
                 self.sent_queries.on_gone(now, event.member.name)
             case MemberForgotten():
-                if self.table.get(event.member.name) is None:  # Serf usually lists a member for longer than Swim
+                if event.member.name not in self.table:  # Serf usually lists a member for longer than Swim
                     self._context.forget(event.member.name)
             case JoinFinished():
                 self._on_join_finished(now, event)
-            case BroadcastFinished():
-                if (on_broadcast := self._on_broadcast.pop(event.ticket, None)) is not None:
-                    on_broadcast(event.timed_out)
             case _:
                 if not isinstance(event, NameConflict) or self._config.conflict != "off":
                     self._effects.notify(event)
 
-    def on_user(self, now: float, source: Address | None, user: User, /) -> None:
+    def on_user(self, now: float, user: User, /) -> None:
         """Process a Serf message."""
         match user.body:
             case LeaveIntent() as intent:
@@ -331,7 +287,7 @@ class Serf(Delegate):
         """The messages for a gossip packet, as many as fit: intents first, then queries, then user events."""
         return self._context.queues.get_broadcasts(now, overhead, limit)
 
-    def local_state(self, join: bool, /) -> SerfPushPull:
+    def local_state(self) -> SerfPushPull:
         """Serf's part of a push/pull."""
         member_time, event_time, query_time = self.clocks
         return SerfPushPull(
@@ -343,14 +299,15 @@ class Serf(Delegate):
             query_ltime=query_time,
         )
 
-    def merge_state(self, now: float, state: object, join: bool, members: Collection[Member], /) -> None:
+    def merge_remote_state(self, now: float, remote: PushPull, join: Ticket | None, /) -> None:
         """Merge the peer's part of a push/pull. Like Serf, ignores a state of another type."""
+        state, members = remote.state, remote.members
         if not isinstance(state, SerfPushPull):
             return
         # a reconnect proves no conflict, since an attacker may have invented the failed member
-        self._name_check.check(members, joining=self._in_join)
+        self._name_check.check(members, joining=join in self._joins)
         queries = self.received_queries.recent.clock
-        if self._in_join:
+        if join in self._joins:
             self.membership.clock.catch_up(state.ltime)
             self.user_events.recent.clock.catch_up(state.event_ltime)
             queries.catch_up(state.query_ltime)
@@ -358,6 +315,10 @@ class Serf(Delegate):
         self._rejoin.on_left(state.left_members)
         queries.witness(state.query_ltime - 1)
         self.user_events.merge(now, state, alone=all(member.name == self.name for member in members))
+
+    def on_push_pull_reply(self, now: float, peer: Member, reply: PushPull, /) -> None:
+        """Check whether the peer has pruned this member."""
+        self._prune_recovery.check(now, peer, reply)
 
     def guard_merge(self, members: Collection[Member], /) -> str | None:
         """The reason to refuse a push/pull with these members, None to accept it."""
@@ -390,6 +351,9 @@ class Serf(Delegate):
 
     # internals
 
+    def _finish(self, ticket: Ticket, subject: str, now: float, timed_out: bool) -> None:
+        self._effects.notify(CommandDone(ticket, f"timed out broadcasting {subject}" if timed_out else None))
+
     def _on_join_finished(self, now: float, event: JoinFinished) -> None:
         """Gossip a join intent if the join succeeded, and notify the program if it requested the join."""
         joined = any(error is None for _, error in event.results)
@@ -406,7 +370,7 @@ class Serf(Delegate):
         if is_requested:
             self._effects.notify(JoinDone(event.ticket, event.results))
 
-    def _broadcast_leave(self, now: float, name: str, prune: bool, then: Callable[[float, bool], None]) -> None:
+    def _broadcast_leave(self, now: float, name: str, prune: bool, then: OnBroadcastEnd) -> None:
         """Apply and gossip a leave intent, then call `then(now, timed_out)`; immediately if there are no live peers.
 
         Deviation: Serf does not gossip the intent if all other members are leaving. One of them may be alive and

@@ -2,22 +2,11 @@
 
 import enum
 from collections.abc import Mapping, Sequence
-from typing import TypeAlias
 
 from moot.gossip.record import Address, Ticket, frozen
 from moot.gossip.serf.members import MemberStatus, SerfMember
 from moot.gossip.serf.messages import KeyResponse, Query, UserEvent
-from moot.gossip.swim.events import (
-    MemberSuspected,
-    MergeRefused,
-    NameConflict,
-    ProbeFailed,
-    PushPullFailed,
-    Refutation,
-    StreamPingOnly,
-    SuspicionExpired,
-    SuspicionLifted,
-)
+from moot.gossip.swim.events import ProtocolEvent
 
 
 class MemberChange(enum.Enum):
@@ -31,7 +20,7 @@ class MemberChange(enum.Enum):
 
 
 @frozen
-class MemberEvent:
+class MemberEvent(ProtocolEvent):
     """A change of a member. `member` is its new state, or for REAP the last one.
 
     `source` is the member that declared this one dead. It is empty if the change follows from an intent, which has
@@ -44,21 +33,21 @@ class MemberEvent:
 
 
 @frozen
-class MemberLeaving:
+class MemberLeaving(ProtocolEvent):
     """A leave intent was accepted or refuted; `member.status` is LEAVING or ALIVE. Serf has no such event."""
 
     member: SerfMember
 
 
 @frozen
-class GivenUp:
+class GivenUp(ProtocolEvent):
     """The agent no longer looks for a member of its snapshot, because it left or has not appeared in time."""
 
     name: str
 
 
 @frozen
-class QueueDeep:
+class QueueDeep(ProtocolEvent):
     """A broadcast queue is unusually long, because gossip is slow or another host floods the pool."""
 
     queue: str
@@ -70,14 +59,14 @@ class QueueDeep:
 
 
 @frozen
-class UserEventReceived:
+class UserEventReceived(ProtocolEvent):
     """A user event that has not been received before."""
 
     event: UserEvent
 
 
 @frozen
-class QueryReceived:
+class QueryReceived(ProtocolEvent):
     """A new query whose filters match this member. Responses are accepted until `deadline`, on the driver's clock."""
 
     query: Query
@@ -85,7 +74,7 @@ class QueryReceived:
 
 
 @frozen
-class QueryAcked:
+class QueryAcked(ProtocolEvent):
     """A member has confirmed the receipt of a query."""
 
     ticket: Ticket
@@ -93,7 +82,7 @@ class QueryAcked:
 
 
 @frozen
-class QueryAnswered:
+class QueryAnswered(ProtocolEvent):
     """A member has responded to a query."""
 
     ticket: Ticket
@@ -102,7 +91,7 @@ class QueryAnswered:
 
 
 @frozen
-class QueryDone:
+class QueryDone(ProtocolEvent):
     """The end of a query: all matching live members have replied, or the deadline has passed."""
 
     ticket: Ticket
@@ -124,7 +113,7 @@ class KeyReport:
 
 
 @frozen
-class KeysDone:
+class KeysDone(ProtocolEvent):
     """The end of a key operation: all members have responded, or the deadline has passed."""
 
     ticket: Ticket
@@ -132,14 +121,14 @@ class KeysDone:
 
 
 @frozen
-class NameInUse:
+class NameInUse(ProtocolEvent):
     """The pool has another member of this name, which answers at `address`. The agent must exit without a leave."""
 
     address: Address
 
 
 @frozen
-class JoinDone:
+class JoinDone(ProtocolEvent):
     """The end of `Serf.join`. For each address in the order given, `results` has the error, or None for success."""
 
     ticket: Ticket
@@ -147,38 +136,11 @@ class JoinDone:
 
 
 @frozen
-class CommandDone:
+class CommandDone(ProtocolEvent):
     """The end of a leave, force-leave or change of tags. `error` is a message for people, None for success."""
 
     ticket: Ticket
     error: str | None
-
-
-SerfEvent: TypeAlias = (
-    MemberEvent
-    | MemberLeaving
-    | GivenUp
-    | QueueDeep
-    | UserEventReceived
-    | QueryReceived
-    | QueryAcked
-    | QueryAnswered
-    | QueryDone
-    | KeysDone
-    | NameInUse
-    | JoinDone
-    | CommandDone
-    # events of Swim, for logs
-    | MemberSuspected
-    | SuspicionLifted
-    | SuspicionExpired
-    | Refutation
-    | ProbeFailed
-    | StreamPingOnly
-    | NameConflict
-    | MergeRefused
-    | PushPullFailed
-)
 
 
 PERIOD = 3.0

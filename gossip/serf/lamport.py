@@ -1,6 +1,7 @@
 """Lamport clocks, which order messages without a common time, and a buffer that detects duplicate messages."""
 
 from collections.abc import Container, Hashable, Iterator
+from dataclasses import dataclass, field
 from typing import Generic, TypeVar
 
 LTIME_MAX = 2**64 - 1
@@ -12,13 +13,11 @@ LEAP = 2**24
 class LamportClock:
     """A counter that is ahead of all times it has witnessed. Starts at 1, as in Serf."""
 
-    __slots__ = ("time",)
-
     def __init__(self) -> None:
         self.time = 1
 
-    def believes(self, ltime: int) -> bool:
-        """Whether a regular pool can have reached a time that a peer sent."""
+    def is_plausible(self, ltime: int) -> bool:
+        """Whether a pool can have reached this time without forged messages."""
         return 0 <= ltime <= min(max(2**63, self.time) + LEAP, LTIME_MAX)
 
     def increment(self) -> None:
@@ -26,27 +25,25 @@ class LamportClock:
         self.time = min(self.time + 1, LTIME_MAX)
 
     def catch_up(self, ltime: int) -> None:
-        """Advance to the clock of the pool being joined, even if `believes` rejects its time."""
+        """Advance to the clock of the pool being joined, even if `is_plausible` rejects its time."""
         self.time = max(self.time, min(ltime, LTIME_MAX))
 
     def witness(self, ltime: int) -> None:
-        """Advance beyond a received time, unless `believes` rejects it."""
-        if ltime >= self.time and self.believes(ltime):
+        """Advance beyond a received time, unless `is_plausible` rejects it."""
+        if ltime >= self.time and self.is_plausible(ltime):
             self.time = min(ltime + 1, LTIME_MAX)
 
 
 K = TypeVar("K", bound=Hashable)
 
 
+@dataclass(slots=True)
 class Slot(Generic[K]):
     """All keys with one Lamport time, in order of arrival. `cost` is their approximate size in bytes."""
 
-    __slots__ = ("cost", "keys", "ltime")
-
-    def __init__(self, ltime: int) -> None:
-        self.ltime = ltime
-        self.keys: dict[K, None] = {}
-        self.cost = 0
+    ltime: int
+    keys: dict[K, None] = field(default_factory=dict)
+    cost: int = 0
 
 
 class RecentMessages(Generic[K]):
@@ -77,12 +74,12 @@ class RecentMessages(Generic[K]):
 
     def ignore_before(self, ltime: int) -> None:
         """Reject messages with a lower Lamport time from now on."""
-        if self.clock.believes(ltime):
+        if self.clock.is_plausible(ltime):
             self.minimum = max(self.minimum, ltime)
 
     def add(self, ltime: int, key: K, cost: int) -> bool:
         """Witness the time and add the key. Returns False if the key is too old, a duplicate or too large."""
-        if not self.clock.believes(ltime):
+        if not self.clock.is_plausible(ltime):
             return False
         self.clock.witness(ltime)
         if ltime < self.minimum or ltime < self.clock.time - self._size:

@@ -2,7 +2,7 @@
 
 import enum
 import re
-from collections.abc import Callable, Collection, ItemsView, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, ItemsView, Iterable, Iterator, Mapping
 from functools import lru_cache
 from types import MappingProxyType
 from typing import Final, TypeAlias
@@ -11,7 +11,7 @@ from moot.gossip.config import META_MAX
 from moot.gossip.errors import CommandError, ConfigError, WireError
 from moot.gossip.pack import check_text, pack, text_of, text_size, unpack
 from moot.gossip.record import Address, frozen
-from moot.gossip.swim.members import MASK, SHIFT, Member, NameIndex, Pages
+from moot.gossip.swim.members import MASK, SHIFT, Member, NameIndex, PagedTable, Pages
 
 MAGIC: Final = b"\xff"
 """First byte of encoded tags. Without it, all of the meta is the role, as before Serf protocol 3."""
@@ -104,8 +104,6 @@ def entry_size(name: str) -> int:
 class LamportTimes(Mapping[str, int]):
     """A read-only view of all members' Lamport times at one moment, for push/pulls. Shares pages with the table."""
 
-    __slots__ = ("_length", "_name_index", "rows")
-
     def __init__(self, rows: Pages[SerfMember], length: int, name_index: NameIndex) -> None:
         self.rows = rows
         self._length = length
@@ -118,7 +116,7 @@ class LamportTimes(Mapping[str, int]):
         return (member.name for member in self.rows)
 
     def __getitem__(self, name: str) -> int:
-        row = self._name_index.row(name)
+        row = self._name_index.rows.get(name)
         known = self.rows.get(row) if row is not None else None
         if known is None or known.name != name:
             # the member may have been removed since, and its row reused
@@ -140,7 +138,7 @@ class _Items(ItemsView[str, int]):
         return ((member.name, member.ltime) for member in self._mapping.rows)
 
 
-class SerfTable:
+class SerfTable(PagedTable[SerfMember]):
     """All known members of any status, including the local one, with lists of the failed and left ones.
 
     Keeps lists and counts consistent with the members. Rows are as in Swim's table, but numbered by a separate
@@ -148,9 +146,7 @@ class SerfTable:
     """
 
     def __init__(self, name_index: NameIndex | None = None) -> None:
-        self._name_index = name_index or NameIndex()
-        self._rows: Pages[SerfMember] = Pages()
-        self._length = 0
+        super().__init__(name_index or NameIndex())
         self.leaving: dict[str, None] = {}
         self.left: dict[str, None] = {}
         self.failed: dict[str, None] = {}
@@ -166,26 +162,15 @@ class SerfTable:
         self.version = 0
         """Increases with every change."""
 
-    def __len__(self) -> int:
-        return self._length
-
-    def __iter__(self) -> Iterator[SerfMember]:
-        return iter(self._rows)
-
-    def get(self, name: str) -> SerfMember | None:
-        """The member of that name, None when there is none."""
-        row = self._name_index.row(name)
-        return self._rows.get(row) if row is not None else None
-
     def ltimes(self) -> LamportTimes:
         """The current Lamport time of each member's last intent, by name."""
-        return LamportTimes(self._rows.copy(), self._length, self._name_index)
+        return LamportTimes(self.rows.copy(), self._length, self._name_index)
 
     def newer(self, remote: Mapping[str, int], unknown_max: int) -> Iterable[tuple[str, int]]:
         """The entries of a peer's `status_ltimes` that may be newer, with at most `unknown_max` unknown names."""
         if isinstance(remote, LamportTimes):
-            return ((member.name, member.ltime) for member in remote.rows.differing(self._rows))
-        row_of, pages, length = self._name_index.rows.get, self._rows.pages, self._rows.length
+            return ((member.name, member.ltime) for member in remote.rows.differing(self.rows))
+        row_of, pages, length = self._name_index.rows.get, self.rows.pages, self.rows.length
         found = []
         for name, ltime in remote.items():
             row = row_of(name, length)
@@ -198,44 +183,19 @@ class SerfTable:
                 found.append((name, ltime))
         return found
 
-    def copy_to(self, others: Sequence["SerfTable"]) -> None:
-        """Replace the contents of other tables of the same index with those of this one.
-
-        All members must be ALIVE. The tables share pages until they change them.
-        """
-        assert self.alive_count == self._length
-        for other in others:
-            for member in other:
-                self._name_index.release(member.name)
-            other._rows.become(self._rows)
-            other._length, other.alive_count = self._length, self.alive_count
-            other.size, other.live_size = self.size, self.live_size
-            other.version += 1
-        for member in self:
-            self._name_index.acquire(member.name, len(others))
-
     def put(self, member: SerfMember) -> None:
         """Add a member, or replace the one of that name."""
-        row = self._name_index.row(member.name)
-        known = self._rows.get(row) if row is not None else None
-        if row is None or known is None:
-            row = self._name_index.acquire(member.name)
-            self._length += 1
+        known = self._store(member)
+        if known is None:
             self._count(member, 1)
         elif known.status is not member.status:
             self._count(known, -1)
             self._count(member, 1)
-        self._rows.put(row, member)
         self.version += 1
 
     def remove(self, name: str) -> SerfMember:
         """Remove a listed member and return it."""
-        row, member = self._name_index.row(name), self.get(name)
-        assert row is not None, name
-        assert member is not None, name
-        self._rows.put(row, None)
-        self._name_index.release(name)
-        self._length -= 1
+        member = self._delete(name)
         self._count(member, -1)
         self.version += 1
         return member

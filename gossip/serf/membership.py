@@ -7,6 +7,7 @@ after that report. Otherwise it has failed.
 from collections import Counter
 from collections.abc import Collection, Sequence
 from dataclasses import replace
+from functools import partial
 from itertools import islice
 
 from moot.gossip.record import frozen
@@ -15,9 +16,8 @@ from moot.gossip.serf.events import MemberChange, MemberEvent, MemberLeaving
 from moot.gossip.serf.lamport import LTIME_MAX, LamportClock
 from moot.gossip.serf.members import MemberStatus, SerfMember, entry_size
 from moot.gossip.serf.messages import JoinIntent, LeaveIntent, SerfPushPull
-from moot.gossip.serf.prune import Pruned, PrunedMembers
-from moot.gossip.swim.members import MEMBERS_MAX, Member, Status
-from moot.gossip.swim.messages import User
+from moot.gossip.swim.members import MEMBERS_MAX, Member
+from moot.gossip.swim.messages import Ack, Alive, StreamMessage, User
 
 TABLE_BYTES_MAX = 3328 * 1024
 """Maximum size of the members in Serf's part of a push/pull: 80,000 names of 26 bytes. Together with the event buffer
@@ -29,6 +29,87 @@ NAME_MAX = 512
 """Intents about longer unknown names are dropped. Serf allows names of up to 128 characters."""
 REMINDERS = 50
 """About how many members of a large pool send a reminder to each leaving member per reap interval."""
+PRUNED_MAX = 8192
+"""Maximum number of pruned names; the oldest are dropped first."""
+CHECKS_PER_SECOND = 1000
+"""About how many members of a large pool ping the same pruned member per second."""
+
+
+@frozen
+class Pruned:
+    """The incarnation and Lamport time of a member when it was pruned.
+
+    Both times are in seconds of the driver's clock: the entry expires at `until`, and from `relist_at` on the member
+    is listed again if Swim still considers it alive.
+    """
+
+    incarnation: int
+    ltime: int
+    until: float
+    relist_at: float
+
+
+class PrunedMembers(dict[str, Pruned]):
+    """Pruned members by name.
+
+    Peers that missed the prune still send alive messages from before it. Such a message is accepted only after the
+    member has answered a TCP ping. There is one ping at a time for each name. In addition to the message being
+    checked, the latest one with another address is kept and checked next. Otherwise an attacker could repeat a forged
+    message with a dead address to keep the real one from being checked.
+    """
+
+    def __init__(self, context: SerfContext) -> None:
+        super().__init__()
+        self._context = context
+        self._checking: dict[str, Member] = {}
+        self._next: dict[str, Member] = {}
+
+    def add(self, name: str, pruned: Pruned) -> None:
+        """Add or replace an entry."""
+        self.pop(name, None)
+        if len(self) >= PRUNED_MAX:
+            del self[next(iter(self))]
+        self[name] = pruned
+
+    def is_checking(self, name: str) -> bool:
+        """Whether a check of that member is in progress."""
+        return name in self._checking
+
+    def rejects(self, member: Member) -> bool:
+        """Whether an alive message may be from before a prune. If so, the member is checked after a random delay."""
+        pruned = self.get(member.name)
+        if pruned is None or member.incarnation > pruned.incarnation:
+            return False
+        checking = self._checking.get(member.name)
+        if checking is None:
+            self._check_soon(member)
+        elif member.address != checking.address:
+            self._next[member.name] = member
+        return True
+
+    def _on_ping_end(self, member: Member, now: float, reply: StreamMessage | None, reason: str) -> None:
+        """Accept the alive message if the member answered. Otherwise check the next address, if there is one."""
+        del self._checking[member.name]
+        other = self._next.pop(member.name, None)
+        if isinstance(reply, Ack):
+            if (pruned := self.get(member.name)) is not None:
+                self[member.name] = replace(pruned, incarnation=-1)
+            self._context.swim.on_packet(now, member.address, (Alive(member),))
+        elif other is not None:
+            self._check_soon(other)
+
+    def _check_soon(self, member: Member) -> None:
+        self._checking[member.name] = member
+        context = self._context
+        after = context.rng.random() * max(1.0, len(context.swim.members) / CHECKS_PER_SECOND)
+        context.timers.set(after, lambda now: self._check(member))
+
+    def _check(self, member: Member) -> None:
+        if self._context.live_record(member.name) is not None:
+            del self._checking[member.name]
+            self._next.pop(member.name, None)
+        else:
+            self._context.swim.ping_member(member, partial(self._on_ping_end, member))
 
 
 @frozen
@@ -41,7 +122,7 @@ class RecentIntent:
 
 
 class Membership:
-    """The member list, the Lamport clock of intents, and what is known about names that are not listed."""
+    """The member list, the Lamport clock of intents, and the intents and prunes of unlisted names."""
 
     def __init__(self, context: SerfContext) -> None:
         self.clock = LamportClock()
@@ -116,7 +197,7 @@ class Membership:
             # Deviation: Serf ignores an intent with the Lamport time that the local member already has. But a
             # push/pull does not distinguish between the times of join and leave intents, so the time may arrive
             # before the leave intent, while other members list the local one as leaving.
-            self._refute(now)
+            self._refute()
             return False
         if intent.ltime <= known.ltime:
             return False
@@ -159,7 +240,7 @@ class Membership:
             self.apply_join_intent(now, intent)
             self._context.queues.put(now, User(intent))
 
-    def _refute(self, now: float) -> None:
+    def _refute(self) -> None:
         """Refute a leave intent about the local member after one gossip interval.
 
         Deviation: Serf sends a join intent for each leave intent immediately, so that a flood of leave intents causes
@@ -173,11 +254,11 @@ class Membership:
 
         if not self._refuting:
             self._refuting = True
-            self._context.timers.set(self._context.swim_config.gossip_interval, refute)
+            self._context.timers.set(self._context.swim.config.gossip_interval, refute)
 
     def _witness(self, ltime: int) -> bool:
         """Advance the clock beyond a received time. Returns False if no regular pool can have reached it."""
-        if not self.clock.believes(ltime):
+        if not self.clock.is_plausible(ltime):
             self._context.counters.refused["lamport-time"] += 1
             return False
         self.clock.witness(ltime)
@@ -253,7 +334,7 @@ class Membership:
         Deviation: Serf does not gossip after a push/pull, so peers that missed the prune keep the member, and spread
         it, until they reap it.
         """
-        living = {member.name for member in members if member.status <= Status.SUSPECT}
+        living = {member.name for member in members if member.is_live}
         for intent in missed:
             # do not gossip the prune if the member may have restarted, because Serf agents would then remove a live
             # member
@@ -270,8 +351,7 @@ class Membership:
             (self._table.left, self._config.tombstone_timeout),
         ):
             for name in list(names):
-                member = self._table.get(name)
-                if member is not None and now - member.gone_at > timeout and name != self._name:
+                if now - self._table[name].gone_at > timeout and name != self._name:
                     self._remove(name)
         self._remind(now)
         expired = now - self._config.recent_intent_timeout
@@ -291,8 +371,8 @@ class Membership:
         """
         share = REMINDERS / max(1, self._table.alive_count)
         for name in list(self._table.leaving):
-            member, record = self._table.get(name), self._context.live_record(name)
-            if member is None or record is None or name == self._name or member.ltime >= LTIME_MAX:
+            member, record = self._table[name], self._context.live_record(name)
+            if record is None or name == self._name or member.ltime >= LTIME_MAX:
                 continue
             if self._context.rng.random() < share:
                 self._context.swim.send_user(now, record, User(LeaveIntent(member.ltime + 1, name)))
@@ -374,7 +454,7 @@ class Membership:
         Deviation: in Serf, such a member continues to gossip, but stays unlisted until it restarts.
         """
         record = self._context.live_record(name)
-        if record is None or self._table.get(name) is not None or not self.has_room(name):
+        if record is None or name in self._table or not self.has_room(name):
             return False
         self._change(MemberChange.JOIN, SerfMember(record, MemberStatus.ALIVE, ltime))
         return True

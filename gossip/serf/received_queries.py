@@ -49,7 +49,7 @@ FILTER_EFFORT = 5000
 ANSWERABLE_MAX = 1024
 """Maximum number of queries that the program can respond to; beyond it, responses to the oldest count as too late."""
 RELAY_PROTOCOL_MIN = 5
-"""Protocol version of memberlist from which on members forward relayed messages."""
+"""Lowest memberlist protocol version that supports relayed messages."""
 
 INTERNAL_PREFIX = "_serf_"
 """Name prefix of queries between agents, which the program does not see."""
@@ -83,13 +83,20 @@ class KeyStore(Protocol):
     @property
     def keys(self) -> list[bytes]:
         """All keys, the primary one first."""
-        ...
 
     def add(self, key: bytes, /) -> None: ...
 
     def use(self, key: bytes, /) -> None: ...
 
     def remove(self, key: bytes, /) -> None: ...
+
+
+def decode_payload(data: bytes) -> object:
+    """The Serf message in these bytes, or the bytes themselves if they are invalid."""
+    try:
+        return decode_serf(data)
+    except WireError:
+        return data
 
 
 def apply_key_operation(store: KeyStore | None, operation: str, key: bytes) -> KeyResponse:
@@ -165,12 +172,8 @@ class ReceivedQueries:
         """Forward a relayed message if its destination is a known member."""
         destination = self._context.swim.members.find(relay.destination_name, relay.destination)
         if relay.inner and destination is not None:
-            try:
-                # decoded for simulated networks, which carry messages instead of bytes
-                inner: object = decode_serf(relay.inner)
-            except WireError:
-                inner = relay.inner
-            self._send(now, destination, User(inner, relay.inner))
+            # decoded for simulated networks, which carry messages instead of bytes
+            self._send(now, destination, User(decode_payload(relay.inner), relay.inner))
 
     # delivery
 
@@ -181,13 +184,13 @@ class ReceivedQueries:
         if query.flags & QUERY_ACK:
             self._reply(now, query, QueryResponse(query.ltime, query.id, self._context.name, RESPONSE_ACK))
         if query.name.startswith(INTERNAL_PREFIX):
-            self._answer_agent(now, query)
+            self._answer_internal(now, query)
             return
         deadline = now + query.timeout_ns / 1e9
         deadlines = self._deadlines
         if len(deadlines) >= ANSWERABLE_MAX:
-            over = [key for key, at in deadlines.items() if at is None or at < now]
-            for key in over or [next(iter(deadlines))]:
+            expired = [key for key, at in deadlines.items() if at is None or at < now]
+            for key in expired or [next(iter(deadlines))]:
                 del deadlines[key]
         deadlines[query.ltime, query.id] = deadline
         self._context.effects.notify(QueryReceived(query, deadline))
@@ -204,21 +207,21 @@ class ReceivedQueries:
         tags = decode_tags(self._context.swim.me.meta)
         for encoded in filters:
             try:
-                wanted = decode_filter(encoded)
-                if isinstance(wanted, NodeFilter):
-                    if self._context.name not in wanted.names:
+                condition = decode_filter(encoded)
+                if isinstance(condition, NodeFilter):
+                    if self._context.name not in condition.names:
                         return False
-                elif not self._tag_matches(now, wanted, tags.get(wanted.tag, "")):
+                elif not self._tag_matches(now, condition, tags.get(condition.tag, "")):
                     return False
             except (WireError, ExpressionError):
                 refused["query-filter"] += 1
                 return False
         return True
 
-    def _tag_matches(self, now: float, wanted: TagFilter, value: str) -> bool:
+    def _tag_matches(self, now: float, condition: TagFilter, value: str) -> bool:
         """Whether a tag value contains a match. False if the limit for evaluating filters is exhausted."""
-        if self._effort.allow(now, price(wanted.expr)):
-            expression = compile_expression(wanted.expr)
+        if self._effort.allow(now, price(condition.expr)):
+            expression = compile_expression(condition.expr)
             if self._effort.allow(now, expression.effort(value)):
                 return expression.search(value)
         self._context.counters.refused["query-effort"] += 1
@@ -271,7 +274,7 @@ class ReceivedQueries:
 
     # queries between agents
 
-    def _answer_agent(self, now: float, query: Query) -> None:
+    def _answer_internal(self, now: float, query: Query) -> None:
         """Answer a query of another agent. Unknown ones are ignored; `_serf_ping` needs only its acknowledgement."""
         if query.name == "_serf_conflict":
             name = query.payload.decode(errors="surrogateescape")
@@ -285,7 +288,7 @@ class ReceivedQueries:
             self._answer_key_operation(now, query, KEY_OPERATIONS[query.name])
 
     def _answer_conflict(self, now: float, query: Query, name: str) -> None:
-        """Respond with the local entry for a name, which another member has, too."""
+        """Respond with the local entry for a name that two members claim."""
         member = self._context.table.get(name)
         if member is None:
             entry = None
@@ -298,10 +301,7 @@ class ReceivedQueries:
         if operation == "list":  # with any payload, as in Serf
             self._answer_key_list(now, query, apply_key_operation(self._keyring, operation, b""))
             return
-        try:
-            request: object = decode_serf(query.payload)
-        except WireError:
-            request = None
+        request = decode_payload(query.payload)
         if not isinstance(request, KeyRequest):
             response = KeyResponse(False)
         elif not self._key_changes.allow(now):

@@ -1,15 +1,16 @@
-"""What a member does to return to its pool and to be listed there: after a restart, a name conflict or a prune."""
+"""Returning to a pool after a restart, a name conflict or a prune."""
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from math import inf
+from functools import partial
 
+from moot.gossip.rate_limit import RateLimiter
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.context import SerfContext, SerfState
 from moot.gossip.serf.events import GivenUp, NameInUse
 from moot.gossip.serf.members import MemberStatus
 from moot.gossip.serf.membership import Membership
 from moot.gossip.serf.messages import JoinIntent, SerfPushPull
-from moot.gossip.swim.members import Member, Status
+from moot.gossip.swim.members import Member
 from moot.gossip.swim.messages import Ack, Dead, PushPull, StreamMessage, User
 
 
@@ -39,7 +40,7 @@ class Rejoin:
         self._try_next(now)
 
     def on_join_finished(self, now: float, ticket: Ticket, *, enough: bool) -> bool:
-        """Process the end of a join, and try the next members unless `enough`. False if the join is not from here."""
+        """Process the end of a join, and try the next members unless `enough`. Returns False for other joins."""
         if ticket != self._ticket:
             return False
         self._ticket = None
@@ -52,7 +53,7 @@ class Rejoin:
     def retry(self, now: float) -> None:
         """Try a random member that has not appeared yet, or several if the agent is alone. Called periodically."""
         context, missing = self._context, self._missing
-        for name in [name for name in missing if context.table.get(name) is not None]:
+        for name in [name for name in missing if name in context.table]:
             del missing[name]
         if now > self._until:
             for name in missing:
@@ -62,8 +63,8 @@ class Rejoin:
         if addresses and self._ticket is None:
             me = context.table.get(context.name)
             is_alone = context.table.alive_count <= (me is not None and me.status is MemberStatus.ALIVE)
-            most = context.swim_config.join_parallel_max if is_alone else 1
-            self._ticket = context.swim.join(now, context.rng.sample(addresses, min(most, len(addresses))))
+            count = context.swim.config.join_parallel_max if is_alone else 1
+            self._ticket = context.swim.join(now, context.rng.sample(addresses, min(count, len(addresses))))
 
     def on_left(self, names: Sequence[str]) -> None:
         """Stop looking for members that a peer lists as left: their addresses may now belong to another pool.
@@ -72,17 +73,17 @@ class Rejoin:
         """
         if self._missing:
             for name in names:
-                if self._missing.pop(name, None) is not None and self._context.table.get(name) is None:
+                if self._missing.pop(name, None) is not None and name not in self._context.table:
                     self._context.effects.notify(GivenUp(name))
 
     def _addresses(self, names: Iterable[str]) -> list[Address]:
         """Addresses of these members, without the local one, which the agent may have used under another name."""
-        mine = self._context.swim.me.address
+        local = self._context.swim.me.address
         addresses = (self._missing[name] for name in names if name in self._missing)
-        return [address for address in addresses if address != mine]
+        return [address for address in addresses if address != local]
 
     def _try_next(self, now: float) -> None:
-        count = self._context.swim_config.join_parallel_max
+        count = self._context.swim.config.join_parallel_max
         batch, self._untried = self._untried[:count], self._untried[count:]
         if batch:
             self._ticket = self._context.swim.join(now, batch)
@@ -95,23 +96,21 @@ class NameCheck:
         self._context = context
         self._accepted = False
         """Whether the agent is in a pool that had no other member of its name."""
-        self._pinged: dict[Ticket, Member] = {}
 
     def check(self, members: Collection[Member], *, joining: bool) -> None:
         """Check the members of a push/pull. `joining` is true if it belongs to a join that the program requested."""
         if self._accepted:
             return
         me = self._context.swim.me
-        same = [member for member in members if member.name == me.name and member.status <= Status.SUSPECT]
+        same = [member for member in members if member.name == me.name and member.is_live]
         if same and same[0].address.plain != me.address.plain:
             if joining:
-                self._pinged[self._context.swim.ping_member(same[0], self)] = same[0]
+                self._context.swim.ping_member(same[0], partial(self._on_ping_end, same[0]))
         else:
             self._accepted = len(members) > len(same)  # otherwise the agent has joined itself
 
-    def on_stream_end(self, now: float, ticket: Ticket, reply: StreamMessage | None, reason: str) -> None:
+    def _on_ping_end(self, other: Member, now: float, reply: StreamMessage | None, reason: str) -> None:
         """Report the conflict if the other member answered, or else replace its old entry in the pool."""
-        other = self._pinged.pop(ticket)
         if not isinstance(reply, Ack):
             self._context.swim.member_states.announce_self(now, above=other.incarnation)
         elif self._context.config.conflict == "exit":
@@ -135,26 +134,24 @@ class PruneRecovery:
     def __init__(self, context: SerfContext, membership: Membership) -> None:
         self._context = context
         self._membership = membership
-        self._last = -inf
+        self._limiter = RateLimiter(1 / INTERVAL, 1)
 
-    def check(self, now: float, peer: Member, reply: StreamMessage) -> None:
+    def check(self, now: float, peer: Member, reply: PushPull) -> None:
         """Check a peer's reply to a push/pull."""
         context = self._context
         if (
-            now - self._last < INTERVAL
-            or context.state is not SerfState.ALIVE
-            or not isinstance(reply, PushPull)
+            context.state is not SerfState.ALIVE
             or not isinstance(reply.state, SerfPushPull)
             or context.name in reply.state.status_ltimes
-            or not any(member.name == context.name and member.status <= Status.SUSPECT for member in reply.members)
+            or not any(member.name == context.name and member.is_live for member in reply.members)
+            or not self._limiter.allow(now)
         ):
             return
-        self._last = now
         me = context.swim.me
         # sent first, so that the peer does not apply an old leave intent when it lists this member again
         intent = JoinIntent(self._membership.clock.time, me.name)
         self._membership.broadcast_join(now)
-        context.effects.send_packet(peer.address, (User(intent), Dead(me.incarnation, me.name, me.name)), False)
+        context.swim.send(peer.address, User(intent), Dead(me.incarnation, me.name, me.name))
         context.timers.set(PAUSE, self._reannounce)
 
     def _reannounce(self, now: float) -> None:

@@ -4,7 +4,7 @@ import math
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 
-from moot.gossip.errors import CommandError, WireError
+from moot.gossip.errors import CommandError
 from moot.gossip.expressions import ExpressionError
 from moot.gossip.expressions import compile as compile_expression
 from moot.gossip.pack import check_text
@@ -24,10 +24,10 @@ from moot.gossip.serf.messages import (
     Question,
     TagFilter,
 )
-from moot.gossip.serf.received_queries import INTERNAL_PREFIX, KEY_OPERATIONS, ReceivedQueries
-from moot.gossip.swim.members import Member, Status
+from moot.gossip.serf.received_queries import INTERNAL_PREFIX, KEY_OPERATIONS, ReceivedQueries, decode_payload
+from moot.gossip.swim.members import Member
 from moot.gossip.swim.messages import User
-from moot.gossip.wire.serf_codec import decode_serf, encode_filter, encode_serf
+from moot.gossip.wire.serf_codec import encode_filter, encode_serf
 
 PING = "_serf_ping"
 """The only query between agents that the program may send. Its acks show which members are reachable."""
@@ -121,10 +121,7 @@ class SentQueries:
 
         def on_reply(at: float, sender: str, payload: bytes | None) -> None:
             if payload is not None:
-                try:
-                    answer: object = decode_serf(payload)
-                except WireError:
-                    answer = None
+                answer = decode_payload(payload)
                 answers[sender] = (
                     answer if isinstance(answer, KeyResponse) else KeyResponse(False, "its answer cannot be read")
                 )
@@ -133,7 +130,7 @@ class SentQueries:
             silent = [name for name in asked if name not in answers]
             self._context.effects.notify(KeysDone(ticket, key_report(operation, len(asked), answers, silent)))
 
-        name = next(name for name, each in KEY_OPERATIONS.items() if each == operation)
+        name = next(name for name, known in KEY_OPERATIONS.items() if known == operation)
         self._send(now, Question(name, encode_serf(KeyRequest(key))), asked, on_reply, on_done)
         return ticket
 
@@ -163,12 +160,12 @@ class SentQueries:
             query.stranger_count += 1
         query.received.add(reply)
         query.on_reply(now, response.sender, None if is_ack else response.payload)
-        self._expect_no_more(now, (response.ltime, response.id), reply)
+        self._stop_expecting(now, (response.ltime, response.id), reply)
 
     def on_gone(self, now: float, name: str) -> None:
         """Stop waiting for replies of a member that failed or left."""
         for key in list(self._open):
-            self._expect_no_more(now, key, (name, True), (name, False))
+            self._stop_expecting(now, key, (name, True), (name, False))
 
     def _send(
         self,
@@ -199,7 +196,7 @@ class SentQueries:
             id=context.rng.getrandbits(31),
             source=context.swim.me.address,
             source_node=context.name,
-            filters=[encode_filter(each) for each in filters],
+            filters=list(map(encode_filter, filters)),
             flags=QUERY_ACK if question.ack else 0,
             relay_factor=question.relay_factor,
             timeout_ns=int(timeout * 1e9),
@@ -222,9 +219,9 @@ class SentQueries:
     def _default_timeout(self) -> float:
         """The default query timeout in seconds: a multiple of the time that gossip needs to reach all members."""
         scale = math.ceil(math.log10(self._context.swim.members.live_count + 1))
-        return self._context.swim_config.gossip_interval * self._context.config.query_timeout_mult * scale
+        return self._context.swim.config.gossip_interval * self._context.config.query_timeout_mult * scale
 
-    def _expect_no_more(self, now: float, key: tuple[int, int], *replies: tuple[str, bool]) -> None:
+    def _stop_expecting(self, now: float, key: tuple[int, int], *replies: tuple[str, bool]) -> None:
         expected = self._open[key].expected
         if expected:
             expected.difference_update(replies)
@@ -239,7 +236,7 @@ class SentQueries:
     def _live_members(self) -> list[Member]:
         """All members that may reply, including the local one."""
         members = self._context.swim.members
-        return sorted((it for it in members if it.status <= Status.SUSPECT), key=lambda member: member.name)
+        return sorted((member for member in members if member.is_live), key=lambda member: member.name)
 
     def _matching(self, question: Question) -> list[str] | None:
         """Names of the members that match the filters, None when it would take too long to determine them."""

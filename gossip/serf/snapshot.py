@@ -87,7 +87,7 @@ class Restored:
     """
 
 
-class _Members:
+class _AddressBook:
     """The addresses of alive and failed members, in the order of their changes. The oldest are dropped if needed."""
 
     def __init__(self) -> None:
@@ -115,7 +115,7 @@ class _Members:
 
     def of(self, kind: bytes) -> dict[str, Address]:
         """The members of one kind."""
-        return {name: address for name, (its_kind, address) in self._by_name.items() if its_kind == kind}
+        return {name: address for name, (listed_as, address) in self._by_name.items() if listed_as == kind}
 
 
 class _Parser:
@@ -123,7 +123,7 @@ class _Parser:
 
     def __init__(self, rejoin_after_leave: bool) -> None:
         self.rejoins = rejoin_after_leave
-        self.members = _Members()
+        self.members = _AddressBook()
         self.clocks = dict.fromkeys((CLOCK, EVENT_CLOCK, QUERY_CLOCK), 0)
         self.complaints: list[str] = []
         self.overruled_leave = False
@@ -171,7 +171,7 @@ class _Parser:
         elif kind in self.clocks:
             number = _NUMBER.fullmatch(rest)
             if number is None or int(number[1]) > LTIME_MAX:
-                raise ValueError("no number of 64 bits")
+                raise ValueError("not a 64-bit number")
             self.clocks[kind] = int(number[1])
         elif line.startswith(FAILED):
             self.members.put(FAILED, *_member_of(line.removeprefix(FAILED)))
@@ -179,7 +179,7 @@ class _Parser:
             if self.rejoins:
                 self.overruled_leave = True
             else:
-                self.members = _Members()
+                self.members = _AddressBook()
                 self.clocks = dict.fromkeys(self.clocks, 0)
         elif not line.startswith((COMMENT, COORDINATE)):
             raise ValueError("not a line of a snapshot")
@@ -223,7 +223,7 @@ class SnapshotRecorder:
 
     def __init__(self, restored: Restored | None = None) -> None:
         restored = restored or Restored()
-        self._members = _Members()
+        self._members = _AddressBook()
         for kind, members in ((ALIVE, restored.alive), (FAILED, restored.failed)):
             for name, address in members.items():
                 self._members.put(kind, name, address)

@@ -18,5 +18,5 @@ Start with `core`, the entry point. `effects` defines what the driver must do, a
 provides.
 
 Sources: SWIM (Das, Gupta, Motivala, DSN 2002), Lifeguard (Dadgar, Phillips, Currey, 2018), and memberlist, whose
-behaviour decides where they differ. "The reference" means memberlist; deliberate differences are marked "Deviation".
+behaviour decides where they differ. Deliberate differences from it are marked "Deviation".
 """

@@ -2,39 +2,42 @@
 
 from collections.abc import Collection
 
-from moot.gossip.record import Address
+from moot.gossip.record import Ticket
 from moot.gossip.swim.effects import Effects
-from moot.gossip.swim.events import SwimEvent
+from moot.gossip.swim.events import ProtocolEvent
 from moot.gossip.swim.members import Member
-from moot.gossip.swim.messages import User
+from moot.gossip.swim.messages import PushPull, User
 
 
 class Delegate:
     """Calls from Swim to the layer above. This base class passes events to the driver and does nothing else.
 
-    `on_event`, `on_user` and `merge_state` may call commands of Swim.
+    `on_event`, `on_user` and `merge_remote_state` may call commands of Swim.
     """
 
     def __init__(self, effects: Effects) -> None:
         self._effects = effects
 
-    def on_event(self, now: float, event: SwimEvent, /) -> None:
+    def on_event(self, now: float, event: ProtocolEvent, /) -> None:
         """Handle an event."""
         self._effects.notify(event)
 
-    def on_user(self, now: float, source: Address | None, user: User, /) -> None:
-        """Handle a user message. `source` is None if it arrived on a stream."""
+    def on_user(self, now: float, user: User, /) -> None:
+        """Handle a user message."""
 
     def get_broadcasts(self, now: float, overhead: int, limit: int, /) -> list[User]:
         """User messages to gossip now. Each takes `overhead` bytes plus its size, all together at most `limit`."""
         return []
 
-    def local_state(self, join: bool, /) -> object | None:
+    def local_state(self) -> object | None:
         """Our state for a push/pull, or None."""
         return None
 
-    def merge_state(self, now: float, state: object, join: bool, members: Collection[Member], /) -> None:
-        """Merge the peer's state from a push/pull. `members` is the peer's list, which has been merged before."""
+    def merge_remote_state(self, now: float, remote: PushPull, join: Ticket | None, /) -> None:
+        """Merge `remote.state`, after Swim has merged the members. `join` is set for the reply to `Swim.join`."""
+
+    def on_push_pull_reply(self, now: float, peer: Member, reply: PushPull, /) -> None:
+        """A peer replied to a push/pull that was not a join."""
 
     def guard_merge(self, members: Collection[Member], /) -> str | None:
         """A reason to refuse the push/pull of a join, or None to merge it."""

@@ -4,8 +4,8 @@ The driver must follow these rules:
 
 1. Make one call into the core at a time. Perform its effects after the call has returned, in order.
 2. Pass `now` in seconds of one monotonic clock that never goes back.
-3. Fire every timer once, never early. Late is fine. Timers are never cancelled: their token lets the core recognise
-   and ignore stale ones. To avoid needless wake-ups a driver may ask `awaits(kind, token)` and drop stale timers.
+3. Fire every timer once, never early. Late is fine. The core ignores timers that it has cancelled; to avoid needless
+   wake-ups a driver may ask `awaits(kind, token)` and drop them.
 4. Packets may be lost, duplicated and reordered. Do not change messages after passing them to the core.
 5. End every ticket of `open_stream` with exactly one call of `on_stream_reply` or `on_stream_failed`.
 6. Pass a stream that a peer opened to `on_stream`, with a new ticket. The core calls `reply_stream` during that call
@@ -17,15 +17,20 @@ The driver must follow these rules:
 """
 
 import enum
-from collections.abc import Sequence
-from typing import Protocol
+from collections.abc import Callable, Sequence
+from typing import Protocol, TypeAlias
 
 from moot.gossip.record import Address, Ticket
 from moot.gossip.swim.messages import PacketMessage, StreamMessage
 
+Action: TypeAlias = Callable[[float], None]
+"""A callback that takes the current time."""
+STEP = 60.0
+"""Longer delays of Serf are split into timers of this many seconds, so that a cancelled one expires soon."""
+
 
 class Timer(enum.IntEnum):
-    """All timers of both layers: Swim's are below 32, Serf's start at 32."""
+    """The purpose of a timer, so that experiments can delay some kinds. Serf's timers start at 32."""
 
     PROBE = 1
     PROBE_TIMEOUT = 2
@@ -50,20 +55,50 @@ class Effects(Protocol):
 
     def send_packet(self, to: Address, messages: Sequence[PacketMessage], crc: bool, /) -> None:
         """Send one datagram: a single message as it is, several as a compound. Add a checksum if `crc` is set."""
-        ...
 
     def open_stream(self, to: Address, first: StreamMessage, ticket: Ticket, timeout: float, /) -> None:
         """Connect, send `first` and wait for one reply. `timeout` applies to each step, in seconds."""
-        ...
 
     def reply_stream(self, ticket: Ticket, message: StreamMessage, /) -> None:
         """Reply on a stream that the peer opened."""
-        ...
 
     def set_timer(self, after: float, kind: Timer, token: int, /) -> None:
         """Call `on_timer(now, kind, token)` once, in `after` seconds or later."""
-        ...
 
     def notify(self, event: object, /) -> None:
         """Pass an event to the program that uses the core."""
-        ...
+
+
+class Scheduler:
+    """Calls functions after a delay, using the driver's timers."""
+
+    def __init__(self, effects: Effects) -> None:
+        self._effects = effects
+        self._token = 0
+        self.pending: dict[int, Action] = {}
+
+    def set(self, after: float, action: Action, kind: Timer = Timer.SERF_DELAY) -> int:
+        """Call `action(now)` after that many seconds. Returns a token for `cancel`."""
+        self._token += 1
+        self._wait(self._token, after, action, kind)
+        return self._token
+
+    def repeat(self, interval: float, action: Action, kind: Timer) -> None:
+        """Call `action(now)` every `interval` seconds."""
+
+        def tick(now: float) -> None:
+            action(now)
+            self.repeat(interval, action, kind)
+
+        self.set(interval, tick, kind)
+
+    def cancel(self, token: int) -> bool:
+        """Cancel a call. Returns False if it has already run or been cancelled."""
+        return self.pending.pop(token, None) is not None
+
+    def _wait(self, token: int, after: float, action: Action, kind: Timer) -> None:
+        if after > STEP and kind is Timer.SERF_DELAY:
+            self._wait(token, STEP, lambda now: self._wait(token, after - STEP, action, kind), kind)
+        else:
+            self.pending[token] = action
+            self._effects.set_timer(after, kind, token)

@@ -1,20 +1,24 @@
 """Events that Swim passes to the layer above."""
 
-from typing import TypeAlias
-
 from moot.gossip.record import Address, Ticket, frozen
 from moot.gossip.swim.members import Member
 
 
+class ProtocolEvent:
+    """Base class of the events of Swim and Serf."""
+
+    __slots__ = ()
+
+
 @frozen
-class MemberJoined:
-    """A member is alive that was unknown, dead or left before."""
+class MemberJoined(ProtocolEvent):
+    """An unknown, dead or left member is now alive."""
 
     member: Member
 
 
 @frozen
-class MemberUpdated:
+class MemberUpdated(ProtocolEvent):
     """The meta of an alive member changed."""
 
     member: Member
@@ -22,7 +26,7 @@ class MemberUpdated:
 
 
 @frozen
-class MemberGone:
+class MemberGone(ProtocolEvent):
     """A member that was alive or suspect is now DEAD or LEFT; see `member.status`."""
 
     member: Member
@@ -30,7 +34,7 @@ class MemberGone:
 
 
 @frozen
-class MemberSuspected:
+class MemberSuspected(ProtocolEvent):
     """A member is now suspect. It may still refute."""
 
     member: Member
@@ -38,14 +42,14 @@ class MemberSuspected:
 
 
 @frozen
-class SuspicionLifted:
+class SuspicionLifted(ProtocolEvent):
     """A suspect member refuted."""
 
     member: Member
 
 
 @frozen
-class SuspicionExpired:
+class SuspicionExpired(ProtocolEvent):
     """A suspicion timed out here, so we declare the member dead. `confirmed` is the number of confirmations."""
 
     member: Member
@@ -53,14 +57,14 @@ class SuspicionExpired:
 
 
 @frozen
-class MemberForgotten:
+class MemberForgotten(ProtocolEvent):
     """A dead or left member was removed from the table."""
 
     member: Member
 
 
 @frozen
-class Refutation:
+class Refutation(ProtocolEvent):
     """We received a wrong message about ourselves and refuted it with a new incarnation."""
 
     incarnation: int
@@ -68,45 +72,45 @@ class Refutation:
 
 
 @frozen
-class ProbeFailed:
+class ProbeFailed(ProtocolEvent):
     """A member answered neither direct nor indirect nor TCP pings."""
 
     member: Member
     nacks_expected: int
-    nacks_heard: int
+    nacks_received: int
 
 
 @frozen
-class CrashProven:
+class CrashProven(ProtocolEvent):
     """The member's host reported twice, over UDP and TCP, that nothing listens at its address."""
 
     member: Member
 
 
 @frozen
-class Paused:
+class Paused(ProtocolEvent):
     """This process was paused for that many seconds, so its probes were discarded and suspicions extended."""
 
     seconds: float
 
 
 @frozen
-class StreamPingOnly:
+class StreamPingOnly(ProtocolEvent):
     """A member answers TCP pings but no UDP: check its firewall."""
 
     member: Member
 
 
 @frozen
-class NameConflict:
-    """A name was announced at a second address. The first member, `held`, stays."""
+class NameConflict(ProtocolEvent):
+    """A name was announced at a second address. The first member, `known`, stays."""
 
     known: Member
     received: Member
 
 
 @frozen
-class MergeRefused:
+class MergeRefused(ProtocolEvent):
     """A push/pull was not merged: versions are incompatible, or the layer above refused."""
 
     peer: Address
@@ -114,7 +118,7 @@ class MergeRefused:
 
 
 @frozen
-class PushPullFailed:
+class PushPullFailed(ProtocolEvent):
     """A periodic push/pull failed."""
 
     peer: Address
@@ -122,37 +126,8 @@ class PushPullFailed:
 
 
 @frozen
-class JoinFinished:
+class JoinFinished(ProtocolEvent):
     """The end of a join. `results` has each address in the given order, with the error or None."""
 
     ticket: Ticket
     results: tuple[tuple[Address, str | None], ...]
-
-
-@frozen
-class BroadcastFinished:
-    """The broadcast of a leave or of new meta is complete, or `timed_out`."""
-
-    ticket: Ticket
-    timed_out: bool
-
-
-SwimEvent: TypeAlias = (
-    MemberJoined
-    | MemberUpdated
-    | MemberGone
-    | MemberSuspected
-    | SuspicionLifted
-    | SuspicionExpired
-    | MemberForgotten
-    | Refutation
-    | ProbeFailed
-    | CrashProven
-    | Paused
-    | StreamPingOnly
-    | NameConflict
-    | MergeRefused
-    | PushPullFailed
-    | JoinFinished
-    | BroadcastFinished
-)

@@ -7,7 +7,7 @@ from typing import Generic, NamedTuple, TypeVar
 
 from moot.gossip.rate_limit import RateLimiter
 from moot.gossip.record import Address
-from moot.gossip.swim.effects import Timer
+from moot.gossip.swim.effects import Action, Timer
 from moot.gossip.swim.members import Member, Status
 from moot.gossip.swim.messages import PacketMessage, StateMessage, User
 from moot.gossip.swim.state import SwimState
@@ -18,7 +18,7 @@ COMPOUND_OVERHEAD = 2
 """Bytes that a compound message adds per part (its length), and once more for its header."""
 CRC_PROTOCOL_MIN = 5
 """Peers understand the CRC header from this memberlist protocol on."""
-GAPS = 10
+ROUNDS_PER_INTERVAL_MAX = 10
 """Rounds are at least a tenth of the interval apart, so that messages which arrive in between share a packet."""
 
 M = TypeVar("M")
@@ -39,7 +39,7 @@ class Broadcast(NamedTuple, Generic[M]):
     """Messages are numbered as they are queued, so the newest comes first."""
     message: M
     name: str | None
-    done: Callable[[float], None] | None
+    done: Action | None
 
 
 class BroadcastQueue(Generic[M]):
@@ -47,8 +47,6 @@ class BroadcastQueue(Generic[M]):
 
     `count` returns the number of members, which determines how often each message is sent.
     """
-
-    __slots__ = ("_count", "_mult", "_named", "_number", "_queue", "fetched_bytes")
 
     def __init__(self, retransmit_mult: int, count: Callable[[], int]) -> None:
         self._mult = retransmit_mult
@@ -63,14 +61,7 @@ class BroadcastQueue(Generic[M]):
     def __len__(self) -> int:
         return len(self._queue)
 
-    def put(
-        self,
-        now: float,
-        message: M,
-        size: int,
-        name: str | None = None,
-        done: Callable[[float], None] | None = None,
-    ) -> None:
+    def put(self, now: float, message: M, size: int, name: str | None = None, done: Action | None = None) -> None:
         """Queue a message of `size` bytes. It replaces the one queued under the same `name`, if any.
 
         `done(now)` is called once, when the message was sent often enough, replaced or dropped.
@@ -93,7 +84,7 @@ class BroadcastQueue(Generic[M]):
         taken: list[Broadcast[M]] = []
         sent = 0
         while queue and room > 0:
-            # the longest message that fits, of those that were sent so often
+            # the longest message that fits, of those with this number of transmissions
             at = bisect_left(queue, (sent, -room))
             if at == len(queue):
                 break
@@ -104,10 +95,10 @@ class BroadcastQueue(Generic[M]):
             room -= overhead - taken[-1].minus_size
         self.fetched_bytes = limit - overhead - room
         if taken:
-            most = retransmit_limit(self._mult, self._count())
+            transmits_max = retransmit_limit(self._mult, self._count())
             finished = []
             for broadcast in taken:
-                if broadcast.sent + 1 < most:
+                if broadcast.sent + 1 < transmits_max:
                     self._insert(Broadcast(broadcast.sent + 1, *broadcast[1:]))
                 else:
                     finished.append(broadcast)
@@ -153,13 +144,11 @@ class Gossip:
     on average no more packets. So a few short messages go out at once, and a whole table as slowly as at fixed
     intervals.
 
-    Deviation: the reference sends at fixed intervals and only to random peers, so that a message may miss some
+    Deviation: memberlist sends at fixed intervals and only to random peers, so that a message may miss some
     members. Here one peer of each round comes from a ring of all members: first the next member on it, then the
     second next, and so on, for as many rounds as a message is sent. Without packet loss, a message that reaches one
     member thus reaches all.
     """
-
-    __slots__ = ("_limiter", "_next_round", "_room", "_round", "_scheduled", "_state", "queue", "validation")
 
     def __init__(self, state: SwimState) -> None:
         config = state.config
@@ -173,17 +162,15 @@ class Gossip:
         self.queue: BroadcastQueue[StateMessage] = BroadcastQueue(config.retransmit_mult, lambda: len(state.members))
         self.validation = Validation(state, self._on_valid)
 
-    def fits(self, message: StateMessage) -> bool:
+    def fits(self, message: PacketMessage) -> bool:
         """Whether a message fits into a gossip packet."""
         return COMPOUND_OVERHEAD + size_of(message) <= self._room
 
-    def broadcast(
-        self, now: float, message: StateMessage, about: str, done: Callable[[float], None] | None = None
-    ) -> None:
+    def broadcast(self, now: float, message: StateMessage, about: str, done: Action | None = None) -> None:
         """Queue a message about the member `about`, in place of an older one.
 
         `done(now)` is called when the message was sent often enough or replaced. Deviation: a message that is too
-        long for a packet is not queued, and travels by push/pull only. The reference keeps it in the queue without
+        long for a packet is not queued, and travels by push/pull only. memberlist keeps it in the queue without
         ever sending it.
         """
         size = size_of(message)
@@ -199,7 +186,7 @@ class Gossip:
         """Schedule a gossip round, because a message was queued here or in the layer above."""
         if not self._scheduled:
             self._scheduled = True
-            self._state.effects.set_timer(max(self._next_round, self._limiter.due(now)) - now, Timer.GOSSIP, 0)
+            self._state.timers.set(max(self._next_round, self._limiter.due(now)) - now, self.on_tick, Timer.GOSSIP)
 
     def on_tick(self, now: float) -> None:
         """Run a gossip round (memberlist state.go gossip). The next one follows unless nothing was sent."""
@@ -215,20 +202,20 @@ class Gossip:
             if not messages:
                 break
             # the queue knows the size of its own messages; those of the layer above are few
-            sent += self.queue.fetched_bytes + sum(size_of(m) for m in messages if type(m) is User)
-            state.effects.send_packet(peer.address, messages, peer.protocol_max >= CRC_PROTOCOL_MIN)
+            sent += self.queue.fetched_bytes + sum(size_of(user) for user in messages if type(user) is User)
+            state.send(peer.address, *messages, crc=peer.protocol_max >= CRC_PROTOCOL_MIN)
         if sent:
             self._limiter.use(now)
             interval, round_bytes = config.gossip_interval, max(1, config.gossip_nodes) * self._room
-            self._next_round = now + max(interval / GAPS, interval * sent / round_bytes)
+            self._next_round = now + max(interval / ROUNDS_PER_INTERVAL_MAX, interval * sent / round_bytes)
             self.schedule(now)
 
-    def send(self, now: float, to: Member, message: PacketMessage) -> None:
-        """Send one message at once, and fill the packet with broadcasts."""
+    def piggyback(self, now: float, to: Member, message: PacketMessage) -> None:
+        """Send one message now, and fill the packet with broadcasts."""
         messages = [message]
         if self._scheduled and self.validation.is_valid(to):  # if no round is scheduled, nothing is queued
             messages += self.get_broadcasts(now, self._room - size_of(message))
-        self._state.effects.send_packet(to.address, messages, False)
+        self._state.send(to.address, *messages)
 
     def get_broadcasts(self, now: float, room: int) -> list[PacketMessage]:
         """Broadcasts for one packet of `room` bytes: membership messages first, then those of the layer above."""
@@ -242,7 +229,7 @@ class Gossip:
         """Send broadcasts to a host that was skipped until it answered."""
         messages = self.get_broadcasts(now, self._room)
         if messages:
-            self._state.effects.send_packet(address, messages, False)
+            self._state.send(address, *messages)
             self.schedule(now)
 
     def _peers(self, now: float) -> list[Member]:
@@ -251,20 +238,18 @@ class Gossip:
         Dead members receive gossip for a while, too, so that they can refute.
         """
         state, config = self._state, self._state.config
-        members, most, following = state.members, config.gossip_nodes, None
+        members, fanout, successor = state.members, config.gossip_nodes, None
         died_after = now - config.gossip_to_the_dead_time
-        if most >= 2:
+        if fanout >= 2:
             self._round += 1
-            rounds = max(1, math.ceil(retransmit_limit(config.retransmit_mult, len(members)) / most))
-            following = members.after(state.name, 1 + self._round % rounds)
-            if following is not None and following.name == state.name:
-                following = None
+            rounds = max(1, math.ceil(retransmit_limit(config.retransmit_mult, len(members)) / fanout))
+            successor = members.after(state.name, 1 + self._round % rounds)
 
         def accept(member: Member) -> bool:
-            if member.status > Status.SUSPECT:
+            if not member.is_live:
                 return member.status is Status.DEAD and members.changed_at[member.name] >= died_after
-            return member is not following and member.name != state.name
+            return member is not successor and member.name != state.name
 
-        if following is None:
-            return members.choose(state.rng, most, accept)
-        return [following, *members.choose(state.rng, most - 1, accept)]
+        if successor is None:
+            return members.choose(state.rng, fanout, accept)
+        return [successor, *members.choose(state.rng, fanout - 1, accept)]

@@ -9,11 +9,12 @@ import enum
 import math
 from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 
 from moot.gossip.config import SwimConfig
 from moot.gossip.pack import text_size
 from moot.gossip.record import Address
-from moot.gossip.swim.effects import Timer
+from moot.gossip.swim.effects import Action, Timer
 from moot.gossip.swim.events import (
     MemberGone,
     MemberJoined,
@@ -66,8 +67,6 @@ class Suspicion:
     The timeout shrinks from the longest to the shortest value as `wanted` further members confirm the suspicion.
     """
 
-    __slots__ = ("_longest", "_shortest", "due", "sources", "started", "wanted")
-
     def __init__(self, now: float, source: str, n: int, config: SwimConfig) -> None:
         self._shortest = suspicion_timeout(config.suspicion_mult, n, config.probe_interval)
         self._longest = config.suspicion_max_timeout_mult * self._shortest
@@ -111,7 +110,7 @@ def decide_alive(known: Member | None, received: Member, me: str, reclaimable: b
     """Decide about an alive message (memberlist aliveNode). `reclaimable`: the name of a dead member is free again.
 
     A member that died or left may then return at another address with any incarnation above 0. Deviation: messages
-    with incarnation 0, which no live member sends, are ignored. The reference stores an invisible dead record for an
+    with incarnation 0, which no live member sends, are ignored. memberlist stores an invisible dead record for an
     unknown member, and may revive one that left.
     """
     if received.incarnation == 0:
@@ -119,7 +118,7 @@ def decide_alive(known: Member | None, received: Member, me: str, reclaimable: b
     if known is None:
         return Decision.APPLY
     if known.address != received.address:
-        if known.name != me and known.status > Status.SUSPECT and reclaimable:
+        if known.name != me and not known.is_live and reclaimable:
             return Decision.APPLY
         return Decision.CONFLICT
     if known.name != me:
@@ -132,7 +131,7 @@ def decide_alive(known: Member | None, received: Member, me: str, reclaimable: b
 
 def decide_suspect(known: Member | None, received: Suspect, me: str) -> Decision:
     """Decide about a suspect message (memberlist suspectNode). Only an alive member becomes suspect."""
-    if known is None or received.incarnation < known.incarnation or known.status > Status.SUSPECT:
+    if known is None or received.incarnation < known.incarnation or not known.is_live:
         return Decision.STALE
     if known.status is Status.SUSPECT:
         return Decision.CONFIRM
@@ -144,7 +143,7 @@ def decide_dead(known: Member | None, received: Dead, me: str, leaving: bool) ->
 
     A dead member stays dead, even if the message says that it left.
     """
-    if known is None or received.incarnation < known.incarnation or known.status > Status.SUSPECT:
+    if known is None or received.incarnation < known.incarnation or not known.is_live:
         return Decision.STALE
     return Decision.REFUTE if known.name == me and not leaving else Decision.APPLY
 
@@ -157,12 +156,9 @@ class MemberStates:
         self._gossip = gossip
         self.suspicions: dict[str, Suspicion] = {}
         """By the name of the suspect."""
-        self._timers: dict[int, str] = {}
-        """The suspect that each running timer will check, by the timer's token."""
         self._next_check: dict[str, float] = {}
         """Time of the next timer of each suspect. If a suspicion ends later, that timer sets the next one."""
-        self._token = 0
-        self.on_new: Callable[[float], None] = lambda now: None
+        self.on_new: Action = lambda now: None
         """Called when a member joins."""
         self.on_moved: Callable[[float, Member, Member], bool] = lambda now, known, received: False
         """Called with a member and an alive message's record of it that has another address. Returns whether the old
@@ -175,7 +171,7 @@ class MemberStates:
         if not received.address.port:
             # as in memberlist, port 0 stands for the receiver's own
             received = replace(received, address=Address(received.address.ip, state.me.address.port))
-        if (received.name == state.name and state.leaving) or not versions_sane(received.versions):
+        if (received.name == state.name and state.leaving) or not versions_valid(received.versions):
             return
         known = state.members.get(received.name)
         decision = decide_alive(known, received, state.name, vacated or self._reclaimable(now, received.name))
@@ -186,7 +182,7 @@ class MemberStates:
             if known.name == state.name or not self.on_moved(now, known, received):
                 state.delegate.on_event(now, NameConflict(known, received))
         elif decision is Decision.APPLY and self._is_admitted(known, received):
-            if known is not None and len(received.versions) < 6:
+            if known is not None and not is_versioned(received):
                 # an incomplete version vector does not replace a complete one
                 received = replace(received, versions=known.versions)
             self._accept_alive(now, known, message if received is message.member else Alive(received))
@@ -194,8 +190,8 @@ class MemberStates:
     def apply_remote(self, now: float, message: Suspect | Dead) -> None:
         """Apply a suspect or dead message from a peer.
 
-        Deviation: messages with the highest possible incarnation are ignored, since nobody can refute them. In the
-        reference two forged messages remove a member from the pool that way. Here each member finds out by its own
+        Deviation: messages with the highest possible incarnation are ignored, as they cannot be refuted. In
+        memberlist two forged messages remove a member from the pool that way. Here each member finds out by its own
         probes.
         """
         if message.incarnation < UINT32_MAX:
@@ -225,7 +221,7 @@ class MemberStates:
             self._set_timer(now, message.node)
             state.delegate.on_event(now, MemberSuspected(member, message.source))
 
-    def apply_dead(self, now: float, message: Dead, done: Callable[[float], None] | None = None) -> None:
+    def apply_dead(self, now: float, message: Dead, done: Action | None = None) -> None:
         """Apply a dead message. If it changes the member, `done(now)` is called after its broadcast."""
         state = self._state
         known = state.members.get(message.node)
@@ -244,7 +240,7 @@ class MemberStates:
     def refute(self, now: float, incarnation: int, source: str) -> None:
         """Refute a message about us that has this incarnation. Worsens the health score.
 
-        Deviation: at the end of uint32 our incarnation stays as it is. The reference wraps to 0, which all members
+        Deviation: at the end of uint32 our incarnation stays as it is. memberlist wraps to 0, which all members
         ignore.
         """
         state = self._state
@@ -254,7 +250,7 @@ class MemberStates:
         state.delegate.on_event(now, Refutation(state.incarnation, source))
 
     def announce_self(
-        self, now: float, *, above: int = 0, meta: bytes | None = None, done: Callable[[float], None] | None = None
+        self, now: float, *, above: int = 0, meta: bytes | None = None, done: Action | None = None
     ) -> None:
         """Broadcast an alive message about us with a new incarnation greater than `above`, and new meta if given."""
         state = self._state
@@ -265,9 +261,8 @@ class MemberStates:
         state.members.put(now, me)
         self._gossip.broadcast(now, Alive(me), me.name, done)
 
-    def on_suspicion_timer(self, now: float, token: int) -> None:
+    def on_suspicion_timer(self, now: float, name: str) -> None:
         """Declare the suspect dead if its time is over; otherwise set the next timer."""
-        name = self._timers.pop(token)
         if self._next_check.get(name, math.inf) <= now:
             del self._next_check[name]
         suspicion = self.suspicions.get(name)
@@ -276,8 +271,7 @@ class MemberStates:
         if suspicion.due > now:
             self._set_timer(now, name)
             return
-        member = self._state.members.get(name)
-        assert member is not None
+        member = self._state.members[name]
         self._state.delegate.on_event(now, SuspicionExpired(member, suspicion.confirmed))
         self.apply_dead(now, Dead(member.incarnation, name, self._state.name))
 
@@ -293,10 +287,8 @@ class MemberStates:
     def _set_timer(self, now: float, name: str) -> None:
         due = self.suspicions[name].due
         if due < self._next_check.get(name, math.inf):
-            self._token += 1
-            self._timers[self._token] = name
             self._next_check[name] = due
-            self._state.effects.set_timer(due - now, Timer.SUSPICION, self._token)
+            self._state.timers.set(due - now, partial(self.on_suspicion_timer, name=name), Timer.SUSPICION)
 
     def _is_admitted(self, known: Member | None, received: Member) -> bool:
         state = self._state
@@ -306,8 +298,8 @@ class MemberStates:
             return False
         if (known is None or known.address != received.address) and not state.admits(received.address):
             return False
-        if not versions_fit(received.versions, state.me.versions):
-            # Deviation: the reference gossips such a member, which makes every push/pull of the pool fail
+        if not versions_compatible(received.versions, state.me.versions):
+            # Deviation: memberlist gossips such a member, which makes every push/pull of the pool fail
             return False
         if state.delegate.guard_alive(received) is not None:
             state.counters.guard_refusals += 1
@@ -320,10 +312,10 @@ class MemberStates:
         state.members.put(now, member)
         self.suspicions.pop(member.name, None)
         if is_versioned(member):
-            # Deviation: the reference gossips members without versions, and then crashes or cannot push/pull,
+            # Deviation: memberlist gossips members without versions, and then crashes or cannot push/pull,
             # depending on its release
             self._gossip.broadcast(now, message, member.name)
-        if known is None or known.status > Status.SUSPECT:
+        if known is None or not known.is_live:
             state.delegate.on_event(now, MemberJoined(member))
             self.on_new(now)
             return
@@ -338,19 +330,19 @@ class MemberStates:
         return after > 0 and died_at is not None and now - died_at > after
 
 
-def versions_sane(versions: bytes) -> bool:
+def versions_valid(versions: bytes) -> bool:
     """Whether the protocol range of an alive message is valid. Vectors shorter than three bytes have none."""
     return len(versions) < 3 or 0 < versions[0] <= versions[1]
 
 
-def versions_fit(theirs: bytes, ours: bytes) -> bool:
+def versions_compatible(remote: bytes, local: bytes) -> bool:
     """Whether two members can communicate: each understands the current version of the other, in both protocols.
 
     Incomplete vectors are accepted.
     """
-    if theirs == ours or len(theirs) < 6 or len(ours) < 6:
+    if remote == local or len(remote) < 6 or len(local) < 6:
         return True
     return all(
-        theirs[low] <= ours[current] <= theirs[high] and ours[low] <= theirs[current] <= ours[high]
+        remote[low] <= local[current] <= remote[high] and local[low] <= remote[current] <= local[high]
         for low, high, current in ((0, 1, 2), (3, 4, 5))
     )

@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from heapq import heappop, heappush
 from itertools import chain, zip_longest
 from random import Random
-from typing import Generic, TypeVar
+from typing import Generic, Protocol, Self, TypeVar
 from zlib import crc32
 
 from moot.gossip.record import Address, frozen
@@ -44,6 +44,11 @@ class Member:
     status: Status
     meta: bytes = b""
     versions: bytes = VERSIONS
+
+    @property
+    def is_live(self) -> bool:
+        """Whether the member is alive or suspect."""
+        return self.status < Status.DEAD
 
     @property
     def protocol_max(self) -> int:
@@ -84,36 +89,24 @@ class Pages(Generic[T]):
         """Set the item in a row, and add rows if necessary."""
         if row >= self.length:
             self.length = row + 1
-            missing = (row >> SHIFT) + 1 - len(self.pages)
-            if missing > 0:
-                self.pages += [_EMPTY] * missing
+            self.pages += [_EMPTY] * ((row >> SHIFT) + 1 - len(self.pages))
         number, at = row >> SHIFT, row & MASK
         page = self.pages[number]
         self.pages[number] = (*page[:at], item, *page[at + 1 :])
 
-    def fill(self, items: Sequence[T]) -> None:
-        """Replace all contents by these items, in rows from 0 on."""
-        self.length = len(items)
-        padded = [*items, *_EMPTY[: -len(items) % PAGE]]
-        self.pages = [tuple(padded[start : start + PAGE]) for start in range(0, len(padded), PAGE)]
-
     def copy(self) -> "Pages[T]":
         """An independent copy that shares the pages."""
         other: Pages[T] = Pages()
-        other.become(self)
+        other.pages = list(self.pages)
+        other.length = self.length
         return other
-
-    def become(self, other: "Pages[T]") -> None:
-        """Replace all contents by those of `other`, sharing its pages."""
-        self.pages = list(other.pages)
-        self.length = other.length
 
     def differing(self, other: "Pages[T]") -> Iterator[T]:
         """Items that `other` does not have in the same row, compared by identity."""
         for page, other_page in zip_longest(self.pages, other.pages[: len(self.pages)], fillvalue=_EMPTY):
             if page is not other_page:
-                for item, its in zip(page, other_page, strict=True):
-                    if item is not None and item is not its:
+                for item, other_item in zip(page, other_page, strict=True):
+                    if item is not None and item is not other_item:
                         yield item
 
 
@@ -122,10 +115,10 @@ MEMBERS_MAX = 1 << 20
 TABLE_BYTES_MAX = 12 * 1024 * 1024
 """Maximum size of a table in a push/pull, in bytes. Members beyond that are not accepted.
 
-Deviation: the reference has no limit, so forged members fill its memory, and its push/pulls exceed the 20 MiB that
+Deviation: memberlist has no limit, so forged members fill its memory, and its push/pulls exceed the 20 MiB that
 newer releases read. The rest of the 20 MiB is for the layer above. 80,000 ordinary members fit."""
 _ENTRY_BYTES = 72
-"""Bytes of a member in a push/pull besides its address, name and meta."""
+"""Bytes of a member in a push/pull without its address, name and meta."""
 SPARSE = 4
 """A table is renumbered when it has more than this many rows per member."""
 
@@ -146,14 +139,10 @@ class NameIndex:
         self.shared = shared
         self.rows: dict[str, int] = {}
         """Row by name. May be read directly where speed matters."""
-        self._holders: list[int] = []
+        self._references: list[int] = []
         self._free: list[int] = []
         self._ring: list[tuple[int, str]] | None = None
         """Names in ring order. Created on first use, since Serf's tables do not need it."""
-
-    def row(self, name: str) -> int | None:
-        """The row of a name, or None if no table contains it."""
-        return self.rows.get(name)
 
     def acquire(self, name: str, times: int = 1) -> int:
         """The row of a name, created if necessary. Call `release` once for each of the `times`."""
@@ -162,44 +151,37 @@ class NameIndex:
             if self._free:
                 row = heappop(self._free)
             else:
-                row = len(self._holders)
-                self._holders.append(0)
+                row = len(self._references)
+                self._references.append(0)
             self.rows[name] = row
             if self._ring is not None:
-                insort(self._ring, _place(name))
-        self._holders[row] += times
+                insort(self._ring, _ring_position(name))
+        self._references[row] += times
         return row
 
     def release(self, name: str) -> None:
         """A table no longer contains the name."""
         row = self.rows[name]
-        self._holders[row] -= 1
-        if not self._holders[row]:
+        self._references[row] -= 1
+        if not self._references[row]:
             del self.rows[name]
             if self._ring is not None:
-                del self._ring[bisect_left(self._ring, _place(name))]
+                del self._ring[bisect_left(self._ring, _ring_position(name))]
             heappush(self._free, row)
 
     def following(self, name: str) -> Iterator[str]:
         """All other names in ring order, starting after this one. The order is the same for all members."""
         if self._ring is None:
-            self._ring = sorted(map(_place, self.rows))
+            self._ring = sorted(map(_ring_position, self.rows))
         ring = self._ring
-        start = bisect_right(ring, _place(name))
+        start = bisect_right(ring, _ring_position(name))
         for at in range(start, start + len(ring)):
             other = ring[at % len(ring)][1]
             if other != name:
                 yield other
 
-    def renumber(self, names: list[str]) -> None:
-        """Assign the rows 0, 1, 2 and so on to these names. They must be all names of the index's only table."""
-        assert not self.shared
-        self.rows = {name: row for row, name in enumerate(names)}
-        self._holders = [1] * len(names)
-        self._free = []
 
-
-def _place(name: str) -> tuple[int, str]:
+def _ring_position(name: str) -> tuple[int, str]:
     """Position of a name on the ring. The checksum separates similar names."""
     return crc32(name.encode("utf-8", "surrogateescape")), name
 
@@ -207,7 +189,7 @@ def _place(name: str) -> tuple[int, str]:
 def is_versioned(member: Member) -> bool:
     """Whether the member has a complete version vector. Only such members take part in push/pulls.
 
-    Deviation: the reference sends all members and reads a missing version as 0, which makes the merge fail. One
+    Deviation: memberlist sends all members and reads a missing version as 0, which makes the merge fail. One
     datagram that announces a member without versions thus stops all push/pulls of a pool.
     """
     return len(member.versions) >= len(VERSIONS)
@@ -215,8 +197,6 @@ def is_versioned(member: Member) -> bool:
 
 class TableSnapshot(Collection[Member]):
     """A snapshot of a table for a push/pull. Members without versions are left out."""
-
-    __slots__ = ("_length", "kinds", "rows")
 
     def __init__(self, rows: Pages[Member], kinds: Mapping[tuple[bytes, bool], int]) -> None:
         self.rows = rows
@@ -243,18 +223,77 @@ class TableSnapshot(Collection[Member]):
         return hash(self._length)
 
 
-class MemberTable:
+class Named(Protocol):
+    @property
+    def name(self) -> str: ...
+
+
+N = TypeVar("N", bound=Named)
+
+
+class PagedTable(Generic[N]):
+    """Members by name: the storage of Swim's and Serf's tables."""
+
+    def __init__(self, name_index: NameIndex) -> None:
+        self._name_index = name_index
+        self.rows: Pages[N] = Pages()
+        self._length = 0
+
+    def __len__(self) -> int:
+        return self._length
+
+    def __iter__(self) -> Iterator[N]:
+        return iter(self.rows)
+
+    def __contains__(self, name: str) -> bool:
+        return self.get(name) is not None
+
+    def __getitem__(self, name: str) -> N:
+        member = self.get(name)
+        if member is None:
+            raise KeyError(name)
+        return member
+
+    def get(self, name: str) -> N | None:
+        """The member with that name, in any status, or None."""
+        row = self._name_index.rows.get(name)
+        return self.rows.get(row) if row is not None else None
+
+    def copy_to(self, others: Sequence[Self]) -> None:
+        """Replace the contents of other tables with the same index. The tables share pages until they change."""
+        for other in others:
+            for member in other:
+                self._name_index.release(member.name)
+            for attribute, value in vars(self).items():  # including the totals of the subclass
+                setattr(other, attribute, value.copy() if isinstance(value, dict | Pages) else value)
+        for member in self:
+            self._name_index.acquire(member.name, len(others))
+
+    def _store(self, member: N) -> N | None:
+        """Store a member, and return the one that it replaces."""
+        known = self.get(member.name)
+        if known is None:
+            self._name_index.acquire(member.name)
+            self._length += 1
+        self.rows.put(self._name_index.rows[member.name], member)
+        return known
+
+    def _delete(self, name: str) -> N:
+        member = self[name]
+        self.rows.put(self._name_index.rows[name], None)
+        self._name_index.release(name)
+        self._length -= 1
+        return member
+
+
+class MemberTable(PagedTable[Member]):
     """The members that one node knows, including itself, in any status.
 
     `changed_at` is when a member died or left, in seconds; other members have no entry.
     """
 
-    __slots__ = ("_kinds", "_length", "_name_index", "_rows", "changed_at", "live_count", "version", "wire_bytes")
-
     def __init__(self, name_index: NameIndex) -> None:
-        self._name_index = name_index
-        self._rows: Pages[Member] = Pages()
-        self._length = 0
+        super().__init__(name_index)
         self._kinds: dict[tuple[bytes, bool], int] = {}
         """Number of members by version vector and by whether they are ALIVE."""
         self.live_count = 0
@@ -262,59 +301,29 @@ class MemberTable:
         self.wire_bytes = 0
         """Maximum size of all members in a push/pull, in bytes."""
         self.changed_at: dict[str, float] = {}
-        self.version = 0
-        """Increases with every change."""
-
-    def __len__(self) -> int:
-        return self._length
-
-    def __iter__(self) -> Iterator[Member]:
-        return iter(self._rows)
-
-    def __contains__(self, name: object) -> bool:
-        return isinstance(name, str) and self.get(name) is not None
-
-    def get(self, name: str) -> Member | None:
-        """The member with that name, in any status, or None."""
-        row = self._name_index.row(name)
-        return self._rows.get(row) if row is not None else None
 
     def find(self, name: str, address: Address) -> Member | None:
         """The member with that name if it has that address, else None."""
         member = self.get(name)
         return member if member is not None and member.address.plain == address.plain else None
 
-    @property
-    def row_count(self) -> int:
-        """Number of rows, including empty ones."""
-        return self._rows.length
-
-    def at(self, row: int) -> Member | None:
-        """The member in a row, or None if the row is empty."""
-        return self._rows.get(row)
-
     def put(self, now: float, member: Member) -> None:
         """Add a member, or replace the one with the same name."""
-        known = self.get(member.name)
-        if known is None:
-            self._name_index.acquire(member.name)
-        else:
+        known = self._store(member)
+        if known is not None:
             self._count(known, -1)
-        self._rows.put(self._name_index.rows[member.name], member)
         self._count(member, +1)
-        if member.status <= Status.SUSPECT:
+        if member.is_live:
             self.changed_at.pop(member.name, None)
         elif known is None or known.status != member.status:
             self.changed_at[member.name] = now
 
-    def drop(self, name: str) -> None:
-        """Remove a member, which must exist."""
-        known = self.get(name)
-        assert known is not None
-        self._count(known, -1)
-        self._rows.put(self._name_index.rows[name], None)
+    def drop(self, name: str) -> Member:
+        """Remove a member and return it. Raises KeyError."""
+        member = self._delete(name)
+        self._count(member, -1)
         self.changed_at.pop(name, None)
-        self._name_index.release(name)
+        return member
 
     def has_room_for(self, member: Member) -> bool:
         """Whether the table stays within TABLE_BYTES_MAX if this member is added or replaced."""
@@ -322,40 +331,23 @@ class MemberTable:
         before = 0 if known is None else entry_bytes(known)
         return self.wire_bytes - before + entry_bytes(member) <= TABLE_BYTES_MAX
 
-    def pack(self) -> bool:
+    def compact(self) -> bool:
         """Renumber the rows if most are empty. Returns whether that happened.
 
         Random choices and probes take time per row, so forged names would slow them down permanently. Shared indexes
         are left as they are.
         """
-        if self._name_index.shared or self._rows.length <= SPARSE * self._length + 64:
+        if self._name_index.shared or self.rows.length <= SPARSE * self._length + 64:
             return False
         members = list(self)
-        self._name_index.renumber([member.name for member in members])
-        self._rows = Pages()
-        self._rows.fill(members)
+        super().__init__(NameIndex())
+        for member in members:
+            self._store(member)
         return True
-
-    def copy_to(self, others: Sequence["MemberTable"]) -> None:
-        """Replace the contents of other tables, which use the same index, by those of this one.
-
-        All members must be ALIVE. The tables share their pages until they change.
-        """
-        assert all(alive for _, alive in self._kinds)
-        for other in others:
-            for member in other:
-                self._name_index.release(member.name)
-            other._rows.become(self._rows)
-            other._length, other.live_count, other.wire_bytes = self._length, self.live_count, self.wire_bytes
-            other._kinds = dict(self._kinds)
-            other.changed_at.clear()
-            other.version += 1
-        for member in self:
-            self._name_index.acquire(member.name, len(others))
 
     def snapshot(self) -> TableSnapshot:
         """A snapshot for a push/pull."""
-        return TableSnapshot(self._rows.copy(), self._kinds)
+        return TableSnapshot(self.rows.copy(), self._kinds)
 
     def differing(self, members: Collection[Member]) -> list[Member]:
         """The members of a remote table that differ from our records, in their order.
@@ -363,8 +355,8 @@ class MemberTable:
         SUSPECT members always count as different, since another peer's suspicion may be a confirmation.
         """
         if isinstance(members, TableSnapshot):
-            return [member for member in members.rows.differing(self._rows) if is_versioned(member)]
-        row_of, pages, length = self._name_index.rows.get, self._rows.pages, self._rows.length
+            return [member for member in members.rows.differing(self.rows) if is_versioned(member)]
+        row_of, pages, length = self._name_index.rows.get, self.rows.pages, self.rows.length
         found = []
         for member in members:
             row = row_of(member.name, length)
@@ -385,43 +377,39 @@ class MemberTable:
         """The live member `number` places after `name` on the ring, or None if there are fewer."""
         for other in self._name_index.following(name):
             member = self.get(other)
-            if member is not None and member.status <= Status.SUSPECT:
+            if member is not None and member.is_live:
                 number -= 1
                 if not number:
                     return member
         return None
 
-    def choose(self, rng: Random, most: int, accept: Callable[[Member], bool]) -> list[Member]:
-        """Up to `most` different random members for which `accept` is true (memberlist kRandomNodes).
+    def choose(self, rng: Random, count: int, accept: Callable[[Member], bool]) -> list[Member]:
+        """Up to `count` different random members for which `accept` is true (memberlist kRandomNodes).
 
         Small tables are searched completely, so that the only eligible member is always found. Larger ones get up to
         three random draws per row.
         """
-        pages = self._rows.pages
-        size = self._rows.length
-        if self._length <= 3 * most + 8:
-            eligible = [member for member in self._rows if accept(member)]
-            return rng.sample(eligible, min(most, len(eligible)))
+        size = self.rows.length
+        if self._length <= 3 * count + 8:
+            eligible = [member for member in self.rows if accept(member)]
+            return rng.sample(eligible, min(count, len(eligible)))
         chosen: list[Member] = []
         tried: set[int] = set()
-        random = rng.random
         for _ in range(3 * size):
-            row = int(random() * size)
+            row = int(rng.random() * size)
             if row in tried:
                 continue
             tried.add(row)
-            member = pages[row >> SHIFT][row & MASK]
+            member = self.rows.get(row)
             if member is not None and accept(member):
                 chosen.append(member)
-                if len(chosen) == most:
+                if len(chosen) == count:
                     break
         return chosen
 
     def _count(self, member: Member, change: int) -> None:
         """Update the totals for a member that is added (+1) or removed (-1)."""
-        self.version += 1
-        self._length += change
-        self.live_count += change * (member.status <= Status.SUSPECT)
+        self.live_count += change * member.is_live
         self.wire_bytes += change * entry_bytes(member)
         kind = (member.versions, member.status is Status.ALIVE)
         count = self._kinds.get(kind, 0) + change
@@ -437,8 +425,6 @@ class ProbeOrder:
     This is a Fisher-Yates shuffle that stores only displaced rows, so its memory grows with the number of draws. Rows
     that are added during a pass belong to it.
     """
-
-    __slots__ = ("_at", "_moved")
 
     def __init__(self) -> None:
         self._at = 0

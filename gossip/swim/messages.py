@@ -42,7 +42,7 @@ class IndirectPing:
 class Ack:
     """Answer to a Ping or an IndirectPing. `payload` is from the layer above (Serf: a coordinate).
 
-    An empty payload is sent as nil, like the relayed acks of the reference.
+    An empty payload is sent as nil, like the relayed acks of memberlist.
     """
 
     seq: int

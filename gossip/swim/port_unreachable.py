@@ -12,17 +12,18 @@ old address, or if the member left and does not answer there. An ack from the ol
 it, since an agent that changed its address may still answer at the old one. But if the member is wrongly recorded as
 dead or left, it refutes that.
 
-Deviation: the reference ignores these reports and waits for a failed probe and the suspicion, 10 s in a pool of a
-hundred. Other members learn of the crash by a normal dead message. In the reference the name of a crashed member is
+Deviation: memberlist ignores these reports and waits for a failed probe and the suspicion, 10 s in a pool of a
+hundred. Other members learn of the crash by a normal dead message. In memberlist the name of a crashed member is
 refused at another address for half a minute, and the name of one that left is accepted without a check, so that two
 forged messages remove a live member from the pool.
 """
 
 import enum
 from collections.abc import Iterator
+from functools import partial
 
 from moot.gossip.rate_limit import RateLimiter
-from moot.gossip.record import MAPPED_IPV4, Address, Ticket, Transport
+from moot.gossip.record import MAPPED_IPV4, Address, Transport
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import CrashProven, NameConflict
 from moot.gossip.swim.member_state import MemberStates
@@ -42,11 +43,11 @@ MOVES_MAX = 256
 REPORTS_MAX = 32
 """Maximum number of reports per second that are examined. Each requires a search of the table, and reports can be
 forged."""
-DISTRUST = 60.0
+IGNORE_AFTER_RELAY = 60.0
 """Seconds for which reports about an address are ignored after other members reached it although it refused us."""
 REFUTE_TIME = 3.0
 """Seconds that a member has to refute that it is dead or left, before its name may move."""
-PROVEN_PAUSE = 10.0
+IGNORE_AFTER_CRASH = 10.0
 """Seconds after a proven crash for which reports about the address are ignored, so that forged ones cannot make a
 member flap."""
 
@@ -73,12 +74,11 @@ class PortCheck:
         self.stage = Stage.FIRST
         self.refused: set[Transport] = set()
         """The transports that were refused in this stage."""
-        self.token = 0
-        """Token of the current timer; others are stale."""
+        self.timer = 0
 
 
 class UnreachablePorts:
-    """Collects reports by address, and decides."""
+    """Checks addresses that refused a packet or connection, and the old addresses of members that moved."""
 
     def __init__(self, state: SwimState, member_states: MemberStates, prober: Prober) -> None:
         self._state = state
@@ -86,14 +86,11 @@ class UnreachablePorts:
         self._prober = prober
         self.checks: dict[Address, PortCheck] = {}
         """Checks under way by address; nearly always empty."""
-        self._stream_pings: dict[Ticket, Address] = {}
-        """The addresses of TCP pings under way. They may outlast their check."""
         self._ignored: dict[Address, float] = {}
         """The time until which reports about an address are ignored."""
         self._answered: dict[Address, float] = {}
         """The time until which a member counts as reachable at its address, so that announced moves are rejected."""
         self._reports = RateLimiter(REPORTS_MAX, REPORTS_MAX)
-        self._token = 0
         member_states.on_moved = self.on_moved
 
     def on_refused(self, now: float, to: Address, transport: Transport) -> None:
@@ -132,11 +129,14 @@ class UnreachablePorts:
         self.checks[address].moved = received
         return True
 
-    def on_timer(self, now: float, token: int) -> None:
+    def discard(self) -> None:
+        """Discard all checks after a pause of this process."""
+        for check in self.checks.values():
+            self._state.timers.cancel(check.timer)
+        self.checks.clear()
+
+    def _on_timer(self, check: PortCheck, now: float) -> None:
         """Start the second attempt of a check, or end it because its time is over."""
-        check = next((check for check in self.checks.values() if check.token == token), None)
-        if check is None:
-            return
         if check.stage is Stage.PAUSE:
             check.stage = Stage.SECOND
             check.refused.clear()
@@ -145,7 +145,7 @@ class UnreachablePorts:
         moved = check.member.status is Status.LEFT
         if check.stage is Stage.ANSWERED:
             known = self._state.members.get(check.member.name)
-            moved = known is None or known.status > Status.SUSPECT  # it did not refute
+            moved = known is None or not known.is_live  # it did not refute
         if moved:
             self._accept_move(now, check)
         else:
@@ -153,11 +153,12 @@ class UnreachablePorts:
 
     def on_ack(self, now: float, source: Address, ack: Ack) -> bool:
         """Handle an ack that belongs to a check: the member was reached. Returns False for other acks."""
-        check = next((check for check in self.checks.values() if check.seq == ack.seq), None)
-        if check is not None:
-            direct = source.plain == check.address
-            self._on_answer(now, check, self._state.config.probe_interval if direct else DISTRUST)
-        return check is not None
+        for check in self.checks.values():
+            if check.seq == ack.seq:
+                direct = source.plain == check.address
+                self._on_answer(now, check, self._state.config.probe_interval if direct else IGNORE_AFTER_RELAY)
+                return True
+        return False
 
     def on_packet(self, now: float, source: Address) -> None:
         """A packet arrived from this address: end its check, unless that is about a move."""
@@ -165,14 +166,14 @@ class UnreachablePorts:
         if check is not None and check.moved is None:
             self._end(now, check, self._state.config.probe_interval)
 
-    def on_stream_end(self, now: float, ticket: Ticket, reply: StreamMessage | None, reason: str) -> None:
+    def _on_stream_end(self, address: Address, now: float, reply: StreamMessage | None, reason: str) -> None:
         """A TCP ping ended. If the connection was refused, `on_refused` was called before."""
-        check = self.checks.get(self._stream_pings.pop(ticket))
+        check = self.checks.get(address)
         if reply is not None and check is not None:
             self._on_answer(now, check, self._state.config.probe_interval)
 
     def _find_member(self, now: float, to: Address) -> Member | None:
-        """The member to check after a first report; None if it is ignored, a limit is reached, or nobody is there."""
+        """The member to check after a first report; None if the report is ignored or no member has that address."""
         if self._ignored.get(to, 0.0) > now or not self._reports.allow(now):
             return None
         self._ignored = {address: until for address, until in self._ignored.items() if until > now}
@@ -186,7 +187,7 @@ class UnreachablePorts:
 
     def _on_answer(self, now: float, check: PortCheck, ignore: float) -> None:
         """The address answered. End the check, unless the member is recorded as dead or left and may refute."""
-        if check.moved is None or check.member.status <= Status.SUSPECT:
+        if check.moved is None or check.member.is_live:
             self._end(now, check, ignore)
         elif check.stage is not Stage.ANSWERED:
             check.stage = Stage.ANSWERED
@@ -204,12 +205,11 @@ class UnreachablePorts:
         if "packet" in transports:
             ping = Ping(check.seq, member.name, state.me.address, state.name)
             source = member.name if member.status is Status.LEFT else state.name
-            dead = (Dead(member.incarnation, member.name, source),) if member.status > Status.SUSPECT else ()
-            state.effects.send_packet(member.address, (ping, *dead), False)
+            dead = (Dead(member.incarnation, member.name, source),) if not member.is_live else ()
+            state.send(member.address, ping, *dead)
         if "stream" in transports:
-            ticket = state.ping_by_stream(member, check.seq, state.config.probe_timeout, self)
-            if ticket is not None:
-                self._stream_pings[ticket] = check.address
+            on_end = partial(self._on_stream_end, check.address)
+            state.ping_by_stream(member, check.seq, state.config.probe_timeout, on_end)
 
     def _report_crash(self, now: float, check: PortCheck) -> None:
         """Both transports refused twice: nothing listens at the address."""
@@ -227,17 +227,17 @@ class UnreachablePorts:
     def _accept_move(self, now: float, check: PortCheck) -> None:
         """End the check, and accept the announced move, if any."""
         moved, check.moved = check.moved, None
-        self._end(now, check, PROVEN_PAUSE)
+        self._end(now, check, IGNORE_AFTER_CRASH)
         if moved is not None:
             self._member_states.apply_alive(now, Alive(moved), vacated=True)
 
     def _set_timer(self, check: PortCheck, after: float) -> None:
-        self._token += 1
-        check.token = self._token
-        self._state.effects.set_timer(after, Timer.PORT_CHECK, self._token)
+        self._state.timers.cancel(check.timer)
+        check.timer = self._state.timers.set(after, partial(self._on_timer, check), Timer.PORT_CHECK)
 
     def _end(self, now: float, check: PortCheck, ignore: float) -> None:
-        """End the check, and ignore reports about its address for so many seconds."""
+        """End the check, and ignore reports about its address for `ignore` seconds."""
+        self._state.timers.cancel(check.timer)
         del self.checks[check.address]
         self._ignored[check.address] = now + ignore
         if check.moved is not None:

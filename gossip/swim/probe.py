@@ -6,9 +6,10 @@ nack if the target is silent. Missing nacks suggest that our own network is at f
 which lengthens the following probes.
 """
 
+from dataclasses import dataclass
 from math import inf
 
-from moot.gossip.record import Address, Ticket, frozen
+from moot.gossip.record import Address, frozen
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import MemberForgotten, ProbeFailed, StreamPingOnly
 from moot.gossip.swim.gossip import CRC_PROTOCOL_MIN, Gossip
@@ -31,23 +32,24 @@ NACK_PROTOCOL_MIN = 4
 RELAYS_MAX = 4096
 """Maximum number of indirect probes that we relay at a time. Each takes up to `probe_timeout`.
 
-Deviation: the reference has no limit. Requests above it are dropped, which costs the requester one of its relays."""
+Deviation: memberlist has no limit. Requests above it are dropped, which costs the requester one of its relays."""
 URGENT_MAX = 32
 """Maximum number of members queued for an early probe. Others are probed in their normal turn."""
 
 
+@dataclass(slots=True)
 class Probe:
     """The probe under way."""
 
-    def __init__(self, target: Member, seq: int, now: float, deadline: float) -> None:
-        self.target = target
-        self.seq = seq
-        self.sent_at = now
-        self.deadline = deadline
-        self.indirect = False
-        self.nacks_expected = 0
-        self.nacks_received = 0
-        self.stream_answered = False
+    target: Member
+    seq: int
+    sent_at: float
+    deadline: float
+    timers: tuple[int, int]
+    indirect: bool = False
+    nacks_expected: int = 0
+    nacks_received: int = 0
+    stream_answered: bool = False
 
 
 @frozen
@@ -58,6 +60,7 @@ class RelayedProbe:
     seq: int
     nack: bool
     target: Address
+    timer: int
 
 
 class Prober:
@@ -77,7 +80,7 @@ class Prober:
         self.tick_due = inf
         """When the next probe is due."""
         self.late_at = inf
-        """After this time the next tick is so late that this process was paused. Infinite until that tick comes."""
+        """An input after this time shows that the process was paused. Infinite from then until the next tick."""
 
     def start(self, now: float) -> None:
         """Start at a random time within the first interval, so that members do not probe in step."""
@@ -91,19 +94,15 @@ class Prober:
         elif self._probe.target.name != member.name and len(self._urgent) < URGENT_MAX:
             self._urgent[member.name] = None
 
-    def awaits(self, seq: int) -> bool:
-        """Whether a probe with that sequence number is under way, ours or a relayed one."""
-        return (self._probe is not None and self._probe.seq == seq) or seq in self._relays
-
     def abandon(self, now: float, name: str) -> None:
         """End the probe of a member that is known to be down."""
-        self._note_contact(now, name, None)
+        self._record_contact(now, name, None)
         if self._probe is not None and self._probe.target.name == name:
-            self._probe = None
+            self._end()
 
     def discard(self) -> None:
         """Discard all probes after a pause: answers may be waiting unread, and requesters have given up."""
-        self._probe = None
+        self._end()
         self._relays.clear()
         self.late_at = inf
 
@@ -115,10 +114,10 @@ class Prober:
                 self._begin(now, target)
         self._schedule(now, self._state.config.probe_interval)
 
-    def on_ping(self, now: float, source: Address, ping: Ping) -> None:
+    def on_ping(self, source: Address, ping: Ping) -> None:
         """Answer a ping, unless it names another member, such as a former owner of our address.
 
-        Deviation: the reference sends the ack to any address that the ping names, and adds gossip and a coordinate.
+        Deviation: memberlist sends the ack to any address that the ping names, and adds gossip and a coordinate.
         Strangers can use up its broadcasts that way, or flood a third party. Here the ack goes to the sender of the
         packet, without gossip, and only acks to validated members are longer than the ping.
         """
@@ -132,34 +131,34 @@ class Prober:
             or not self._gossip.validation.is_valid(sender)
         ):
             if ping.node:
-                state.effects.send_packet(source, (Ack(ping.seq),), False)
+                state.send(source, Ack(ping.seq))
             return
         answer: list[PacketMessage] = [Ack(ping.seq, state.delegate.ack_payload())]
         if sender.status is Status.DEAD:
-            # Deviation: in the reference the member does not learn that it was declared dead until its next push/pull
+            # Deviation: in memberlist the member does not learn that it was declared dead until its next push/pull
             answer.append(Dead(sender.incarnation, sender.name, state.name))
-        state.effects.send_packet(source, answer, False)
+        state.send(source, *answer)
 
-    def on_indirect_ping(self, now: float, source: Address, request: IndirectPing) -> None:
+    def on_indirect_ping(self, source: Address, request: IndirectPing) -> None:
         """Ping a member for the requester, with a packet that is shorter than the request."""
         state = self._state
         if len(self._relays) >= RELAYS_MAX or request.node not in state.members:
             return
         seq = state.next_seq()
-        self._relays[seq] = RelayedProbe(source, request.seq, request.nack, request.target)
-        state.effects.set_timer(state.config.probe_timeout, Timer.RELAY_TIMEOUT, seq)
+        timer = state.timers.set(state.config.probe_timeout, lambda now: self._end_relay(seq), Timer.RELAY_TIMEOUT)
+        self._relays[seq] = RelayedProbe(source, request.seq, request.nack, request.target, timer)
         target = request.target if request.target.port else Address(request.target.ip, state.me.address.port)
-        state.effects.send_packet(target, (short_ping(seq, request.node),), False)
+        state.send(target, short_ping(seq, request.node))
 
     def relays_to(self, to: Address) -> bool:
         """Whether a relayed ping to that address is under way."""
         return any(relay.target == to for relay in self._relays.values())
 
-    def on_relay_timeout(self, now: float, seq: int) -> None:
+    def _end_relay(self, seq: int) -> None:
         """The target of a relayed ping did not answer: send a nack if requested."""
         relay = self._relays.pop(seq, None)
         if relay is not None and relay.nack:
-            self._state.effects.send_packet(relay.requester, (Nack(relay.seq),), False)
+            self._state.send(relay.requester, Nack(relay.seq))
 
     def on_ack(self, now: float, source: Address, ack: Ack) -> None:
         """Handle the ack of our probe, of a relayed one, or of an address validation. Others are late or forged."""
@@ -167,13 +166,16 @@ class Prober:
         if probe is None or ack.seq != probe.seq:
             relay = self._relays.pop(ack.seq, None)
             if relay is not None:
-                state.effects.send_packet(relay.requester, (Ack(relay.seq),), False)
+                state.timers.cancel(relay.timer)
+                state.send(relay.requester, Ack(relay.seq))
             else:
                 self._gossip.validation.on_ack(now, source, ack)
             return
-        self._probe = None
+        self._end()
         rtt = now - probe.sent_at
-        self._note_contact(now, probe.target.name, None if probe.indirect and source != probe.target.address else rtt)
+        self._record_contact(
+            now, probe.target.name, None if probe.indirect and source != probe.target.address else rtt
+        )
         state.change_health(-1)
         if not probe.indirect:
             self.answered = probe.target
@@ -181,18 +183,18 @@ class Prober:
             state.counters.probe_rtts.add(rtt)
             state.delegate.on_rtt(now, probe.target, rtt, ack.payload)
 
-    def on_nack(self, now: float, source: Address, nack: Nack) -> None:
+    def on_nack(self, nack: Nack) -> None:
         """A relay reports that the target did not answer it."""
         if self._probe is not None and nack.seq == self._probe.seq:
             self._probe.nacks_received += 1
 
-    def on_timeout(self, now: float, seq: int) -> None:
+    def on_timeout(self, now: float) -> None:
         """The target did not answer directly in time: send indirect pings and a TCP ping."""
         probe = self._probe
-        if probe is not None and probe.seq == seq:
-            probe.indirect = True
-            probe.nacks_expected = self.send_indirect_pings(now, probe.target, seq)
-            self._state.ping_by_stream(probe.target, seq, max(0.0, probe.deadline - now), self)
+        assert probe is not None
+        probe.indirect = True
+        probe.nacks_expected = self.send_indirect_pings(now, probe.target, probe.seq)
+        self._state.ping_by_stream(probe.target, probe.seq, max(0.0, probe.deadline - now), self.on_stream_end)
 
     def send_indirect_pings(self, now: float, target: Member, seq: int, nacks: bool = True) -> int:
         """Ask other members to ping `target`. Returns how many of them will send a nack if it is silent."""
@@ -208,23 +210,22 @@ class Prober:
             wants_nack = nacks and state.config.lha_probe and peer.protocol_max >= NACK_PROTOCOL_MIN
             expected += wants_nack
             request = IndirectPing(seq, target.address, target.name, wants_nack, me.address, me.name)
-            self._gossip.send(now, peer, request)
+            self._gossip.piggyback(now, peer, request)
         return expected
 
-    def on_stream_end(self, now: float, ticket: Ticket, reply: StreamMessage | None, reason: str) -> None:
+    def on_stream_end(self, now: float, reply: StreamMessage | None, reason: str) -> None:
         """A TCP ping ended. The result counts only at the deadline, since a UDP ack may still arrive."""
         probe = self._probe
         if probe is not None and isinstance(reply, Ack) and reply.seq == probe.seq:
             probe.stream_answered = True
             self._gossip.validation.answered(now, probe.target.address)
 
-    def on_deadline(self, now: float, seq: int) -> None:
+    def on_deadline(self, now: float) -> None:
         """End the probe: the target answered over TCP only, or becomes suspect."""
         state, probe = self._state, self._probe
-        if probe is None or probe.seq != seq:
-            return
-        self._probe = None
-        self._note_contact(now, probe.target.name, None)
+        assert probe is not None
+        self._end()
+        self._record_contact(now, probe.target.name, None)
         if probe.stream_answered:
             state.change_health(-1)
             state.delegate.on_event(now, StreamPingOnly(probe.target))
@@ -236,33 +237,39 @@ class Prober:
         if probe.target.name in state.members:
             self._member_states.apply_suspect(now, Suspect(probe.target.incarnation, probe.target.name, state.name))
 
-    def _note_contact(self, now: float, name: str, rtt: float | None) -> None:
+    def _record_contact(self, now: float, name: str, rtt: float | None) -> None:
         """Record whether a member answered our ping directly."""
         if self._state.contacts is not None:
-            self._state.contacts.note(now, name, "packet", rtt is not None, rtt)
+            self._state.contacts.record(now, name, "packet", rtt is not None, rtt)
 
     def _schedule(self, now: float, after: float) -> None:
         self.tick_due = now + after
         self.late_at = self.tick_due + self._state.config.probe_timeout
-        self._state.effects.set_timer(after, Timer.PROBE, 0)
+        self._state.timers.set(after, self.on_tick, Timer.PROBE)
 
     def _begin(self, now: float, target: Member) -> None:
         state, config = self._state, self._state.config
         seq = state.next_seq()
         duration = config.probe_interval * (state.health_score + 1)
-        self._probe = Probe(target, seq, now, now + duration)
         state.counters.probes += 1
         me = state.me
         ping = Ping(seq, target.name, me.address, me.name)
         if config.buddy and target.status is Status.SUSPECT:
             # Lifeguard's buddy system: the suspect learns of the suspicion first, so that it can refute in time
             suspicion = Suspect(target.incarnation, target.name, me.name)
-            state.effects.send_packet(target.address, (ping, suspicion), target.protocol_max >= CRC_PROTOCOL_MIN)
+            state.send(target.address, ping, suspicion, crc=target.protocol_max >= CRC_PROTOCOL_MIN)
         else:
-            self._gossip.send(now, target, ping)
+            self._gossip.piggyback(now, target, ping)
         # not stretched by the health score: late acks still count, and indirect pings cost little
-        state.effects.set_timer(config.probe_timeout, Timer.PROBE_TIMEOUT, seq)
-        state.effects.set_timer(duration, Timer.PROBE_DEADLINE, seq)
+        timeout = state.timers.set(config.probe_timeout, self.on_timeout, Timer.PROBE_TIMEOUT)
+        deadline = state.timers.set(duration, self.on_deadline, Timer.PROBE_DEADLINE)
+        self._probe = Probe(target, seq, now, now + duration, (timeout, deadline))
+
+    def _end(self) -> None:
+        if self._probe is not None:
+            for timer in self._probe.timers:
+                self._state.timers.cancel(timer)
+            self._probe = None
 
     def _next_target(self, now: float) -> Member | None:
         """The next alive or suspect member, urgent ones first. None if a whole pass finds none."""
@@ -271,15 +278,15 @@ class Prober:
             name = next(iter(self._urgent))
             del self._urgent[name]
             member = table.get(name)
-            if member is not None and member.status <= Status.SUSPECT:
+            if member is not None and member.is_live:
                 return member
-        for _ in range(table.row_count + 1):
-            row = self._order.next(state.rng, table.row_count)
+        for _ in range(table.rows.length + 1):
+            row = self._order.next(state.rng, table.rows.length)
             if row is None:
                 self._reap(now)
                 continue
-            member = table.at(row)
-            if member is not None and member.status <= Status.SUSPECT and member.name != state.name:
+            member = table.rows.get(row)
+            if member is not None and member.is_live and member.name != state.name:
                 return member
         return None
 
@@ -288,10 +295,8 @@ class Prober:
         state, members = self._state, self._state.members
         since = now - state.config.gossip_to_the_dead_time
         for name in [name for name, at in members.changed_at.items() if at < since and name != state.name]:
-            member = members.get(name)
-            assert member is not None
-            members.drop(name)
+            member = members.drop(name)
             self._gossip.queue.drop(now, name)
             state.delegate.on_event(now, MemberForgotten(member))
-        if members.pack():
+        if members.compact():
             self._order.restart()

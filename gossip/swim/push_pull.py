@@ -1,11 +1,12 @@
 """Push/pull: the exchange of whole member tables over TCP, for joins and at intervals with a random member.
 
 It repairs what gossip missed. A remote entry that is dead only starts a suspicion here, so that a member can refute
-what a single peer wrongly believes.
+what a single peer wrongly is_plausible.
 """
 
 import math
 from collections.abc import Callable, Collection, Sequence
+from functools import partial
 
 from moot.gossip.errors import CommandError
 from moot.gossip.rate_limit import RateLimiter
@@ -28,7 +29,7 @@ DOUBLINGS_MAX = 5
 JOIN_PATIENCE = 10.0
 """Minimum seconds that a join waits for the response.
 
-Deviation: the reference waits for the stream timeout, 1 s in its local profile. When a whole pool joins one member at
+Deviation: memberlist waits for the stream timeout, 1 s in its local profile. When a whole pool joins one member at
 once on a busy machine, responses take longer, and most agents would stay alone."""
 
 MERGE_MAX = 1024
@@ -54,8 +55,8 @@ class ExtraPushPulls:
     def __init__(self, state: SwimState, begin: Callable[[], bool]) -> None:
         self._state = state
         self._begin = begin
-        most = state.config.catch_ups_max
-        self._limiter = RateLimiter(most / 60, most) if most else None
+        per_minute = state.config.catch_ups_max
+        self._limiter = RateLimiter(per_minute / 60, per_minute) if per_minute else None
         self._new_count = 0
         """Members that joined since the last push/pull began."""
         self._in_row = 0
@@ -76,10 +77,11 @@ class ExtraPushPulls:
         if self._busy and self._limiter is not None:
             self._limiter.use(now)
 
-    def ended(self, now: float, lacked: bool) -> None:
-        """The push/pull is over and merged. `lacked`: the peer knew fewer live members than we do."""
+    def ended(self, now: float, reply: StreamMessage | None) -> None:
+        """Start another push/pull if this one brought new members, or the peer knew fewer than we do."""
         self._busy = False
-        if self._new_count or lacked:
+        peer_count = sum(member.is_live for member in reply.members) if isinstance(reply, PushPull) else math.inf
+        if self._new_count or peer_count < self._state.members.live_count:
             self._in_row += 1
             self._set_timer(now)
         else:
@@ -91,7 +93,7 @@ class ExtraPushPulls:
             state = self._state
             delay = EXTRA_DELAY * state.config.gossip_interval * 2 ** min(self._in_row, DOUBLINGS_MAX)
             due = max(now + delay * (0.5 + state.rng.random()), self._limiter.due(now))
-            state.effects.set_timer(due - now, Timer.EXTRA_PUSH_PULL, 0)
+            state.timers.set(due - now, self.on_timer, Timer.EXTRA_PUSH_PULL)
 
 
 class Join:
@@ -106,32 +108,27 @@ class Join:
 
 
 class PushPullSync:
-    """Push/pulls of both kinds, as client and as server."""
+    """Joins and periodic push/pulls, as client and as server."""
 
     def __init__(self, state: SwimState, member_states: MemberStates, validation: Validation) -> None:
         self._state = state
         self._member_states = member_states
         self._validation = validation
-        self._joins: dict[Ticket, tuple[Join, int]] = {}
-        """The join that opened a stream, and the index of its address."""
-        self._peers: dict[Ticket, Member] = {}
-        """The peers of the other push/pulls under way."""
         self._unmerged: Sequence[Member] = ()
         """Members of a large push/pull that are still to be merged."""
-        self._extra_ticket: Ticket | None = None
-        self.extra = ExtraPushPulls(state, self._begin_extra)
-        member_states.on_new = self.extra.on_new_member
+        self._extra = ExtraPushPulls(state, partial(self._begin, extra=True))
+        member_states.on_new = self._extra.on_new_member
 
-    def start(self, now: float) -> None:
+    def start(self) -> None:
         """Start the timer: the first push/pull follows after one to two intervals."""
         state = self._state
         stagger = state.rng.random() * state.config.push_pull_interval
-        state.effects.set_timer(stagger + self._interval(), Timer.PUSH_PULL, 0)
+        state.timers.set(stagger + self._interval(), self.on_tick, Timer.PUSH_PULL)
 
     def on_tick(self, now: float) -> None:
         """Push/pull with a random alive member."""
         self._begin()
-        self._state.effects.set_timer(self._interval(), Timer.PUSH_PULL, 0)
+        self._state.timers.set(self._interval(), self.on_tick, Timer.PUSH_PULL)
 
     def on_merge(self, now: float) -> None:
         """Continue to merge a large push/pull."""
@@ -141,7 +138,7 @@ class PushPullSync:
     def join(self, now: float, addresses: Sequence[Address]) -> Ticket:
         """Push/pull with all these addresses, `join_parallel_max` at a time. Ends with JoinFinished.
 
-        Raises CommandError if there is no address. Deviation: the reference tries one address after another, and
+        Raises CommandError if there is no address. Deviation: memberlist tries one address after another, and
         waits for each that does not answer.
         """
         if not addresses:
@@ -151,94 +148,78 @@ class PushPullSync:
             self._join_next(join)
         return join.ticket
 
-    def peer_of(self, ticket: Ticket) -> Member | None:
-        """The peer of the push/pull on that stream; None for joins and other streams."""
-        return self._peers.get(ticket)
-
-    def join_of(self, ticket: Ticket) -> Ticket | None:
-        """The join that opened that stream, or None."""
-        return self._joins[ticket][0].ticket if ticket in self._joins else None
-
     def on_request(self, now: float, source: Address, ticket: Ticket, request: PushPull) -> None:
         """A peer sent its table: reply with ours, then merge."""
         self._state.counters.push_pulls += 1
         self._state.effects.reply_stream(ticket, self._local_state(join=request.join))
-        self._merge(now, source, request, request.join)
+        self._merge(now, source, request, request.join, None)
 
-    def on_stream_end(self, now: float, ticket: Ticket, reply: StreamMessage | None, reason: str) -> None:
-        """A push/pull that we started has ended."""
-        join, index = self._joins.pop(ticket, (None, 0))
-        peer = join.addresses[index] if join else self._peers.pop(ticket).address
-        error: str | None = reason
-        if isinstance(reply, PushPull):
-            self._validation.answered(now, peer)
-            error = self._merge(now, peer, reply, join is not None)
-        elif isinstance(reply, ErrorReply):
-            error = f"remote error: {reply.text}"
-        elif reply is not None:
-            error = "the peer answered with something other than its state"
-        if join:
-            join.results[index] = error
-            self._join_next(join)
-            if len(join.results) == len(join.addresses):
-                results = tuple((address, join.results[at]) for at, address in enumerate(join.addresses))
-                self._state.delegate.on_event(now, JoinFinished(join.ticket, results))
-            return
-        if error is not None:
-            self._state.delegate.on_event(now, PushPullFailed(peer, error))
-        if ticket == self._extra_ticket:
-            live_count = self._state.members.live_count
-            lacked = isinstance(reply, PushPull) and live_count > sum(
-                m.status <= Status.SUSPECT for m in reply.members
-            )
-            self.extra.ended(now, lacked)
-
-    def _begin(self) -> Ticket | None:
-        """Start a push/pull with a random alive member. Returns None if there is none."""
+    def _begin(self, *, extra: bool = False) -> bool:
+        """Start a push/pull with a random alive member. Returns False if there is none."""
         state = self._state
-        me, is_valid = state.name, self._validation.is_valid
-        for peer in state.members.choose(
-            state.rng, 1, lambda member: member.status is Status.ALIVE and member.name != me and is_valid(member)
-        ):
-            state.counters.push_pulls += 1
-            ticket = state.open_stream(
-                peer.address, self._local_state(join=False), state.config.stream_timeout, self, peer.name
-            )
-            self._peers[ticket] = peer
-            return ticket
-        return None
 
-    def _begin_extra(self) -> bool:
-        self._extra_ticket = self._begin()
-        return self._extra_ticket is not None
+        def accept(member: Member) -> bool:
+            return member.status is Status.ALIVE and member.name != state.name and self._validation.is_valid(member)
+
+        peers = state.members.choose(state.rng, 1, accept)
+        for peer in peers:
+            state.counters.push_pulls += 1
+            request, on_end = self._local_state(join=False), partial(self._on_end, peer, extra)
+            state.open_stream(peer.address, request, state.config.stream_timeout, on_end, peer.name)
+        return bool(peers)
+
+    def _on_end(self, peer: Member, extra: bool, now: float, reply: StreamMessage | None, reason: str) -> None:
+        error = reason if reply is None else self._merge_reply(now, peer.address, reply)
+        if error is not None:
+            self._state.delegate.on_event(now, PushPullFailed(peer.address, error))
+        if extra:
+            self._extra.ended(now, reply)
+        if isinstance(reply, PushPull):
+            self._state.delegate.on_push_pull_reply(now, peer, reply)
 
     def _interval(self) -> float:
         return push_pull_scale(self._state.config.push_pull_interval, len(self._state.members))
 
     def _local_state(self, *, join: bool) -> PushPull:
-        return PushPull(join, self._state.members.snapshot(), self._state.delegate.local_state(join))
+        return PushPull(join, self._state.members.snapshot(), self._state.delegate.local_state())
 
     def _join_next(self, join: Join) -> None:
         index = join.next_index
         if index < len(join.addresses):
             join.next_index += 1
-            patience = max(self._state.config.stream_timeout, JOIN_PATIENCE)
-            ticket = self._state.open_stream(join.addresses[index], self._local_state(join=True), patience, self)
-            self._joins[ticket] = join, index
+            timeout = max(self._state.config.stream_timeout, JOIN_PATIENCE)
+            on_end = partial(self._on_join_end, join, index)
+            self._state.open_stream(join.addresses[index], self._local_state(join=True), timeout, on_end)
 
-    def _merge(self, now: float, peer: Address, remote: PushPull, join: bool) -> str | None:
+    def _on_join_end(self, join: Join, index: int, now: float, reply: StreamMessage | None, reason: str) -> None:
+        peer = join.addresses[index]
+        join.results[index] = reason if reply is None else self._merge_reply(now, peer, reply, join.ticket)
+        self._join_next(join)
+        if len(join.results) == len(join.addresses):
+            results = tuple((address, join.results[at]) for at, address in enumerate(join.addresses))
+            self._state.delegate.on_event(now, JoinFinished(join.ticket, results))
+
+    def _merge_reply(self, now: float, peer: Address, reply: StreamMessage, join: Ticket | None = None) -> str | None:
+        """Merge the reply to our push/pull. Returns the error, or None."""
+        if isinstance(reply, ErrorReply):
+            return f"remote error: {reply.text}"
+        if not isinstance(reply, PushPull):
+            return "the peer answered with something other than its state"
+        self._validation.answered(now, peer)
+        return self._merge(now, peer, reply, join is not None, join)
+
+    def _merge(self, now: float, peer: Address, remote: PushPull, is_join: bool, join: Ticket | None) -> str | None:
         """Merge a remote table (memberlist mergeRemoteState). Returns the reason if that is refused, else None."""
         state = self._state
         reason = versions_conflict(remote.members, state.members.snapshot())
-        if reason is None and join:
+        if reason is None and is_join:
             reason = state.delegate.guard_merge(remote.members)
             state.counters.guard_refusals += reason is not None
         if reason is not None:
             state.delegate.on_event(now, MergeRefused(peer, reason))
             return reason
         self._merge_members(now, self._differing(remote.members))
-        if remote.state is not None:
-            state.delegate.merge_state(now, remote.state, join, remote.members)
+        state.delegate.merge_remote_state(now, remote, join)
         return None
 
     def _differing(self, remote: Collection[Member]) -> Sequence[Member]:
@@ -255,12 +236,12 @@ class PushPullSync:
         if len(found) <= MERGE_MAX:
             return found
         known = [member for member in found if member.name in members]
-        return known + [m for m in found if m.status is Status.ALIVE and m.name not in members]
+        return known + [member for member in found if member.status is Status.ALIVE and member.name not in members]
 
     def _merge_members(self, now: float, members: Sequence[Member]) -> None:
         """Merge one batch now, and the rest after a break.
 
-        Only one push/pull can wait for that. Of others the rest is dropped, since the next push/pull brings it again.
+        Only one push/pull can wait for that. The rest of any other is dropped; the next push/pull brings it again.
         """
         for member in members[:MERGE_MAX]:
             if member.status is Status.ALIVE:
@@ -272,7 +253,7 @@ class PushPullSync:
                 self._member_states.apply_remote(now, Suspect(member.incarnation, member.name, self._state.name))
         if len(members) > MERGE_MAX and not self._unmerged:
             self._unmerged = members[MERGE_MAX:]
-            self._state.effects.set_timer(MERGE_PAUSE, Timer.MERGE, 0)
+            self._state.timers.set(MERGE_PAUSE, self.on_merge, Timer.MERGE)
 
 
 def _kinds(members: Collection[Member]) -> Collection[tuple[bytes, bool]]:
@@ -290,13 +271,13 @@ def versions_conflict(remote: Collection[Member], local: Collection[Member]) -> 
     """
     kinds = {*_kinds(remote), *_kinds(local)}
     alive = [versions for versions, is_alive in kinds if is_alive]
-    for what, low, high, current in (("protocol", 0, 1, 2), ("delegate protocol", 3, 4, 5)):
+    for layer, low, high, current in (("protocol", 0, 1, 2), ("delegate protocol", 3, 4, 5)):
         lowest = max((versions[low] for versions in alive), default=0)
         highest = min((versions[high] for versions in alive), default=255)
         if all(lowest <= versions[current] <= highest for versions, _ in kinds):
             continue
         for member in filter(is_versioned, (*remote, *local)):
-            speaks = member.versions[current]
-            if not lowest <= speaks <= highest:
-                return f"member '{member.name}' speaks {what} {speaks}, which is not within [{lowest}, {highest}]"
+            version = member.versions[current]
+            if not lowest <= version <= highest:
+                return f"member '{member.name}' speaks {layer} {version}, which is not within [{lowest}, {highest}]"
     return None

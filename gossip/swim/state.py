@@ -1,17 +1,18 @@
-"""SwimState: what the parts of one Swim share."""
+"""The state that the parts of one Swim share, and the latest contacts with each member."""
 
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from ipaddress import IPv6Address, ip_address, ip_network
 from random import Random
-from typing import Protocol
+from typing import TypeAlias
 
 from moot.gossip.config import SwimConfig
 from moot.gossip.counters import Counters
 from moot.gossip.record import Address, Ticket, Transport, frozen
 from moot.gossip.swim.delegate import Delegate
-from moot.gossip.swim.effects import Effects
+from moot.gossip.swim.effects import Effects, Scheduler
 from moot.gossip.swim.members import Member, MemberTable, NameIndex
-from moot.gossip.swim.messages import Ping, StreamMessage
+from moot.gossip.swim.messages import PacketMessage, Ping, StreamMessage
 
 UINT32_MAX = 0xFFFF_FFFF
 STREAM_PING_PROTOCOL_MIN = 3
@@ -38,18 +39,15 @@ class Contacts:
 
     def __init__(self) -> None:
         self._latest: dict[tuple[str, Transport], Contact] = {}
-        self.version = 0
-        """Increases with every attempt."""
 
     def get(self, name: str, transport: Transport) -> Contact | None:
         """The latest contact over UDP ("packet") or TCP ("stream"), or None."""
         return self._latest.get((name, transport))
 
-    def note(
+    def record(
         self, now: float, name: str, transport: Transport, answered: bool, rtt: float | None = None, reason: str = ""
     ) -> None:
         """Record an attempt."""
-        self.version += 1
         before = self._latest.get((name, transport))
         if answered:
             contact = Contact(now, True, now, rtt)
@@ -65,32 +63,30 @@ class Contacts:
         self._latest.pop((name, "stream"), None)
 
 
-class StreamOwner(Protocol):
-    """The part of Swim, or of the layer above, that opened a stream."""
-
-    def on_stream_end(self, now: float, ticket: Ticket, reply: StreamMessage | None, reason: str, /) -> None:
-        """Handle the end of the stream: the peer's reply, or None and the reason for the failure."""
-        ...
+OnStreamEnd: TypeAlias = Callable[[float, StreamMessage | None, str], None]
+"""Called with `(now, reply, reason)`: the peer's reply, or None and the reason for the failure."""
 
 
 @dataclass(kw_only=True, eq=False)
 class SwimState:
-    """What the parts of one Swim share: identity, member table, counters and effects. Contains no protocol logic."""
+    """The shared state of one Swim: identity, member table, counters and effects. Contains no protocol logic."""
 
     member: Member
-    """Our own record at the start. `me` is the present one."""
+    """Our own record at the start. `me` is the current one."""
     config: SwimConfig
     effects: Effects
     delegate: Delegate
     rng: Random
-    name_index: NameIndex = field(default_factory=NameIndex)
+    name_index: NameIndex | None = None
+    """An index that simulated members share."""
     counters: Counters = field(default_factory=Counters)
     contacts: Contacts | None = None
     """Records which members answer; None to disable."""
 
     def __post_init__(self) -> None:
         self.name = self.member.name
-        self.members = MemberTable(self.name_index)
+        self.members = MemberTable(self.name_index or NameIndex())
+        self.timers = Scheduler(self.effects)
         self.health_score = 0
         """0 is healthy. Probes take `health_score + 1` times as long; nothing else depends on it."""
         self.leaving = False
@@ -100,15 +96,13 @@ class SwimState:
         self._networks = [ip_network(text) for text in self.config.networks_allowed]
         self._seq = 0
         self._ticket = 0
-        self._streams: dict[Ticket, tuple[StreamOwner, str]] = {}
-        """The owner of each stream that we opened, and the name of the peer if it is known."""
+        self._streams: dict[Ticket, tuple[OnStreamEnd, str]] = {}
+        """The callback of each stream that we opened, and the name of the peer if it is known."""
 
     @property
     def me(self) -> Member:
         """Our own record."""
-        member = self.members.get(self.name)
-        assert member is not None, "not started"
-        return member
+        return self.members[self.name]
 
     def change_health(self, by: int) -> None:
         """Add `by` to the health score, within its bounds (memberlist awareness.go).
@@ -132,8 +126,7 @@ class SwimState:
 
     def has_live_peers(self) -> bool:
         """Whether any other member is alive or suspect."""
-        me = self.members.get(self.name)
-        return self.members.live_count > (me is not None and me.status <= 1)
+        return self.members.live_count > self.me.is_live
 
     def admits(self, address: Address) -> bool:
         """Whether a member may have this address (memberlist's CIDRsAllowed; an empty list allows all)."""
@@ -146,25 +139,27 @@ class SwimState:
             ip = ip.ipv4_mapped
         return any(ip in network for network in self._networks)
 
-    def open_stream(
-        self, to: Address, first: StreamMessage, timeout: float, owner: StreamOwner, name: str = ""
-    ) -> Ticket:
-        """Open a stream to a member, whose `name` may be unknown. `owner` is called when it ends."""
-        ticket = self.new_ticket()
-        self._streams[ticket] = owner, name
-        self.effects.open_stream(to, first, ticket, timeout)
-        return ticket
+    def send(self, to: Address, *messages: PacketMessage, crc: bool = False) -> None:
+        """Send these messages in one packet, with a checksum if `crc` is set."""
+        self.effects.send_packet(to, messages, crc)
 
-    def ping_by_stream(self, member: Member, seq: int, timeout: float, owner: StreamOwner) -> Ticket | None:
-        """Ping a member over TCP, if that is enabled and the member supports it. `owner` receives the Ack."""
-        if not self.config.stream_pings or member.protocol_max < STREAM_PING_PROTOCOL_MIN:
-            return None
-        ping = Ping(seq, member.name, self.me.address, self.name)
-        return self.open_stream(member.address, ping, timeout, owner, member.name)
+    def open_stream(
+        self, to: Address, first: StreamMessage, timeout: float, on_end: OnStreamEnd, name: str = ""
+    ) -> None:
+        """Open a stream to a member, whose `name` may be unknown."""
+        ticket = self.new_ticket()
+        self._streams[ticket] = on_end, name
+        self.effects.open_stream(to, first, ticket, timeout)
+
+    def ping_by_stream(self, member: Member, seq: int, timeout: float, on_end: OnStreamEnd) -> None:
+        """Ping a member over TCP, if that is enabled and the member supports it."""
+        if self.config.stream_pings and member.protocol_max >= STREAM_PING_PROTOCOL_MIN:
+            ping = Ping(seq, member.name, self.me.address, self.name)
+            self.open_stream(member.address, ping, timeout, on_end, member.name)
 
     def end_stream(self, now: float, ticket: Ticket, reply: StreamMessage | None, reason: str) -> None:
-        """Pass the end of a stream that we opened to its owner."""
-        owner, name = self._streams.pop(ticket)
+        """Pass the end of a stream that we opened to its callback."""
+        on_end, name = self._streams.pop(ticket)
         if name and self.contacts is not None:
-            self.contacts.note(now, name, "stream", reply is not None, reason=reason)
-        owner.on_stream_end(now, ticket, reply, reason)
+            self.contacts.record(now, name, "stream", reply is not None, reason=reason)
+        on_end(now, reply, reason)

@@ -1,6 +1,6 @@
 """Address validation: a new host receives only pings until one of its members has answered.
 
-Without encryption, strangers can announce members at any address. Deviation: the reference immediately sends gossip
+Without encryption, strangers can announce members at any address. Deviation: memberlist immediately sends gossip
 and responses to such an address, up to a hundred times the bytes that the stranger sent.
 """
 
@@ -13,11 +13,11 @@ from moot.gossip.swim.members import Member
 from moot.gossip.swim.messages import Ack, User, short_ping
 from moot.gossip.swim.state import SwimState
 
-PAUSE = 5.0
+RETRY_INTERVAL = 5.0
 """Seconds until a silent host is pinged again for validation."""
 HOSTS_MAX = 65_536
 """Maximum number of hosts to remember. A forgotten host is pinged again."""
-HELD_MAX = 256
+WAITING_MAX = 256
 """Maximum number of user messages that wait for their hosts to answer."""
 
 
@@ -30,7 +30,7 @@ class Validation:
         self._hosts: dict[bytes, tuple[int, float]] = {}
         """By IP address: the sequence number of the last ping, and when the next may be sent; infinity if the host
         has answered."""
-        self._held: deque[tuple[Member, User]] = deque(maxlen=HELD_MAX)
+        self._waiting: deque[tuple[Member, User]] = deque(maxlen=WAITING_MAX)
 
     def is_valid(self, member: Member) -> bool:
         """Whether the member's host has answered, or is our own."""
@@ -49,16 +49,16 @@ class Validation:
         ip = member.address.plain.ip
         if self._hosts.get(ip, (0, 0.0))[1] <= now:
             seq = self._state.next_seq()
-            self._note(ip, seq, now + PAUSE)
-            self._state.effects.send_packet(member.address, (short_ping(seq, member.name),), False)
+            self._remember(ip, seq, now + RETRY_INTERVAL)
+            self._state.send(member.address, short_ping(seq, member.name))
         return False
 
     def send(self, now: float, to: Member, user: User) -> None:
         """Send a message of the layer above, now or when the member's host has answered."""
         if self.check(now, to):
-            self._state.effects.send_packet(to.address, (user,), False)
+            self._state.send(to.address, user)
         else:
-            self._held.append((to, user))
+            self._waiting.append((to, user))
 
     def on_ack(self, now: float, source: Address, ack: Ack) -> None:
         """Handle an ack that belongs to no probe."""
@@ -70,13 +70,13 @@ class Validation:
         ip = address.plain.ip
         if not self._state.config.validate_addresses or self._hosts.get(ip, (0, 0.0))[1] == inf:
             return
-        self._note(ip, 0, inf)
-        waiting, self._held = self._held, deque(maxlen=HELD_MAX)
+        self._remember(ip, 0, inf)
+        waiting, self._waiting = self._waiting, deque(maxlen=WAITING_MAX)
         for to, user in waiting:
             self.send(now, to, user)
         self._on_valid(now, address)
 
-    def _note(self, ip: bytes, seq: int, until: float) -> None:
+    def _remember(self, ip: bytes, seq: int, until: float) -> None:
         self._hosts.pop(ip, None)
         self._hosts[ip] = seq, until
         if len(self._hosts) > HOSTS_MAX:

@@ -32,7 +32,7 @@ def test_forty_updates_give_the_coordinates_of_the_real_client_bit_for_bit() -> 
                 assert vivaldi.update(step["node"], other, step["rtt_ns"] / NANO)
                 assert vivaldi.coordinate == coordinate_of(step["result"]), len(done)
                 assert vivaldi.resets == step["resets"]
-                assert vivaldi.of(step["node"]) is other
+                assert vivaldi.coordinate_of(step["node"]) is other
             case "update_rejected":
                 assert not vivaldi.update("n1", before, step["rtt_ns"] / NANO)
                 assert vivaldi.coordinate == before

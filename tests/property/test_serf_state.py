@@ -34,7 +34,7 @@ def test_the_event_buffer_is_read_back_as_it_was_sent(received: list[tuple[int, 
     for ltime, count, name, size in received:
         for number in range(count):
             node.event(ltime, f"{name}{number}", bytes(size))
-    state = node.serf.local_state(False)
+    state = node.serf.local_state()
     slots = [(slot.ltime, list(slot.events)) for slot in state.events if slot]
     message = PushPull(False, [], state)
     reader = StreamReader(WIRE, None, expect_label=True)

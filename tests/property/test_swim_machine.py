@@ -9,7 +9,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 
 from moot.gossip.errors import CommandError
 from moot.gossip.record import Address, Ticket
-from moot.gossip.swim.events import BroadcastFinished, JoinFinished, MemberGone, MemberJoined
+from moot.gossip.swim.events import JoinFinished, MemberGone, MemberJoined
 from moot.gossip.swim.members import VERSIONS, Member, Status
 from moot.gossip.swim.messages import (
     Ack,
@@ -24,7 +24,7 @@ from moot.gossip.swim.messages import (
     StreamMessage,
     Suspect,
 )
-from tests.support.swim import SwimDriver
+from tests.support.swim import BroadcastFinished, SwimDriver
 
 NAMES = ("me", "b", "c", "d", "")
 names = st.sampled_from(NAMES)

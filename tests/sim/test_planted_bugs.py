@@ -14,9 +14,8 @@ from moot.agent.lab.verdicts import Outcome
 from moot.gossip.serf.events import UserEventReceived
 from moot.gossip.serf.lamport import RecentMessages
 from moot.gossip.serf.members import MemberStatus
-from moot.gossip.serf.membership import Membership
+from moot.gossip.serf.membership import Membership, PrunedMembers
 from moot.gossip.serf.messages import JoinIntent, LeaveIntent, UserEvent
-from moot.gossip.serf.prune import PrunedMembers
 from moot.gossip.serf.user_events import UserEvents
 from moot.gossip.swim import member_state
 from moot.gossip.swim.member_state import Decision, MemberStates, Suspicion
@@ -42,18 +41,7 @@ def no_probes(patch: pytest.MonkeyPatch) -> None:
 
 
 def failed_probes_ignored(patch: pytest.MonkeyPatch) -> None:
-    def on_deadline(self: Prober, now: float, seq: int) -> None:
-        if self._probe is not None and self._probe.seq == seq:
-            self._probe = None
-
-    patch.setattr(Prober, "on_deadline", on_deadline)
-
-
-def suspicion_never_ends(patch: pytest.MonkeyPatch) -> None:
-    def on_suspicion_timer(self: MemberStates, now: float, token: int) -> None:
-        self._timers.pop(token)
-
-    patch.setattr(MemberStates, "on_suspicion_timer", on_suspicion_timer)
+    patch.setattr(Prober, "on_deadline", lambda self, now: self._end())
 
 
 def any_alive_claim_accepted(patch: pytest.MonkeyPatch) -> None:
@@ -133,7 +121,7 @@ def event_lost(patch: pytest.MonkeyPatch) -> None:
 BUGS: dict[str, tuple[Plant, str, Sequence[str]]] = {
     "no probes": (no_probes, "dark-host", ("completeness", "detection")),
     "failed probes ignored": (failed_probes_ignored, "dark-host", ("completeness", "detection")),
-    "suspicion never ends": (suspicion_never_ends, "dark-host", ("completeness", "detection")),
+    "suspicion never ends": (skip(MemberStates, "on_suspicion_timer"), "dark-host", ("completeness", "detection")),
     "suspicion never confirmed": (skip(Suspicion, "confirm"), "dark-host", ("detection",)),
     "no indirect pings": (skip(Prober, "send_indirect_pings", 0), "broken-link", ("accuracy",)),
     "no refutation": (skip(MemberStates, "refute"), "half-deaf", ("accuracy",)),

@@ -12,7 +12,6 @@ from collections.abc import Iterator
 
 from moot.gossip.record import Address
 from moot.gossip.swim.events import (
-    BroadcastFinished,
     MemberForgotten,
     MemberGone,
     MemberJoined,
@@ -24,7 +23,7 @@ from moot.gossip.swim.events import (
 )
 from moot.gossip.swim.members import Member, Status
 from moot.gossip.swim.messages import Alive, Dead, IndirectPing, PacketMessage, Ping, PushPull, Suspect
-from tests.support.swim import Opened, Sent, SwimDriver, address
+from tests.support.swim import BroadcastFinished, Opened, Sent, SwimDriver, address
 
 
 class SwimScript:

@@ -78,6 +78,14 @@ class Armed:
     token: int
 
 
+@dataclass
+class BroadcastFinished:
+    """The end of `SwimDriver.leave` or `set_meta`."""
+
+    ticket: Ticket
+    timed_out: bool
+
+
 class Driver:
     """Feeds inputs to a core and records its effects. Time passes only in `run`."""
 
@@ -200,7 +208,13 @@ class SwimDriver(Driver):
         return self.sent(Ping)[-1][1]
 
     def leave(self, timeout: float = 5.0) -> Ticket:
-        return self.swim.leave(self.now, timeout)
+        ticket = self.swim.new_ticket()
+        self.swim.leave(self.now, timeout, lambda _, timed_out: self.notify(BroadcastFinished(ticket, timed_out)))
+        return ticket
 
     def set_meta(self, meta: bytes) -> Ticket:
-        return self.swim.set_meta(self.now, meta, 5.0)
+        ticket = self.swim.new_ticket()
+        self.swim.set_meta(
+            self.now, meta, 5.0, lambda _, timed_out: self.notify(BroadcastFinished(ticket, timed_out))
+        )
+        return ticket

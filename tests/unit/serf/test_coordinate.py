@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from moot.gossip.config import SerfConfig
-from moot.gossip.serf.coordinate import DURATION_MAX, HEIGHT_MIN, ORIGIN, SOUND_MAX, CoordinateClient, distance
+from moot.gossip.serf.coordinate import DURATION_MAX, HEIGHT_MIN, ORIGIN, PART_MAX, CoordinateClient, distance
 from moot.gossip.serf.messages import Coordinate
 from moot.gossip.wire.serf_codec import decode_coordinate, encode_coordinate
 from tests.support.serf import SerfDriver
@@ -79,14 +79,14 @@ def test_an_invalid_coordinate_is_rejected(coordinate: Coordinate) -> None:
     node.update("b", at(0.02), 0.01)
     before = node.coordinate
     assert not node.update("b", coordinate, 0.01)
-    assert (node.coordinate, node.of("b"), node.resets) == (before, at(0.02), 0)
+    assert (node.coordinate, node.coordinate_of("b"), node.resets) == (before, at(0.02), 0)
 
 
 @pytest.mark.parametrize("rtt", [-1e-9, 10.000000001, NAN, INF, -INF, 1e308])
 def test_an_invalid_round_trip_time_is_rejected(rtt: float) -> None:
     node = client()
     assert not node.update("b", at(0.02), rtt)
-    assert (node.coordinate, node.of("b")) == (ORIGIN, None)
+    assert (node.coordinate, node.coordinate_of("b")) == (ORIGIN, None)
 
 
 def test_the_times_of_a_member_are_forgotten_with_it() -> None:
@@ -95,7 +95,7 @@ def test_the_times_of_a_member_are_forgotten_with_it() -> None:
         node.update("b", at(0.02), 9.0)
     node.forget("b")
     node.forget("unknown")
-    assert node.of("b") is None
+    assert node.coordinate_of("b") is None
     other.coordinate = node.coordinate
     for vivaldi in (node, other):
         vivaldi.update("b", at(0.02), 0.01)
@@ -105,7 +105,7 @@ def test_the_times_of_a_member_are_forgotten_with_it() -> None:
 def test_an_extreme_coordinate_is_reset_together_with_the_adjustment() -> None:
     node, other = client(), client()
     # so close and so high that the push becomes a leap
-    assert node.update("liar", at(2e-6, height=SOUND_MAX, adjustment=-SOUND_MAX), 10.0)
+    assert node.update("liar", at(2e-6, height=PART_MAX, adjustment=-PART_MAX), 10.0)
     assert (node.resets, node.coordinate) == (1, ORIGIN)
     other._index = 1
     for _ in range(40):

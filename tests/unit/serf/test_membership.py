@@ -326,7 +326,7 @@ def test_push_pulls_stay_acceptable_when_members_with_long_names_fail(node: Serf
         node.serf.membership.on_gone(0.0, member(name), "")
         if number % 2:
             node.leave_intent(name, 1)
-    assert len(encode_serf(node.serf.local_state(False))) <= membership.TABLE_BYTES_MAX
+    assert len(encode_serf(node.serf.local_state())) <= membership.TABLE_BYTES_MAX
     assert len(node.serf.members()) > 1500
 
 

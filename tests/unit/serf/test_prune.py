@@ -8,8 +8,8 @@ from moot.gossip.config import SerfConfig
 from moot.gossip.record import Address
 from moot.gossip.serf import membership
 from moot.gossip.serf.members import MemberStatus
+from moot.gossip.serf.membership import PRUNED_MAX, Pruned
 from moot.gossip.serf.messages import JoinIntent, LeaveIntent
-from moot.gossip.serf.prune import PRUNED_MAX, Pruned
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.members import Status
 from moot.gossip.swim.messages import Ack, Ping

@@ -3,7 +3,6 @@
 import pytest
 
 from moot.gossip.errors import CommandError
-from moot.gossip.serf.context import STEP
 from moot.gossip.serf.events import KeyReport, KeysDone, QueryAcked, QueryAnswered, QueryDone, QueryReceived
 from moot.gossip.serf.members import MemberStatus, encode_tags
 from moot.gossip.serf.messages import (
@@ -17,7 +16,7 @@ from moot.gossip.serf.messages import (
     TagFilter,
 )
 from moot.gossip.serf.sent_queries import OPEN_MAX, PROGRAM_MAX, STRANGERS_MAX
-from moot.gossip.swim.effects import Timer
+from moot.gossip.swim.effects import STEP, Timer
 from moot.gossip.swim.messages import Suspect
 from moot.gossip.wire.serf_codec import decode_filter, encode_serf
 from tests.support.serf import SERF_TIMERS, SerfDriver

@@ -97,8 +97,8 @@ def test_a_leave_removes_all_members_unless_the_agent_rejoins() -> None:
             )
         ),
         ("# moot failed: a", "no address"),
-        *((f"clock: {number}", "no number") for number in ("", "-1", "+1", "1_0", "\u0661", "1 ", str(2**64))),
-        ("event-clock: " + "9" * 5000, "no number"),
+        *((f"clock: {number}", "not a 64-bit") for number in ("", "-1", "+1", "1_0", "\u0661", "1 ", str(2**64))),
+        ("event-clock: " + "9" * 5000, "not a 64-bit"),
         *((line, "not a line") for line in ("", "leave ", "alive:", " alive: a 127.0.0.1:7946")),
     ],
 )

@@ -44,7 +44,7 @@ def test_a_clock_witnesses_newer_times_that_a_regular_pool_can_have_reached() ->
     other = LamportClock()
     other.witness(2**63 + LEAP)
     clock.increment()
-    assert other.believes(clock.time)
+    assert other.is_plausible(clock.time)
 
 
 def test_a_clock_catches_up_with_any_time_and_stops_at_the_end() -> None:

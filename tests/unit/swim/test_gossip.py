@@ -15,12 +15,12 @@ from hypothesis import strategies as st
 from moot.gossip.config import LAN
 from moot.gossip.errors import ConfigError
 from moot.gossip.swim.effects import Timer
-from moot.gossip.swim.events import BroadcastFinished, MemberUpdated
+from moot.gossip.swim.events import MemberUpdated
 from moot.gossip.swim.gossip import BroadcastQueue
 from moot.gossip.swim.members import Status
 from moot.gossip.swim.messages import Alive, Dead, Ping, Suspect
 from moot.gossip.wire.codec import size_of
-from tests.support.swim import SwimDriver, alive, member
+from tests.support.swim import BroadcastFinished, SwimDriver, alive, member
 
 T = TypeVar("T")
 TRACE = Path(__file__).parents[2] / "vectors" / "broadcast_queue.json"

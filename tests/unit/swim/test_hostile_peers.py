@@ -71,7 +71,7 @@ def test_a_flood_of_names_leaves_no_rows_behind() -> None:
     node.receive(*(alive(name) for name in names), alive("b"))
     node.receive(*(Dead(1, name, "x") for name in names))
     node.run(LAN.gossip_to_the_dead_time + 5)
-    assert node.swim.members.row_count < 100
+    assert node.swim.members.rows.length < 100
     assert node.member("b") == member("b", 1, Status.SUSPECT)
 
 

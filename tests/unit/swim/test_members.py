@@ -51,17 +51,6 @@ def test_copies_of_pages_are_independent_and_report_their_differences(
     assert list(first.differing(second)) == differing
 
 
-@given(st.lists(st.integers(), max_size=3 * PAGE))
-def test_filled_pages_can_grow(items: list[int]) -> None:
-    pages: Pages[int] = Pages()
-    pages.put(4 * PAGE, 1)
-    pages.fill(items)
-    assert list(pages) == items
-    assert pages.length == len(items)
-    pages.put(len(items), 7)
-    assert list(pages) == [*items, 7]
-
-
 def test_a_copied_table_is_independent_and_rows_are_reused_when_no_table_needs_them() -> None:
     index = NameIndex(shared=True)
     copy, original = table_of("b", index=index), table_of(*"abc", index=index)

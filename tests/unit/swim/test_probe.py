@@ -130,7 +130,7 @@ def test_a_tcp_ack_with_the_right_sequence_number_keeps_a_member_alive(offset: i
 
 def test_failed_contacts_keep_the_last_success_until_the_member_is_forgotten() -> None:
     node = SwimDriver("b")
-    node.contacts.note(-5.0, "b", "packet", True, 0.02)
+    node.contacts.record(-5.0, "b", "packet", True, 0.02)
     node.next_probe()
     node.run(1.0)
     node.fail(*node.streams)  # after the end of the probe
