@@ -1,4 +1,4 @@
-"""How much work something is, told without a clock: a busy machine changes nothing about it."""
+"""Measures work without a clock, so that the load of the machine does not matter."""
 
 import sys
 from collections.abc import Callable
@@ -20,16 +20,3 @@ def calls_in(work: Callable[[], object]) -> int:
     finally:
         sys.setprofile(former)
     return count
-
-
-class CountedText(str):
-    """A text that knows how often it was turned into small letters, which takes long if it is long."""
-
-    __slots__ = ("lowered",)
-
-    def __init__(self, text: str) -> None:
-        self.lowered = 0
-
-    def lower(self) -> str:
-        self.lowered += 1
-        return super().lower()

@@ -69,7 +69,7 @@ def test_all_profiles_enable_lifeguard() -> None:
     [
         *((name, 2, "true or false, got 2") for name in ("lha_probe", "lha_suspicion", "buddy", "stream_pings")),
         ("crash_evidence", "no", "one of off, suspect, fail"),
-        ("gossip_burst", 0, "at least 1"),
+        ("gossip_burst", 0, "above zero"),
     ],
 )
 def test_invalid_settings_are_refused(name: str, value: object, error: str) -> None:

@@ -65,6 +65,7 @@ def test_a_copied_table_is_independent_and_rows_are_reused_when_no_table_needs_t
     original.drop("c")
     copy.put(0.0, member("d"))
     assert (index.rows, original.get("d")) == ({"b": 0, "a": 1, "d": 2}, None)
+    assert table_of(index=index).get("b") is None
 
 
 def test_a_snapshot_keeps_the_members_that_have_versions() -> None:

@@ -92,6 +92,13 @@ def test_a_packet_from_the_member_ends_the_check(node: Pool, after: float) -> No
     assert node.status("b") is Status.ALIVE
 
 
+def test_a_pause_of_the_process_ends_the_check(node: Pool) -> None:
+    node.refuse("packet", "stream")
+    node.swim.on_slept(node.now, 8.0)
+    node.run(PAUSE)
+    assert node.dials() == 1
+
+
 def test_a_tcp_ack_ends_the_check(node: Pool) -> None:
     node.refuse("packet")
     (stream,) = [stream for stream in node.streams if stream.to == B]

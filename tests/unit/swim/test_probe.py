@@ -7,6 +7,7 @@ import pytest
 from moot.gossip.config import LAN
 from moot.gossip.record import Address
 from moot.gossip.swim.delegate import Delegate
+from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import MemberForgotten, ProbeFailed, StreamPingOnly
 from moot.gossip.swim.members import Member, Status
 from moot.gossip.swim.messages import Ack, Alive, Dead, IndirectPing, Nack, Ping, Suspect, short_ping
@@ -34,6 +35,8 @@ def test_a_direct_ack_improves_health_and_yields_a_round_trip_time() -> None:
     ((rtt, payload),) = node.take(tuple)
     assert (rtt, payload, node.swim.health_score) == (pytest.approx(0.1), b"remote", 0)
     assert node.contacts.get("b", "packet") == Contact(node.now, True, node.now, rtt)
+    cancelled = [timer.kind for timer in node.timers if not node.swim.awaits(timer.kind, timer.token)]
+    assert cancelled == [Timer.PROBE_TIMEOUT, Timer.PROBE_DEADLINE]
     node.run(0.8)
     assert node.streams == []
 
@@ -144,8 +147,9 @@ def test_failed_contacts_keep_the_last_success_until_the_member_is_forgotten() -
 def test_recording_contacts_does_not_change_behaviour() -> None:
     recording, plain = SwimDriver(*"bcd"), SwimDriver(*"bcd")
     plain.swim.contacts = None
-    recording.run(10.0)
-    plain.run(10.0)
+    for node in (recording, plain):
+        node.run(10.0)
+        node.fail(*node.streams)
     assert recording.log == plain.log
 
 

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from moot.gossip.config import LAN
 from moot.gossip.errors import CommandError
 from moot.gossip.swim.delegate import Delegate
 from moot.gossip.swim.events import JoinFinished, MergeRefused, PushPullFailed
@@ -120,7 +121,9 @@ def test_a_periodic_push_pull_goes_to_an_alive_member_and_its_result_is_recorded
 def after_joins(*peers: str, catch_ups_max: int = 6) -> SwimDriver:
     """A member without probes and periodic push/pulls, one second after these peers have joined."""
     node = SwimDriver(*peers, catch_ups_max=catch_ups_max, probe_interval=1e6, push_pull_interval=1e6)
-    node.run(1.0)
+    node.run(LAN.gossip_interval)
+    assert node.streams == []  # gossip comes first
+    node.run(1.0 - node.now)
     return node
 
 
