@@ -243,13 +243,15 @@ class Supervisor:
 
     async def _start_serf(self, agent: ClusterAgent, join: Sequence[str]) -> None:
         command = launch.serf_command(self.directory, agent, self.config, join)
-        injector = self._proxies[agent.name] = FaultInjector(agent.name, relays=True)
+        await self.processes.until(lambda: agent.name not in self._proxies)  # an earlier proxy still has the port
+        injector = FaultInjector(agent.name, relays=True)
         transport = FaultyTransport.bind(agent.host, agent.gossip_port, Counters(), injector)
+        self._proxies[agent.name] = injector
         self._record_start(agent)
         await self.processes.start(ForkRequest(name=agent.name, log=str(self.log_of(agent)), command=command))
         await self.processes.until(lambda: agent.state != "new")
-        await self._distribute_faults()  # the others must know its process, to apply the faults of its connections
         self._nursery.start_soon(self._run_proxy, agent, transport)
+        await self._distribute_faults()  # the others must know its process, to apply the faults of its connections
 
         def report(record: Record) -> None:
             trio.from_thread.run_sync(self.records.add_observed, record)
@@ -272,6 +274,8 @@ class Supervisor:
                 nursery.start_soon(SerfProxy(transport, own).run)
                 await self.processes.until(lambda: agent.state == "ended")
                 nursery.cancel_scope.cancel()
+        del self._proxies[agent.name]
+        self.processes.notify()
 
     # reports of agents, and their faults
 

@@ -78,8 +78,9 @@ def judge(scenario: Scenario, history: History) -> tuple[tuple[Expect, Verdict],
     """Run the scenario's checkers, and `reached` if it waited for a goal or its members never agreed."""
     timeline = Timeline(history)
     expects = [expect for expect in scenario.expects if expect.on in ("", history.source)]
-    waits = any(isinstance(step, Wait) for step in scenario.steps)
-    failed = any(not waited.reached for waited in history.of(Waited))
+    recorded = history.of(Waited)  # none in the history of a cluster that was operated by hand
+    waits = bool(recorded) and any(isinstance(step, Wait) for step in scenario.steps)
+    failed = any(not waited.reached for waited in recorded)
     if (waits or failed) and all(expect.check != "reached" for expect in expects):
         expects.append(Expect(check="reached", bounds={}))
     return tuple((expect, _check(timeline, expect)) for expect in expects)
