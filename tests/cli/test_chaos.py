@@ -121,4 +121,6 @@ def test_operations_by_hand_are_saved_as_scenario_and_history(mixed: Cluster, tm
         assert moot("cluster", "save", str(file)).returncode == 0
     assert "event deploy v8 by 2" in scenario.read_text()
     assert moot("lab", "check", str(scenario)).returncode == 0
-    assert "convergence" in moot("lab", "judge", str(history), "--scenario", str(scenario)).stdout
+    verdicts = moot("lab", "judge", str(history), "--scenario", str(scenario)).stdout
+    assert "convergence:" in verdicts
+    assert "reached:" not in verdicts

@@ -281,6 +281,14 @@ def test_no_process_and_no_port_remains_after_kill_9(victim: str, serf_binary: s
 
 
 @pytest.mark.live
+def test_a_real_serf_agent_restarts_at_the_same_address(serf_binary: str) -> None:
+    with Cluster.start(ClusterConfig(size=2, serf=2, pool="serf")) as cluster:
+        cluster.start_agents()
+        cluster.do("restart 2")
+        assert cluster.wait("agreed", PATIENCE) is not None
+
+
+@pytest.mark.live
 def test_a_signal_during_the_start_is_the_exit_code() -> None:
     with subprocess.Popen([*MOOT, "cluster", "up", "far.toml"], stderr=subprocess.PIPE, text=True) as up:
         until(lambda: len(running_clusters()) == 1, "a supervisor")
