@@ -1,20 +1,21 @@
-# make demo   make the environment, then run a real pool and watch a member fail and leave
-# make explore  make the environment, then look for violations for half an hour: EXPLORE_SEEDS, EXPLORE_EXAMPLES
-# make lab    make the environment, then run all scenarios on real agents; LAB_ARGS adds to `moot lab run`
-# make lab-quick  the same in their quick form, each scenario with two seeds
-# make bench  make the environment, then measure agents beside serf and write docs/benchmarks.md: BENCH_ARGS
-# make test   make the environment, then run the whole suite
+# Each of these targets creates the virtual environment first.
+#   make demo       run a real pool and watch a member fail and leave
+#   make test       run the whole test suite (PYTEST_ARGS)
+#   make lab        run all scenarios on real agents (LAB_ARGS)
+#   make lab-quick  run their quick versions, with two seeds each
+#   make explore    search for violations for half an hour (EXPLORE_SEEDS, EXPLORE_EXAMPLES)
+#   make bench      compare moot with serf and write docs/benchmarks.md (BENCH_ARGS)
 PYTHON ?= python3
 VENV   ?= .venv
 BIN    := $(VENV)/bin
-# the suite's live tests wait far more than they compute, so more workers than cores pay
+# live tests mostly wait, so use more workers than cores
 TEST_JOBS ?= 6
 EXPLORE_SEEDS ?= 450
 EXPLORE_EXAMPLES ?= 10000
 
 .PHONY: demo test lab lab-quick bench explore lint env lock clean docs
 
-# the stamp is written last: an install that did not end is made anew, from nothing
+# the stamp is written last, so that an interrupted install restarts from scratch
 env: $(VENV)/.stamp
 $(VENV)/.stamp: pyproject.toml requirements.lock
 	@version=$$($(PYTHON) -c 'import sys; print("%d.%d" % sys.version_info[:2])'); case "$$version" in \
@@ -28,7 +29,7 @@ $(VENV)/.stamp: pyproject.toml requirements.lock
 	@rm -f $@
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check -r requirements.lock
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps -e .
-	@# where Python is told to keep no bytecode, every agent would compile what it loads
+	@# with PYTHONDONTWRITEBYTECODE set, every agent would otherwise compile its imports
 	@$(BIN)/python -m compileall -q agent gossip http src
 	@touch $@
 
@@ -37,22 +38,22 @@ demo: env
 	@echo "Now break a pool yourself, in the browser: $(BIN)/moot cluster up 5 --open"
 
 test: env
-	@# to read the tests costs more than most of them, and every worker does it: one before them writes down what it read
+	@# collect once to cache the bytecode, which every worker would otherwise compile
 	@PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest --collect-only -qq $(PYTEST_ARGS) >/dev/null || true
 	$(BIN)/python -m pytest -n $(TEST_JOBS) --dist loadfile --no-loadscope-reorder $(PYTEST_ARGS)
 
 lab: env
 	$(BIN)/moot lab run --all $(LAB_ARGS)
 
-# what each scenario expects stands in its file; any other verdict, or none, ends it with an error
+# fails unless every scenario gets the verdicts that its file expects
 lab-quick: env
 	$(BIN)/moot lab run --all --quick --repeat 2 $(LAB_ARGS)
 
-# about 40 minutes on two cores of its own; BENCH_ARGS=--quick takes 5
+# about 40 minutes on two idle cores; BENCH_ARGS=--quick takes 5
 bench: env
 	$(BIN)/python -m bench --write $(BENCH_ARGS)
 
-# as much as a night has time for: every scenario under many seeds, and hypothesis with what nobody thought of
+# for nightly runs: every scenario with many seeds, then a long hypothesis search
 explore: env
 	@status=0; \
 	$(BIN)/moot lab explore --all --seeds $(EXPLORE_SEEDS) --keep-going --out explored || status=1; \
@@ -65,7 +66,7 @@ lint: env
 	$(BIN)/mypy
 	$(BIN)/mypy tests bench
 
-# renew the tables of keys and metrics, and the output of simulated runs, in docs/
+# regenerate the tables of keys and metrics, and the output of simulated runs, in docs/
 docs: env
 	$(BIN)/python -m pytest -q tests/test_docs.py tests/unit/test_deploy.py tests/cli/test_swim_page.py -k "is_made or simulated" --rewrite
 

@@ -8,7 +8,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} does not answer"
-          description: The agent is gone, its HTTP API is not reachable from here, or prometheus_metrics is not set.
+          description: The agent is down, Prometheus cannot reach its HTTP API, or prometheus_metrics is not set.
 
       - alert: MootMemberFailed
         expr: max by (job) (moot_members{status="failed"}) > 0
@@ -17,22 +17,22 @@ groups:
         annotations:
           summary: "{{ $value }} members have failed"
           description: >-
-            `moot members` says who. Start them again, or have them forgotten with `moot force-leave NAME`.
+            `moot members` lists them. Restart them, or mark them as left with `moot force-leave NAME`.
 
       - alert: MootViewsDiffer
         expr: max by (job) (moot_members{status="alive"}) - min by (job) (moot_members{status="alive"}) > 0
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: The agents do not agree on who is alive; {{ $value }} members make the difference
-          description: A partition, or an agent that never joined. Compare `moot members` of both sides.
+          summary: The agents' counts of live members differ by {{ $value }}
+          description: The pool is partitioned, or an agent never joined. Compare `moot members` on both sides.
 
       - alert: MootMembersFlap
         expr: sum by (job, instance) (increase(moot_member_flaps_total[15m])) > 3
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} saw members come and go {{ $value | humanize }} times in 15 minutes"
-          description: "`moot view` counts the flaps of each member. Their machine is overloaded, or the link to it loses packets."
+          summary: "{{ $labels.instance }} saw members flap {{ $value | humanize }} times in 15 minutes"
+          description: "`moot view` counts the flaps of each member. Look for an overloaded host or a lossy link."
 
       - alert: MootProbesUnanswered
         expr: >-
@@ -42,37 +42,37 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} gets no answer to {{ $value | humanizePercentage }} of its probes"
-          description: If the others are well, this agent's own link is not.
+          description: If the other agents are healthy, check this agent's network link.
 
       - alert: MootUnhealthy
         expr: moot_health_score > 2
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} doubts itself, its health score is {{ $value }}"
-          description: It is short of processor time or loses packets, and finds failures of others later.
+          summary: "{{ $labels.instance }} is unhealthy, with a health score of {{ $value }}"
+          description: The agent is short of CPU or is losing packets, so it detects failures more slowly.
 
       - alert: MootQueueDeep
         expr: max by (job, instance, queue) (moot_queue_length) >= 128
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} messages wait in the queue {{ $labels.queue }} of {{ $labels.instance }}"
-          description: More is said than can be gossiped. Who sends that many events or queries?
+          summary: "{{ $value }} messages are waiting in the {{ $labels.queue }} queue of {{ $labels.instance }}"
+          description: Messages arrive faster than gossip can spread them. Find the source of the events or queries.
 
       - alert: MootJunk
         expr: sum by (job, instance, kind) (increase(moot_gossip_refused_messages_total[10m])) > 10
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} throws away what peers send: {{ $labels.kind }}"
-          description: no-key, decrypt and label mean that somebody has another key or label; the log has their addresses.
+          summary: "{{ $labels.instance }} is discarding invalid messages: {{ $labels.kind }}"
+          description: no-key, decrypt and label mean that a sender uses a different key or label. The log has its address.
 
       - alert: MootMergeRefused
         expr: increase(moot_gossip_refused_merges_total[10m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} refuses to merge with another pool"
-          description: Somebody joins this pool who does not belong to it. The log says who, and why.
+          description: An agent from a different pool tried to join. The log names it and gives the reason.
 
   - name: moot-agent
     rules:
@@ -81,14 +81,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has errors in its log"
-          description: "`moot` has no errors in good times: read the lines of level ERROR."
+          description: A healthy agent logs no errors. Read the ERROR lines.
 
       - alert: MootEventsLost
         expr: increase(moot_lost_events_total[15m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} missed events of its own pool"
-          description: A part of the agent was too slow to take them; event handlers may not have been run.
+          summary: "{{ $labels.instance }} dropped pool events"
+          description: Part of the agent could not keep up, so some event handlers may not have run.
 
       - alert: MootFewDescriptors
         expr: process_open_fds{job="moot"} / process_max_fds{job="moot"} > 0.8
@@ -96,4 +96,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors"
-          description: Raise LimitNOFILE, or find out who holds so many connections.
+          description: Raise LimitNOFILE, or find the client that is holding connections open.

@@ -1,5 +1,4 @@
-# How Prometheus finds the figures of moot agents. They serve them at /v1/metrics?format=prometheus of their HTTP
-# API when `telemetry { prometheus_metrics = true }` is set; without a token, as with Nomad.
+# Scrapes moot agents, which need `telemetry { prometheus_metrics = true }`. As in Nomad, no token is required.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
@@ -13,8 +12,8 @@ scrape_configs:
     params:
       format: [prometheus]
     static_configs:
-      # every agent of the pool; the alerts about views that differ compare them
-      # agents answer to their IPs, node and host names: list other names of theirs as http_hosts in the block moot
+      # List every agent, so that the alerts can compare their views.
+      # Agents accept their IP addresses, node name and host name. Add other names to `moot.http_hosts`.
       - targets: ["127.0.0.1:4646"]
     # with tls { http = true }:
     # scheme: https

@@ -33,14 +33,14 @@ tests:
           - exp_labels: {severity: critical, job: moot, instance: b}
             exp_annotations:
               summary: b does not answer
-              description: The agent is gone, its HTTP API is not reachable from here, or prometheus_metrics is not set.
+              description: The agent is down, Prometheus cannot reach its HTTP API, or prometheus_metrics is not set.
       - eval_time: 20m
         alertname: MootMemberFailed
         exp_alerts:
           - exp_labels: {severity: warning, job: moot}
             exp_annotations:
               summary: 1 members have failed
-              description: "`moot members` says who. Start them again, or have them forgotten with `moot force-leave NAME`."
+              description: "`moot members` lists them. Restart them, or mark them as left with `moot force-leave NAME`."
 
   - name: two halves of a pool
     interval: 1m
@@ -55,12 +55,12 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: moot}
             exp_annotations:
-              summary: The agents do not agree on who is alive; 1 members make the difference
-              description: A partition, or an agent that never joined. Compare `moot members` of both sides.
+              summary: The agents' counts of live members differ by 1
+              description: The pool is partitioned, or an agent never joined. Compare `moot members` on both sides.
       - eval_time: 20m
         alertname: MootProbesUnanswered
         exp_alerts:
           - exp_labels: {severity: warning, job: moot, instance: a}
             exp_annotations:
               summary: a gets no answer to 50% of its probes
-              description: If the others are well, this agent's own link is not.
+              description: If the other agents are healthy, check this agent's network link.
