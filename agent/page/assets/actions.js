@@ -37,48 +37,48 @@ export const VERBS = [
   "add ",
 ];
 
-// The last amount that was used with a verb.
-function amount(model, verb, usual) {
+// The amount last used with a verb, such as "30%".
+function amount(model, verb, fallback) {
   return (
     model.commands.findLast(({ words }) => words.startsWith(`${verb} `))?.words.match(/\d[\d.]*(%|ms|s)/)?.[0] ||
-    usual
+    fallback
   );
 }
 
-// What can be done to some agents now. `key` is a letter of `label`.
+// The actions available for the selected agents. `key` is a letter of `label`.
 export function actionsFor(model, selected) {
-  const who = model.selector(selected);
+  const targets = model.selector(selected);
   const processes = selected.map((agent) => model.now.processes[agent]);
   const any = (process) => processes.includes(process);
   const loss = amount(model, "loss", "30%");
-  const late = amount(model, "slow", "500ms");
+  const delay = amount(model, "slow", "500ms");
   return [
-    { key: "k", label: "Kill", words: `kill ${who}`, enabled: any(RUNNING) || any(STOPPED) },
+    { key: "k", label: "Kill", words: `kill ${targets}`, enabled: any(RUNNING) || any(STOPPED) },
     any(STOPPED)
-      ? { key: "s", label: "Resume", words: `cont ${who}`, enabled: true }
-      : { key: "s", label: "Stop", words: `stop ${who}`, enabled: any(RUNNING) },
-    { key: "p", label: "Split off", words: `partition ${who}`, enabled: selected.length < model.agents.length },
-    { key: "o", label: `Drop ${loss.replace("%", " %")}`, words: `loss ${loss} ${who}`, enabled: true },
-    { key: "w", label: "Slow", words: `slow ${who} ${late}`, enabled: true },
+      ? { key: "s", label: "Resume", words: `cont ${targets}`, enabled: true }
+      : { key: "s", label: "Stop", words: `stop ${targets}`, enabled: any(RUNNING) },
+    { key: "p", label: "Split off", words: `partition ${targets}`, enabled: selected.length < model.agents.length },
+    { key: "o", label: `Drop ${loss.replace("%", " %")}`, words: `loss ${loss} ${targets}`, enabled: true },
+    { key: "w", label: "Slow", words: `slow ${targets} ${delay}`, enabled: true },
     any(DOWN)
-      ? { key: "f", label: "Force-leave", words: `force-leave ${who}`, enabled: selected.length === 1 }
-      : { key: "l", label: "Leave", words: `leave ${who}`, enabled: any(RUNNING) },
+      ? { key: "f", label: "Force-leave", words: `force-leave ${targets}`, enabled: selected.length === 1 }
+      : { key: "l", label: "Leave", words: `leave ${targets}`, enabled: any(RUNNING) },
     any(DOWN)
-      ? { key: "r", label: "Start", words: `start ${who}`, enabled: true }
-      : { key: "r", label: "Restart", words: `restart ${who}`, enabled: true },
+      ? { key: "r", label: "Start", words: `start ${targets}`, enabled: true }
+      : { key: "r", label: "Restart", words: `restart ${targets}`, enabled: true },
   ];
 }
 
 export const KEYS = [
   ["1 … 9, arrows", "select a member; with Shift, select several"],
-  ["Esc", "select none"],
+  ["Esc", "clear the selection"],
   ["k  s  p  o  w  l  f  r", "the actions under the pool"],
   ["a", "add a member"],
   ["c", "clear all faults"],
   ["u", "undo the last action"],
-  ["/", "write any operation"],
+  ["/", "type any operation"],
   ["Space", "play or pause"],
   ["+  -", "play faster or slower"],
-  ["0", "back to the newest time"],
-  ["?", "this list"],
+  ["0", "jump to the end"],
+  ["?", "show this list"],
 ];

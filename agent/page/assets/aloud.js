@@ -1,4 +1,4 @@
-// What the page shows, as text for screen readers.
+// Text versions of the canvases, for screen readers.
 import { explainPool } from "./explain.js";
 import { html, render } from "./lit.js";
 import { STATUSES } from "./state.js";
@@ -8,7 +8,7 @@ export function readAloud(page) {
   const { model, state, now, player } = page;
   const { words, details } = explainPool(model, state, now);
   const text = `${words}. ${details}`;
-  const announced = document.getElementById("announced"); // a live region: changes are read at once
+  const announced = document.getElementById("announced"); // a live region: changes are announced immediately
   if (announced.textContent !== text) announced.textContent = text;
   render(poolText(page), document.getElementById("pool-text"));
   render(viewsText(page), document.getElementById("views-text"));
@@ -19,14 +19,14 @@ export function readAloud(page) {
 }
 
 function poolText({ model, state }) {
-  const process = ["its process is unknown", "it runs", "it is stopped", "its process is down"];
+  const process = ["its process is unknown", "it is running", "it is stopped", "its process is down"];
   const item = (agent) => {
     const counts = [...state.countsOf(model.memberOf[agent])].map(
-      (each, code) => each && `${STATUSES[code]} to ${each}`,
+      (count, code) => count && `seen as ${STATUSES[code]} by ${count}`,
     );
     return html`<li>
       ${model.label(agent)}: ${process[state.processes[agent]]};
-      ${counts.filter(Boolean).join(", ") || "no other member runs"}
+      ${counts.filter(Boolean).join(", ") || "no other member is running"}
     </li>`;
   };
   return html`<ul>

@@ -1,4 +1,4 @@
-// The page: keeps what is selected, follows the history, and draws what has changed.
+// The page: holds the selection, follows the history, and redraws on changes.
 import { readAloud } from "./aloud.js";
 import { listen } from "./input.js";
 import { render } from "./lit.js";
@@ -12,16 +12,16 @@ import { Source } from "./source.js";
 import { story } from "./story.js";
 import { TimelineView } from "./timeline.js";
 
-const TEXT_EVERY = 100; // milliseconds between two updates of the text, at least
-const TEXT_AGES = 500; // after which "3 s ago" may be wrong
-const ANNOUNCE_AFTER = 2000; // so that passing states are not read aloud
-const ASK_EVERY = 1000;
+const TEXT_INTERVAL = 100; // minimum milliseconds between text updates
+const TEXT_MAX_AGE = 500; // keeps "3 s ago" current
+const ANNOUNCE_AFTER = 2000; // so that brief states are not read aloud
+const FETCH_INTERVAL = 1000;
 
 const part = (id) => document.getElementById(id);
 const canvas = (id) => part(id).querySelector("canvas");
 
-// A setting that the browser keeps; CI servers may show reports where it keeps none.
-function recall(name, value) {
+// Read a setting, after storing `value` if given. Storage may be blocked when a CI server shows a report.
+function setting(name, value) {
   try {
     if (value) localStorage.setItem(name, value);
     return localStorage.getItem(name);
@@ -36,9 +36,9 @@ class Page {
     this.pool = new PoolView(canvas("pool"));
     this.matrix = new MatrixView(canvas("views"));
     this.timeline = new TimelineView(canvas("time"));
-    this.hasKeys = recall("keys") !== "off";
+    this.hasShortcuts = setting("keys") !== "off";
     this.layout = 0; // changes with sizes and colours
-    this.frameAt = this.textAt = this.askedAt = 0;
+    this.frameAt = this.textAt = this.fetchedAt = 0;
     this.announcement = 0; // a timer
     this.isRequested = false;
   }
@@ -70,7 +70,7 @@ class Page {
   async follow(position) {
     const onRecords = (records) => {
       this.model.add(records);
-      this.player.hear(records.at(-1).at);
+      this.player.syncClock(records.at(-1).at);
       this.change();
     };
     const onConnected = (connected) => {
@@ -78,16 +78,16 @@ class Page {
       this.change();
     };
     await this.source
-      .follow(position, { onRecords, onConnected, onTime: (now) => this.player.hear(now) })
+      .follow(position, { onRecords, onConnected, onTime: (now) => this.player.syncClock(now) })
       .catch(() => onConnected(false));
   }
 
-  can(what) {
-    if (what === "logs" && this.source.logs.size) return true;
-    return this.connected && Boolean(this.header.can?.includes(what));
+  can(feature) {
+    if (feature === "logs" && this.source.logs.size) return true;
+    return this.connected && Boolean(this.header.can?.includes(feature));
   }
 
-  // Something other than the time has changed.
+  // Schedule a redraw because something other than the time has changed.
   change() {
     this.isChanged = true;
     if (!this.isRequested) requestAnimationFrame((time) => this.draw(time));
@@ -113,14 +113,14 @@ class Page {
       key: `${model.records.length} ${this.layout} ${this.selected}`,
     });
     const age = time - this.textAt;
-    if (age > TEXT_AGES || ((this.isChanged || player.isPlaying) && age > TEXT_EVERY)) this.write(time);
+    if (age > TEXT_MAX_AGE || ((this.isChanged || player.isPlaying) && age > TEXT_INTERVAL)) this.renderText(time);
     if (player.live || player.isPlaying || player.zoomed || pool.isMoving || this.isChanged) {
       this.isRequested = true;
       requestAnimationFrame((next) => this.draw(next));
     }
   }
 
-  write(time) {
+  renderText(time) {
     this.textAt = time;
     this.isChanged = false;
     if (this.log && !this.player.live) {
@@ -141,11 +141,11 @@ class Page {
       this.announcement = 0;
       readAloud(this);
     }, ANNOUNCE_AFTER);
-    if (this.selected.length && this.player.live && this.player.isAtEnd && time - this.askedAt > ASK_EVERY)
-      this.ask(time);
+    if (this.selected.length && this.player.live && this.player.isAtEnd && time - this.fetchedAt > FETCH_INTERVAL)
+      this.fetchDetails(time);
   }
 
-  // Show what happened last before the time that the page shows.
+  // Scroll to the last section before the displayed time.
   scrollStory() {
     const list = document.querySelector(".sections");
     const last = list.querySelector(".earlier");
@@ -154,9 +154,9 @@ class Page {
     list.scrollTop = last ? last.offsetTop - list.offsetTop : 0;
   }
 
-  // Ask the supervisor what the history does not have.
-  async ask(time) {
-    this.askedAt = time;
+  // Fetch the selected member's details and log, which are not in the history.
+  async fetchDetails(time) {
+    this.fetchedAt = time;
     const member = this.selected.at(-1);
     const name = encodeURIComponent(this.model.names[member]);
     try {
@@ -176,9 +176,9 @@ class Page {
     else if (!more) this.selected = [agent];
     else
       this.selected = this.selected.includes(agent)
-        ? this.selected.filter((each) => each !== agent)
+        ? this.selected.filter((other) => other !== agent)
         : [...this.selected, agent];
-    this.askedAt = 0;
+    this.fetchedAt = 0;
     if (this.log) this.log = { member: this.selected.at(-1), position: 0, text: "" };
     this.change();
   }
@@ -192,7 +192,7 @@ class Page {
 
   toggleLog() {
     this.log = this.log ? null : { member: this.selected.at(-1), position: 0, text: "" };
-    this.askedAt = 0;
+    this.fetchedAt = 0;
     this.change();
   }
 
@@ -206,14 +206,14 @@ class Page {
     this.relayout();
   }
 
-  // Run an operation: its words, or those of a fault that it ends.
+  // Run an operation, `{ words }`, or clear a fault, `{ undo }`. Returns whether it succeeded.
   async run(request, { canUndo = true } = {}) {
     this.toEnd();
-    const found = await this.source.post("do", request).catch((error) => ({ error: error.message }));
-    this.error = found.error || "";
-    if (found.undo && canUndo) this.undo.push(found.undo);
+    const response = await this.source.post("do", request).catch((error) => ({ error: error.message }));
+    this.error = response.error || "";
+    if (response.undo && canUndo) this.undo.push(response.undo);
     this.change();
-    return !found.error;
+    return !response.error;
   }
 
   undoLast() {
@@ -264,9 +264,9 @@ class Page {
     part("keys").showModal();
   }
 
-  switchKeys(hasKeys) {
-    this.hasKeys = hasKeys;
-    recall("keys", hasKeys ? "on" : "off");
+  setShortcuts(hasShortcuts) {
+    this.hasShortcuts = hasShortcuts;
+    setting("keys", hasShortcuts ? "on" : "off");
   }
 
   relayout() {

@@ -5,11 +5,11 @@ import { STATUSES } from "./state.js";
 
 // A label with its key underlined.
 export function underlined(label, key) {
-  const place = label.toLowerCase().indexOf(key);
-  return !key || place < 0 ? label : html`${label.slice(0, place)}<u>${label[place]}</u>${label.slice(place + 1)}`;
+  const index = label.toLowerCase().indexOf(key);
+  return !key || index < 0 ? label : html`${label.slice(0, index)}<u>${label[index]}</u>${label.slice(index + 1)}`;
 }
 
-// A button that runs an operation. With Alt, it goes to the input line instead.
+// A button that runs an operation. Alt-click copies the operation to the input line instead.
 export function operation(page, { label, words, key = "", enabled = true, main = false }) {
   const title = `moot chaos ${words}${key && `   (${key})`}`;
   const click = (event) => (event.altKey ? page.edit(words) : page.run({ words }));

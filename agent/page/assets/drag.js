@@ -2,7 +2,7 @@
 import { pointOf } from "./paint.js";
 import { shorten } from "./words.js";
 
-const FAR = 10; // pixels that make a drag of a click
+const DRAG_THRESHOLD = 10; // pixels before a click becomes a drag
 
 export function listenToDrags(page) {
   const { canvas } = page.pool;
@@ -16,7 +16,7 @@ export function listenToDrags(page) {
   });
   canvas.addEventListener("pointermove", (event) => {
     const { x, y } = pointOf(event);
-    if (!start || (!page.drag && Math.hypot(x - start.x, y - start.y) < FAR)) return;
+    if (!start || (!page.drag && Math.hypot(x - start.x, y - start.y) < DRAG_THRESHOLD)) return;
     const operation = partitionAfter(page, start.agents, x, y);
     page.drag = { agents: start.agents, x, y, operation, words: shorten(page.model, operation) };
     page.change();
@@ -24,8 +24,8 @@ export function listenToDrags(page) {
   canvas.addEventListener("pointerup", () => {
     start = null;
     if (!page.drag) return;
-    const isClick = AbortSignal.timeout(50); // the one that ends the drag selects no member
-    canvas.addEventListener("click", (event) => event.stopImmediatePropagation(), { capture: true, signal: isClick });
+    const signal = AbortSignal.timeout(50); // ignore the click that ends the drag
+    canvas.addEventListener("click", (event) => event.stopImmediatePropagation(), { capture: true, signal });
     if (page.drag.operation) page.run({ words: page.drag.operation });
     page.drag = null;
     page.change();
@@ -46,10 +46,8 @@ function partitionAfter({ model, state, pool }, agents, x, y) {
     return number === target ? [...rest, ...agents] : rest;
   });
   if (target < 0) changed.push(agents);
-  const left = changed.filter((side) => side.length).sort((one, other) => one.length - other.length);
-  if (left.length < 2) return sides.length < 2 ? "" : "heal partition";
-  return `partition ${left
-    .slice(0, -1)
-    .map((side) => model.selector(side))
-    .join(" ")}`; // the rest is a side, too
+  const bySize = changed.filter((side) => side.length).sort((one, other) => one.length - other.length);
+  if (bySize.length < 2) return sides.length < 2 ? "" : "heal partition";
+  const named = bySize.slice(0, -1).map((side) => model.selector(side)); // the largest side is implied
+  return `partition ${named.join(" ")}`;
 }

@@ -1,12 +1,12 @@
-// Explanations: why the pool, or one member, is as it is at a time. Pure functions of the model.
+// Explains the state of the pool, or of one member, at a given time. Pure functions of the model.
 import { SITUATIONS } from "./situations.js";
-import { ALIVE, DOWN, FAILED, LEAVING, LEFT, NONE, RUNNING, STATUSES, STOPPED, SUSPECT } from "./state.js";
+import { ALIVE, DOWN, FAILED, LEAVING, LEFT, NONE, RUNNING, STATUSES, STOPPED, SUSPECT, sum } from "./state.js";
 import { ago, allNames, describeChange, duration, printable, ranges } from "./words.js";
 
 const FRESH = 4; // seconds in which news may still be spreading
 const RECENT = 60; // seconds
 
-// The status line: a mark (good, open or bad), a few words, details, and maybe an operation that helps.
+// The status line: a mark (good, open or bad), a summary, details, and an optional remedy.
 export function explainPool(model, state, now) {
   const groups = state.groups();
   const running = groups.flat();
@@ -27,7 +27,7 @@ export function explainPool(model, state, now) {
   if (sides.length > 1 && groups.every(isSide)) return explainSplit(model, state, groups);
   const newcomer = running.find((agent) => !state.views[agent] && now - model.lifeAt(agent, now).at < FRESH);
   if (newcomer !== undefined) {
-    return { mark: "open", words: `${model.label(newcomer)} has just started`, details: "and knows no member yet" };
+    return { mark: "open", words: `${model.label(newcomer)} has just started`, details: "and knows no members yet" };
   }
   const knowing = (item) => item.receipts.filter((receipt) => receipt.at <= now).length;
   const isSpreading = (item) => item.kind === "status" && now - item.at < FRESH && knowing(item) < item.of;
@@ -68,7 +68,7 @@ function explainAgreement(model, state, now, running) {
   const rest = [FAILED, SUSPECT, LEAVING, LEFT].filter((code) => seen(code).length);
   const late = seen(ALIVE).filter((member) => [DOWN, STOPPED].includes(state.processes[member]));
   const words =
-    ["One agent responds", "Both agents agree"][running.length - 1] || `All ${running.length} agents agree`;
+    ["One agent is responding", "Both agents agree"][running.length - 1] || `All ${running.length} agents agree`;
   const details = [
     `${seen(ALIVE).length} alive`,
     ...rest.map((code) => `${allNames(model, seen(code))} ${STATUSES[code]}`),
@@ -79,20 +79,15 @@ function explainAgreement(model, state, now, running) {
   return { mark: "open", words, details: `${details} (${model.label(late[0])} was ${change} ${ago(now - life.at)})` };
 }
 
-// Whether an active fault names a member.
-function isOn(words, name) {
-  return words.split(/[\s<>,]+/).includes(name);
-}
-
-// One member: sentences, and offers. An offer is an operation, or a member to look at.
+// Explain one member as sentences and offers. An offer is an operation, or a member to look at.
 export function explainMember(model, state, member, now) {
   const name = model.selector([member]);
   const counts = state.countsOf(member);
   const process = state.processes[member];
-  const others = counts.reduce((sum, each) => sum + each, 0);
+  const others = sum(counts);
   const life = model.lifeAt(member, now);
   const about = { model, state, member, name, now, counts, others, life };
-  const faults = state.faults.filter((words) => !words.startsWith("partition") && isOn(words, model.names[member]));
+  const faults = state.faults.filter((words) => !words.startsWith("partition") && model.namedIn(words).has(member));
   let found;
   if (!life)
     found = {
@@ -111,9 +106,9 @@ function explainEnded({ model, member, name, now, counts, life }) {
   const start = { label: "Start again", words: `start ${name}` };
   const when = ago(now - life.at);
   const sentences = [`Its process was killed ${when}, without leaving the pool.`];
-  if (model.isRemote) sentences[0] = `It does not respond to this page. It last did ${when}.`;
+  if (model.isRemote) sentences[0] = `This page cannot reach it. It last responded ${when}.`;
   else if (life.what === "left") sentences[0] = `It left the pool, and its process ended ${when}.`;
-  else if (life.what === "ended") sentences[0] = `Its process ended by itself ${when}, without leaving the pool.`;
+  else if (life.what === "ended") sentences[0] = `Its process exited on its own ${when}, without leaving the pool.`;
 
   const isFailure = (item) => item.subject === member && item.code === FAILED && item.at >= life.at;
   const failure = model.news.last(now, isFailure);
@@ -142,7 +137,7 @@ function explainEnded({ model, member, name, now, counts, life }) {
 function explainStopped({ name, now, counts, life }) {
   const sentences = [`It was stopped ${ago(now - life.at)}: its process exists, but neither receives nor acts.`];
   if (counts[FAILED]) {
-    sentences.push("To the others this looks like a crash. When it continues, it refutes that and is alive again.");
+    sentences.push("To the others this looks like a crash. Once resumed, it refutes the failure.");
   } else if (counts[SUSPECT]) {
     sentences.push("It answers no pings, so the others suspect it.");
   } else sentences.push("The others have not noticed yet. They soon will, because it answers no pings.");
@@ -155,20 +150,20 @@ function explainAccused({ model, state, member, name, now, counts, others }, fau
   const accusing = model.agents.filter(isAccusing);
   const see = accusing.length === 1 ? "sees" : "see";
   const sentences = [
-    `It runs, but ${allNames(model, accusing)} ${see} it as ${counts[FAILED] ? "failed" : "suspect"}.`,
+    `It is running, but ${allNames(model, accusing)} ${see} it as ${counts[FAILED] ? "failed" : "suspect"}.`,
   ];
 
   const side = model.sides(state).find((agents) => agents.includes(member)) || [];
   if (accusing.every((agent) => !side.includes(agent))) {
-    sentences.push("The partition is between them: neither pings nor refutations pass.");
-    sentences.push("Once it is healed, both sides find each other again.");
+    sentences.push("The partition is between them: neither pings nor refutations get through.");
+    sentences.push("Once it is healed, the sides reconnect.");
     return { sentences, offers: [{ label: "Heal the partition", words: "heal partition" }] };
   }
 
   const healed = model.faults.findLast((fault) => fault.words.startsWith("partition") && fault.ended <= now);
   if (counts[FAILED] && healed && now - healed.ended < RECENT) {
     sentences.push(
-      `The partition was healed ${ago(now - healed.ended)}. The others retry failed members now and then.`,
+      `The partition was healed ${ago(now - healed.ended)}. The others retry failed members periodically.`,
     );
     const join = `join ${name} ${model.selector(accusing.slice(0, 1))}`;
     return { sentences, offers: [{ label: "Join now", words: join }] };
@@ -176,7 +171,7 @@ function explainAccused({ model, state, member, name, now, counts, others }, fau
 
   const suspicion = model.news.last(now, (item) => item.subject === member && item.code === SUSPECT);
   const accuser = suspicion?.accuser;
-  const accused = accusedBy(model, state, accuser, now).filter((each) => each !== member);
+  const accused = accusedBy(model, state, accuser, now).filter((other) => other !== member);
   if (accused.length && accuser !== member) {
     const label = model.label(accuser);
     sentences.push(`${label} reported it, and also ${allNames(model, accused)}.`);
@@ -196,21 +191,21 @@ function explainRunning({ model, state, member, name, now, counts, others, life 
   const sentences = [];
   const offers = [];
   const gone = counts[LEFT] + counts[LEAVING];
-  if (life.what === "leaving") sentences.push("It is leaving: it tells the others, and then its process ends.");
+  if (life.what === "leaving") sentences.push("It is leaving: it notifies the others, and then its process ends.");
   else if (gone) {
-    sentences.push(`It runs, but ${gone} of ${others} others see it as left.`);
+    sentences.push(`It is running, but ${gone} of ${others} others see it as left.`);
     const news = model.news.last(now, (item) => item.subject === member && item.code === LEFT);
-    const isThere = (agent) => state.processes[agent] === RUNNING && state.status(agent, member) === LEFT;
-    const other = model.agents.filter(isThere).slice(0, 1);
+    const seesLeft = (agent) => state.processes[agent] === RUNNING && state.status(agent, member) === LEFT;
+    const other = model.agents.filter(seesLeft).slice(0, 1);
     if (other.length && now - news?.last > FRESH) {
       sentences.push(SITUATIONS.split.why);
       offers.push({ label: "Join now", words: `join ${name} ${model.selector(other)}` });
     } else sentences.push("It refutes this as soon as it receives the news.");
-  } else if (!others) sentences.push("No other member runs.");
+  } else if (!others) sentences.push("No other member is running.");
   else if (counts[ALIVE] < others)
-    sentences.push(`It runs, and ${counts[ALIVE]} of ${others} others see it alive so far.`);
-  else if (others === 1) sentences.push("It runs, and the other member sees it alive.");
-  else sentences.push(`It runs, and all ${others} others see it alive.`);
+    sentences.push(`It is running, and ${counts[ALIVE]} of ${others} others see it alive so far.`);
+  else if (others === 1) sentences.push("It is running, and the other member sees it alive.");
+  else sentences.push(`It is running, and all ${others} others see it alive.`);
 
   const refuted = refutations(model, member, now).at(-1);
   if (!refuted) return { sentences, offers };

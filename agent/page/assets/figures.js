@@ -1,5 +1,5 @@
-// Rows of the timeline with the agents' figures: the median of all agents, and above it the largest value.
-import { colours } from "./paint.js";
+// Timeline rows for the agents' metrics: the median and the maximum across agents.
+import { colours, drawText, strokePath } from "./paint.js";
 import { duration } from "./words.js";
 
 const ROW = 30; // pixels
@@ -12,7 +12,7 @@ const FIGURES = [
   { label: "HTTP", key: "http", text: duration },
 ];
 
-// Draw them below `top`; returns where they end.
+// Draw the rows below `top`, and return their bottom edge.
 export function drawFigures(c, timeline, model, top) {
   const { accent, faint, font } = colours();
   for (const { label, key, isRate, text } of FIGURES) {
@@ -25,9 +25,7 @@ export function drawFigures(c, timeline, model, top) {
     drawLine(c, timeline, seconds, ({ values }) => y(values.at(-1)), faint);
     drawLine(c, timeline, seconds, ({ values }) => y(values[values.length >> 1]), accent);
     c.font = font(10);
-    c.textAlign = "left";
-    c.fillStyle = faint;
-    c.fillText(text(most), timeline.left + 4, top + 6);
+    drawText(c, text(most), timeline.left + 4, top + 6, faint, { align: "left" });
     top += ROW;
   }
   return top + 4;
@@ -36,18 +34,16 @@ export function drawFigures(c, timeline, model, top) {
 function drawLine(c, timeline, seconds, y, colour) {
   c.beginPath();
   for (const second of seconds) c.lineTo(timeline.x(second.at), y(second));
-  c.strokeStyle = colour;
-  c.lineWidth = 1.2;
-  c.stroke();
+  strokePath(c, colour, 1.2);
 }
 
-// The values of all agents for each second that is shown, in order.
+// The sorted values of all agents for each visible second.
 function bySecond(samples, key, isRate, { from, to }) {
   const seconds = new Map();
   for (const series of samples.filter(Boolean)) {
     const measured = series.filter((sample) => sample[key] >= 0 && sample.at > from - 2 && sample.at < to + 1);
-    measured.forEach((sample, place) => {
-      const before = measured[place - 1];
+    measured.forEach((sample, index) => {
+      const before = measured[index - 1];
       if (isRate && !before) return;
       const value = isRate ? (sample[key] - before[key]) / Math.max(0.5, sample.at - before.at) : sample[key];
       const at = Math.floor(sample.at) + 0.5;

@@ -1,7 +1,7 @@
 // Pointer and keyboard.
 import { actionsFor } from "./actions.js";
 import { listenToDrags } from "./drag.js";
-import { forgetColours, pointOf } from "./paint.js";
+import { pointOf, resetColours } from "./paint.js";
 
 const DIGITS_TIME = 700; // milliseconds; 1 and 2 within this time mean member 12
 
@@ -22,7 +22,7 @@ export function listen(page) {
   const resized = new ResizeObserver(() => page.relayout());
   for (const picture of document.querySelectorAll(".picture")) resized.observe(picture);
   matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => {
-    forgetColours();
+    resetColours();
     page.relayout();
   });
 }
@@ -31,7 +31,7 @@ let digits = ""; // typed within a short time
 let typedAt = 0;
 
 function selectByNumber(page, { code, key, shiftKey, timeStamp }) {
-  // with Shift, the key of a digit is another character
+  // with Shift, `key` is a symbol instead of the digit
   const digit = /^(?:Digit|Numpad)(\d)$/.exec(code)?.[1] ?? /^\d$/.exec(key)?.[0];
   if (digit === undefined) return false;
   const { agents } = page.model;
@@ -42,15 +42,15 @@ function selectByNumber(page, { code, key, shiftKey, timeStamp }) {
   return true;
 }
 
-// Whether the key has a meaning.
+// Returns whether the key was handled.
 function press(page, { key, target, shiftKey }) {
   const { player, model, selected } = page;
   const isTime = target.matches("#time canvas");
   if (isTime && moveInTime(page, key)) return true;
   if (key.startsWith("Arrow") && !target.matches(".sections, #log")) {
     const step = ["ArrowRight", "ArrowDown"].includes(key) ? 1 : -1;
-    const place = model.agents.indexOf(selected.at(-1));
-    const next = place < 0 && step < 0 ? -1 : place + step;
+    const index = model.agents.indexOf(selected.at(-1));
+    const next = index < 0 && step < 0 ? -1 : index + step;
     page.select(model.agents.at(next % model.agents.length), shiftKey);
   } else if (key === "Escape") page.select(null);
   else if (key === "?") page.showKeys();
@@ -58,7 +58,7 @@ function press(page, { key, target, shiftKey }) {
   else if (key === "+" || key === "-") {
     player.changeSpeed(key === "+" ? 2 : 0.5);
     page.change();
-  } else if (page.hasKeys && page.can("process")) return act(page, key);
+  } else if (page.hasShortcuts && page.can("process")) return act(page, key);
   else return false;
   return true;
 }
@@ -70,7 +70,7 @@ function act(page, key) {
   else if (key === "c") page.run({ words: "clear" });
   else {
     const actions = page.selected.length ? actionsFor(page.model, page.selected) : [];
-    const action = actions.find((each) => each.key === key);
+    const action = actions.find((candidate) => candidate.key === key);
     if (!action?.enabled) return false;
     page.run({ words: action.words });
   }
@@ -127,7 +127,7 @@ function listenToTimeline(page) {
   });
   canvas.addEventListener("pointermove", seek);
   const wheel = (event) => {
-    if (document.documentElement.scrollHeight > innerHeight && !event.ctrlKey) return; // it scrolls the page
+    if (document.documentElement.scrollHeight > innerHeight && !event.ctrlKey) return; // let the page scroll
     event.preventDefault();
     const { player } = page;
     const { from, to } = player.range;

@@ -1,5 +1,5 @@
 // Who sees whom: a row is an observer, a column a member.
-import { SYMBOLS, clear, colours, fitText } from "./paint.js";
+import { SYMBOLS, clear, colours, drawText, fitText } from "./paint.js";
 import { DOWN, STOPPED } from "./state.js";
 
 const NAMED_MAX = 32; // rows with names
@@ -84,11 +84,11 @@ export class MatrixView {
     const bytes = new Uint32Array(data.data.buffer);
     const down = pixel(pixels, palette.down);
     const fills = palette.fill.map((colour) => pixel(pixels, colour));
-    let place = 0;
+    let index = 0;
     for (const observer of rows) {
       const isDown = state.processes[observer] === DOWN;
-      const start = observer * state.room;
-      for (const subject of columns) bytes[place++] = isDown ? down : fills[state.cells[start + subject]];
+      const start = observer * state.capacity;
+      for (const subject of columns) bytes[index++] = isDown ? down : fills[state.cells[start + subject]];
     }
     pixels.putImageData(data, 0, 0);
     c.imageSmoothingEnabled = false;
@@ -98,22 +98,18 @@ export class MatrixView {
   drawNames(c, model, state, selected, cell) {
     const palette = colours();
     const { left, top, size, rows, columns, names } = this.grid;
-    c.textBaseline = "middle";
-    c.textAlign = "right";
     rows.forEach((agent, row) => {
       const isMarked = selected.includes(agent) || cell?.observer === agent;
       c.font = palette.font(Math.min(12, size), isMarked ? 650 : 500);
-      c.fillStyle = isMarked ? palette.accent : state.processes[agent] === DOWN ? palette.faint : palette.text;
-      c.fillText(names[row], left - 9, top + size * (row + 0.5));
+      const colour = isMarked ? palette.accent : state.processes[agent] === DOWN ? palette.faint : palette.text;
+      drawText(c, names[row], left - 9, top + size * (row + 0.5), colour, { align: "right" });
     });
-    c.textAlign = "center";
     columns.forEach((member, column) => {
       const isMarked = selected.includes(member) || cell?.subject === member;
       const number = model.agents.indexOf(member) + 1;
-      if (size < 15 && number % 5 && !isMarked) return; // there is no room for all
+      if (size < 15 && number % 5 && !isMarked) return; // only every fifth number fits
       c.font = palette.font(11, isMarked ? 700 : 500);
-      c.fillStyle = isMarked ? palette.accent : palette.faint;
-      c.fillText(number, left + size * (column + 0.5), top - 11);
+      drawText(c, number, left + size * (column + 0.5), top - 11, isMarked ? palette.accent : palette.faint);
     });
   }
 
@@ -122,16 +118,12 @@ export class MatrixView {
     const { font, sides } = colours();
     const { left, top, size, rows, columns } = this.grid;
     if (size < 9) return;
-    c.textAlign = "left";
+    const x = left + size * columns.length + 8;
     c.font = font(11, 700);
     groups.forEach((group, number) => {
-      c.fillStyle = sides[number % 4];
       for (const agent of group) {
-        c.fillText(
-          LETTERS[number] || "…",
-          left + size * columns.length + 8,
-          top + size * (rows.indexOf(agent) + 0.5),
-        );
+        const y = top + size * (rows.indexOf(agent) + 0.5);
+        drawText(c, LETTERS[number] || "…", x, y, sides[number % 4], { align: "left" });
       }
     });
   }
@@ -153,7 +145,7 @@ export class MatrixView {
   }
 }
 
-// Members that agree side by side: a partition becomes blocks.
+// Sort by group, so that a partition appears as blocks.
 function sorted(members, groups) {
   const grouped = groups.flat().filter((member) => members.includes(member));
   return [...grouped, ...members.filter((member) => !grouped.includes(member))];
@@ -161,6 +153,6 @@ function sorted(members, groups) {
 
 function pixel(c, colour) {
   c.fillStyle = colour;
-  const [red, green, blue] = [1, 3, 5].map((place) => parseInt(c.fillStyle.slice(place, place + 2), 16));
+  const [red, green, blue] = [1, 3, 5].map((index) => parseInt(c.fillStyle.slice(index, index + 2), 16));
   return ((255 << 24) | (blue << 16) | (green << 8) | red) >>> 0;
 }

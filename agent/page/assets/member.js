@@ -1,4 +1,4 @@
-// The panel about one member; without any, what can be done.
+// The panel for the selected member, or suggestions if none is selected.
 import { QUESTIONS } from "./actions.js";
 import { badge, operation } from "./controls.js";
 import { explainMember } from "./explain.js";
@@ -6,7 +6,7 @@ import { html, nothing } from "./lit.js";
 import { count, duration, printable } from "./words.js";
 
 // Tags that only agents need.
-const PLUMBING = ["id", "port", "rpc_addr", "vsn", "mvn", "raft_vsn", "expect", "bootstrap", "nonvoter"];
+const INTERNAL_TAGS = ["id", "port", "rpc_addr", "vsn", "mvn", "raft_vsn", "expect", "bootstrap", "nonvoter"];
 
 export function memberPanel(page) {
   const { model, state, now, selected, header } = page;
@@ -15,7 +15,7 @@ export function memberPanel(page) {
   if (!selected.length) return header.live ? nothing : recordedRun(page);
   const member = selected.at(-1);
   const { sentences, offers } = explainMember(model, state, member, now);
-  const buttons = offers.map((offer, place) => offerButton(page, offer, !place)).filter(Boolean);
+  const buttons = offers.map((offer, index) => offerButton(page, offer, !index)).filter(Boolean);
   const log = html`<button class="link" aria-expanded=${Boolean(page.log)} @click=${() => page.toggleLog()}>
     Log
   </button>`;
@@ -31,7 +31,7 @@ export function memberPanel(page) {
 }
 
 function withCode(sentence) {
-  return sentence.split("`").map((part, place) => (place % 2 ? html`<code>${part}</code>` : part));
+  return sentence.split("`").map((part, index) => (index % 2 ? html`<code>${part}</code>` : part));
 }
 
 function logText({ text }) {
@@ -53,11 +53,11 @@ function facts({ model, state, now, details }, member) {
     .filter(Boolean);
   const flaps = Math.max(0, ...Object.values(views).map((view) => view.flaps));
   const health = model.healthAt(member, now);
-  const shownTags = Object.entries(tags).filter(([key]) => !PLUMBING.includes(key));
-  const found = [];
+  const visibleTags = Object.entries(tags).filter(([key]) => !INTERNAL_TAGS.includes(key));
+  const rows = [];
   const add = (name, value) =>
     value &&
-    found.push(
+    rows.push(
       html`<dt>${name}</dt>
         <dd>${printable(value)}</dd>`,
     );
@@ -67,9 +67,9 @@ function facts({ model, state, now, details }, member) {
     `${state.incarnations[member]}${flaps ? `, flapped ${flaps === 1 ? "once" : `${flaps} times`}` : ""}`,
   );
   add("Round trip", trips.length && `${durations(trips)}, from ${count(trips.length, "member")}`);
-  add("Health score", health >= 0 && `${health}${health ? ": it answers late itself" : ", healthy"}`);
-  add("Tags", shownTags.map(([key, value]) => `${key}=${value}`).join("  "));
-  return html`<dl>${found}</dl>`;
+  add("Health score", health >= 0 && `${health}${health ? ": the agent itself is slow" : ", healthy"}`);
+  add("Tags", visibleTags.map(([key, value]) => `${key}=${value}`).join("  "));
+  return html`<dl>${rows}</dl>`;
 }
 
 function durations(seconds) {
@@ -78,10 +78,10 @@ function durations(seconds) {
 }
 
 function questions(page) {
-  const ask = ([what, words]) =>
+  const ask = ([question, words]) =>
     html`<li>
       <button class="button" title="moot chaos ${words}" @click=${() => page.run({ words })}>
-        … ${what}? <code>${words}</code>
+        … ${question}? <code>${words}</code>
       </button>
     </li>`;
   const possible = QUESTIONS.filter(([, words]) => Number(/\d$/.exec(words)) <= page.model.agents.length);

@@ -1,27 +1,27 @@
-// Model: a history, record by record. It has the pool at any time, and what the timeline shows.
+// Model: reads a history, and provides the pool's state at any time and the timeline's data.
 import { News } from "./news.js";
 import { CODES, PoolState, RUNNING, lastBefore } from "./state.js";
 import { printable, ranges } from "./words.js";
 
-const COPY_EVERY = 400; // records, at least: a copy of the state takes about as many bytes as the records between two
+const COPY_EVERY = 400; // minimum records between two copies of the state
 const SAMPLES_MAX = 2000; // for each agent
-const SAME_TIME = 0.0001; // seconds; changes of one instant are one
+const SAME_TIME = 0.0001; // seconds; closer changes are merged
 
 export class Model {
   constructor({ names, remote = false }) {
-    this.isRemote = remote; // agents that a page follows from outside: their processes are not known
+    this.isRemote = remote; // the processes of remote agents are unknown
     this.names = [];
     this.numbers = new Map(); // by name
-    this.agents = []; // their numbers, in the order of the command line
-    this.memberOf = []; // by agent: the member that it is in the pool. Two agents can claim one name.
+    this.agents = []; // numbers, in command-line order
+    this.memberOf = []; // by agent: its member; two agents can claim one name
     this.records = [];
     this.now = new PoolState();
     this.copies = [this.now.copy()];
-    this.shown = this.now;
+    this.cached = this.now;
     this.end = 0;
     this.news = new News(this);
-    this.seen = []; // by member: when the numbers of others that see it with each status changed
-    this.lives = []; // by agent: when its process changed
+    this.seen = []; // by member: observers per status, over time
+    this.lives = []; // by agent: process changes
     this.faults = [];
     this.commands = [];
     this.viewCounts = [{ at: 0, count: 0 }]; // different views among running agents
@@ -50,13 +50,13 @@ export class Model {
     return printable(this.names[number]);
   }
 
-  // Agents as an operation names them: by number when they are many, or a name has characters that separate words.
+  // Format agents for an operation: by name, or by number if there are many or a name contains separators.
   selector(agents) {
     const names = agents.map((agent) => this.names[agent]);
     return agents.length < 5 && names.every((name) => /^[\w.~-]+$/.test(name)) ? names.join() : ranges(this, agents);
   }
 
-  // All but agents that claim the name of another one.
+  // All agents except those that claim another agent's name.
   get members() {
     return this.agents.filter((agent) => this.memberOf[agent] === agent);
   }
@@ -160,17 +160,17 @@ export class Model {
   }
 
   endFault({ at, words }) {
-    const fault = this.faults.findLast((each) => each.words === words && each.ended === Infinity);
+    const fault = this.faults.findLast((other) => other.words === words && other.ended === Infinity);
     if (fault) fault.ended = at;
   }
 
-  // The pool at a time. The state is changed by the next call.
+  // The pool's state at `time`. The next call may modify the returned object.
   at(time) {
-    if (time >= this.end) return (this.shown = this.now);
-    if (this.shown === this.now || this.shown.at > time) {
-      this.shown = this.copies[lastBefore(this.copies, time)].copy();
+    if (time >= this.end) return (this.cached = this.now);
+    if (this.cached === this.now || this.cached.at > time) {
+      this.cached = this.copies[lastBefore(this.copies, time)].copy();
     }
-    const state = this.shown;
+    const state = this.cached;
     state.grow(this.names.length);
     while (state.applied < this.records.length && this.records[state.applied].at <= time) {
       state.apply(this.records[state.applied]);
@@ -178,7 +178,7 @@ export class Model {
     return state;
   }
 
-  // What became last of an agent's process before a time.
+  // The last change of an agent's process at or before `time`.
   lifeAt(agent, time) {
     const lives = this.lives[agent];
     return lives[lastBefore(lives, time)];
@@ -200,7 +200,13 @@ export class Model {
     return [...sides, rest].filter((side) => side.length);
   }
 
-  // The agents that a part of an operation means: names, numbers, ranges and lists of them, as on the command line.
+  // The agents that an operation mentions by name.
+  namedIn(words) {
+    const names = words.split(/[\s<>,]+/);
+    return new Set(this.agents.filter((agent) => names.includes(this.names[agent])));
+  }
+
+  // Parse a selector as the command line does: names, numbers and ranges, separated by commas.
   select(selector) {
     return selector.split(",").flatMap((part) => {
       if (this.numbers.has(part)) return [this.numbers.get(part)];

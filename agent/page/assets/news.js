@@ -1,19 +1,19 @@
-// News: what happened, in the order of time. The same news is one item, with a receipt for each member.
+// News: changes in time order. Each change is one item, with a receipt for every member that learns of it.
 import { ALIVE, NONE, RUNNING, lastBefore } from "./state.js";
 
 const OLD_NEWS = 30; // seconds after which the same news is a new item
 const FORMING = 3; // seconds in which agents that start together learn of each other
-const MERGED = 60; // seconds in which rows about the same change are one
-const OWN_EFFECT = 0.25; // seconds in which a process or a fault changes because of an action
+const MERGE_WINDOW = 60; // seconds in which rows about the same change are merged
+const EFFECT_WINDOW = 0.25; // seconds in which a process or a fault changes because of an action
 const CHANGES_PROCESSES = /^(add|clear|clone|cont|fresh|kill|leave|move|restart|start|stop)\b/;
-const EVENT = 6; // a colour beside those of the statuses
+const EVENT = 6; // the colour index after the statuses
 
 export class News {
   constructor(model) {
     this.model = model;
     this.items = [];
     this.receipts = []; // of all items
-    this.open = new Map(); // by what makes news the same
+    this.open = new Map(); // the latest item for each key
   }
 
   add(record, before) {
@@ -42,7 +42,7 @@ export class News {
   addStatus({ at, observer, subject, code, incarnation, accuser }, before) {
     const joined = before === NONE;
     if (observer === subject || code === before) return;
-    if (joined && !(code === ALIVE && this.isNew(subject, observer))) return; // it joined, and learns the rest
+    if (joined && !(code === ALIVE && this.isNew(subject, observer))) return; // a new observer is catching up
     const others = this.running() - (this.model.now.processes[subject] === RUNNING);
     const news = { kind: "status", subject, code, accuser, joined };
     this.receive(`${subject} ${code} ${incarnation} ${joined}`, news, at, observer, others);
@@ -60,7 +60,7 @@ export class News {
     return started(subject) > started(observer) - FORMING;
   }
 
-  // An observer receives news that `of` members can have. The same news is one item, unless it is old or repeated.
+  // Record a receipt, of `of` possible ones. Old or repeated news starts a new item.
   receive(key, news, at, observer, of) {
     let item = this.open.get(key);
     if (!item || at - item.last > OLD_NEWS || item.receipts.some((receipt) => receipt.observer === observer)) {
@@ -80,31 +80,31 @@ export class News {
 
   // The last receipt of each member between two times.
   receivedBetween(since, until) {
-    const found = new Map();
-    for (let place = lastBefore(this.receipts, until); place >= 0; place -= 1) {
-      const receipt = this.receipts[place];
-      if (receipt.at < since || found.size === this.model.names.length) break;
-      if (!found.has(receipt.observer)) found.set(receipt.observer, receipt);
+    const latest = new Map();
+    for (let index = lastBefore(this.receipts, until); index >= 0; index -= 1) {
+      const receipt = this.receipts[index];
+      if (receipt.at < since || latest.size === this.model.names.length) break;
+      if (!latest.has(receipt.observer)) latest.set(receipt.observer, receipt);
     }
-    return [...found.values()];
+    return [...latest.values()];
   }
 
-  // The last item before a time that a test accepts.
+  // The last item at or before `time` that passes `test`.
   last(time, test) {
     return this.items.findLast((item) => item.began <= time && test(item));
   }
 
   // Sections of "What happened", the oldest first: an action, a fault or a changed process, and the news after it.
   sections() {
-    if (this.kept?.count === this.receipts.length + this.items.length) return this.kept.sections;
+    if (this.cached?.count === this.receipts.length + this.items.length) return this.cached.sections;
     const items = this.items.toSorted((one, other) => one.began - other.began || isCommand(other) - isCommand(one));
     const commands = items.filter(isCommand);
     const sections = [{ began: 0, cause: null, rows: [] }];
-    const ended = new Map(); // the section in which a member was killed or stopped, as long as it does not run
+    const ended = new Map(); // by killed or stopped member: the section of that change
     for (const item of items) {
       const section = sections.at(-1);
       if (["status", "event", "refuted"].includes(item.kind)) {
-        // what happens without any cause is no part of the beginning
+        // changes without a cause do not belong under "The pool forms"
         if (!section.cause && !item.joined && (section.rows[0]?.joined ?? true)) {
           sections.push({ began: item.began, cause: null, rows: [] });
         }
@@ -116,31 +116,31 @@ export class News {
       if (["started", "continued"].includes(item.what)) ended.delete(item.subject);
       else ended.set(item.subject, sections.at(-1));
     }
-    this.kept = { count: this.receipts.length + this.items.length, sections: sections.filter(isWorthTelling) };
-    return this.kept.sections;
+    this.cached = { count: this.receipts.length + this.items.length, sections: sections.filter(hasContent) };
+    return this.cached.sections;
   }
 }
 
-// Whether something only happened because of a command, or because the pool forms.
+// Whether an item is only a side effect of a command or of the pool's start.
 function isEffect(item, section, commands) {
-  if (isCommand(item)) return isOneCommand(section.cause, item);
+  if (isCommand(item)) return isSameCommand(section.cause, item);
   if (!section.cause && item.kind === "life" && item.what === "started") return true;
   const causes = commands.filter(({ words }) => item.kind !== "life" || CHANGES_PROCESSES.test(words));
-  return causes.some(({ began, at }) => began - OWN_EFFECT < item.began && item.began < at + OWN_EFFECT);
+  return causes.some(({ began, at }) => began - EFFECT_WINDOW < item.began && item.began < at + EFFECT_WINDOW);
 }
 
 function isCommand(item) {
   return item.kind === "command";
 }
 
-function isWorthTelling(section) {
+function hasContent(section) {
   const isAlive = section.rows.some((row) => row.code === ALIVE);
-  if (isAlive) section.rows = section.rows.filter((row) => row.kind !== "refuted"); // that is why they are alive
+  if (isAlive) section.rows = section.rows.filter((row) => row.kind !== "refuted"); // "alive again" implies it
   return section.cause || section.rows.length;
 }
 
-// Whether two commands are one: the agent that runs it reports it, too.
-function isOneCommand(cause, command) {
+// Whether two records describe the same command: the agent that runs it reports it, too.
+function isSameCommand(cause, command) {
   const verb = (words) => words.split(" ")[0];
   return cause?.kind === "command" && command.began - cause.began < 0.05 && verb(cause.words) === verb(command.words);
 }
@@ -148,7 +148,7 @@ function isOneCommand(cause, command) {
 // Add news to a section. The same change of several members is one row.
 function addRow(section, item) {
   const isSame = ({ kind, code, joined, last }) =>
-    kind === item.kind && code === item.code && joined === item.joined && item.began - last < MERGED;
+    kind === item.kind && code === item.code && joined === item.joined && item.began - last < MERGE_WINDOW;
   const row = item.kind !== "event" && section.rows.find(isSame);
   if (!row) {
     section.rows.push({ ...item, subjects: new Set([item.subject]), receipts: [...item.receipts] });

@@ -1,4 +1,4 @@
-// What all canvases share: colours and patterns of the style sheet, fonts, and sizes in CSS pixels.
+// Drawing helpers for all canvases. Colours come from the style sheet, sizes are CSS pixels, and `c` is a 2D context.
 import { STATUSES } from "./state.js";
 
 export const SYMBOLS = [".", "+", "s", "<", "-", "x"]; // by status, as `moot cluster views` prints them
@@ -7,7 +7,7 @@ const TILE = 6; // pixels
 let palette = null;
 
 // Call this when the style changes.
-export function forgetColours() {
+export function resetColours() {
   palette = null;
 }
 
@@ -18,7 +18,6 @@ export function colours() {
   const byStatus = (suffix) => STATUSES.map((status) => colour(status + suffix));
   const family = getComputedStyle(document.body).fontFamily;
   palette = {
-    family,
     font: (size, weight = 500) => `${weight} ${size}px ${family}`,
     mono: (size) => `600 ${size}px ui-monospace, "DejaVu Sans Mono", monospace`,
     fill: byStatus(""),
@@ -47,9 +46,7 @@ export function colours() {
 }
 
 function line(c, x, y, toX, toY) {
-  c.beginPath();
-  c.moveTo(x, y);
-  c.lineTo(toX, toY);
+  polyline(c, [x, y], [toX, toY]);
   c.stroke();
 }
 
@@ -68,12 +65,12 @@ function tile(background, ink, draw) {
   return pattern;
 }
 
-// All sizes on canvases are those for text of the usual size. With larger text, the pictures grow, too.
+// Canvas sizes assume the default font size, and scale with the browser's setting.
 function textScale() {
   return parseFloat(getComputedStyle(document.documentElement).fontSize) / 16;
 }
 
-// Clear a canvas, as sharp as the screen, in the size of the element around it.
+// Clear a canvas, and match it to its parent's size and the screen's resolution.
 export function clear(canvas) {
   const scale = textScale();
   const ratio = (window.devicePixelRatio || 1) * scale;
@@ -89,7 +86,7 @@ export function clear(canvas) {
   return { c, width, height };
 }
 
-// Where a pointer is on a canvas.
+// The canvas coordinates of a pointer event.
 export function pointOf({ offsetX, offsetY }) {
   const scale = textScale();
   return { x: offsetX / scale, y: offsetY / scale };
@@ -100,7 +97,39 @@ export function circle(c, x, y, radius) {
   c.arc(x, y, Math.max(0, radius), 0, 2 * Math.PI);
 }
 
-// A name that may be very long, cut to a width.
+export function polyline(c, ...points) {
+  c.beginPath();
+  for (const [x, y] of points) c.lineTo(x, y);
+}
+
+export function fillPath(c, colour) {
+  c.fillStyle = colour;
+  c.fill();
+}
+
+export function strokePath(c, colour, width, dashes = []) {
+  c.strokeStyle = colour;
+  c.lineWidth = width;
+  c.setLineDash(dashes);
+  c.stroke();
+  c.setLineDash([]);
+}
+
+// Draw text in the current font. A halo keeps it legible on top of lines.
+export function drawText(c, text, x, y, colour, { align = "center", baseline = "middle", halo = false } = {}) {
+  c.textAlign = align;
+  c.textBaseline = baseline;
+  if (halo) {
+    c.lineJoin = "round";
+    c.lineWidth = 4;
+    c.strokeStyle = colours().card;
+    c.strokeText(text, x, y);
+  }
+  c.fillStyle = colour;
+  c.fillText(text, x, y);
+}
+
+// Truncate text to a width, with an ellipsis.
 export function fitText(c, text, width) {
   if (text.length < 4 || c.measureText(text).width <= width) return text;
   let length = Math.min(text.length, Math.ceil(width / 4));

@@ -1,4 +1,4 @@
-// Panels: the text and buttons around the pictures. `page` is that of app.js.
+// Panels: the text and buttons around the canvases. `page` is the Page from app.js.
 import { KEYS, VERBS, actionsFor } from "./actions.js";
 import { operation, underlined } from "./controls.js";
 import { explainPool } from "./explain.js";
@@ -127,19 +127,19 @@ export function keysDialog(page) {
   return html`<h1 id="keys-title">Keys</h1>
     <dl>
       ${KEYS.map(
-        ([key, does]) =>
+        ([key, description]) =>
           html`<dt><kbd>${key}</kbd></dt>
-            <dd>${does}</dd>`,
+            <dd>${description}</dd>`,
       )}
     </dl>
     <p>
       <label
         ><input
           type="checkbox"
-          .checked=${page.hasKeys}
-          @change=${(event) => page.switchKeys(event.target.checked)}
+          .checked=${page.hasShortcuts}
+          @change=${(event) => page.setShortcuts(event.target.checked)}
         />
-        Letters run actions</label
+        Enable letter shortcuts</label
       >
     </p>
     <form method="dialog"><button class="button main">Close</button></form>`;

@@ -1,29 +1,29 @@
-// Player: which time the page shows, and which part of the history the timeline shows.
+// Player: the displayed time, and the timeline's visible range.
 
 const REPLAY_SECONDS = 6; // for any piece of news
 const ZOOM_SECONDS = 0.35;
 const SPAN_MIN = 0.002;
 const SPAN_MAX = 3600;
 const LIVE_SPAN = 60;
-const EMPTY_SPAN = 20; // a new pool does not begin as a line of one pixel
+const EMPTY_SPAN = 20; // the range for a new pool
 
 export class Player {
   constructor(model, { live, now = 0 }) {
     this.model = model;
     this.live = live;
     this.offset = Infinity; // of the supervisor's clock
-    if (live) this.hear(now);
+    if (live) this.syncClock(now);
     this.cursor = Infinity; // Infinity is the newest time
     this.speed = 1;
     this.isPlaying = false;
-    this.replay = null; // from, to: the time of some news
+    this.replay = null; // from, to: the period being replayed
     this.span = live ? LIVE_SPAN : Math.max(0.1, model.end);
     this.right = Infinity; // end of the timeline
-    this.zoomed = null; // the part that was shown before, and when that changed
+    this.zoomed = null; // the previous range, and when the zoom began
   }
 
   // Each message gives a bound for the supervisor's clock. The tightest one wins.
-  hear(now) {
+  syncClock(now) {
     this.offset = Math.min(this.offset, performance.now() / 1000 - now);
   }
 
@@ -61,7 +61,7 @@ export class Player {
     this.cursor = time >= this.end ? Infinity : Math.max(0, time);
   }
 
-  // Whether the time passes, at the end of a live history or in a replay.
+  // Whether time is advancing, at the end of a live history or in a replay.
   get isMoving() {
     return this.isPlaying || (this.live && this.isAtEnd);
   }
@@ -76,7 +76,7 @@ export class Player {
     if (!this.isMoving) this.toggle();
   }
 
-  // Show what happened between two times in a few seconds, however short or long it was.
+  // Replay a period of any length in REPLAY_SECONDS.
   show(from, to) {
     const lasted = Math.max(0.002, to - from);
     this.zoom();
@@ -110,7 +110,7 @@ export class Player {
     this.zoomed = { ...this.range, at: performance.now() / 1000 };
   }
 
-  // Make the timeline longer or shorter, around a time.
+  // Zoom the timeline around `time`.
   scale(factor, time) {
     const { to } = this.wantedRange();
     const span = Math.min(SPAN_MAX, Math.max(SPAN_MIN, this.span * factor));

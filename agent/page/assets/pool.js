@@ -1,11 +1,11 @@
 // The pool: members on a circle, or on a disc when there are many. The sides of a partition drift apart.
 import { drawCross, drawMember } from "./disc.js";
-import { CIRCLE_MAX, NAME, arrange } from "./layout.js";
-import { circle, clear, colours, fitText } from "./paint.js";
+import { CIRCLE_MAX, NAME_HEIGHT, arrange } from "./layout.js";
+import { circle, clear, colours, drawText, fillPath, fitText, polyline, strokePath } from "./paint.js";
 import { ALIVE, RUNNING, SUSPECT } from "./state.js";
 
 const RING_SECONDS = 0.9;
-const DRIFT = 7; // the larger, the faster members reach their places
+const DRIFT = 7; // higher values move members faster
 const LINKS_MAX = 60;
 
 export class PoolView {
@@ -16,10 +16,10 @@ export class PoolView {
     this.isMoving = false; // members, or rings
     this.drawn = "";
     this.drawnAt = 0;
-    this.calm = matchMedia("(prefers-reduced-motion: reduce)");
+    this.reducedMotion = matchMedia("(prefers-reduced-motion: reduce)");
   }
 
-  // `speed` is that of a replay, 0 when it is paused: news that spreads slowly has slow rings.
+  // `speed` is the replay speed, or 0 when paused. Rings grow at the same speed.
   draw({ model, state, now, speed, selected, hovered, drag, key }) {
     const drawn = `${key} ${hovered} ${drag?.x} ${drag?.y}`;
     if (drawn === this.drawn && !this.isMoving) return;
@@ -34,13 +34,11 @@ export class PoolView {
     if (sides.length > 1) areas.forEach((area) => drawArea(c, area));
     else if (spots.size > 2 && spots.size <= CIRCLE_MAX) {
       const [{ y }] = spots.values(); // the first one is at the top
-      circle(c, width / 2, height / 2 - NAME / 3, height / 2 - NAME / 3 - y);
-      c.strokeStyle = colours().edge;
-      c.lineWidth = 1.5;
-      c.stroke();
+      circle(c, width / 2, height / 2 - NAME_HEIGHT / 3, height / 2 - NAME_HEIGHT / 3 - y);
+      strokePath(c, colours().edge, 1.5);
     }
     const centre = hovered ?? (selected.length === 1 ? selected[0] : null);
-    if (centre !== null) this.drawViewers(c, state, model, centre);
+    if (centre !== null) this.drawObservers(c, state, model, centre);
     for (const link of cutLinks(model, state)) this.drawCut(c, link);
     for (const [agent, spot] of this.spots) {
       drawMember(
@@ -55,23 +53,23 @@ export class PoolView {
       this.drawName(c, spot, model.label(agent), { selected: selected.includes(agent), hovered: agent === hovered });
     }
     for (const words of state.faults) this.drawFault(c, model, words);
-    if (speed && !this.calm.matches) this.drawRings(c, model.news, now, speed);
+    if (speed && !this.reducedMotion.matches) this.drawRings(c, model.news, now, speed);
     if (drag) drawOperation(c, drag, width);
   }
 
-  // Move members towards their places.
-  move(places, width, height) {
+  // Move members towards their targets.
+  move(targets, width, height) {
     const time = performance.now() / 1000;
     const part = 1 - Math.exp(-DRIFT * Math.min(0.05, time - this.drawnAt));
     this.drawnAt = time;
     this.isMoving = false;
     const isFirst = !this.spots.size;
-    for (const agent of this.spots.keys()) if (!places.has(agent)) this.spots.delete(agent);
-    for (const [agent, place] of places) {
-      const spot = this.spots.get(agent) || (isFirst ? { ...place } : { x: width / 2, y: height / 2, radius: 1 });
+    for (const agent of this.spots.keys()) if (!targets.has(agent)) this.spots.delete(agent);
+    for (const [agent, target] of targets) {
+      const spot = this.spots.get(agent) || (isFirst ? { ...target } : { x: width / 2, y: height / 2, radius: 1 });
       for (const key of ["x", "y", "radius"]) {
-        const far = Math.abs(place[key] - spot[key]) > 0.3 && !this.calm.matches;
-        spot[key] = far ? spot[key] + (place[key] - spot[key]) * part : place[key];
+        const far = Math.abs(target[key] - spot[key]) > 0.3 && !this.reducedMotion.matches;
+        spot[key] = far ? spot[key] + (target[key] - spot[key]) * part : target[key];
         this.isMoving ||= far;
       }
       this.spots.set(agent, spot);
@@ -82,41 +80,25 @@ export class PoolView {
     const palette = colours();
     if (selected || hovered) {
       circle(c, x, y, radius + 4.5);
-      c.lineWidth = selected ? 2.5 : 1.5;
-      c.strokeStyle = palette.accent;
-      c.stroke();
+      strokePath(c, palette.accent, selected ? 2.5 : 1.5);
     }
     if (!this.namesFit && !hovered) return;
     c.font = palette.font(12, selected ? 650 : 500);
-    c.textAlign = "center";
-    c.textBaseline = "top";
-    c.lineJoin = "round";
-    c.lineWidth = 4;
-    c.strokeStyle = palette.card;
-    c.fillStyle = palette.text;
-    const text = fitText(c, name, 130);
-    const top = y + radius + 7;
-    c.strokeText(text, x, top);
-    c.fillText(text, x, top);
+    drawText(c, fitText(c, name, 130), x, y + radius + 7, palette.text, { baseline: "top", halo: true });
   }
 
-  // How each other agent sees one member.
-  drawViewers(c, state, model, agent) {
+  // Draw a line from each observer, coloured by how it sees the member.
+  drawObservers(c, state, model, agent) {
     const { line } = colours();
     const to = this.spots.get(agent);
     if (!to) return;
     for (const [observer, from] of this.spots) {
       if (observer === agent || state.processes[observer] !== RUNNING) continue;
       const code = state.status(observer, model.memberOf[agent]);
-      c.strokeStyle = line[code];
-      c.lineWidth = code === ALIVE ? 1.5 : 2;
-      c.setLineDash(code === ALIVE ? [] : code === SUSPECT ? [2, 4] : [7, 4]);
-      c.beginPath();
-      c.moveTo(from.x, from.y);
-      c.lineTo(to.x, to.y);
-      c.stroke();
+      polyline(c, [from.x, from.y], [to.x, to.y]);
+      if (code === ALIVE) strokePath(c, line[code], 1.5);
+      else strokePath(c, line[code], 2, code === SUSPECT ? [2, 4] : [7, 4]);
     }
-    c.setLineDash([]);
   }
 
   // A cut link, with an arrow when only one direction is cut.
@@ -133,66 +115,48 @@ export class PoolView {
     const start = one.radius + 5;
     const end = length - other.radius - 6;
     const middle = (start + end) / 2;
-    c.strokeStyle = c.fillStyle = bad;
-    c.lineWidth = 2;
-    c.setLineDash([3, 4]);
-    c.beginPath();
-    c.moveTo(start, 0);
-    c.lineTo(end, 0);
-    c.stroke();
-    c.setLineDash([]);
+    polyline(c, [start, 0], [end, 0]);
+    strokePath(c, bad, 2, [3, 4]);
     if (!bothWays) {
-      c.beginPath();
-      c.moveTo(end + 3, 0);
-      c.lineTo(end - 6, -5);
-      c.lineTo(end - 6, 5);
-      c.fill();
+      polyline(c, [end + 3, 0], [end - 6, -5], [end - 6, 5]);
+      fillPath(c, bad);
     }
     circle(c, middle, 0, 7);
-    c.fillStyle = card;
-    c.fill();
+    fillPath(c, card);
     drawCross(c, middle, 0, 4, 2);
     c.restore();
   }
 
-  // A small sign at each member that a fault names.
+  // A warning badge on each member that a fault names.
   drawFault(c, model, words) {
     if (/^(partition|cut) /.test(words)) return;
     const { card, fill, ink, font } = colours();
-    for (const agent of new Set(words.split(/[\s<>,]+/).map((name) => model.numbers.get(name)))) {
+    for (const agent of model.namedIn(words)) {
       const spot = this.spots.get(agent);
       if (!spot || spot.radius < 8) continue;
       const x = spot.x + spot.radius * 0.78;
       const y = spot.y - spot.radius * 0.78;
       circle(c, x, y, 7.5);
-      c.fillStyle = fill[SUSPECT];
-      c.fill();
-      c.lineWidth = 2;
-      c.strokeStyle = card;
-      c.stroke();
-      c.fillStyle = ink[SUSPECT];
+      fillPath(c, fill[SUSPECT]);
+      strokePath(c, card, 2);
       c.font = font(11, 800);
-      c.textAlign = "center";
-      c.textBaseline = "middle";
-      c.fillText("!", x, y + 0.5);
+      drawText(c, "!", x, y + 0.5, ink[SUSPECT]);
     }
   }
 
   // A growing ring at each member that has just received news.
   drawRings(c, news, now, speed) {
-    const lasts = RING_SECONDS * speed;
+    const lifetime = RING_SECONDS * speed;
     const many = this.spots.size > CIRCLE_MAX;
     const { line } = colours();
-    for (const { at, observer, code } of news.receivedBetween(now - lasts, now)) {
+    for (const { at, observer, code } of news.receivedBetween(now - lifetime, now)) {
       const spot = this.spots.get(observer);
-      const age = (now - at) / lasts;
+      const age = (now - at) / lifetime;
       if (!spot) continue;
       this.isMoving = true;
       c.globalAlpha = (1 - age) ** 1.5;
-      c.lineWidth = (many ? 4 : 3) * (1 - age) + 1;
-      c.strokeStyle = line[code];
       circle(c, spot.x, spot.y, spot.radius + 2 + (many ? 9 : 26) * age);
-      c.stroke();
+      strokePath(c, line[code], (many ? 4 : 3) * (1 - age) + 1);
     }
     c.globalAlpha = 1;
   }
@@ -217,26 +181,15 @@ function cutLinks(model, state) {
 
 function drawArea(c, { x, y, radius }) {
   circle(c, x, y, radius);
-  c.fillStyle = colours().soft;
-  c.fill();
-  c.setLineDash([5, 5]);
-  c.lineWidth = 2;
-  c.strokeStyle = colours().faint;
-  c.stroke();
-  c.setLineDash([]);
+  fillPath(c, colours().soft);
+  strokePath(c, colours().faint, 2, [5, 5]);
 }
 
-// What happens when the dragged members are dropped.
+// Preview the operation that a drop would run.
 function drawOperation(c, { x, y, words }, width) {
-  const { accent, card, mono } = colours();
+  const { accent, mono } = colours();
   c.font = mono(12);
-  c.textAlign = "center";
-  c.textBaseline = "bottom";
-  c.lineWidth = 4;
-  c.strokeStyle = card;
-  c.fillStyle = accent;
   const half = c.measureText(words).width / 2 + 4;
   const middle = Math.max(half, Math.min(width - half, x));
-  c.strokeText(words, middle, y - 34);
-  c.fillText(words, middle, y - 34);
+  drawText(c, words, middle, y - 34, accent, { baseline: "bottom", halo: true });
 }

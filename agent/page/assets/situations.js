@@ -1,4 +1,4 @@
-// What can be wrong with a pool. This page, `moot why` and force-leave share the sentences, so they are in JSON.
+// Problems that a pool can have. Keep the object valid JSON: `moot why` and force-leave read it too.
 export const SITUATIONS = {
   "alone": {
     "is": "alone, because it could not join a pool",
@@ -22,7 +22,7 @@ export const SITUATIONS = {
   },
   "cut": {
     "is": "failed, but still running",
-    "why": "Messages are lost, or have another key or label. A join says which.",
+    "why": "Messages are lost, or have another key or label. A join shows which.",
     "run": "moot join {address}"
   },
   "silent": {
@@ -46,12 +46,12 @@ export const SITUATIONS = {
     "run": "moot leave --address {host}"
   },
   "refuting": {
-    "is": "suspected again and again, and refuting that",
-    "why": "It is paused now and then, overloaded, or its link loses packets.",
+    "is": "repeatedly refuting suspicions",
+    "why": "It pauses at times, it is overloaded, or its link loses packets.",
     "run": "moot events --since 5m --member {names}"
   },
   "accusing": {
-    "is": "accusing members that run",
+    "is": "accusing running members",
     "why": "It probably does not receive their answers.",
     "run": "moot why --address {host}"
   },
@@ -72,7 +72,7 @@ export const SITUATIONS = {
   },
   "id": {
     "is": "using the same node id",
-    "why": "Delete the file node-id in the data directory of one, and restart it.",
+    "why": "Delete node-id from one agent's data directory, and restart it.",
     "run": ""
   }
 };

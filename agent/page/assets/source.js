@@ -1,4 +1,4 @@
-// Source: the history, from this page itself or from a server that may also run operations.
+// Source: loads the history, either embedded in the page or from a server, and sends operations.
 
 const RETRY_SECONDS = 1;
 const LOG_LINES = 200;
@@ -12,7 +12,7 @@ export class Source {
     window.addEventListener("hashchange", () => TOKEN.test(location.hash) && location.reload());
     if (!TOKEN.test(location.hash)) return;
     sessionStorage.setItem("token", location.hash.slice(1));
-    history.replaceState(null, "", location.pathname); // the token is no longer in sight
+    history.replaceState(null, "", location.pathname); // hide the token
   }
 
   // The header of the history, and its records.
@@ -28,7 +28,7 @@ export class Source {
     return { header, records: lines.filter(({ t }) => t !== "log") };
   }
 
-  // What an agent had logged in a recorded run before a time.
+  // An agent's recorded log up to `time`.
   logBefore(agent, time) {
     const log = this.logs.get(agent) || [];
     const count = log.findIndex(([at]) => at > time);
@@ -63,7 +63,7 @@ export class Source {
           position = id || position;
         }
       } catch (error) {
-        if (!(error instanceof TypeError)) throw error; // the server refused; it is another one
+        if (!(error instanceof TypeError)) throw error; // a different server refused the token
       }
       onConnected(false);
       await new Promise((resolve) => setTimeout(resolve, RETRY_SECONDS * 1000));

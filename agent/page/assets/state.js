@@ -4,7 +4,10 @@ export const STATUSES = ["none", "alive", "suspect", "leaving", "left", "failed"
 export const [NONE, ALIVE, SUSPECT, LEAVING, LEFT, FAILED] = STATUSES.keys();
 export const CODES = new Map(STATUSES.map((status, code) => [status, code]));
 
-// What a process does. It is unknown until the agent starts, and of members that nobody observes.
+// The order of statuses in a member's ring and in its timeline row.
+export const DRAW_ORDER = [ALIVE, LEAVING, LEFT, NONE, SUSPECT, FAILED];
+
+// Process states. UNKNOWN applies before an agent starts, and to members whose process is not observed.
 export const [UNKNOWN, RUNNING, STOPPED, DOWN] = [0, 1, 2, 3];
 
 // A number for each (subject, status). The exclusive or of an observer's numbers identifies its view, and costs O(1)
@@ -21,13 +24,13 @@ export class PoolState {
     this.at = -Infinity;
     this.applied = 0; // records
     this.size = 0; // members
-    this.room = 16; // rows and columns of `cells`
-    this.cells = new Uint8Array(this.room ** 2); // status codes, by observer and subject
-    this.views = new Uint32Array(this.room); // by observer; equal for equal rows
-    this.processes = new Uint8Array(this.room);
-    this.incarnations = new Float64Array(this.room);
-    this.counts = new Uint16Array(this.room * 6); // by subject and status: how many running others see it so
-    this.faults = []; // words of operations
+    this.capacity = 16; // rows and columns of `cells`
+    this.cells = new Uint8Array(this.capacity ** 2); // status codes, by observer and subject
+    this.views = new Uint32Array(this.capacity); // by observer; equal for equal rows
+    this.processes = new Uint8Array(this.capacity);
+    this.incarnations = new Float64Array(this.capacity);
+    this.counts = new Uint16Array(this.capacity * 6); // by subject and status: number of running observers
+    this.faults = []; // active faults, as operations
   }
 
   copy() {
@@ -37,14 +40,14 @@ export class PoolState {
   }
 
   status(observer, subject) {
-    return this.cells[observer * this.room + subject];
+    return this.cells[observer * this.capacity + subject];
   }
 
   countsOf(subject) {
     return this.counts.subarray(subject * 6, subject * 6 + 6);
   }
 
-  // The status in which most running others see a member.
+  // The status that most running observers have for a member.
   mainStatus(subject) {
     const counts = this.countsOf(subject);
     return counts.indexOf(Math.max(...counts));
@@ -53,19 +56,19 @@ export class PoolState {
   grow(size) {
     if (size <= this.size) return;
     this.size = size;
-    if (size > this.room) this.makeRoom(2 ** Math.ceil(Math.log2(size)));
-    this.count(); // all observers see the new member as `none`
+    if (size > this.capacity) this.resize(2 ** Math.ceil(Math.log2(size)));
+    this.recount(); // all observers see the new member as `none`
   }
 
-  makeRoom(room) {
+  resize(capacity) {
     const before = { ...this };
-    this.room = room;
-    this.cells = new Uint8Array(room ** 2);
-    for (let row = 0; row < before.room; row += 1) {
-      this.cells.set(before.cells.subarray(row * before.room, (row + 1) * before.room), row * room);
+    this.capacity = capacity;
+    this.cells = new Uint8Array(capacity ** 2);
+    for (let row = 0; row < before.capacity; row += 1) {
+      this.cells.set(before.cells.subarray(row * before.capacity, (row + 1) * before.capacity), row * capacity);
     }
-    for (const [key, each] of Object.entries({ views: 1, processes: 1, incarnations: 1, counts: 6 })) {
-      this[key] = new before[key].constructor(room * each);
+    for (const [key, width] of Object.entries({ views: 1, processes: 1, incarnations: 1, counts: 6 })) {
+      this[key] = new before[key].constructor(capacity * width);
       this[key].set(before[key]);
     }
   }
@@ -73,14 +76,14 @@ export class PoolState {
   apply(record) {
     this.applied += 1;
     this.at = record.at;
-    if (record.t === "seen") this.see(record);
-    else if (record.t === "life") this.live(record);
+    if (record.t === "seen") this.applySeen(record);
+    else if (record.t === "life") this.applyLife(record);
     else if (record.t === "fault-began") this.faults = [...this.faults, record.words];
     else if (record.t === "fault-ended") this.faults = this.faults.filter((words) => words !== record.words);
   }
 
-  see({ observer, subject, code, incarnation }) {
-    const cell = observer * this.room + subject;
+  applySeen({ observer, subject, code, incarnation }) {
+    const cell = observer * this.capacity + subject;
     const before = this.cells[cell];
     this.incarnations[subject] = Math.max(this.incarnations[subject], incarnation);
     if (before === code) return;
@@ -92,19 +95,19 @@ export class PoolState {
     }
   }
 
-  live({ agent, what }) {
+  applyLife({ agent, what }) {
     const before = this.processes[agent];
     if (what === "started") {
       this.processes[agent] = RUNNING;
-      this.cells.fill(NONE, agent * this.room, (agent + 1) * this.room); // it knows no member yet
+      this.cells.fill(NONE, agent * this.capacity, (agent + 1) * this.capacity); // it knows no member yet
       this.views[agent] = 0;
     } else if (what === "stopped" && before === RUNNING) this.processes[agent] = STOPPED;
     else if (what === "continued" && before === STOPPED) this.processes[agent] = RUNNING;
     else if (["left", "killed", "ended"].includes(what) && before) this.processes[agent] = DOWN;
-    this.count();
+    this.recount();
   }
 
-  count() {
+  recount() {
     this.counts.fill(0);
     for (let observer = 0; observer < this.size; observer += 1) {
       if (this.processes[observer] !== RUNNING) continue;
@@ -116,18 +119,22 @@ export class PoolState {
 
   // Running agents with equal views, the largest group first.
   groups() {
-    const found = new Map();
+    const byView = new Map();
     for (let observer = 0; observer < this.size; observer += 1) {
       if (this.processes[observer] !== RUNNING) continue;
       const view = this.views[observer];
-      if (!found.has(view)) found.set(view, []);
-      found.get(view).push(observer);
+      if (!byView.has(view)) byView.set(view, []);
+      byView.get(view).push(observer);
     }
-    return [...found.values()].sort((one, other) => other.length - one.length);
+    return [...byView.values()].sort((one, other) => other.length - one.length);
   }
 }
 
-// The place of the last item that is not later than a time, or -1. Items are in the order of time.
+export function sum(numbers) {
+  return numbers.reduce((total, number) => total + number, 0);
+}
+
+// The index of the last item at or before `time`, or -1. Items must be sorted by time.
 export function lastBefore(items, time) {
   let low = 0;
   let high = items.length;

@@ -5,10 +5,10 @@ import { ALIVE } from "./state.js";
 import { clock, describeChange, duration, printable, shorten, someNames } from "./words.js";
 
 const SECTIONS_MAX = 60;
-const SLOWLY = 2; // seconds; longer news needs no slow motion
+const SLOW_MOTION_MAX = 2; // seconds; longer news needs no slow motion
 const CHANGES = {
   killed: "was killed",
-  ended: "ended by itself",
+  ended: "exited on its own",
   left: "left, and its process ended",
   stopped: "was stopped",
   continued: "was resumed",
@@ -19,7 +19,7 @@ const CHANGES = {
 export function story(page) {
   const { model } = page;
   const sections = model.news.sections().slice(-SECTIONS_MAX).reverse();
-  const save = html`<button class="link" title="As a file for: moot lab run" @click=${() => page.saveScenario()}>
+  const save = html`<button class="link" title="Download a file for moot lab run" @click=${() => page.saveScenario()}>
     Save as scenario
   </button>`;
   const items = sections.map((section) => sectionItem(page, section));
@@ -71,7 +71,7 @@ function newsRow(page, row) {
   else if (known)
     reach = (row.subjects.size === 1 ? `${known} of ${row.of} know` : `${known} views changed`) + spread;
   const replay = html`<button class="link" @click=${() => page.replay(row.began, row.last)}>
-    ${lasted < SLOWLY ? "Replay slowly" : "Replay"}
+    ${lasted < SLOW_MOTION_MAX ? "Replay slowly" : "Replay"}
   </button>`;
   return html`<div class="row ${row.began > now ? "later" : ""}">
     <span></span>${badge(row.code ?? ALIVE)}

@@ -1,14 +1,13 @@
 // Time from left to right: faults, actions, the number of different views, and how the others saw each member.
 import { drawFigures } from "./figures.js";
-import { clear, colours, fitText } from "./paint.js";
-import { ALIVE, DOWN, FAILED, LEAVING, LEFT, NONE, STOPPED, SUSPECT, lastBefore } from "./state.js";
+import { circle, clear, colours, drawText, fillPath, fitText, polyline, strokePath } from "./paint.js";
+import { DOWN, DRAW_ORDER, STOPPED, lastBefore, sum } from "./state.js";
 import { clock, shorten } from "./words.js";
 
 const STEPS = [
   0.0002, 0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 1800,
   3600,
 ];
-const SHARES = [ALIVE, LEAVING, LEFT, NONE, SUSPECT, FAILED]; // from top to bottom
 const AXIS = 22; // pixels
 const FAULT = 19;
 const FAULTS_MAX = 3; // rows
@@ -17,8 +16,8 @@ const RIGHT = 14;
 export class TimelineView {
   constructor(canvas) {
     this.canvas = canvas;
-    this.image = document.createElement("canvas"); // all but the cursor
-    this.picture = ""; // what the image shows
+    this.image = document.createElement("canvas"); // everything except the cursor
+    this.picture = ""; // cache key of the image
     this.drawn = "";
     this.from = 0;
     this.to = 60;
@@ -36,7 +35,7 @@ export class TimelineView {
     return this.from + ((x - this.left) / (this.width - this.left - RIGHT)) * (this.to - this.from);
   }
 
-  // `end` is the last time that is known, `now` the one that the page shows.
+  // `end` is the latest known time, `now` the displayed time.
   draw({ model, from, to, end, now, selected, showsFigures, key }) {
     const pixel = (to - from) / Math.max(1, this.width - this.left);
     const picture = [
@@ -67,8 +66,7 @@ export class TimelineView {
     const x = this.x(now);
     c.fillStyle = accent;
     c.fillRect(x - 1, AXIS - 3, 2, height - AXIS + 3);
-    c.beginPath();
-    c.arc(x, AXIS - 3, 4.5, 0, 2 * Math.PI);
+    circle(c, x, AXIS - 3, 4.5);
     c.fill();
   }
 
@@ -85,37 +83,31 @@ export class TimelineView {
     const agents = model.agents;
     const row = Math.max(1, Math.min(44, (height - top - 2) / Math.max(1, agents.length)));
     this.rows = { top, height: row, agents };
-    agents.forEach((agent, place) =>
-      this.drawAgent(c, model, agent, end, top + place * row, selected.includes(agent)),
+    agents.forEach((agent, index) =>
+      this.drawAgent(c, model, agent, end, top + index * row, selected.includes(agent)),
     );
   }
 
   drawLabel(c, text, y) {
     c.font = colours().font(11);
-    c.fillStyle = colours().faint;
-    c.textAlign = "right";
-    c.textBaseline = "middle";
-    c.fillText(text, this.left - 10, y);
+    drawText(c, text, this.left - 10, y, colours().faint, { align: "right" });
   }
 
   drawAxis(c, height) {
     const { edge, faint, font } = colours();
     const { from, to } = this;
-    const step = STEPS.find((each) => (to - from) / each <= (this.width - this.left) / 72) || 3600;
+    const step = STEPS.find((seconds) => (to - from) / seconds <= (this.width - this.left) / 72) || 3600;
     const decimals = Math.max(0, Math.min(4, Math.ceil(-Math.log10(step) - 1e-9)));
     c.font = font(11);
-    c.textAlign = "center";
-    c.textBaseline = "middle";
     for (let tick = Math.ceil(from / step - 1e-6); tick * step <= to + step * 1e-6; tick += 1) {
       const x = Math.round(this.x(tick * step));
       c.fillStyle = edge;
       c.fillRect(x, AXIS, 1, height - AXIS);
-      c.fillStyle = faint;
-      if (tick >= 0) c.fillText(clock(tick * step, decimals), x, 9);
+      if (tick >= 0) drawText(c, clock(tick * step, decimals), x, 9, faint);
     }
   }
 
-  // Each fault in the first row that is free; returns where the next part begins.
+  // Draw each fault in the first free row, and return the bottom edge.
   drawFaults(c, model, end) {
     const { fault: hatch, faint, text, card, font } = colours();
     const busyUntil = [];
@@ -138,10 +130,7 @@ export class TimelineView {
       const label = fitText(c, shorten(model, words), width - 12);
       c.fillStyle = card;
       c.fillRect(x + 1, y + 1, c.measureText(label).width + 10, 14);
-      c.fillStyle = text;
-      c.textAlign = "left";
-      c.textBaseline = "middle";
-      c.fillText(label, x + 6, y + 8.5);
+      drawText(c, label, x + 6, y + 8.5, text, { align: "left" });
     }
     const rows = Math.min(FAULTS_MAX, busyUntil.length);
     if (rows) this.drawLabel(c, "Faults", AXIS + 10);
@@ -154,12 +143,8 @@ export class TimelineView {
       const began = at - seconds;
       const x = this.x(began);
       if (began < this.from || began > this.to) continue;
-      c.fillStyle = error ? bad : accent;
-      c.beginPath();
-      c.moveTo(x - 5, y - 4);
-      c.lineTo(x + 5, y - 4);
-      c.lineTo(x, y + 5);
-      c.fill();
+      polyline(c, [x - 5, y - 4], [x + 5, y - 4], [x, y + 5]);
+      fillPath(c, error ? bad : accent);
     }
   }
 
@@ -173,20 +158,17 @@ export class TimelineView {
     c.beginPath();
     c.moveTo(this.left, bottom);
     let level = y(counts[start].count);
-    for (let place = start; place < counts.length && counts[place].at <= end; place += 1) {
-      const x = this.x(counts[place].at);
+    for (let index = start; index < counts.length && counts[index].at <= end; index += 1) {
+      const x = this.x(counts[index].at);
       c.lineTo(x, level);
-      level = y(counts[place].count);
+      level = y(counts[index].count);
       c.lineTo(x, level);
     }
     c.lineTo(this.x(end), level);
-    c.strokeStyle = accent;
-    c.lineWidth = 1.5;
-    c.stroke();
+    strokePath(c, accent, 1.5);
     c.lineTo(this.x(end), bottom);
     c.globalAlpha = 0.15;
-    c.fillStyle = accent;
-    c.fill();
+    fillPath(c, accent);
     c.globalAlpha = 1;
   }
 
@@ -194,11 +176,9 @@ export class TimelineView {
     const { text, accent, font, fill, pattern } = colours();
     const row = this.rows.height;
     if (row >= 9) {
-      c.textAlign = "right";
-      c.textBaseline = "middle";
       c.font = font(row < 14 ? 9.5 : 12, isSelected ? 650 : 500);
-      c.fillStyle = isSelected ? accent : text;
-      c.fillText(fitText(c, model.label(agent), this.left - 14), this.left - 10, y + row / 2);
+      const name = fitText(c, model.label(agent), this.left - 14);
+      drawText(c, name, this.left - 10, y + row / 2, isSelected ? accent : text, { align: "right" });
     }
     const gap = row > 18 ? 3 : 0;
     const life = row > 18 ? 2 : row > 6 ? 1 : 0;
@@ -207,22 +187,22 @@ export class TimelineView {
     if (life) this.drawLife(c, model.lives[agent], end, y + gap + height + (row > 18 ? 1 : 0), life);
   }
 
-  // How the others saw a member, in shares. Changes within one pixel are drawn as one.
+  // How the others saw a member, as stacked bars. Changes within one pixel are drawn as one.
   drawSeen(c, series, end, y, height, fills) {
     let x = -1;
     for (
-      let place = Math.max(0, lastBefore(series, this.from));
-      place < series.length && series[place].at <= end;
-      place += 1
+      let index = Math.max(0, lastBefore(series, this.from));
+      index < series.length && series[index].at <= end;
+      index += 1
     ) {
-      const next = series[place + 1]?.at ?? end;
+      const next = series[index + 1]?.at ?? end;
       const right = this.x(Math.min(next, end));
-      x = Math.max(x, Math.floor(this.x(series[place].at)));
-      if (Math.floor(right) <= x && place + 1 < series.length) continue;
-      const { counts } = series[place];
-      const others = counts.reduce((sum, count) => sum + count, 0);
+      x = Math.max(x, Math.floor(this.x(series[index].at)));
+      if (Math.floor(right) <= x && index + 1 < series.length) continue;
+      const { counts } = series[index];
+      const others = sum(counts);
       let top = y;
-      for (const code of SHARES) {
+      for (const code of DRAW_ORDER) {
         if (!counts[code]) continue;
         const part = (height * counts[code]) / others;
         c.fillStyle = fills[code];
@@ -235,9 +215,9 @@ export class TimelineView {
   // A line while the process runs, dots while it is stopped.
   drawLife(c, lives, end, y, height) {
     const { text, bad } = colours();
-    lives.forEach(({ at, process }, place) => {
+    lives.forEach(({ at, process }, index) => {
       const x = this.x(at);
-      const right = this.x(Math.min(lives[place + 1]?.at ?? end, end));
+      const right = this.x(Math.min(lives[index + 1]?.at ?? end, end));
       if (process === DOWN || at > end) return;
       c.fillStyle = process === STOPPED ? bad : text;
       if (process !== STOPPED) c.fillRect(x, y, right - x, height);

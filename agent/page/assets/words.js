@@ -1,4 +1,4 @@
-// Times and names as people read them.
+// Formatting of times and names.
 
 const INVISIBLE = /[\p{Cc}\p{Cf}\p{Cs}\p{Zl}\p{Zp}]/gu; // control characters, and those that reorder or hide text
 
@@ -60,15 +60,15 @@ export function allNames(model, members) {
 // 1-4,7
 export function ranges(model, members) {
   const runs = [];
-  for (const place of members.map((member) => model.agents.indexOf(member) + 1).sort((one, other) => one - other)) {
+  for (const number of members.map((member) => model.agents.indexOf(member) + 1).sort((one, other) => one - other)) {
     const run = runs.at(-1);
-    if (run && run[1] === place - 1) run[1] = place;
-    else runs.push([place, place]);
+    if (run && run[1] === number - 1) run[1] = number;
+    else runs.push([number, number]);
   }
   return runs.map(([first, last]) => (first === last ? first : `${first}-${last}`)).join();
 }
 
-// The words of an operation, with long lists of names as ranges.
+// An operation, with long lists of names as ranges.
 export function shorten(model, words) {
   const shorter = words.replace(/[^\s<>]+/g, (list) => {
     const members = list.split(",").map((name) => model.numbers.get(name));
