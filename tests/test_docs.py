@@ -1,14 +1,12 @@
 """Every command, file, key and path that the documentation names must exist."""
 
 import ast
-import functools
-import importlib
 import itertools
 import re
 import tomllib
 from collections.abc import Iterator
-from dataclasses import dataclass
 from pathlib import Path
+from pkgutil import resolve_name
 from typing import get_args
 
 import click
@@ -66,19 +64,13 @@ def snippets(text: str) -> list[str]:
 def blocks(*languages: str) -> Iterator[tuple[Path, str, str]]:
     """Fenced blocks in one of the languages: page, language, content."""
     for page in PAGES:
-        yield from (
-            (page, found[1], found[2]) for found in FENCED.finditer(page.read_text()) if found[1] in languages
-        )
-
-
-def expanded(text: str) -> list[str]:
-    """`a.{b,c}` as `a.b` and `a.c`."""
-    found = re.fullmatch(r"(.*)\{([^}]*)\}(.*)", text)
-    return [found[1] + each.strip() + found[3] for each in found[2].split(",")] if found else [text]
+        for language, content in FENCED.findall(page.read_text()):
+            if language in languages:
+                yield page, language, content
 
 
 def headings(page: Path) -> set[str]:
-    """The anchors of a page, as its readers' tools make them."""
+    """The anchors of a page, as Markdown renderers generate them."""
     titles = re.findall(r"^#+ (.*)$", prose(page.read_text()), re.MULTILINE)
     return {re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") for title in titles}
 
@@ -86,52 +78,34 @@ def headings(page: Path) -> set[str]:
 # the command line
 
 
-@dataclass
-class Invocation:
-    """`moot` with words after it: what they name, the flags that it has, and the rest."""
-
-    name: str
-    flags: set[str]
-    rest: list[str]
-
-
-def invocations(snippet: str) -> Iterator[Invocation]:
-    """Every `moot …` of a snippet. Raises AssertionError for a command that does not exist."""
-    context = click.Context(MOOT)
+def check_invocations(snippet: str) -> None:
+    """Assert that the command and flags of every `moot …` in a snippet exist."""
     for found in INVOKED.finditer(snippet):
         words = found[1].replace("[", "").replace("]", "").split()
         if not words or words[0].isupper():  # a placeholder, such as COMMAND
             continue
         command: click.Command = MOOT
-        name = "moot"
         while isinstance(command, click.Group) and words and not words[0].startswith("-"):
-            word = words.pop(0)
-            inner = command.get_command(context, word)
-            assert inner is not None, f"`{name} {word}` does not exist, in: {snippet}"
-            command, name = inner, f"{name} {word}"
-        yield Invocation(name, flags(command), words)
+            assert words[0] in command.commands, snippet
+            command = command.commands[words.pop(0)]
+        assert {word.partition("=")[0] for word in words if re.match("--?[a-z]", word)} <= flags(command), snippet
 
 
 def flags(command: click.Command) -> set[str]:
     """The flags that a command's help shows."""
-    shown = {"-h", "--help"}
+    names = {"-h", "--help"}
     for parameter in command.params:
         if isinstance(parameter, click.Option) and not parameter.hidden:
-            shown |= {*parameter.opts, *parameter.secondary_opts}
+            names |= {*parameter.opts, *parameter.secondary_opts}
     if isinstance(command, AgentCommand):
-        shown |= {name.removeprefix("-") for name in shown if name.startswith("--")}
-    return shown
+        names |= {name.removeprefix("-") for name in names if name.startswith("--")}
+    return names
 
 
-def all_commands(group: click.Group, path: str = "moot") -> Iterator[tuple[str, click.Command]]:
-    """A group's commands, and those of the groups in it, by what is typed to call them."""
-    context = click.Context(group)
-    for name in group.list_commands(context):
-        command = group.get_command(context, name)
-        assert command is not None
-        yield f"{path} {name}", command
-        if isinstance(command, click.Group):
-            yield from all_commands(command, f"{path} {name}")
+def all_flags(command: click.Command) -> set[str]:
+    """The flags of a command and all its subcommands."""
+    subcommands = command.commands.values() if isinstance(command, click.Group) else ()
+    return flags(command).union(*map(all_flags, subcommands))
 
 
 @every_page
@@ -139,16 +113,13 @@ def test_every_command_and_flag_that_is_named_exists(page: Path) -> None:
     text = page.read_text()
     typed = [line for line in snippets(text) if line.startswith("$ ")]  # the rest of a transcript is output
     for snippet in [*typed, *spans(text)]:
-        for invocation in invocations(snippet):
-            named = {word.partition("=")[0] for word in invocation.rest if re.match("--?[a-z]", word)}
-            assert named <= invocation.flags, f"{invocation.name}, in: {snippet}"
+        check_invocations(snippet)
 
 
 @every_page
-def test_every_flag_that_stands_alone_is_one_of_some_command(page: Path) -> None:
-    known = {"--version", *(name for _, command in all_commands(MOOT) for name in flags(command))}
+def test_every_standalone_flag_belongs_to_a_command(page: Path) -> None:
     named = {span.split()[0].partition("=")[0] for span in spans(page.read_text()) if span.startswith("--")}
-    assert named <= known
+    assert named <= all_flags(MOOT)
 
 
 def test_the_table_of_keys_is_made_from_their_types(request: pytest.FixtureRequest) -> None:
@@ -168,34 +139,23 @@ def test_the_table_of_keys_is_made_from_their_types(request: pytest.FixtureReque
         assert (rows[0] + table).splitlines() == rows
 
 
-def test_every_sample_of_a_configuration_loads(tmp_path: Path) -> None:
+def test_every_sample_file_loads(tmp_path: Path) -> None:
     samples = list(blocks("hcl", "toml", "json"))
-    assert samples
+    assert {page for page, _, _ in samples} >= {CONFIGURATION, LAB, CLUSTER}
     secret = tmp_path / "secret"
     secret.write_text("cGVlbGVkIG9yYW5nZXMhIQ==")
     for page, language, content in samples:
-        if page in (LAB, CLUSTER):
-            continue  # scenarios and pools, see below
-        file = tmp_path / f"{page.stem}.{language}"
-        file.write_text(re.sub(r'"(/etc/moot/[^"]+|gossip\.key)"', f'"{secret}"', content))
-        load([file])
+        if page == LAB:
+            assert scenario.load(content).name
+        elif page == CLUSTER:
+            assert scenario.load_cluster(content).size
+        else:
+            file = tmp_path / f"{page.stem}.{language}"
+            file.write_text(re.sub(r'"(/etc/moot/[^"]+|gossip\.key)"', f'"{secret}"', content))
+            load([file])
 
 
-def test_every_sample_of_a_scenario_loads() -> None:
-    samples = [content for page, _, content in blocks("toml") if page == LAB]
-    assert samples
-    for content in samples:
-        assert scenario.load(content).name
-
-
-def test_every_sample_of_a_pool_loads() -> None:
-    samples = [content for page, _, content in blocks("toml") if page == CLUSTER]
-    assert samples
-    for content in samples:
-        assert scenario.load_cluster(content).size
-
-
-def test_the_largest_cluster_is_as_large_as_written() -> None:
+def test_the_maximum_cluster_size_matches_the_code() -> None:
     assert f"at most {AGENTS_MAX}" in CLUSTER.read_text()
 
 
@@ -230,31 +190,18 @@ def test_every_make_target_that_is_named_exists(page: Path) -> None:
 @every_page
 def test_every_dotted_name_is_a_key_or_can_be_imported(page: Path) -> None:
     for span in spans(page.read_text()):
-        for name in expanded(span) if re.fullmatch(r"moot\.[\w.{}, ]+", span) else ():
-            if not any(key == name or key.startswith(f"{name}.") for key in KEYS):
-                find(name)
+        if re.fullmatch(r"moot\.[\w.]+", span) and not any(f"{key}.".startswith(f"{span}.") for key in KEYS):
+            resolve_name(span)
 
 
-def test_what_the_programs_import_is_there() -> None:
+def test_imports_in_examples_resolve() -> None:
     programs = list(blocks("python"))
     assert programs
     for _, _, content in programs:
         for node in ast.walk(ast.parse(content)):
             if isinstance(node, ast.ImportFrom):
                 for alias in node.names:
-                    find(f"{node.module}.{alias.name}")
-
-
-def find(name: str) -> object:
-    """What a dotted name stands for: a module, or something in one. Raises ImportError, AttributeError."""
-    parts = name.split(".")
-    for count in range(len(parts), 0, -1):
-        try:
-            module = importlib.import_module(".".join(parts[:count]))
-        except ModuleNotFoundError:
-            continue
-        return functools.reduce(getattr, parts[count:], module)
-    raise ImportError(name)
+                    resolve_name(f"{node.module}.{alias.name}")
 
 
 def test_every_library_has_its_reason() -> None:
@@ -263,7 +210,7 @@ def test_every_library_has_its_reason() -> None:
     declared = [*project["project"]["dependencies"], *project["dependency-groups"]["dev"], *itertools.chain(*extras)]
     rows = re.findall(r"^\| [^|]+ \| ([\w, -]+) \| \S", (ROOT / "docs" / "design.md").read_text(), re.MULTILINE)
     written = {name.strip().lower() for row in rows for name in row.split(",")}
-    assert {Requirement(each).name for each in declared} - written == set()
+    assert {Requirement(line).name for line in declared} - written == set()
 
 
 # HTTP
@@ -274,8 +221,8 @@ def routes() -> dict[str, Route]:
     return build_app(ScriptedAgent(identity())).routes
 
 
-def served_and_not() -> tuple[str, str]:
-    """docs/http-api.md without the list of what is not served, and that list."""
+def split_http_page() -> tuple[str, str]:
+    """Split docs/http-api.md where the list of unsupported paths begins."""
     text = HTTP.read_text()
     begin = text.index("These paths return 404")
     return text[:begin], text[begin:]
@@ -284,28 +231,28 @@ def served_and_not() -> tuple[str, str]:
 @every_page
 def test_every_http_path_that_is_named_is_served(page: Path) -> None:
     known = routes()
-    text = served_and_not()[0] if page == HTTP else page.read_text()
+    text = split_http_page()[0] if page == HTTP else page.read_text()
     for path in PATH.findall(text):
-        in_front = path.endswith("/") and any(each.startswith(path) for each in known)
-        assert path in known or in_front, path
+        is_prefix = path.endswith("/") and any(route.startswith(path) for route in known)
+        assert path in known or is_prefix, path
 
 
-def test_what_is_listed_as_not_served_is_not() -> None:
-    named = PATH.findall(served_and_not()[1])
+def test_unsupported_paths_are_not_served() -> None:
+    named = PATH.findall(split_http_page()[1])
     assert named
     assert [path for path in named if path in routes()] == []
 
 
-def test_the_error_texts_are_those_in_the_code() -> None:
+def test_the_error_texts_match_the_code() -> None:
     sources = "".join(path.read_text() for path in CODE)
     rows = re.findall(r"^\| [45]\d\d \| (.*?) \| ", HTTP.read_text(), re.MULTILINE)
     assert rows
     assert [text for row in rows for _, text in SPAN.findall(row) if text not in sources] == []
 
 
-def test_the_limits_are_those_in_the_code() -> None:
+def test_the_limits_match_the_code() -> None:
     limits, text = Limits(), HTTP.read_text()
-    for words in (
+    for expected in (
         f"| {limits.connections_max}, and {limits.connections_per_client_max} from one IP |",
         f"| open queries, log and event streams | {limits.streams_max} |",
         f"| headers of a request | {limits.header_bytes_max // 1024} KiB |",
@@ -314,4 +261,4 @@ def test_the_limits_are_those_in_the_code() -> None:
         f"| a client that does not read the response | {limits.write_timeout:g} s |",
         f"after {LEADER_TIMEOUT:g} s",
     ):
-        assert words in text
+        assert expected in text

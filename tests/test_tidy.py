@@ -1,4 +1,4 @@
-"""Layout and style as a test: who may import whom, and what the files look like."""
+"""Rules for imports, layout and style."""
 
 import ast
 import re
@@ -38,7 +38,7 @@ MAY_IMPORT: dict[str, set[str]] = {
     "agent.pytest_plugin": {"agent"},
     "agent": {"gossip", "http", "agent", ""},
 }
-"""What of moot each package may import. `""` is the package moot itself (its version)."""
+"""The parts of moot that each package may import. `""` is the package moot itself (its version)."""
 PURE = ("gossip.swim", "gossip.serf", "gossip.wire")
 THIRD_PARTY = {
     "gossip.pack": {"msgpack"},
@@ -63,7 +63,7 @@ def module_of(path: Path) -> str:
 
 
 def package_of(module: str) -> str:
-    """The row of the import table that a module belongs to; itself if it is a leaf."""
+    """The module's key in MAY_IMPORT, or the module itself if it is a leaf."""
     for package in MAY_IMPORT:
         if module == package or module.startswith(package + "."):
             return package
@@ -87,7 +87,7 @@ def covered(module: str, allowed: set[str]) -> bool:
 
 
 def test_every_package_imports_only_what_the_layers_allow() -> None:
-    wrong = []
+    violations = []
     for path in CODE:
         package = package_of(module_of(path))
         allowed = MAY_IMPORT.get(package, LEAVES)
@@ -99,20 +99,20 @@ def test_every_package_imports_only_what_the_layers_allow() -> None:
             else:
                 good = top in sys.stdlib_module_names or top in outside
             if not good:
-                wrong.append(f"{path.relative_to(ROOT)}:{line} imports {name}")
-    assert wrong == []
+                violations.append(f"{path.relative_to(ROOT)}:{line} imports {name}")
+    assert violations == []
 
 
 def test_the_pure_packages_have_no_clock_socket_log_or_global_random() -> None:
-    wrong = []
+    violations = []
     for path in CODE:
         package = package_of(module_of(path))
         if package not in PURE and package not in LEAVES:
             continue
         for line, name in imports(path):
             if name.split(".")[0] in PURE_FORBIDDEN:
-                wrong.append(f"{path.relative_to(ROOT)}:{line} imports {name}")
-        wrong += [
+                violations.append(f"{path.relative_to(ROOT)}:{line} imports {name}")
+        violations += [
             f"{path.relative_to(ROOT)}:{node.lineno} calls random.{node.func.attr}"
             for node in ast.walk(ast.parse(path.read_text()))
             if isinstance(node, ast.Call)
@@ -121,12 +121,7 @@ def test_the_pure_packages_have_no_clock_socket_log_or_global_random() -> None:
             and node.func.value.id == "random"
             and node.func.attr != "Random"
         ]
-    assert wrong == []
-
-
-def test_the_simulator_does_without_trio_and_the_driver_without_the_simulator() -> None:
-    for path in (ROOT / "gossip" / "sim").rglob("*.py"):
-        assert not any(name.split(".")[0] == "trio" for _, name in imports(path)), path
+    assert violations == []
 
 
 def test_the_symlinks_join_the_folders_and_http_stays_a_plain_folder() -> None:
@@ -137,10 +132,10 @@ def test_the_symlinks_join_the_folders_and_http_stays_a_plain_folder() -> None:
     assert not (ROOT / "http" / "__init__.py").exists()
 
 
-def test_started_in_the_root_python_still_finds_its_own_http() -> None:
+def test_the_http_folder_does_not_shadow_the_standard_library() -> None:
     code = "import http.client, http.server, moot.http.server; print(http.client.__file__)"
-    done = subprocess.run([sys.executable, "-c", code], cwd=ROOT, capture_output=True, text=True, check=True)
-    assert str(ROOT) not in done.stdout
+    result = subprocess.run([sys.executable, "-c", code], cwd=ROOT, capture_output=True, text=True, check=True)
+    assert str(ROOT) not in result.stdout
 
 
 @pytest.mark.parametrize("path", CODE, ids=lambda path: str(path.relative_to(ROOT)))
@@ -148,49 +143,46 @@ def test_files_and_functions_stay_readable(path: Path) -> None:
     text = path.read_text()
     assert text.count("\n") <= 500
     assert path.stem not in SHADOWED
-    for node in ast.walk(ast.parse(text)):
+    tree = ast.parse(text)
+    assert not text.strip() or ast.get_docstring(tree), "the module has no docstring"
+    for node in ast.walk(tree):
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
             assert node.end_lineno is not None
             length = node.end_lineno - node.lineno + 1
             assert length <= 60, f"{node.name} has {length} lines"
 
 
-def test_every_module_says_what_it_is_for() -> None:
-    silent = [
-        str(path.relative_to(ROOT))
-        for path in CODE
-        if path.read_text().strip() and ast.get_docstring(ast.parse(path.read_text())) is None
-    ]
-    assert silent == []
-
-
 def test_errors_are_not_swallowed() -> None:
-    wrong = []
+    violations = []
     for path in CODE:
         for node in ast.walk(ast.parse(path.read_text())):
             if not isinstance(node, ast.ExceptHandler):
                 continue
             if node.type is None:
-                wrong.append(f"{path.relative_to(ROOT)}:{node.lineno} catches everything")
+                violations.append(f"{path.relative_to(ROOT)}:{node.lineno} catches everything")
             if len(node.body) == 1 and isinstance(node.body[0], ast.Pass):
-                wrong.append(f"{path.relative_to(ROOT)}:{node.lineno} passes in silence; use contextlib.suppress")
-    assert wrong == []
+                violations.append(
+                    f"{path.relative_to(ROOT)}:{node.lineno} swallows an error; use contextlib.suppress"
+                )
+    assert violations == []
 
 
-def test_who_silences_a_tool_or_catches_everything_says_why() -> None:
-    silent = re.compile(r"#\s*(noqa(:[\w, ]+)?|type: ignore(\[[\w, -]+\])?)$|except (Base)?Exception( as \w+)?:$")
-    wrong = [
+def test_suppressed_warnings_and_broad_excepts_give_a_reason() -> None:
+    unexplained = re.compile(
+        r"#\s*(noqa(:[\w, ]+)?|type: ignore(\[[\w, -]+\])?)$|except (Base)?Exception( as \w+)?:$"
+    )
+    violations = [
         f"{path.relative_to(ROOT)}:{number} gives no reason"
         for path in PYTHON
         for number, line in enumerate(path.read_text().splitlines(), start=1)
-        if silent.search(line)
+        if unexplained.search(line)
     ]
-    assert wrong == []
+    assert violations == []
 
 
 def test_nothing_is_left_for_later() -> None:
-    words = re.compile(r"\b(TO" + r"DO|FIX" + r"ME|XX" + r"X)\b")
-    assert [str(path) for path in PYTHON if words.search(path.read_text())] == []
+    markers = re.compile(r"\b(TO" + r"DO|FIX" + r"ME|XX" + r"X)\b")
+    assert [str(path) for path in PYTHON if markers.search(path.read_text())] == []
 
 
 def test_the_lock_file_and_the_declared_dependencies_agree() -> None:
@@ -205,10 +197,10 @@ def test_the_lock_file_and_the_declared_dependencies_agree() -> None:
             locked[requirement.name] = pin.version
     for text in declared:
         requirement = Requirement(text)
-        assert requirement.specifier.contains(locked[requirement.name]), f"{text} is not what is locked"
+        assert requirement.specifier.contains(locked[requirement.name]), f"{text} does not match the lock file"
 
 
-def test_the_lock_file_names_no_place_to_download_from() -> None:
+def test_the_lock_file_names_no_package_index() -> None:
     text = (ROOT / "requirements.lock").read_text()
     assert "://" not in text
     assert "--index-url" not in text

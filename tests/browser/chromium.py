@@ -1,6 +1,6 @@
-"""A real headless Chromium, driven by the DevTools protocol through a pair of pipes: no port, no driver, no library.
+"""Drives a headless Chromium with the DevTools protocol over a pair of pipes.
 
-It finds no host but those of 127.0.0.0/8 and the names that a test gives it.
+The browser can reach only 127.0.0.0/8 and the host names that a test defines.
 """
 
 import base64
@@ -16,22 +16,22 @@ from typing import Any
 
 import trio
 
-QUIET = (
+FLAGS = (
     *("--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--remote-debugging-pipe"),
     *("--no-first-run", "--no-default-browser-check", "--disable-default-apps", "--disable-extensions"),
     *("--disable-background-networking", "--disable-component-update", "--disable-sync", "--no-pings"),
     *("--disable-domain-reliability", "--disable-client-side-phishing-detection", "--metrics-recording-only"),
 )
-PATIENCE = 60.0
-"""Seconds for one command; generous, the machine may be busy."""
+TIMEOUT = 60.0
+"""Seconds per command. Generous, because the machine may be busy."""
 
 
 class Chromium:
     """One page of a running browser."""
 
-    def __init__(self, commands: trio.lowlevel.FdStream, answers: trio.lowlevel.FdStream) -> None:
+    def __init__(self, commands: trio.lowlevel.FdStream, responses: trio.lowlevel.FdStream) -> None:
         self._commands = commands
-        self._answers = answers
+        self._responses = responses
         self._buffer = bytearray()
         self._session = ""
         self._last = 0
@@ -45,37 +45,37 @@ class Chromium:
         await self.call("Page.enable")
 
     async def call(self, method: str, **params: object) -> dict[str, Any]:
-        """One command and its result."""
+        """Send a command and return its result."""
         self._last += 1
         message: dict[str, object] = {"id": self._last, "method": method, "params": params}
         if self._session:
             message["sessionId"] = self._session
-        with trio.fail_after(PATIENCE):
+        with trio.fail_after(TIMEOUT):
             await self._commands.send_all(json.dumps(message).encode() + b"\0")
-            while (answer := await self._receive()).get("id") != self._last:
-                self._events.append(str(answer.get("method")))
-        assert "error" not in answer, answer
-        return dict(answer["result"])
+            while (response := await self._receive()).get("id") != self._last:
+                self._events.append(str(response.get("method")))
+        assert "error" not in response, response
+        return dict(response["result"])
 
     async def open(self, url: str) -> None:
-        """Load a page, wholly."""
+        """Navigate to a page and wait until it has loaded."""
         self._events.clear()
-        done = await self.call("Page.navigate", url=url)
-        assert "errorText" not in done, done
-        with trio.fail_after(PATIENCE):
+        result = await self.call("Page.navigate", url=url)
+        assert "errorText" not in result, result
+        with trio.fail_after(TIMEOUT):
             while "Page.loadEventFired" not in self._events:
                 self._events.append(str((await self._receive()).get("method")))
 
-    def heard(self, kinds: Collection[str]) -> list[str]:
-        """Which events of these kinds came since the page was opened; of domains that were enabled."""
+    def events(self, kinds: Collection[str]) -> list[str]:
+        """The events of these kinds since the page was opened. Their domains must be enabled."""
         return [kind for kind in self._events if kind in kinds]
 
     async def run(self, script: str) -> Any:  # noqa: ANN401 - JSON of any shape
-        """What the body of an async function returns in the page, as JSON."""
-        wish = f"(async () => {{ {script} }})()"
-        done = await self.call("Runtime.evaluate", expression=wish, awaitPromise=True, returnByValue=True)
-        assert "exceptionDetails" not in done, done["exceptionDetails"]
-        return done["result"].get("value")
+        """Run `script` in the page as the body of an async function, and return its result."""
+        expression = f"(async () => {{ {script} }})()"
+        result = await self.call("Runtime.evaluate", expression=expression, awaitPromise=True, returnByValue=True)
+        assert "exceptionDetails" not in result, result["exceptionDetails"]
+        return result["result"].get("value")
 
     async def key(self, name: str) -> None:
         """Press a key, such as `k` or `ArrowLeft`, and release it."""
@@ -89,7 +89,7 @@ class Chromium:
             await self.call("Input.dispatchMouseEvent", type=kind, x=x, y=y, button="left", buttons=1, clickCount=1)
 
     async def picture(self, path: Path) -> None:
-        """Write what the page looks like, as PNG."""
+        """Save a screenshot as PNG."""
         data = (await self.call("Page.captureScreenshot"))["data"]
         await trio.Path(path).write_bytes(base64.b64decode(data))
 
@@ -103,8 +103,8 @@ class Chromium:
 
     async def _receive(self) -> dict[str, Any]:
         while b"\0" not in self._buffer:
-            data = await self._answers.receive_some(65_536)
-            assert data, "the browser ended"
+            data = await self._responses.receive_some(65_536)
+            assert data, "the browser exited"
             self._buffer += data
         message, _, rest = self._buffer.partition(b"\0")
         self._buffer = bytearray(rest)
@@ -113,15 +113,15 @@ class Chromium:
 
 @asynccontextmanager
 async def chromium(binary: str, names: Mapping[str, str]) -> AsyncIterator[Chromium]:
-    """A browser that knows these host names, with their IPs, and no others. Its process is ended with the block."""
+    """Run a browser for the duration of the block. `names` maps host names to IP addresses."""
     rules = [f"MAP {name} {ip}" for name, ip in names.items()]
     resolver = ",".join([*rules, "MAP * ~NOTFOUND", "EXCLUDE 127.*", "EXCLUDE localhost"])
     with tempfile.TemporaryDirectory(prefix="moot-chromium-", ignore_cleanup_errors=True) as folder:
-        their_read, our_write = os.pipe()
-        our_read, their_write = os.pipe()
-        # commands come at descriptor 3 and answers go to 4; they are put there by way of numbers above both
-        read, write = (fcntl.fcntl(number, fcntl.F_DUPFD, 10) for number in (their_read, their_write))
-        command = [binary, *QUIET, f"--user-data-dir={folder}", f"--host-resolver-rules={resolver}", "about:blank"]
+        child_read, parent_write = os.pipe()
+        parent_read, child_write = os.pipe()
+        # Chromium reads descriptor 3 and writes 4; go through higher numbers so that neither is overwritten
+        read, write = (fcntl.fcntl(number, fcntl.F_DUPFD, 10) for number in (child_read, child_write))
+        command = [binary, *FLAGS, f"--user-data-dir={folder}", f"--host-resolver-rules={resolver}", "about:blank"]
         try:
             process = await trio.lowlevel.open_process(
                 ["bash", "-c", f'exec "$@" 3<&{read} 4>&{write} {read}<&- {write}>&-', "bash", *command],
@@ -131,15 +131,15 @@ async def chromium(binary: str, names: Mapping[str, str]) -> AsyncIterator[Chrom
                 pass_fds=(read, write),
             )
         finally:
-            for number in (their_read, their_write, read, write):
+            for number in (child_read, child_write, read, write):
                 os.close(number)
-        async with trio.lowlevel.FdStream(our_write) as commands, trio.lowlevel.FdStream(our_read) as answers:
+        async with trio.lowlevel.FdStream(parent_write) as commands, trio.lowlevel.FdStream(parent_read) as responses:
             try:
-                browser = Chromium(commands, answers)
+                browser = Chromium(commands, responses)
                 await browser.attach()
                 yield browser
-                await browser.call("Browser.close")  # a killed one leaves files, and processes that write more
-                with trio.move_on_after(PATIENCE):
+                await browser.call("Browser.close")  # killing it would leave files and child processes behind
+                with trio.move_on_after(TIMEOUT):
                     await process.wait()
             finally:
                 process.kill()

@@ -1,36 +1,34 @@
-"""The live page in a real browser, from its server or as one file."""
+"""Helpers for testing the live page."""
 
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from pathlib import Path
 
 import trio
 
-from moot.agent.page.server import Handler, Page, listen
-from tests.browser.chromium import Chromium, chromium
+from moot.agent.history import History
+from moot.agent.page.recorded import RecordedRuns
+from moot.agent.page.server import Page, listen
+from tests.browser.chromium import Chromium
 
-COMPLAINTS = {"Runtime.exceptionThrown", "Runtime.consoleAPICalled", "Log.entryAdded"}
+ERROR_EVENTS = {"Runtime.exceptionThrown", "Runtime.consoleAPICalled", "Log.entryAdded"}
 
 
 @asynccontextmanager
-async def opened(binary: str, handlers: Mapping[tuple[str, str], Handler]) -> AsyncIterator[Chromium]:
-    """A browser that shows the page of a server, which ends with the block. The page may not complain."""
-    page = Page(handlers)
+async def recorded(browser: Chromium, folder: Path, **runs: History) -> AsyncIterator[None]:
+    """Serve recorded runs and open the first. Fails if the page reports errors."""
+    files = {folder / f"{name}.jsonl": run for name, run in runs.items()}
+    for file, run in files.items():
+        file.write_text("".join(f"{line}\n" for line in run.dump()))
+    page = Page(RecordedRuns(list(files)).handlers)
     server, address = await listen(page)
     async with trio.open_nursery() as nursery:
         await nursery.start(server.serve)
-        async with chromium(binary, {}) as browser:
-            await complaining(browser)
-            await browser.open(f"http://{address}/#{page.token}")
-            await until(browser, "page.player")
-            yield browser
-            assert browser.heard(COMPLAINTS) == []
+        await browser.open(f"http://{address}/#{page.token}")
+        await until(browser, "page.state")
+        yield
+        assert browser.events(ERROR_EVENTS) == []
         nursery.cancel_scope.cancel()
-
-
-async def complaining(browser: Chromium) -> None:
-    """Let the browser report errors, warnings and requests."""
-    for domain in ("Runtime", "Log", "Network"):
-        await browser.call(f"{domain}.enable")
 
 
 async def until(browser: Chromium, condition: str) -> None:
@@ -42,6 +40,11 @@ async def until(browser: Chromium, condition: str) -> None:
             await new Promise((resolve) => setTimeout(resolve, 20));
         }}
     """)
+
+
+async def shows(browser: Chromium, selector: str, expected: str) -> None:
+    """Wait until the text of an element contains `expected`."""
+    await until(browser, f"document.querySelector('{selector}')?.innerText.includes('{expected}')")
 
 
 async def text(browser: Chromium, selector: str) -> str:

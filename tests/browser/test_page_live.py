@@ -1,4 +1,4 @@
-"""The live page breaks and repairs a real cluster, and shows what others do to it."""
+"""The live page breaks and repairs a real cluster, and shows changes from elsewhere."""
 
 import os
 from collections.abc import Iterator
@@ -10,8 +10,8 @@ import trio
 from moot.agent.cluster.client import Cluster
 from moot.agent.cluster.model import ClusterConfig
 from moot.agent.scenario import Step, load
-from tests.browser.chromium import Chromium, chromium
-from tests.browser.pages import COMPLAINTS, complaining, text, until
+from tests.browser.chromium import Chromium
+from tests.browser.pages import ERROR_EVENTS, shows, text, until
 from tests.cli.running import PATIENCE, running
 
 pytestmark = pytest.mark.live
@@ -20,13 +20,13 @@ pytestmark = pytest.mark.live
 @pytest.fixture
 def cluster(tmp_path: object, monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster]:
     monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path))
-    with Cluster.start(ClusterConfig(size=3, name="dash")) as found:
-        found.start_agents()
-        assert found.wait("agreed", PATIENCE, starting=True) is not None
-        yield found
+    with Cluster.start(ClusterConfig(size=3, name="dash")) as cluster:
+        cluster.start_agents()
+        assert cluster.wait("agreed", PATIENCE, starting=True) is not None
+        yield cluster
 
 
-async def place(browser: Chromium, agent: int) -> tuple[float, float]:
+async def position(browser: Chromium, agent: int) -> tuple[float, float]:
     """Where an agent is drawn once it has stopped moving."""
     await until(browser, "!page.pool.isMoving")
     script = f"""
@@ -37,63 +37,55 @@ async def place(browser: Chromium, agent: int) -> tuple[float, float]:
     return x, y
 
 
-async def test_keys_kill_and_revive_an_agent_and_other_operations_appear(
-    browser_binary: str, cluster: Cluster
-) -> None:
+async def test_keys_kill_and_revive_an_agent_and_other_operations_appear(browser: Chromium, cluster: Cluster) -> None:
     status = cluster.status()
-    async with chromium(browser_binary, {}) as browser:
-        await complaining(browser)
-        await browser.open(cluster.page())
+    await browser.open(cluster.page())
 
-        async def shows(selector: str, words: str) -> None:
-            await until(browser, f"document.querySelector('{selector}')?.textContent.includes('{words}')")
+    await shows(browser, ".verdict", "All 3 agents agree")
+    await browser.key("2")
+    await shows(browser, "#member", "all 2 others see it alive")
+    await shows(browser, "#member", "region=global")
+    await browser.key("k")
+    await shows(browser, ".verdict", "2 alive, dash-2 failed")
+    assert not running(status.agents[1].pid)
+    await shows(browser, "#member", "all 2 knew")
+    await browser.key("u")
+    await shows(browser, ".verdict", "3 alive")
 
-        await shows(".verdict", "All 3 agents agree")
-        await browser.key("2")
-        await shows("#member", "all 2 others see it alive")
-        await shows("#member", "region=global")
-        await browser.key("k")
-        await shows(".verdict", "2 alive, dash-2 failed")
-        assert not running(status.agents[1].pid)
-        await shows("#member", "all 2 knew")
-        await browser.key("u")
-        await shows(".verdict", "3 alive")
+    await trio.to_thread.run_sync(cluster.do, "partition 1")
+    await shows(browser, ".faults", "partition dash-1")
+    await shows(browser, ".verdict", "Split into 2 pools")
+    await browser.drag(await position(browser, 0), await position(browser, 1))
+    await shows(browser, ".verdict", "All 3 agents agree")
+    await browser.drag(await position(browser, 0), (5, 5))
+    await shows(browser, ".fault", "partition dash-1")
+    await browser.run("document.querySelector('.fault button').click()")
+    await until(browser, "!document.querySelector('.fault')")
+    assert cluster.status().faults == []
 
-        await trio.to_thread.run_sync(cluster.do, "partition 1")
-        await shows(".faults", "partition dash-1")
-        await shows(".verdict", "Split into 2 pools")
-        await browser.drag(await place(browser, 0), await place(browser, 1))
-        await shows(".verdict", "All 3 agents agree")
-        await browser.drag(await place(browser, 0), (5, 5))
-        await shows(".fault", "partition dash-1")
-        await browser.run("document.querySelector('.fault button').click()")
-        await until(browser, "!document.querySelector('.fault')")
-        assert cluster.status().faults == []
+    await browser.key("/")
+    await browser.run("document.querySelector('form').elements.words.value = 'kill 9'")
+    await browser.run("document.querySelector('form').requestSubmit()")
+    await shows(browser, ".error", "there is no member 9")
+    saved = load(await browser.run("return (await page.source.request('scenario')).text()"))
+    assert isinstance(saved.steps[0], Step)
+    assert saved.steps[0].do == ("kill moot-2",)
+    assert browser.events(ERROR_EVENTS) == []
 
-        await browser.key("/")
-        await browser.run("document.querySelector('form').elements.words.value = 'kill 9'")
-        await browser.run("document.querySelector('form').requestSubmit()")
-        await shows(".error", "there is no member 9")
-        saved = load(await browser.run("return (await page.source.request('scenario')).text()"))
-        assert isinstance(saved.steps[0], Step)
-        assert saved.steps[0].do == ("kill moot-2",)
-        assert browser.heard(COMPLAINTS) == []
-
-        await trio.to_thread.run_sync(partial(os.kill, cluster.status().agents[2].pid, 9))
-        await shows("#news", "dash-3 was killed")
-        await shows(".verdict", "2 alive, dash-3 failed")
-        await trio.to_thread.run_sync(cluster.do, "add 1")
-        await shows(".verdict", "3 alive, dash-3 failed")  # the new agent does not learn of dash-3
-        await trio.to_thread.run_sync(partial(os.kill, status.pid, 9))
-        await shows(".faults", "The cluster has ended")
-        assert "3 alive, dash-3 failed" in await text(browser, ".verdict")
+    await trio.to_thread.run_sync(partial(os.kill, cluster.status().agents[2].pid, 9))
+    await shows(browser, "#news", "dash-3 was killed")
+    await shows(browser, ".verdict", "2 alive, dash-3 failed")
+    await trio.to_thread.run_sync(cluster.do, "add 1")
+    await shows(browser, ".verdict", "3 alive, dash-3 failed")  # the new agent does not learn of dash-3
+    await trio.to_thread.run_sync(partial(os.kill, status.pid, 9))
+    await shows(browser, ".faults", "The cluster has ended")
+    assert "3 alive, dash-3 failed" in await text(browser, ".verdict")
 
 
 async def test_the_address_with_the_token_works_in_a_tab_that_was_refused(
-    browser_binary: str, cluster: Cluster
+    browser: Chromium, cluster: Cluster
 ) -> None:
-    async with chromium(browser_binary, {}) as browser:
-        await browser.open(cluster.page().partition("#")[0])
-        await until(browser, "document.querySelector('.verdict')?.textContent.includes('moot ui')")
-        await browser.open(cluster.page())
-        await until(browser, "document.querySelector('.verdict')?.textContent.includes('All 3 agents agree')")
+    await browser.open(cluster.page().partition("#")[0])
+    await shows(browser, ".verdict", "moot ui")
+    await browser.open(cluster.page())
+    await shows(browser, ".verdict", "All 3 agents agree")

@@ -1,4 +1,4 @@
-"""The page's model and the lab's timeline agree on the pool at any time, also for histories that make no sense."""
+"""The page's model and the lab's timeline agree on the pool at any time, even for random histories."""
 
 import json
 from collections.abc import Iterator
@@ -9,14 +9,14 @@ from moot.agent.history import FaultBegan, FaultEnded, History, Life, Seen
 from moot.agent.lab import library, simulation
 from moot.agent.lab.timeline import Timeline
 from moot.agent.page.bundle import one_file
-from tests.browser.chromium import chromium
+from tests.browser.chromium import Chromium
 
 STATUSES = ("none", "alive", "suspect", "leaving", "left", "failed")
 NEXT = {
     "started": ("stopped", "leaving", "left", "killed", "ended"),
     "stopped": ("continued", "killed"),
 }
-"""What can become of a process after these changes; after those that end it, it starts again."""
+"""The changes that can follow each change of a process. One that has exited can only start."""
 READ = """
 const [header, ...records] = LINES.map((line) => JSON.parse(line));
 const model = new page.model.constructor(header);
@@ -41,8 +41,8 @@ return TIMES.map((time) => {
 """
 
 
-def nonsense(random: Random) -> History:
-    """Records in the order of time, drawn at random: views change without any reason."""
+def random_history(random: Random) -> History:
+    """Random records in time order, with no causal connection."""
     names = [f"m{number}" for number in range(random.randint(1, 20))]
     history = History(names=names)
     at, faults, lives = 0.0, set[str](), dict.fromkeys(names, "ended")
@@ -56,21 +56,21 @@ def nonsense(random: Random) -> History:
             lives[name] = random.choice(NEXT.get(before, ("started",)))
             history.add(Life(at, name, lives[name]))
         else:
-            words = f"loss {random.randint(1, 3)}% {name}"
-            history.add((FaultEnded if words in faults else FaultBegan)(at, words))
-            faults ^= {words}
+            fault = f"loss {random.randint(1, 3)}% {name}"
+            history.add((FaultEnded if fault in faults else FaultBegan)(at, fault))
+            faults ^= {fault}
     return history
 
 
 def pool_at(timeline: Timeline, names: list[str], at: float) -> dict[str, object]:
-    """What the lab's timeline knows, in the form that the page gives."""
+    """The pool according to the lab's timeline, in the format that READ returns."""
     running = timeline.running(at)
     stopped = [name for name in running if not timeline.runs(name, at, at)]
     views = {name: {other: timeline.status(name, other, at) for other in names} for name in names}
     groups: dict[str, list[str]] = {}
     for name in sorted(set(running) - set(stopped)):
         groups.setdefault(json.dumps(views[name]), []).append(name)
-    faults = {words for span, words in timeline.faults if span.began <= at < span.ended}
+    faults = {fault for span, fault in timeline.faults if span.began <= at < span.ended}
     return {
         "running": sorted(running),
         "stopped": sorted(stopped),
@@ -82,25 +82,24 @@ def pool_at(timeline: Timeline, names: list[str], at: float) -> dict[str, object
 
 
 def histories() -> Iterator[History]:
-    """Simulated runs, and nonsense."""
+    """Simulated runs, then random ones."""
     for name in ("random-faults", "rolling-restart", "one-name-twice"):
         yield simulation.run(library.scenario(name), 1).history
     for seed in range(5):
-        yield nonsense(Random(seed))
+        yield random_history(Random(seed))
 
 
-async def test_the_page_has_the_same_pool_at_any_time(browser_binary: str, tmp_path: Path) -> None:
+async def test_the_page_has_the_same_pool_at_any_time(browser: Chromium, tmp_path: Path) -> None:
     file = tmp_path / "page.html"
     file.write_text(one_file(History(names=["a"]).dump()))
     random = Random(1)
-    async with chromium(browser_binary, {}) as browser:
-        await browser.open(file.as_uri())
-        for history in histories():
-            lines = list(history.dump())
-            times = [random.uniform(0, history.records[-1].at) for _ in range(50)]
-            given = {"LINES": lines, "TIMES": times, "STATUSES": STATUSES}
-            constants = "".join(f"const {name} = {json.dumps(value)};" for name, value in given.items())
-            found = await browser.run(constants + READ)
-            timeline = Timeline(history)
-            for at, pool in zip(times, found, strict=True):
-                assert pool == pool_at(timeline, list(pool["views"]), at), f"at {at}"
+    await browser.open(file.as_uri())
+    for history in histories():
+        lines = list(history.dump())
+        times = [random.uniform(0, history.records[-1].at) for _ in range(50)]
+        given = {"LINES": lines, "TIMES": times, "STATUSES": STATUSES}
+        constants = "".join(f"const {name} = {json.dumps(value)};" for name, value in given.items())
+        pools = await browser.run(constants + READ)
+        timeline = Timeline(history)
+        for at, pool in zip(times, pools, strict=True):
+            assert pool == pool_at(timeline, list(pool["views"]), at), f"at {at}"

@@ -1,28 +1,28 @@
-"""Real agents behind a real browser: what its pages try leaves the pool as it is, and who may changes it."""
+"""A foreign page cannot change a pool of real agents, but an API client can."""
 
 import json
 
 import trio
 
-from tests.browser.chromium import chromium
-from tests.browser.test_foreign_pages import ELSEWHERE, TRY, any_page, start
+from tests.browser.chromium import Chromium
+from tests.browser.sites import ELSEWHERE, TRY, any_page, start
 from tests.cli.running import launched, until
 
 
-async def test_a_page_can_neither_join_agents_nor_make_a_failed_one_leave(browser_binary: str) -> None:
+async def test_a_page_can_neither_join_agents_nor_make_a_failed_one_leave(browser: Chromium) -> None:
     with (
         launched("--node", "one", "--profile", "local") as one,
         launched("--node", "two", "--profile", "local") as two,
     ):
-        async with trio.open_nursery() as nursery, chromium(browser_binary, {}) as browser:
+        async with trio.open_nursery() as nursery:
             page = await start(nursery, ELSEWHERE, any_page)
             await browser.open(page.url)
 
             async def attack(path: str) -> None:
                 for method, options in (("POST", "{mode: 'no-cors'}"), ("POST", "{}"), ("PUT", "{}")):
-                    wish = f"return await tried('{method}', {json.dumps(one.url + path)}, {options})"
-                    tried = await browser.run(TRY + wish)
-                    assert tried.get("status", 0) == 0, tried
+                    script = f"return await tryFetch('{method}', {json.dumps(one.url + path)}, {options})"
+                    result = await browser.run(TRY + script)
+                    assert result.get("status", 0) == 0, result
 
             gossip = two.started["gossip"]
             await attack(f"/v1/agent/join?address={gossip}")
