@@ -9,7 +9,6 @@ from moot.gossip.config import WireConfig
 from moot.gossip.errors import CryptoError, WireError
 from moot.gossip.serf.messages import Coordinate, Query, Relay
 from moot.gossip.swim.messages import Ack, ErrorReply, PacketMessage, PushPull, StreamMessage, User
-from moot.gossip.wire.codec import encode, size_of
 from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.packet import PacketCodec
 from moot.gossip.wire.serf_codec import decode_coordinate, decode_serf, encode_coordinate
@@ -27,15 +26,14 @@ SIDES = [
     if stream[f"{side}_sent_hex"]
 ]
 UNREADABLE = [("mixed", 3), ("mixed", 7)]
-"""Sealed with a key that nobody had."""
+"""Encrypted with an unknown key."""
 UNEXPECTED = [("mixed", 4), ("mixed", 8)]
 """A dead message, which has no place on a stream."""
 READABLE = [side for side in SIDES if side[2] == "listener" or side[:2] not in UNREADABLE + UNEXPECTED]
 
 
 OTHER_FORMS = (b"\xacUserStateLen\xd1", b"\xa4Port\xd1", b"\xa4Addr\xc4")
-"""Encodings that we accept and never write: signed integers, as the newer library has them in signed fields and
-a hand-written node tried them elsewhere, and byte strings as bin, which it tried too."""
+"""Encodings that moot accepts but never writes: signed integers, and byte strings as bin."""
 
 
 def keyring(scenario: dict[str, Any], nonce: bytes = bytes(12), first: str = "") -> Keyring | None:
@@ -48,53 +46,46 @@ def keyring(scenario: dict[str, Any], nonce: bytes = bytes(12), first: str = "")
     return ring
 
 
-def told_parts(told: dict[str, Any]) -> Iterator[dict[str, Any]]:
+def recorded_parts(recorded: dict[str, Any]) -> Iterator[dict[str, Any]]:
     """The single messages in the description of a packet."""
-    if "parts" in told:
-        for part in told["parts"]:
-            yield from told_parts(part)
-    elif told["type"] == 9:
-        yield from told_parts(told["inner"])
+    if "parts" in recorded:
+        for part in recorded["parts"]:
+            yield from recorded_parts(part)
+    elif recorded["type"] == 9:
+        yield from recorded_parts(recorded["inner"])
     else:
-        yield told
+        yield recorded
 
 
-def assert_told(told: dict[str, Any], message: PacketMessage) -> None:
+def assert_recorded(recorded: dict[str, Any], message: PacketMessage) -> None:
     if not isinstance(message, User):
-        assert_same(told["body"], describe(message))
+        assert_same(recorded["body"], describe(message))
     else:
-        assert_same(told["serf"]["body"], describe_serf(message.body))
+        assert_same(recorded["serf"]["body"], describe_serf(message.body))
         if isinstance(message.body, Relay):
-            inner = told["serf"]["inner"]
+            inner = recorded["serf"]["inner"]
             assert_same(inner["body"], describe_serf(decode_serf(message.body.inner)))
-    if isinstance(message, Ack) and "payload_decoded" in told:
-        wanted = told["payload_decoded"]["coordinate"]
+    if isinstance(message, Ack) and "payload_decoded" in recorded:
+        wanted = recorded["payload_decoded"]["coordinate"]
         found = decode_coordinate(message.payload)
         assert found == Coordinate(wanted["Vec"], wanted["Error"], wanted["Adjustment"], wanted["Height"])
         assert encode_coordinate(found) == message.payload
 
 
 @pytest.mark.parametrize(("name", "index"), PACKETS)
-def test_a_captured_packet_decodes_to_what_the_capture_says(name: str, index: int) -> None:
+def test_a_captured_packet_is_decoded_and_encoded(name: str, index: int) -> None:
     packet = UDP[name]["packets"][index]
     opened = PacketCodec(WireConfig(), keyring(UDP[name])).decode(bytes.fromhex(packet["hex"]))
     assert not opened.errors
-    told = list(told_parts(packet["decoded"]["message"]))
-    assert len(told) == len(opened.messages)
-    for part, message in zip(told, opened.messages, strict=True):
-        assert_told(part, message)
-
-
-@pytest.mark.parametrize(("name", "index"), PACKETS)
-def test_a_captured_packet_is_sealed_again_to_the_same_bytes(name: str, index: int) -> None:
-    packet = UDP[name]["packets"][index]
-    data, told = bytes.fromhex(packet["hex"]), packet["decoded"]
-    ring = keyring(UDP[name], nonce=data[1:13], first=told.get("key", ""))
+    for part, message in zip(recorded_parts(packet["decoded"]["message"]), opened.messages, strict=True):
+        assert_recorded(part, message)
+    data, recorded = bytes.fromhex(packet["hex"]), packet["decoded"]
+    ring = keyring(UDP[name], nonce=data[1:13], first=recorded.get("key", ""))
     codec = PacketCodec(WireConfig(compress=name in ("comp", "enc")), ring)
     messages = codec.decode(data).messages
     fresh = [User(message.body) if isinstance(message, User) else message for message in messages]
     bodies = [message.body for message in messages if isinstance(message, User)]
-    ours = codec.encode(fresh, crc="crc32" in told)
+    ours = codec.encode(fresh, crc="crc32" in recorded)
     if name == "new" and any(isinstance(body, Query | Relay) for body in bodies):
         # the newer library writes the signed fields of these two in the signed family; we never do
         assert ours != data
@@ -102,10 +93,8 @@ def test_a_captured_packet_is_sealed_again_to_the_same_bytes(name: str, index: i
         assert [describe(message) for message in again] == [describe(message) for message in messages]
     else:
         assert ours == data
-    # what is gossiped on is what was received
-    assert codec.encode(messages, crc="crc32" in told) == data
-    for message in (*fresh, *messages):
-        assert size_of(message) == len(encode(message))
+    # received messages are forwarded unchanged
+    assert codec.encode(messages, crc="crc32" in recorded) == data
 
 
 def read(name: str, data: bytes, *, dialer: bool) -> tuple[StreamMessage | None, StreamReader]:
@@ -114,29 +103,21 @@ def read(name: str, data: bytes, *, dialer: bool) -> tuple[StreamMessage | None,
 
 
 @pytest.mark.parametrize(("name", "index", "side"), READABLE)
-def test_a_captured_stream_decodes_to_what_the_capture_says(name: str, index: int, side: str) -> None:
+def test_a_captured_stream_is_decoded_and_encoded(name: str, index: int, side: str) -> None:
     stream = TCP[name]["streams"][index]
-    told = stream[f"{side}_sent"]
-    message, reader = read(name, bytes.fromhex(stream[f"{side}_sent_hex"]), dialer=side == "dialer")
+    recorded, data = stream[f"{side}_sent"], bytes.fromhex(stream[f"{side}_sent_hex"])
+    message, reader = read(name, data, dialer=side == "dialer")
     assert message is not None
     assert not reader.errors
-    assert_same(told["header"], describe(message))
+    assert_same(recorded["header"], describe(message))
     if isinstance(message, PushPull):
         found = describe(message)["states"]
         assert isinstance(found, list)
-        for wanted, member in zip(told["nodes"], found, strict=True):
+        for wanted, member in zip(recorded["nodes"], found, strict=True):
             assert_same(wanted, member)
-        assert_same(told["user_state"]["body"], describe_serf(message.state))
-
-
-@pytest.mark.parametrize(("name", "index", "side"), READABLE)
-def test_a_captured_stream_is_framed_again_to_the_same_bytes(name: str, index: int, side: str) -> None:
-    stream = TCP[name]["streams"][index]
-    told, data = stream[f"{side}_sent"], bytes.fromhex(stream[f"{side}_sent_hex"])
-    message, _ = read(name, data, dialer=side == "dialer")
-    assert message is not None
-    ring = keyring(TCP[name], nonce=data[6:18], first=told.get("key", ""))
-    ours = frame(message, WireConfig(compress=told.get("compressed", False)), ring, dialer=side == "dialer")
+        assert_same(recorded["user_state"]["body"], describe_serf(message.state))
+    ring = keyring(TCP[name], nonce=data[6:18], first=recorded.get("key", ""))
+    ours = frame(message, WireConfig(compress=recorded.get("compressed", False)), ring, dialer=side == "dialer")
     if any(form in data for form in OTHER_FORMS):
         assert ours != data
         assert read(name, ours, dialer=side == "dialer")[0] == message

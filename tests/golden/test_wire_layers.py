@@ -1,4 +1,4 @@
-"""Layers around messages against bytes that the real libraries made: LZW, CRC, AES-GCM, labels, streams."""
+"""Layers around messages compared with the bytes of the Go libraries: LZW, CRC, AES-GCM, labels, streams."""
 
 import pytest
 
@@ -7,13 +7,14 @@ from moot.gossip.errors import CryptoError
 from moot.gossip.pack import unpack
 from moot.gossip.record import Address
 from moot.gossip.swim.members import Status
-from moot.gossip.swim.messages import ErrorReply, Ping, PushPull, StreamMessage, Suspect, User
+from moot.gossip.swim.messages import ErrorReply, Ping, PushPull, Suspect, User
 from moot.gossip.wire import lzw
 from moot.gossip.wire.codec import decode, encode
 from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.packet import PacketCodec, compressed, lzw_data
 from moot.gossip.wire.stream import StreamReader, frame
 from tests.golden.wire_vectors import assert_same, describe, vectors
+from tests.unit.wire.test_stream import read
 
 MEMBERLIST = vectors("memberlist_messages")
 LZW = vectors("lzw")
@@ -28,13 +29,6 @@ UNUSED = bytes(12)
 
 def keyring(key_hex: str, nonce: bytes = UNUSED) -> Keyring:
     return Keyring([bytes.fromhex(key_hex)], lambda: nonce)
-
-
-def parse(data: bytes, config: WireConfig = PLAIN, keys: Keyring | None = None) -> StreamMessage:
-    reader = StreamReader(config, keys, expect_label=True)
-    message = reader.feed(data)
-    assert message is not None
-    return message
 
 
 @pytest.mark.parametrize("name", ["compound_ping_suspect", "compressed_compound", "crc_compound"])
@@ -71,15 +65,15 @@ def test_lzw_expands_and_gives_the_bytes_of_go(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", sorted(ENCRYPTION))
-def test_a_sealed_payload_opens_and_is_sealed_to_the_same_bytes_with_its_nonce(name: str) -> None:
+def test_a_payload_is_decrypted_and_encrypted_to_the_same_bytes_with_its_nonce(name: str) -> None:
     vector = ENCRYPTION[name]
-    sealed, plain = bytes.fromhex(vector["hex"]), bytes.fromhex(vector["plaintext_hex"])
+    encrypted, plain = bytes.fromhex(vector["hex"]), bytes.fromhex(vector["plaintext_hex"])
     aad = bytes.fromhex(vector.get("aad_hex", ""))
-    keys = keyring(vector["key_hex"], sealed[1:13])
-    assert keys.decrypt(sealed, aad) == plain
-    assert keys.encrypt(plain, aad, version=sealed[0]) == sealed
+    keys = keyring(vector["key_hex"], encrypted[1:13])
+    assert keys.decrypt(encrypted, aad) == plain
+    assert keys.encrypt(plain, aad, version=encrypted[0]) == encrypted
     with pytest.raises(CryptoError, match="no installed key"):
-        keys.decrypt(sealed, aad + b"x")
+        keys.decrypt(encrypted, aad + b"x")
 
 
 @pytest.mark.parametrize("name", ["label_udp_plain", "label_udp_encrypted"])
@@ -101,7 +95,7 @@ def test_a_labelled_stream_is_read_and_written_like_the_real_one(name: str) -> N
     data = bytes.fromhex(vector["hex"])
     config = WireConfig(label=vector["label"].encode())
     keys = keyring(vector["key_hex"], data[12:24]) if "key_hex" in vector else None
-    message = parse(data, config, keys)
+    message = read(data, config, keys)
     assert message == decode(bytes.fromhex(vector["plaintext_hex"]))
     assert frame(message, config, keys, dialer=True) == data
     assert frame(message, config, keys, dialer=False) == data[6:]
@@ -111,7 +105,7 @@ PUSH_PULLS = [name for name in STREAMS if name.startswith("push_pull")]
 
 
 @pytest.mark.parametrize("name", PUSH_PULLS)
-def test_a_push_pull_stream_holds_both_members(name: str) -> None:
+def test_a_push_pull_is_read_and_written_like_the_real_one(name: str) -> None:
     vector = STREAMS[name]
     keys = keyring(vector["key_hex"]) if "key_hex" in vector else None
     reader = StreamReader(PLAIN, keys, expect_label=True)
@@ -121,23 +115,16 @@ def test_a_push_pull_stream_holds_both_members(name: str) -> None:
     assert (first.name, first.address, first.status) == ("node-a", Address.parse("127.0.1.1", 7946), Status.ALIVE)
     assert (second.name, second.incarnation, second.status) == ("node-b", 4, Status.LEFT)
     assert message.join is ("join" in name or "compressed" in name)
-    # the state in these vectors is no Serf state: the members count all the same, and the fault is told
+    # the state in these vectors is not Serf's: the error is reported, and the members are still valid
     faults = [] if name == "push_pull_plain_no_user_state" else ["state"]
     assert [error.kind for error in reader.errors] == faults
     assert message.state is None
-
-
-@pytest.mark.parametrize("name", PUSH_PULLS)
-def test_a_push_pull_is_framed_like_the_real_one(name: str) -> None:
-    vector = STREAMS[name]
     data = bytes.fromhex(vector["hex"])
-    sealed = data[0] == 0x0A
-    keys = keyring(vector["key_hex"], data[6:18]) if sealed else None
+    encrypted = data[0] == 0x0A
+    keys = keyring(vector["key_hex"], data[6:18]) if encrypted else None
     config = WireConfig(
-        compress="compressed" in name and not name.endswith("false"), encryption_version=data[5] if sealed else 1
+        compress="compressed" in name and not name.endswith("false"), encryption_version=data[5] if encrypted else 1
     )
-    message = parse(data, config, keys)
-    assert isinstance(message, PushPull)
     state = b"" if name == "push_pull_plain_no_user_state" else b"user-state"
     assert frame(PushPull(message.join, message.members, state), config, keys, dialer=True) == data
 
@@ -145,7 +132,7 @@ def test_a_push_pull_is_framed_like_the_real_one(name: str) -> None:
 def test_a_user_message_has_a_header_with_its_length_on_a_stream() -> None:
     vector = STREAMS["user_msg_stream"]
     data = bytes.fromhex(vector["hex"])
-    message = parse(data)
+    message = read(data)
     assert isinstance(message, User)
     assert message.raw == bytes.fromhex(vector["decoded"]["body_hex"])
     assert frame(message, PLAIN, None, dialer=True) == data
@@ -153,16 +140,16 @@ def test_a_user_message_has_a_header_with_its_length_on_a_stream() -> None:
 
 def test_an_error_reply_is_read_and_written_like_the_real_one() -> None:
     data = bytes.fromhex(STREAMS["err_stream"]["hex"])
-    message = parse(data)
+    message = read(data)
     assert message == ErrorReply("Encryption is configured but remote state is not encrypted")
     assert frame(message, PLAIN, None, dialer=False) == data
 
 
-def test_the_decoded_push_pull_tells_the_vectors_fields() -> None:
+def test_the_decoded_push_pull_has_the_recorded_fields() -> None:
     vector = STREAMS["push_pull_plain_join"]
-    found = describe(parse(bytes.fromhex(vector["hex"])))
+    found = describe(read(bytes.fromhex(vector["hex"])))
     assert_same(vector["decoded"], found)
     states = found["states"]
     assert isinstance(states, list)
-    for told, state in zip(vector["decoded"]["states"], states, strict=True):
-        assert_same(told, state)
+    for recorded, state in zip(vector["decoded"]["states"], states, strict=True):
+        assert_same(recorded, state)

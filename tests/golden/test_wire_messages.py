@@ -1,4 +1,4 @@
-"""Each message on its own against bytes that the real libraries made."""
+"""Single messages, compared with the bytes of the Go libraries."""
 
 from typing import Any
 
@@ -8,7 +8,7 @@ from moot.gossip.pack import as_fields, i64, pack, unpack
 from moot.gossip.serf.members import decode_tags, encode_tags
 from moot.gossip.serf.messages import Coordinate, NodeFilter, Relay, TagFilter
 from moot.gossip.swim.messages import User
-from moot.gossip.wire.codec import HEADER_KEYS, decode, encode, size_of
+from moot.gossip.wire.codec import HEADER_KEYS, decode, encode
 from moot.gossip.wire.serf_codec import (
     decode_coordinate,
     decode_filter,
@@ -30,7 +30,7 @@ REENCODED_DIFFERENTLY = {
     "ack_empty_payload": "an empty payload that is not nil; we send nil, as every relayed ack is",
     "push_pull_left_member": "a nil Events array; we keep an array",
 }
-"""Vectors that hold a value which means the same as the one that we send, with the reason."""
+"""Vectors that moot encodes in an equivalent form, and the difference."""
 
 TAGS = [name for name in SERF if name.startswith("tags")]
 FILTERS = [name for name in SERF if name.startswith("filter")]
@@ -45,7 +45,7 @@ def both(vector: dict[str, Any]) -> list[bytes]:
 
 
 @pytest.mark.parametrize("name", SINGLE)
-def test_a_message_of_the_real_library_decodes_to_what_it_says(name: str) -> None:
+def test_a_message_of_the_real_library_is_decoded_and_encoded(name: str) -> None:
     vector = MEMBERLIST[name]
     for data in both(vector):
         message = decode(data)
@@ -55,14 +55,9 @@ def test_a_message_of_the_real_library_decodes_to_what_it_says(name: str) -> Non
             assert message.raw == bytes.fromhex(vector["decoded"]["body_hex"])
         else:
             assert_same(vector["decoded"], describe(message))
-
-
-@pytest.mark.parametrize("name", SINGLE)
-def test_a_message_is_encoded_to_the_bytes_of_the_real_library(name: str) -> None:
     data = bytes.fromhex(MEMBERLIST[name]["hex"])
     message = decode(data)
     ours = encode(message)
-    assert size_of(message) == len(ours)
     if name in REENCODED_DIFFERENTLY:
         assert ours != data
         assert decode(ours) == message
@@ -82,7 +77,7 @@ def test_a_bare_header_is_read_from_both_libraries_and_written_like_the_older_on
 
 
 @pytest.mark.parametrize("name", SERF_SINGLE)
-def test_a_serf_message_of_the_real_library_decodes_to_what_it_says(name: str) -> None:
+def test_a_serf_message_of_the_real_library_is_decoded_and_encoded(name: str) -> None:
     vector = SERF[name]
     for data in both(vector):
         message = decode_any_serf(data)
@@ -90,12 +85,6 @@ def test_a_serf_message_of_the_real_library_decodes_to_what_it_says(name: str) -
         assert_same(vector["decoded"], describe_serf(message))
         if isinstance(message, Relay):
             assert message.inner == bytes.fromhex(SERF["query_response"]["hex"])
-
-
-@pytest.mark.parametrize("name", SERF_SINGLE)
-def test_a_serf_message_is_encoded_to_the_bytes_of_the_real_library(name: str) -> None:
-    for data in both(SERF[name]):
-        message = decode_any_serf(data)
         ours = encode_serf(message)
         if name in REENCODED_DIFFERENTLY:
             assert ours != data
@@ -106,31 +95,29 @@ def test_a_serf_message_is_encoded_to_the_bytes_of_the_real_library(name: str) -
 
 
 @pytest.mark.parametrize("name", FILTERS)
-def test_a_query_filter_goes_there_and_back(name: str) -> None:
-    data, told = bytes.fromhex(SERF[name]["hex"]), SERF[name]["decoded"]
+def test_a_query_filter_is_decoded_and_encoded(name: str) -> None:
+    data, recorded = bytes.fromhex(SERF[name]["hex"]), SERF[name]["decoded"]
     found = decode_filter(data)
-    wanted = TagFilter(told["Tag"], told["Expr"]) if told["filter_type"] else NodeFilter(told["nodes"])
+    wanted = (
+        TagFilter(recorded["Tag"], recorded["Expr"]) if recorded["filter_type"] else NodeFilter(recorded["nodes"])
+    )
     assert found == wanted
     assert encode_filter(found) == data
 
 
 @pytest.mark.parametrize("name", TAGS)
-def test_tags_go_there_and_back(name: str) -> None:
+def test_tags_are_decoded_and_encoded(name: str) -> None:
     for data in both(SERF[name]):
         tags = SERF[name]["decoded"]["tags"] or {}
         found = decode_tags(data)
-        if data == b"\xff\xc0":
-            assert found == {}
-        elif name == "tags_legacy_role":
-            assert found == tags
-        else:
-            assert found == tags
+        assert found == tags
+        if data != b"\xff\xc0" and name != "tags_legacy_role":
             assert encode_tags(found) == data
 
 
 @pytest.mark.parametrize("name", PAYLOADS)
-def test_a_coordinate_goes_there_and_back(name: str) -> None:
-    data, told = bytes.fromhex(SERF[name]["hex"]), SERF[name]["decoded"]
+def test_a_coordinate_is_decoded_and_encoded(name: str) -> None:
+    data, recorded = bytes.fromhex(SERF[name]["hex"]), SERF[name]["decoded"]
     found = decode_coordinate(data)
-    assert found == Coordinate(told["Vec"], told["Error"], told["Adjustment"], told["Height"])
+    assert found == Coordinate(recorded["Vec"], recorded["Error"], recorded["Adjustment"], recorded["Height"])
     assert encode_coordinate(found) == data

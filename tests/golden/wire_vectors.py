@@ -1,44 +1,19 @@
-"""The vectors of the wire, and messages described as the vectors do: by Go's field names."""
+"""Loads the recorded vectors, and compares messages with them by Go's field names."""
 
 import json
 from pathlib import Path
 from typing import Any
 
 from moot.gossip.record import Address
-from moot.gossip.serf.messages import (
-    ConflictResponse,
-    Filter,
-    JoinIntent,
-    KeyRequest,
-    KeyResponse,
-    LeaveIntent,
-    NodeFilter,
-    Query,
-    QueryResponse,
-    Relay,
-    SerfPushPull,
-    TagFilter,
-    UserEvent,
-)
+from moot.gossip.serf import messages as serf
+from moot.gossip.swim import messages as swim
 from moot.gossip.swim.members import Member
-from moot.gossip.swim.messages import (
-    Ack,
-    Alive,
-    Dead,
-    ErrorReply,
-    IndirectPing,
-    Nack,
-    Ping,
-    PushPull,
-    Suspect,
-    User,
-)
 from moot.gossip.wire.serf_codec import decode_filter
 
 FOLDER = Path(__file__).parent.parent / "vectors"
 NO_SOURCE = Address(b"", 0)
 FRAMING = {"type", "inner", "inner_type", "UserStateLen", "UserMsgLen", "states", "user_state_hex"}
-"""What the vectors tell of the bytes around a message; tested for itself."""
+"""Fields of the vectors that describe the framing, which has its own tests."""
 
 
 def load(name: str) -> dict[str, Any]:
@@ -63,7 +38,7 @@ def _node(member: Member, name_key: str) -> dict[str, object]:
     }
 
 
-def _source(message: Ping | IndirectPing) -> dict[str, object]:
+def _source(message: swim.Ping | swim.IndirectPing) -> dict[str, object]:
     source = message.source or NO_SOURCE
     return {"SourceAddr": source.ip, "SourcePort": source.port, "SourceNode": message.source_node}
 
@@ -71,28 +46,28 @@ def _source(message: Ping | IndirectPing) -> dict[str, object]:
 def describe(message: object) -> dict[str, object]:
     """A memberlist message by Go's field names; byte strings are bytes, nil and empty are the same."""
     match message:
-        case Ping():
+        case swim.Ping():
             return {"SeqNo": message.seq, "Node": message.node, **_source(message)}
-        case IndirectPing():
+        case swim.IndirectPing():
             target = {"Target": message.target.ip, "Port": message.target.port}
             return {"SeqNo": message.seq, "Node": message.node, "Nack": message.nack, **target, **_source(message)}
-        case Ack():
+        case swim.Ack():
             return {"SeqNo": message.seq, "Payload": message.payload}
-        case Nack():
+        case swim.Nack():
             return {"SeqNo": message.seq}
-        case Suspect() | Dead():
+        case swim.Suspect() | swim.Dead():
             return {"Incarnation": message.incarnation, "Node": message.node, "From": message.source}
-        case Alive():
+        case swim.Alive():
             return _node(message.member, "Node")
-        case ErrorReply():
+        case swim.ErrorReply():
             return {"Error": message.text}
-        case PushPull():
+        case swim.PushPull():
             return {
                 "Join": message.join,
                 "Nodes": len(message.members),
                 "states": [{**_node(member, "Name"), "State": int(member.status)} for member in message.members],
             }
-        case User():
+        case swim.User():
             return describe_serf(message.body)
     raise AssertionError(message)
 
@@ -100,34 +75,34 @@ def describe(message: object) -> dict[str, object]:
 def describe_serf(message: object) -> dict[str, object]:
     """The same for a Serf message."""
     match message:
-        case LeaveIntent():
+        case serf.LeaveIntent():
             return {"LTime": message.ltime, "Node": message.node, "Prune": message.prune}
-        case JoinIntent():
+        case serf.JoinIntent():
             return {"LTime": message.ltime, "Node": message.node}
-        case UserEvent():
+        case serf.UserEvent():
             head = {"LTime": message.ltime, "Name": message.name}
             return {**head, "Payload": message.payload, "CC": message.coalesce}
-        case Query():
+        case serf.Query():
             return _describe_query(message)
-        case QueryResponse():
+        case serf.QueryResponse():
             head = {"LTime": message.ltime, "ID": message.id, "From": message.sender}
             return {**head, "Flags": message.flags, "Payload": message.payload}
-        case Relay():
+        case serf.Relay():
             ip, port = message.destination
             return {"DestAddr": {"IP": ip, "Port": port, "Zone": ""}, "DestName": message.destination_name}
-        case ConflictResponse():
+        case serf.ConflictResponse():
             return _describe_conflict(message)
-        case KeyRequest():
+        case serf.KeyRequest():
             return {"Key": message.key}
-        case KeyResponse():
+        case serf.KeyResponse():
             head = {"Result": message.result, "Message": message.text}
             return {**head, "Keys": message.keys, "PrimaryKey": message.primary}
-        case SerfPushPull():
+        case serf.SerfPushPull():
             return _describe_state(message)
     raise AssertionError(message)
 
 
-def _describe_query(message: Query) -> dict[str, object]:
+def _describe_query(message: serf.Query) -> dict[str, object]:
     return {
         "LTime": message.ltime,
         "ID": message.id,
@@ -144,7 +119,7 @@ def _describe_query(message: Query) -> dict[str, object]:
     }
 
 
-def _describe_conflict(message: ConflictResponse) -> dict[str, object]:
+def _describe_conflict(message: serf.ConflictResponse) -> dict[str, object]:
     member = message.member
     if member is None:
         return {"member": None}
@@ -159,7 +134,7 @@ def _describe_conflict(message: ConflictResponse) -> dict[str, object]:
     }
 
 
-def _describe_state(message: SerfPushPull) -> dict[str, object]:
+def _describe_state(message: serf.SerfPushPull) -> dict[str, object]:
     return {
         "LTime": message.ltime,
         "EventLTime": message.event_ltime,
@@ -173,42 +148,42 @@ def _describe_state(message: SerfPushPull) -> dict[str, object]:
     }
 
 
-def assert_same(told: dict[str, Any], found: dict[str, object]) -> None:
-    """Every field that the vector tells must be what was decoded."""
-    for key, value in told.items():
+def assert_same(recorded: dict[str, Any], found: dict[str, object]) -> None:
+    """Check that every recorded field was decoded to the same value."""
+    for key, value in recorded.items():
         name = key.removesuffix("_hex")
         if key in FRAMING:
             continue
         assert name in found, f"{name} is not described"
-        wanted = _unhexed(value) if key.endswith("_hex") else value
-        assert _same(wanted, found[name]), f"{name}: told {value!r}, found {found[name]!r}"
+        expected = _unhexed(value) if key.endswith("_hex") else value
+        assert _same(expected, found[name]), f"{name}: recorded {value!r}, found {found[name]!r}"
 
 
 def _unhexed(value: Any) -> object:  # noqa: ANN401 - JSON of any shape
     return [bytes.fromhex(item) for item in value] if isinstance(value, list) else bytes.fromhex(value)
 
 
-def _filter(told: dict[str, Any]) -> Filter:
-    value = told["value"]
-    return TagFilter(value["Tag"], value["Expr"]) if told["filter_type"] else NodeFilter(value)
+def _filter(recorded: dict[str, Any]) -> serf.Filter:
+    value = recorded["value"]
+    return serf.TagFilter(value["Tag"], value["Expr"]) if recorded["filter_type"] else serf.NodeFilter(value)
 
 
-def _same(wanted: Any, found: object) -> bool:  # noqa: ANN401 - JSON of any shape
-    if isinstance(wanted, dict) and set(wanted) == {"hex"}:
-        return found == bytes.fromhex(wanted["hex"])
-    if isinstance(wanted, dict) and set(wanted) == {"slots", "non_nil"}:
+def _same(expected: Any, found: object) -> bool:  # noqa: ANN401 - JSON of any shape
+    if isinstance(expected, dict) and set(expected) == {"hex"}:
+        return found == bytes.fromhex(expected["hex"])
+    if isinstance(expected, dict) and set(expected) == {"slots", "non_nil"}:
         assert isinstance(found, list)
         used = [slot for slot in found if slot is not None]
-        return len(found) == wanted["slots"] and _same(wanted["non_nil"], used)
-    if isinstance(wanted, dict) and isinstance(found, dict):
-        plain = {key.removesuffix("_hex"): _unhexed(item) for key, item in wanted.items() if key.endswith("_hex")}
-        plain |= {key: item for key, item in wanted.items() if not key.endswith("_hex")}
+        return len(found) == expected["slots"] and _same(expected["non_nil"], used)
+    if isinstance(expected, dict) and isinstance(found, dict):
+        plain = {key.removesuffix("_hex"): _unhexed(item) for key, item in expected.items() if key.endswith("_hex")}
+        plain |= {key: item for key, item in expected.items() if not key.endswith("_hex")}
         return plain.keys() == found.keys() and all(_same(plain[key], found[key]) for key in plain)
-    if isinstance(wanted, dict) and isinstance(found, bytes):
-        return _filter(wanted) == decode_filter(found)
+    if isinstance(expected, dict) and isinstance(found, bytes):
+        return _filter(expected) == decode_filter(found)
     if isinstance(found, bytes):
-        return found == (wanted.encode() if isinstance(wanted, str) else bytes(wanted or b""))
+        return found == (expected.encode() if isinstance(expected, str) else bytes(expected or b""))
     if isinstance(found, list | tuple):
-        told = wanted or []
-        return len(told) == len(found) and all(map(_same, told, found))
-    return bool(wanted == found)
+        recorded = expected or []
+        return len(recorded) == len(found) and all(map(_same, recorded, found))
+    return bool(expected == found)

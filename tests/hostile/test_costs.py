@@ -13,13 +13,14 @@ from moot.gossip.config import WireConfig
 from moot.gossip.errors import CryptoError, WireError
 from moot.gossip.pack import pack
 from moot.gossip.record import Address
+from moot.gossip.serf.members import decode_tags
 from moot.gossip.serf.messages import Query, TagFilter
 from moot.gossip.swim.messages import Alive, PushPull
 from moot.gossip.wire.codec import encode
 from moot.gossip.wire.keyring import Keyring
-from moot.gossip.wire.limits import KEYS_MAX, PACKET_MAX, STREAM_MAX
-from moot.gossip.wire.packet import PacketCodec, compressed, gossip_cache
-from moot.gossip.wire.serf_codec import encode_filter
+from moot.gossip.wire.limits import FILTER_NAMES_MAX, KEYS_MAX, PACKET_MAX, STREAM_MAX
+from moot.gossip.wire.packet import PacketCodec, compound, compressed, gossip_cache
+from moot.gossip.wire.serf_codec import decode_coordinate, decode_filter, decode_serf, encode_filter
 from moot.gossip.wire.stream import StreamReader, frame, member_cache
 from tests.support.serf import SerfDriver
 from tests.support.swim import member
@@ -77,13 +78,13 @@ BEFORE = (b"", b"\x81\xa1x", b"\x82\xa5SeqNo\x01\xa1x", b"\x81\xa7Payload", b"\x
 """Data before a filler: nothing, or a structure with an unknown or known field."""
 
 
-def compound(part: bytes) -> bytes:
+def repeated(part: bytes) -> bytes:
     """A packet with as many copies as fit, at least one."""
     count = max(1, min(255, (PACKET_MAX - 600) // (len(part) + 2)))
-    return bytes((7, count)) + len(part).to_bytes(2, "big") * count + part * count
+    return compound(*[part[: PACKET_MAX - 4]] * count)
 
 
-def opening(packet: bytes) -> Callable[[], None]:
+def decoding(packet: bytes) -> Callable[[], None]:
     codec = PacketCodec(WIRE, None)
 
     def run() -> None:
@@ -94,16 +95,34 @@ def opening(packet: bytes) -> Callable[[], None]:
     return run
 
 
-@pytest.mark.parametrize("filler", FILLERS)
-def test_no_packet_takes_much_longer_than_an_ordinary_one(filler: str) -> None:
+@pytest.fixture(scope="module")
+def ordinary() -> float:
+    """The time to decode the largest packet of alive messages."""
     claims = [encode(Alive(member(f"member-{number}", meta=bytes(50)))) for number in range(130)]
-    lengths = b"".join(len(claim).to_bytes(2, "big") for claim in claims)
-    ordinary = best(opening(compressed(b"\x07\x82" + lengths + b"".join(claims))))
+    return best(decoding(compressed(compound(*claims))))
+
+
+@pytest.mark.parametrize("filler", FILLERS)
+def test_no_packet_takes_much_longer_than_an_ordinary_one(filler: str, ordinary: float) -> None:
     kinds = [bytes((kind,)) for kind in range(14)] + [bytes((8, kind)) for kind in range(12)]
     for kind in kinds:
         for before in BEFORE:
-            part = (kind + before + FILLERS[filler])[:0xFFFF]
-            assert_cheap(opening(compressed(compound(part))), ordinary, kind, before)
+            part = kind + before + FILLERS[filler]
+            assert_cheap(decoding(compressed(repeated(part))), ordinary, kind, before)
+
+
+@pytest.mark.parametrize("decoder", [decode_filter, decode_coordinate, decode_tags, decode_serf])
+def test_no_value_inside_a_message_takes_much_longer_than_a_packet(
+    decoder: Callable[[bytes], object], ordinary: float
+) -> None:
+    def run(data: bytes) -> None:
+        with suppress(WireError):
+            decoder(data[:PACKET_MAX])
+
+    names = [pack([""] * count) for count in (FILTER_NAMES_MAX, PACKET_MAX - 4)]
+    for kind in (*range(10), 0xFF):
+        for filler in (*FILLERS.values(), *names):
+            assert_cheap(partial(run, bytes((kind,)) + filler), ordinary, kind, filler[:8])
 
 
 def test_queries_with_expensive_expressions_take_no_longer_than_others() -> None:
@@ -144,11 +163,13 @@ def longest_step(data: bytes) -> float:
 UNKNOWN = b"".join(b"\xa3%c%c%c\xc0" % (n >> 14 & 127 | 64, n >> 7 & 127, n & 127) for n in range(1 << 20))
 STATES = {
     "unknown fields": b"\xdf\x00\x10\x00\x00" + UNKNOWN,
-    "an unknown field": b"\x81\xa1x" + nested(3) * 4,
+    "an unknown field": b"\x81\xa1x" + nested(4),
     "names that are arrays": b"\x81\xabLeftMembers\xdc\x00\x40" + (b"\xdc\x00\x0c" + nested(2) * 12) * 64,
     "names": b"\x81\xabLeftMembers\xdd\x00\x02\x00\x00" + b"\xa0" * 0x20000,
     "Lamport times": b"\x81\xacStatusLTimes\xdf\x00\x02\x00\x00" + b"\xa0\x01" * 0x20000,
     "empty event slots": b"\x81\xa6Events\xdc\xff\xff" + b"\xc0" * 0xFFFF,
+    "slots without fields": b"\x81\xa6Events\xdc\x40\x00" + b"\x90" * 0x4000,
+    "repeated fields": b"\xde\x00\x40" + (b"\xa6Events\xdc\x00\x40" + b"\x90" * 64) * 64,
     "slots of empty events": b"\x81\xa6Events\xdc\x00\xff" + (b"\x92\x01\xdc\x04\x00" + b"\x90" * 1024) * 255,
     "a slot of strange events": b"\x81\xa6Events\x91\x92\x01\xdc\x00\x70" + (b"\x81\xa1x" + nested(2)) * 112,
 }
@@ -171,10 +192,15 @@ def test_no_step_of_a_push_pull_takes_much_longer_than_an_ordinary_one(state: st
 
 
 @pytest.mark.parametrize("filler", FILLERS)
-def test_no_step_of_a_stream_with_invalid_members_takes_much_longer(filler: str, ordinary_step: float) -> None:
+def test_no_step_of_a_stream_of_any_type_takes_much_longer(filler: str, ordinary_step: float) -> None:
     for node in (FILLERS[filler], b"\x81\xa1x" + FILLERS[filler]):
         data = b"\x06" + pack({"Join": False, "Nodes": 200, "UserStateLen": 0}) + node * 200
         assert_cheap(partial(longest_step, data), ordinary_step)
+    for kind in range(14):
+        for before in (*BEFORE, b"\x81\xa3Buf"):
+            assert_cheap(
+                partial(longest_step, bytes((kind,)) + before + FILLERS[filler]), ordinary_step, kind, before
+            )
 
 
 def test_many_keys_do_not_make_a_large_undecryptable_message_expensive() -> None:

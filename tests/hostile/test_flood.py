@@ -8,55 +8,44 @@ from collections.abc import Iterator
 import pytest
 
 from moot.gossip.record import Address
-from moot.gossip.serf.messages import JoinIntent, Query, TagFilter, UserEvent
+from moot.gossip.serf.messages import JoinIntent, NodeFilter, Query, TagFilter, UserEvent
 from moot.gossip.swim.members import VERSIONS, Member, Status
 from moot.gossip.swim.messages import Alive, PacketMessage, Ping, Suspect, User
 from moot.gossip.wire.codec import encode
-from moot.gossip.wire.packet import compressed
+from moot.gossip.wire.packet import compound, compressed
 from moot.gossip.wire.serf_codec import encode_filter
-from tests.hostile.test_costs import FILLERS, compound
+from tests.hostile.test_costs import FILLERS, repeated
 from tests.support.launching import GOSSIP_PORT
 from tests.support.processes import agents
 
 RATE = 50_000
-SECONDS = 12.0
-"""Twice the time in which a member without responses is declared failed."""
+SECONDS = 30.0
 NOWHERE = Address(b"\x7f\x09\x09\x09", 9)
-
-
-def several(*parts: bytes) -> bytes:
-    lengths = b"".join(len(part).to_bytes(2, "big") for part in parts)
-    return compressed(bytes((7, len(parts))) + lengths + b"".join(parts))
 
 
 def datagrams() -> Iterator[bytes]:
     """Junk for each decoder, and packets full of new messages that cause work."""
     slots = b"\x08\x02\x81\xa6Events\xdc"
     junk = [
-        *(
-            compressed(compound((kind + filler)[:0xFFFF]))
-            for kind in (b"\x02", b"\x08\x04")
-            for filler in FILLERS.values()
-        ),
+        *(compressed(repeated(kind + filler)) for kind in (b"\x02", b"\x08\x04") for filler in FILLERS.values()),
         *[compressed(slots + size.to_bytes(2, "big") + b"\xc0" * size) for size in (16_000, 65_000)] * 10,
     ]
     for number in itertools.count(0, 250):
         yield from junk
         expensive = encode_filter(TagFilter("role", f"(?i){number}" + r"\PL" * 250))
+        names = encode_filter(NodeFilter(["victim", *[""] * 2000]))
         numbers = range(number, number + 250)
         kinds: list[list[PacketMessage]] = [
-            [Ping(each, "victim", NOWHERE, "x") for each in numbers[:8]],
-            [Suspect(each, "victim", f"j{each}") for each in numbers],
-            [Alive(Member("b", NOWHERE, 0, Status.ALIVE, bytes([each % 250]), VERSIONS)) for each in numbers],
-            [User(JoinIntent(each, "other")) for each in numbers],
-            [User(UserEvent(each, "e")) for each in numbers],
-            [User(Query(each, each, NOWHERE, "x", [expensive], 1, 5, 10**9, "q", b"")) for each in numbers[:15]],
-            [
-                User(Query(each, each, NOWHERE, "x", [], 1, 5, 10**9, "_serf_conflict", b"x"))
-                for each in numbers[:120]
-            ],
+            [Ping(n, "victim", NOWHERE, "x") for n in numbers[:8]],
+            [Suspect(n, "victim", f"j{n}") for n in numbers],
+            [Alive(Member("b", NOWHERE, 0, Status.ALIVE, bytes([n % 250]), VERSIONS)) for n in numbers],
+            [User(JoinIntent(n, "other")) for n in numbers],
+            [User(UserEvent(n, "e")) for n in numbers],
+            [User(Query(n, n, NOWHERE, "x", [expensive], 1, 5, 10**9, "q", b"")) for n in numbers[:15]],
+            [User(Query(n, n, NOWHERE, "x", [names], 1, 5, 10**9, "q", b"")) for n in numbers[-7:]],
+            [User(Query(n, n, NOWHERE, "x", [], 1, 5, 10**9, "_serf_conflict", b"x")) for n in numbers[:120]],
         ]
-        yield from (several(*map(encode, messages)) for messages in kinds)
+        yield from (compressed(compound(*map(encode, messages))) for messages in kinds)
 
 
 @pytest.mark.live

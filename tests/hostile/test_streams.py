@@ -39,7 +39,7 @@ def ring(*keys: bytes) -> Keyring | None:
 
 
 class Server:
-    """Serves streams like a node. Other messages than a ping get `reply`."""
+    """Serves streams like a node. Messages other than pings get `reply`."""
 
     def __init__(self, keys: Sequence[bytes] = (), label: bytes = b"", patience: float = PATIENCE) -> None:
         self.counters = Counters()
@@ -64,7 +64,8 @@ class Server:
 
     async def connect(self, data: bytes = b"", host: str = "127.0.0.1") -> trio.SocketStream:
         stream = await trio.open_tcp_stream(self.address.host, self.address.port, local_address=host)
-        await stream.send_all(data)
+        with contextlib.suppress(trio.BrokenResourceError):  # the caller must still close a refused stream
+            await stream.send_all(data)
         return stream
 
     async def exchange(self, data: bytes, *keys: bytes) -> StreamMessage | None:
@@ -208,7 +209,7 @@ async def test_the_address_with_most_streams_loses_its_oldest_one(monkeypatch: p
         assert reply == Ack(1)
 
 
-async def test_only_so_many_push_pulls_are_served_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_concurrent_push_pulls_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(streams_module, "PUSH_PULLS_MAX", 3)
     async with serving() as server, AsyncExitStack() as stack:
         halves = [await stack.enter_async_context(await server.connect(BEGIN_STATE)) for _ in range(3)]
@@ -219,13 +220,13 @@ async def test_only_so_many_push_pulls_are_served_at_once(monkeypatch: pytest.Mo
 
 
 @pytest.mark.parametrize(
-    "greatest",
+    "largest",
     [BEGIN_STATE + bytes(900_000), BEGIN_MEMBERS + b"\x91\xa1x" * 2000],
     ids=["state", "members"],
 )
-async def test_the_stream_that_holds_most_memory_is_closed(monkeypatch: pytest.MonkeyPatch, greatest: bytes) -> None:
+async def test_the_stream_that_holds_most_memory_is_closed(monkeypatch: pytest.MonkeyPatch, largest: bytes) -> None:
     monkeypatch.setattr(streams_module, "MEMORY_MAX", 2**20)
-    async with serving() as server, await server.connect(greatest) as closed:
+    async with serving() as server, await server.connect(largest) as closed:
         await until(lambda: any(served.is_large for served in server.streams._served))
         async with await server.connect(BEGIN_STATE + bytes(400_000)) as kept:
             assert await is_closed(closed)

@@ -26,7 +26,7 @@ from moot.gossip.wire.limits import (
     STREAM_FRAMING_MAX,
     STREAM_MAX,
 )
-from moot.gossip.wire.packet import DecodedPacket, PacketCodec, compressed
+from moot.gossip.wire.packet import DecodedPacket, PacketCodec, compound, compressed
 from moot.gossip.wire.serf_codec import decode_coordinate, decode_filter, decode_serf, read_state
 from moot.gossip.wire.stream import StreamReader
 
@@ -73,11 +73,6 @@ def read(*pieces: bytes) -> tuple[StreamMessage | None, StreamReader]:
 def push_pull(nodes: int, state: int = 0) -> bytes:
     """The header of a push/pull."""
     return b"\x06" + pack({"Join": False, "Nodes": nodes, "UserStateLen": state})
-
-
-def compound(*parts: bytes) -> bytes:
-    lengths = b"".join(len(part).to_bytes(2, "big") for part in parts)
-    return bytes((7, len(parts))) + lengths + b"".join(parts)
 
 
 HUGE_LENGTHS = [head + b"\xff\xff\xff\xff\x01" for head in (b"\xdd", b"\xdf", b"\xdb", b"\xc6", b"\xc9")]
@@ -154,9 +149,9 @@ def test_decompression_stops_at_its_limit() -> None:
         lzw.decompress(bomb, MIB // 4)
     # literals only: a reference to each would take eight times the output
     junk = Random(1).randbytes(MIB // 4)
-    squeezed = lzw.compress(junk)
+    encoded = lzw.compress(junk)
     with memory_below(2 * MIB):
-        assert lzw.decompress(squeezed, MIB // 4) == junk
+        assert lzw.decompress(encoded, MIB // 4) == junk
 
 
 @pytest.mark.parametrize("codes", [[lzw.CLEAR], [lzw.CLEAR, 65]], ids=["clears", "clears and literals"])
@@ -201,8 +196,9 @@ def test_a_large_object_is_refused_before_it_is_built() -> None:
     for _ in range(3):
         large = b"\xdc\x00\x40" + large * 64
     # a quarter of a million empty arrays would take 64 times their bytes
-    with memory_below(4 * MIB), pytest.raises(LimitExceeded, match="an object above"):
-        read(b"\x06" + large)
+    for before in (b"\x06", b"\x09\x81\xa3Buf"):
+        with memory_below(4 * MIB), pytest.raises(LimitExceeded, match="an object above"):
+            read(before + large)
     with memory_below(4 * MIB):
         message, reader = read(push_pull(2) + b"\x81\xa4Addr" + large + NODE)
     assert isinstance(message, PushPull)
@@ -271,7 +267,7 @@ def test_a_large_state_is_read_in_slices_and_its_entries_are_counted(tail: bytes
         b"\xa6Events\xdc\xff\xff\xc0",
         b"\xa6Events\x91\x81\xa6Events\xdd\xff\xff\xff\xff",
         b"\xa6Events\x91\x91" + b"\xdc\x04\x00" * 2000,
-        b"\xa7Unheard" + b"\xdc\xff\xff" * 2000,
+        b"\xa7Unknown" + b"\xdc\xff\xff" * 2000,
     ],
 )
 def test_a_state_with_false_lengths_is_left_out(tail: bytes) -> None:

@@ -53,7 +53,7 @@ def test_http_lists_real_agents_and_explains_why_a_member_stays_or_fails(pool: P
     until("all answer", lambda: moot("why", "--address", ours.api.url).returncode == 0, logs=[ours])
     (result,) = ours.api.call("PUT", "/v1/moot/force-leave", {"name": ["s0"]})["results"]
     assert (result["before"], result["after"], result["done"]) == ("alive", "alive", False)
-    theirs.tell("force-leave", "m1")
+    theirs.output("force-leave", "m1")
     until("m1 refutes", lambda: "member stays after all: name=m1" in ours.log_text(), logs=[ours])
     lost.kill()
     pool.settle(pool.whole | {"s1": "failed"})
@@ -130,7 +130,7 @@ def test_keys_of_a_mixed_pool_are_rotated_when_no_member_lacks_the_new_one(pool:
     assert f"key {NEW_ID} not used, it could cut off 1 of 4 members: s1 lacks {NEW_ID}\n" in refused
     assert f"install it there first: moot keys install {NEW_ID}" in refused
     assert ask(ours, "keys", "rotate", "--new", "-", said=NEW).count("seen on 4 members") == 3
-    keys = theirs.tell("keys", "-list")
+    keys = theirs.output("keys", "-list")
     assert NEW in keys
     assert OLD not in keys
     pool.settle(pool.whole)

@@ -128,7 +128,7 @@ async def test_a_relay_applies_faults_only_to_packets_for_passive_members() -> N
         assert passive.received == []
 
 
-async def test_only_so_many_packets_are_delayed(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_the_number_of_delayed_packets_is_limited(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("moot.gossip.net.faulty.DELAYED_MAX", 2)
     one, two = Member("one"), Member("two")
     async with running(one, two) as update:

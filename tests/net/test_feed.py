@@ -24,7 +24,7 @@ from moot.gossip.swim.messages import Ack, Ping, PushPull, User
 EVENTS = [SnapshotNote(str(number)) for number in range(6)]
 
 
-async def test_a_slow_reader_is_told_how_many_events_it_lost() -> None:
+async def test_a_slow_reader_learns_how_many_events_it_lost() -> None:
     counters = Counters()
     feed = EventFeed(counters)
     with feed.subscribe(2) as slow, feed.subscribe() as quick:

@@ -129,7 +129,8 @@ async def test_events_and_queries_reach_other_nodes_and_their_replies_return() -
             while replies != {("a", b""), ("b", b""), ("b", b"0.7")}:  # packets can be lost
                 with pool["a"].query(Question("load", ack=True, timeout=1.0)) as answers:
                     replies |= {
-                        (it.sender, b"" if isinstance(it, QueryAcked) else it.payload) async for it in answers
+                        (entry.sender, b"" if isinstance(entry, QueryAcked) else entry.payload)
+                        async for entry in answers
                     }
                     assert answers.is_complete
 
@@ -196,7 +197,7 @@ async def test_a_member_that_returns_with_an_old_key_is_noticed(how: str) -> Non
             assert back._transport is not None
             back._transport.send_packet(b"\1" + bytes(100), pool["a"].address)
         await until(lambda: "b" in found)
-        (holder,) = [it for it in (await keys.listing()).members if it.name == "b"]
+        (holder,) = [entry for entry in (await keys.listing()).members if entry.name == "b"]
         assert (holder.state, holder.locked_out) == ("unreachable", True)
 
 

@@ -95,7 +95,7 @@ def clock(monkeypatch: pytest.MonkeyPatch) -> MockClock:
 
 @contextmanager
 def disk_full_at(size: int) -> Iterator[None]:
-    """No file of this process can grow beyond so many bytes."""
+    """No file of this process can grow beyond `size` bytes."""
     soft, hard = resource.getrlimit(resource.RLIMIT_FSIZE)
     resource.setrlimit(resource.RLIMIT_FSIZE, (size, hard))
     try:
@@ -336,9 +336,9 @@ async def test_a_crash_during_compaction_leaves_a_complete_file(
 
     def replace(source: Path, target: Path) -> None:
         contents.extend(replay([path.read_bytes()], rejoin_after_leave=False) for path in (target, source))
-        really(source, target)
+        original(source, target)
 
-    really = os.replace
+    original = os.replace
     monkeypatch.setattr(os, "replace", replace)
     async with file.running():
         file.record(joined("b"), *flapping(20))
@@ -348,28 +348,28 @@ async def test_a_crash_during_compaction_leaves_a_complete_file(
 
 def slow_disk(monkeypatch: pytest.MonkeyPatch) -> tuple[trio.Event, threading.Event]:
     """Block `fsync` until the second event. The first event is set when it was called."""
-    called, go_on = trio.Event(), threading.Event()
+    called, resume = trio.Event(), threading.Event()
     token = trio.lowlevel.current_trio_token()
 
     def slow(handle: int) -> None:
         token.run_sync_soon(called.set)
-        assert go_on.wait(30)
+        assert resume.wait(30)
 
     monkeypatch.setattr(os, "fsync", slow)
-    return called, go_on
+    return called, resume
 
 
 @pytest.mark.usefixtures("small")
 async def test_events_during_a_slow_compaction_are_appended_to_the_new_file(
     file: Snapshot, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    called, go_on = slow_disk(monkeypatch)
+    called, resume = slow_disk(monkeypatch)
     async with file.running():
         file.record(*flapping(20))
         with trio.fail_after(30):
             await called.wait()
         file.record(joined("b"), changed(MemberChange.FAILED, "a"))
-        go_on.set()
+        resume.set()
         await until(lambda: "b" in file.content().alive)
     assert file.content() == Restored(alive={"b": HERE}, failed={"a": HERE})
 
@@ -377,7 +377,7 @@ async def test_events_during_a_slow_compaction_are_appended_to_the_new_file(
 async def test_closing_waits_for_a_leave(file: Snapshot, monkeypatch: pytest.MonkeyPatch) -> None:
     await file.writer.open()
     file.record(joined("a"))
-    called, go_on = slow_disk(monkeypatch)
+    called, resume = slow_disk(monkeypatch)
     with trio.fail_after(30):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(file.writer.leave)
@@ -386,6 +386,6 @@ async def test_closing_waits_for_a_leave(file: Snapshot, monkeypatch: pytest.Mon
             await trio.testing.wait_all_tasks_blocked()
             nursery.start_soon(file.writer.leave)  # finds it closed
             await trio.testing.wait_all_tasks_blocked()
-            go_on.set()
+            resume.set()
     assert file.lines == [ALIVE_A, "leave"]
     assert file.reports == []

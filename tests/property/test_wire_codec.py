@@ -1,4 +1,4 @@
-"""What holds for every message and for any bytes: single messages, tags, filters, coordinates."""
+"""Properties of single messages, tags, filters and coordinates."""
 
 from contextlib import suppress
 
@@ -11,7 +11,7 @@ from moot.gossip.errors import ConfigError, WireError
 from moot.gossip.pack import as_fields, pack, unpack
 from moot.gossip.serf.members import decode_tags, encode_tags
 from moot.gossip.serf.messages import Coordinate, Filter, SerfMessage
-from moot.gossip.swim.messages import Ack, ErrorReply, Message, PacketMessage, PushPull, User
+from moot.gossip.swim.messages import Ack, ErrorReply, PacketMessage, PushPull, User
 from moot.gossip.wire.codec import KEYS, decode, encode, size_of
 from moot.gossip.wire.serf_codec import (
     decode_coordinate,
@@ -25,14 +25,9 @@ from tests.support.serf import decode_any_serf
 
 
 @given(wire.packet_messages)
-def test_a_message_survives_the_way_to_bytes_and_back(message: PacketMessage) -> None:
+def test_a_message_survives_a_round_trip(message: PacketMessage) -> None:
     assert decode(encode(message)) == message
-
-
-@given(wire.packet_messages | wire.push_pulls | wire.acks | st.builds(ErrorReply, wire.texts))
-def test_the_size_of_a_message_is_the_length_of_its_bytes(message: Message) -> None:
-    assert size_of(message) == len(encode(message))
-    assert not isinstance(message, User) or size_of(User(message.body)) == len(encode(message))
+    assert size_of(User(message.body) if isinstance(message, User) else message) == len(encode(message))
 
 
 @given(wire.messages_of_swim | st.builds(ErrorReply, wire.texts))
@@ -47,17 +42,17 @@ def test_a_structure_has_its_keys_sorted_and_may_come_as_an_array(message: Packe
 
 
 @given(wire.messages_of_swim, st.binary(max_size=5))
-def test_what_newer_peers_write_means_the_same(message: PacketMessage, rest: bytes) -> None:
+def test_the_encoding_of_newer_peers_is_accepted(message: PacketMessage, rest: bytes) -> None:
     data = encode(message)
     fields = {key: value for key, value in as_fields(unpack(data[1:]), ()).items() if value}
-    unsorted = {b"Unheard": [1, {"of": None}], **dict(reversed(fields.items()))}
+    unsorted = {b"Unknown": [1, {"of": None}], **dict(reversed(fields.items()))}
     with_bin = msgpack.packb(unsorted, use_bin_type=True, unicode_errors="surrogateescape")
     # bytes keys become bin too, which the newer library reads as well
     assert decode(data[:1] + with_bin + rest) == message
 
 
 @given(wire.messages_of_serf)
-def test_a_serf_message_survives_the_way_to_bytes_and_back(message: SerfMessage) -> None:
+def test_a_serf_message_survives_a_round_trip(message: SerfMessage) -> None:
     assert decode_any_serf(encode_serf(message)) == message
 
 
@@ -70,7 +65,7 @@ def test_any_bytes_are_a_message_or_a_wire_error(data: bytes) -> None:
         message = decode(data)
     except WireError:
         return
-    # what was understood can be told on
+    # every accepted message can be forwarded
     again = decode(encode(message))
     assert again == message or isinstance(message, User)
 
@@ -92,7 +87,7 @@ def test_a_damaged_serf_message_is_another_one_or_a_wire_error(message: SerfMess
 
 
 @given(wire.tags)
-def test_tags_survive_the_way_to_meta_and_back(tags: dict[str, str]) -> None:
+def test_tags_survive_a_round_trip(tags: dict[str, str]) -> None:
     encoded = b"\xff" + pack(dict(sorted(tags.items())))
     if len(encoded) > 512:
         with pytest.raises(ConfigError, match=r"^Encoded length of tags exceeds limit of 512 bytes$"):
@@ -103,16 +98,16 @@ def test_tags_survive_the_way_to_meta_and_back(tags: dict[str, str]) -> None:
 
 
 @given(st.binary(max_size=600))
-def test_any_meta_has_tags_that_nobody_can_change(meta: bytes) -> None:
+def test_any_meta_has_immutable_tags(meta: bytes) -> None:
     for data in (meta, b"\xff" + meta):
         tags = decode_tags(data)
         assert all(isinstance(part, str) for pair in tags.items() for part in pair)
         with pytest.raises(TypeError):
-            tags["role"] = "other"  # type: ignore[index]  # this is what is tried
+            tags["role"] = "other"  # type: ignore[index]  # the error under test
 
 
 @given(wire.filters)
-def test_a_filter_survives_the_way_to_bytes_and_back(wanted: Filter) -> None:
+def test_a_filter_survives_a_round_trip(wanted: Filter) -> None:
     assert decode_filter(encode_filter(wanted)) == wanted
 
 
@@ -124,7 +119,7 @@ def test_any_bytes_are_a_filter_or_a_wire_error(data: bytes) -> None:
 
 
 @given(wire.coordinates)
-def test_a_coordinate_survives_the_way_to_bytes_and_back(coordinate: Coordinate) -> None:
+def test_a_coordinate_survives_a_round_trip(coordinate: Coordinate) -> None:
     payload = encode_coordinate(coordinate)
     assert decode_coordinate(payload) == coordinate
 

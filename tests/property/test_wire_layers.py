@@ -1,4 +1,4 @@
-"""What holds for every packet, every stream and every way to cut one into pieces."""
+"""Properties of packets, streams and compression."""
 
 from contextlib import suppress
 
@@ -28,30 +28,23 @@ plain_configs = st.builds(WireConfig, compress=st.booleans(), label=st.sampled_f
 
 
 @given(configs, keyrings, st.lists(wire.packet_messages, min_size=1, max_size=5), st.booleans())
-def test_what_one_codec_seals_another_opens(
+def test_a_packet_survives_a_round_trip_within_its_size_budget(
     config: WireConfig, keyring: Keyring | None, messages: list[PacketMessage], crc: bool
 ) -> None:
     data = PacketCodec(config, keyring).encode(messages, crc)
     other = Keyring(list(reversed(keyring.keys)), lambda: bytes(12)) if keyring else None
-    opened = PacketCodec(config, other).decode(data)
-    assert opened.messages == messages
-    assert not opened.errors
-
-
-@given(configs, keyrings, st.lists(wire.packet_messages, min_size=1, max_size=5), st.booleans())
-def test_a_packet_is_never_larger_than_its_parts_and_the_overhead_tell(
-    config: WireConfig, keyring: Keyring | None, messages: list[PacketMessage], crc: bool
-) -> None:
-    codec = PacketCodec(config, keyring)
+    decoded = PacketCodec(config, other).decode(data)
+    assert decoded.messages == messages
+    assert not decoded.errors
     budget = 2 + sum(2 + size_of(message) for message in messages)
-    assert len(codec.encode(messages, crc)) <= budget + codec.overhead + 5 * crc
+    assert len(data) <= budget + PacketCodec(config, keyring).overhead + 5 * crc
 
 
 @given(plain_configs, st.binary() | st.binary().map(lambda data: b"\x07\x02\x00\x03\x00\x02" + data))
 def test_any_packet_gives_messages_or_one_wire_error(config: WireConfig, data: bytes) -> None:
     with suppress(WireError):
-        opened = PacketCodec(config, None).decode(data)
-        assert len(opened.messages) + len(opened.errors) <= len(data) + 1
+        decoded = PacketCodec(config, None).decode(data)
+        assert len(decoded.messages) + len(decoded.errors) <= len(data) + 1
 
 
 @given(configs, keyrings, st.lists(wire.packet_messages, min_size=1, max_size=3), st.booleans(), st.data())
@@ -59,17 +52,17 @@ def test_a_damaged_packet_gives_messages_or_one_wire_error(
     config: WireConfig, keyring: Keyring | None, messages: list[PacketMessage], crc: bool, data: st.DataObject
 ) -> None:
     codec = PacketCodec(config, keyring)
-    sealed = bytearray(codec.encode(messages, crc))
+    packet = bytearray(codec.encode(messages, crc))
     outermost = len(config.label) + 2 * bool(config.label)
-    damaged = data.draw(st.integers(0, len(sealed) - 1))
-    sealed[damaged] ^= data.draw(st.integers(1, 255))
+    damaged = data.draw(st.integers(0, len(packet) - 1))
+    packet[damaged] ^= data.draw(st.integers(1, 255))
     if damaged == outermost or (keyring is None and not crc):
-        # the first byte says how to read the rest, and is covered by neither seal nor checksum
+        # the first byte says how to read the rest, and is covered by neither encryption nor checksum
         with suppress(WireError):
-            codec.decode(bytes(sealed))
+            codec.decode(bytes(packet))
     else:
         with pytest.raises(WireError):
-            codec.decode(bytes(sealed))
+            codec.decode(bytes(packet))
 
 
 @given(configs, keyrings, wire.stream_messages, st.booleans(), st.data())
@@ -86,14 +79,7 @@ def test_a_stream_reads_the_same_however_it_is_cut(
             assert (found is not None) is (end == len(framed))
     assert found == message
     assert not reader.errors
-
-
-@given(configs, keyrings, wire.stream_messages)
-def test_a_stream_is_complete_with_its_last_byte_and_not_before(
-    config: WireConfig, keyring: Keyring | None, message: StreamMessage
-) -> None:
-    framed = frame(message, config, keyring, dialer=True)
-    reader = StreamReader(config, keyring, expect_label=True)
+    reader = StreamReader(config, keyring, expect_label=dialer)
     assert reader.feed(framed[:-1]) is None
     assert reader.needs_data
     assert reader.feed(framed[-1:] + b"what follows is ignored") == message
@@ -120,9 +106,9 @@ def test_any_stream_gives_a_message_or_asks_for_more_or_is_a_wire_error(
 
 @given(st.binary(max_size=2000) | st.lists(st.sampled_from([b"ab", b"abc", b"\0" * 50]), max_size=400).map(b"".join))
 def test_lzw_expands_to_what_was_compressed(data: bytes) -> None:
-    squeezed = lzw.compress(data)
-    assert lzw.decompress(squeezed, len(data)) == data
-    assert lzw.decompress(squeezed + b"rest", len(data)) == data
+    compressed = lzw.compress(data)
+    assert lzw.decompress(compressed, len(data)) == data
+    assert lzw.decompress(compressed + b"rest", len(data)) == data
 
 
 @given(st.binary(min_size=3000, max_size=6000), st.integers(1, 3))
@@ -139,6 +125,6 @@ def test_any_bytes_expand_within_the_limit_or_are_a_wire_error(data: bytes, limi
 
 @given(st.binary(min_size=1, max_size=300), st.data())
 def test_compressed_data_without_its_end_is_truncated(data: bytes, draw: st.DataObject) -> None:
-    squeezed = lzw.compress(data)
+    compressed = lzw.compress(data)
     with pytest.raises(WireError, match="truncated"):
-        lzw.decompress(squeezed[: draw.draw(st.integers(0, len(squeezed) - 2))], len(data))
+        lzw.decompress(compressed[: draw.draw(st.integers(0, len(compressed) - 2))], len(data))

@@ -1,44 +1,13 @@
-"""Any message that our side could hold, for hypothesis."""
+"""Hypothesis strategies for all valid messages."""
 
 from dataclasses import replace
 
 from hypothesis import strategies as st
 
 from moot.gossip.record import Address
-from moot.gossip.serf.messages import (
-    ConflictMember,
-    ConflictResponse,
-    Coordinate,
-    EventSlot,
-    Filter,
-    JoinIntent,
-    KeyRequest,
-    KeyResponse,
-    LeaveIntent,
-    NodeFilter,
-    Query,
-    QueryResponse,
-    Relay,
-    SerfMessage,
-    SerfPushPull,
-    TagFilter,
-    UserEvent,
-)
+from moot.gossip.serf import messages as serf
+from moot.gossip.swim import messages as swim
 from moot.gossip.swim.members import VERSIONS, Member, Status
-from moot.gossip.swim.messages import (
-    Ack,
-    Alive,
-    Dead,
-    ErrorReply,
-    IndirectPing,
-    Nack,
-    PacketMessage,
-    Ping,
-    PushPull,
-    StreamMessage,
-    Suspect,
-    User,
-)
 from moot.gossip.wire.serf_codec import encode_serf
 
 
@@ -46,7 +15,7 @@ def _text(data: bytes) -> str:
     return data.decode("utf-8", "surrogateescape")
 
 
-# lengths around the borders of msgpack's families, and bytes that are no UTF-8
+# lengths around the borders of msgpack's families, and bytes that are not UTF-8
 sizes = st.one_of(st.integers(0, 40), st.sampled_from([31, 32, 127, 128, 255, 256, 300]))
 blobs = st.one_of(st.binary(max_size=40), sizes.map(lambda size: b"\xff" * size))
 texts = st.one_of(st.text(max_size=20).map(lambda text: _text(text.encode("utf-8", "replace"))), blobs.map(_text))
@@ -69,22 +38,22 @@ members = st.builds(
     st.one_of(blobs, st.just(b"m" * 512)),
     st.one_of(st.just(VERSIONS), st.binary(max_size=8)),
 )
-pings = st.builds(Ping, u32s, texts, sources, texts)
-acks = st.builds(Ack, u32s, st.one_of(blobs, st.just(b"p" * 16_000)))
-messages_of_swim: st.SearchStrategy[PacketMessage] = st.one_of(
+pings = st.builds(swim.Ping, u32s, texts, sources, texts)
+acks = st.builds(swim.Ack, u32s, st.one_of(blobs, st.just(b"p" * 16_000)))
+messages_of_swim: st.SearchStrategy[swim.PacketMessage] = st.one_of(
     pings.filter(lambda ping: len(ping.node) > 2),  # packets carry no pings that are shorter than their acks
-    st.builds(IndirectPing, u32s, addresses, texts, st.booleans(), sources, texts).filter(
+    st.builds(swim.IndirectPing, u32s, addresses, texts, st.booleans(), sources, texts).filter(
         lambda ping: ping.source or not ping.nack
     ),
-    st.builds(Ack, u32s, blobs),
-    st.builds(Nack, u32s),
-    st.builds(Suspect, u32s, texts, texts),
-    st.builds(Dead, u32s, texts, texts),
-    members.map(lambda member: Alive(replace(member, status=Status.ALIVE))),
+    st.builds(swim.Ack, u32s, blobs),
+    st.builds(swim.Nack, u32s),
+    st.builds(swim.Suspect, u32s, texts, texts),
+    st.builds(swim.Dead, u32s, texts, texts),
+    members.map(lambda member: swim.Alive(replace(member, status=Status.ALIVE))),
 )
-slots = st.builds(EventSlot, u64s, st.lists(st.tuples(texts, blobs), max_size=3))
+slots = st.builds(serf.EventSlot, u64s, st.lists(st.tuples(texts, blobs), max_size=3))
 states = st.builds(
-    SerfPushPull,
+    serf.SerfPushPull,
     u64s,
     st.dictionaries(texts, u64s, max_size=5),
     st.lists(texts, max_size=4),
@@ -93,41 +62,32 @@ states = st.builds(
     u64s,
 )
 tags = st.dictionaries(texts, texts, max_size=3)
-filters: st.SearchStrategy[Filter] = st.one_of(
-    st.builds(NodeFilter, st.lists(texts, max_size=4)), st.builds(TagFilter, texts, texts)
+filters: st.SearchStrategy[serf.Filter] = st.one_of(
+    st.builds(serf.NodeFilter, st.lists(texts, max_size=4)), st.builds(serf.TagFilter, texts, texts)
 )
+i64s = st.integers(-(1 << 63), (1 << 63) - 1)
 queries = st.builds(
-    Query,
-    u64s,
-    u32s,
-    addresses,
-    texts,
-    st.lists(blobs, max_size=3),
-    u32s,
-    u8s,
-    st.integers(-(1 << 63), (1 << 63) - 1),
-    texts,
-    blobs,
+    serf.Query, u64s, u32s, addresses, texts, st.lists(blobs, max_size=3), u32s, u8s, i64s, texts, blobs
 )
 conflict_members = st.builds(
-    ConflictMember, names, addresses, tags, st.integers(0, 4), st.binary(min_size=6, max_size=6)
+    serf.ConflictMember, names, addresses, tags, st.integers(0, 4), st.binary(min_size=6, max_size=6)
 )
-coordinates = st.builds(Coordinate, st.lists(floats, min_size=8, max_size=8), floats, floats, floats)
-user_bodies: st.SearchStrategy[SerfMessage] = st.one_of(
-    st.builds(LeaveIntent, u64s, texts, st.booleans()),
-    st.builds(JoinIntent, u64s, texts),
-    st.builds(UserEvent, u64s, texts, blobs, st.booleans()),
+coordinates = st.builds(serf.Coordinate, st.lists(floats, min_size=8, max_size=8), floats, floats, floats)
+user_bodies: st.SearchStrategy[serf.SerfMessage] = st.one_of(
+    st.builds(serf.LeaveIntent, u64s, texts, st.booleans()),
+    st.builds(serf.JoinIntent, u64s, texts),
+    st.builds(serf.UserEvent, u64s, texts, blobs, st.booleans()),
     queries,
-    st.builds(QueryResponse, u64s, u32s, texts, u32s, blobs),
-    st.builds(ConflictResponse, st.none() | conflict_members),
-    st.builds(KeyRequest, blobs),
-    st.builds(KeyResponse, st.booleans(), texts, st.lists(texts, max_size=3), texts),
-    st.builds(Relay, addresses, texts, blobs.filter(bool)),
+    st.builds(serf.QueryResponse, u64s, u32s, texts, u32s, blobs),
+    st.builds(serf.ConflictResponse, st.none() | conflict_members),
+    st.builds(serf.KeyRequest, blobs),
+    st.builds(serf.KeyResponse, st.booleans(), texts, st.lists(texts, max_size=3), texts),
+    st.builds(serf.Relay, addresses, texts, blobs.filter(bool)),
 )
 messages_of_serf = user_bodies | states
-users = user_bodies.map(lambda body: User(body, encode_serf(body)))
-packet_messages: st.SearchStrategy[PacketMessage] = st.one_of(messages_of_swim, users)
-push_pulls = st.builds(PushPull, st.booleans(), st.lists(members, max_size=4), st.none() | states)
-stream_messages: st.SearchStrategy[StreamMessage] = st.one_of(
-    pings, acks, users, push_pulls, st.builds(ErrorReply, texts)
+users = user_bodies.map(lambda body: swim.User(body, encode_serf(body)))
+packet_messages: st.SearchStrategy[swim.PacketMessage] = st.one_of(messages_of_swim, users)
+push_pulls = st.builds(swim.PushPull, st.booleans(), st.lists(members, max_size=4), st.none() | states)
+stream_messages: st.SearchStrategy[swim.StreamMessage] = st.one_of(
+    pings, acks, users, push_pulls, st.builds(swim.ErrorReply, texts)
 )

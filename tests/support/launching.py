@@ -8,12 +8,12 @@ import socket
 import subprocess
 import sys
 import time
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Protocol
 
 DEADLINE = 90.0
-"""Seconds until a condition that should hold soon counts as never coming true."""
+"""Default timeout in seconds."""
 GOSSIP_PORT = 7946
 HTTP_PORT = 4646
 SERF_RPC_PORT = 7373
@@ -29,11 +29,11 @@ SERF_AGENT: Program = ("serf", "agent", f"-bind={{host}}:{GOSSIP_PORT}", f"-rpc-
 KINDS = {"moot": MOOT_AGENT, "serf": SERF_AGENT}
 
 View = dict[str, str]
-"""Member name to status, as one agent has it."""
+"""Member name to status, as one agent sees it."""
 
 
 class Net:
-    """A /24 of loopback that nobody else in this run uses: 127.x.y.0, with a free port for gossip."""
+    """A /24 of loopback chosen at random, 127.x.y.0, whose first address has the agent's ports free."""
 
     def __init__(self) -> None:
         rng = random.Random(os.urandom(8))
@@ -58,13 +58,15 @@ class Net:
         return True
 
 
-def until(what: str, holds: Callable[[], bool], deadline: float = DEADLINE, logs: Sequence["Logged"] = ()) -> float:
-    """Wait for a condition; the seconds it took. Fails with the agents' logs when it does not come true."""
+def until(
+    what: str, condition: Callable[[], bool], deadline: float = DEADLINE, logs: Sequence["Process"] = ()
+) -> float:
+    """Wait for a condition and return the seconds that it took. After a timeout, fail with the agents' logs."""
     begun = time.monotonic()
-    while not holds():
+    while not condition():
         if time.monotonic() - begun > deadline:
-            told = "\n".join(f"--- {agent.name} ---\n{agent.log_text()[-3000:]}" for agent in logs)
-            raise AssertionError(f"not within {deadline:g} s: {what}\n{told}")
+            tails = "\n".join(f"--- {agent.name} ---\n{agent.log_text()[-3000:]}" for agent in logs)
+            raise AssertionError(f"not within {deadline:g} s: {what}\n{tails}")
         time.sleep(0.05)
     return time.monotonic() - begun
 
@@ -101,7 +103,7 @@ class Fork:
 
 
 def _run(arguments: Sequence[str], environment: Mapping[str, str], log: Path) -> None:
-    """The whole life of a fork."""
+    """Run a command in the forked process."""
     os.environ.clear()
     os.environ.update(environment)
     with log.open("ab") as output:
@@ -124,16 +126,8 @@ def start(command: Sequence[str], log: Path) -> Running:
         return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT)
 
 
-class Logged(Protocol):
-    """Something with a name and a log."""
-
-    name: str
-
-    def log_text(self) -> str: ...
-
-
-class Process:
-    """What both kinds share: the process, its log, its end."""
+class Process(ABC):
+    """An agent's process and its log."""
 
     def __init__(self, name: str, host: str, folder: Path) -> None:
         self.name = name
@@ -141,24 +135,24 @@ class Process:
         self.log = folder / f"{name}.log"
         self.process: Running
 
+    @abstractmethod
     def command(self) -> list[str]:
-        """How it is started."""
-        raise AssertionError("each kind says so itself")
+        """The command line."""
 
+    @abstractmethod
     def answers(self) -> bool:
-        """Whether it can be asked."""
-        raise AssertionError("each kind says so itself")
+        """Whether the agent is ready for requests."""
 
     def launch(self) -> None:
-        """Start it, again too, without waiting for it."""
+        """Start or restart the process without waiting."""
         self.process = start(self.command(), self.log)
 
     def wait(self) -> None:
-        """Until it answers."""
+        """Wait until the agent is ready."""
         until(f"{self.name} answers", self._answers_or_died)
 
     def start(self) -> None:
-        """Start it, again too, and wait until it answers."""
+        """Start or restart the process, and wait until it is ready."""
         self.launch()
         self.wait()
 
@@ -171,6 +165,6 @@ class Process:
         return self.log.read_text(errors="replace")
 
     def kill(self) -> None:
-        """kill -9: no goodbye."""
+        """Send SIGKILL and wait for the exit."""
         self.process.kill()
         self.process.wait(10)

@@ -21,21 +21,21 @@ FAST_SWIM = dataclasses.replace(
 )
 FAST_SERF = SerfConfig(broadcast_timeout=10.0, leave_propagate_delay=0.1, reconnect_interval=2.0)
 PATIENCE = 30.0
-"""Seconds to wait for what ought to take two; a loaded machine may need them."""
+"""Timeout in seconds. Most conditions take two, but much longer on a loaded machine."""
 
 
 def settings_of(name: str, **options: Any) -> NodeSettings:
-    """Settings of a quick node on any free port; `options` replaces what it says."""
+    """Settings of a fast node on a free port, with `options` as overrides."""
     basis = NodeSettings(name=name, bind_host="127.41.0.1", swim=FAST_SWIM, serf=FAST_SERF)
     return dataclasses.replace(basis, **options)
 
 
-async def until(holds: Callable[[], bool], within: float = PATIENCE) -> float:
-    """Wait for something to hold; answers the seconds it took. Raises trio.TooSlowError."""
+async def until(condition: Callable[[], bool], within: float = PATIENCE) -> float:
+    """Wait for a condition and return the seconds that it took. Raises trio.TooSlowError."""
     began = trio.current_time()
     with trio.fail_after(within):
         while True:
-            if holds():
+            if condition():
                 return trio.current_time() - began
             await trio.sleep(0.01)
 
@@ -59,7 +59,7 @@ class ScriptedResolver(trio.abc.HostnameResolver):
 
 
 class Pool:
-    """Nodes by name, each to be killed by itself."""
+    """Running nodes by name."""
 
     def __init__(self, nursery: trio.Nursery) -> None:
         self._nursery = nursery
@@ -74,7 +74,7 @@ class Pool:
         return await self.adopt(Node(settings))
 
     async def adopt(self, node: Node) -> Node:
-        """The same with a node that somebody listens to already."""
+        """Run an existing node, which may already have listeners."""
         settings = node.settings
         scope = self._scopes[settings.name] = trio.CancelScope()
 
@@ -92,12 +92,12 @@ class Pool:
         del self.nodes[name]
 
     async def join_all(self) -> list[JoinOutcome]:
-        """Let all join through the first."""
+        """Join all nodes through the first one."""
         first, *others = self.nodes.values()
         return [outcome for node in others for outcome in await node.join([str(first.address)])]
 
     def view(self, name: str) -> dict[str, str]:
-        """What one node holds of each."""
+        """The status of each member, as one node sees it."""
         return {member.name: member.status.value for member in self.nodes[name].members()}
 
     def all_see(self, **expected: str | None) -> bool:
@@ -117,7 +117,7 @@ async def open_pool(*settings: NodeSettings) -> AsyncIterator[Pool]:
     """A pool of these nodes, running but not joined; all are killed at the end."""
     async with trio.open_nursery() as nursery:
         pool = Pool(nursery)
-        for one in settings:
-            await pool.start(one)
+        for node in settings:
+            await pool.start(node)
         yield pool
         nursery.cancel_scope.cancel()

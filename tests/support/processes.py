@@ -1,4 +1,4 @@
-"""Pools of real agents, ours and serf's, each at an address of its own."""
+"""Pools of real agents, moot's and serf's, each at an address of its own."""
 
 import json
 import os
@@ -16,7 +16,7 @@ from moot.http.client import ApiClient
 from tests.support.launching import GOSSIP_PORT, HTTP_PORT, KINDS, SERF_RPC_PORT, Net, Process, View, until
 
 STARTED = re.compile(r"agent started!|Log data will now stream in")
-"""What an agent prints once it is listening and has joined its `-join` addresses."""
+"""The line that an agent prints once it is listening and has joined its `-join` addresses."""
 USER_EVENT = re.compile(r"(?:user event: name=|user-event: )(\S+)")
 
 
@@ -70,7 +70,7 @@ class Agent(Process):
             return {}
 
     def join(self, other: "Agent") -> None:
-        """Again if the other one was slow: with the local profile serf gives it a second."""
+        """Join with retries, because serf's local profile has a timeout of one second."""
 
         def joined() -> bool:
             try:
@@ -86,10 +86,10 @@ class Agent(Process):
 
     # by the `serf` command
 
-    def ask(self, *words: str) -> subprocess.CompletedProcess[str]:
+    def ask(self, *args: str) -> subprocess.CompletedProcess[str]:
         """Run a `serf` command on this agent."""
         return subprocess.run(
-            ["serf", *words],
+            ["serf", *args],
             capture_output=True,
             stdin=subprocess.DEVNULL,
             timeout=60,
@@ -99,15 +99,15 @@ class Agent(Process):
             env=os.environ | {"SERF_RPC_ADDR": self.rpc},
         )
 
-    def tell(self, *words: str) -> str:
+    def output(self, *args: str) -> str:
         """The output of a `serf` command that must succeed."""
-        done = self.ask(*words)
-        assert (done.returncode, done.stderr) == (0, ""), (self.name, words, done)
+        done = self.ask(*args)
+        assert (done.returncode, done.stderr) == (0, ""), (self.name, args, done)
         return done.stdout
 
     def listing(self) -> dict[str, dict[str, Any]]:
         """Every member as in the JSON of `serf members`, by name."""
-        members: list[dict[str, Any]] = json.loads(self.tell("members", "-format=json"))["members"]
+        members: list[dict[str, Any]] = json.loads(self.output("members", "-format=json"))["members"]
         found = {str(member["name"]): member for member in members or []}
         assert len(found) == len(members or []), f"{self.name} lists a name twice: {members}"
         return found
@@ -127,13 +127,13 @@ class Pool:
         return self._net.host()
 
     def begin(self, kind: str, name: str, *options: str) -> Agent:
-        """An agent that is being started."""
+        """Start an agent without waiting."""
         agent = self.agents[name] = Agent(kind, name, self.host(), self.folder, (*self._options, *options))
         agent.launch()
         return agent
 
     def start(self, kind: str, name: str, *options: str) -> Agent:
-        """An agent that is listening."""
+        """Start an agent and wait until it listens."""
         agent = self.begin(kind, name, *options)
         agent.wait()
         return agent
@@ -175,6 +175,6 @@ class Pool:
 
 @contextmanager
 def agents(*options: str) -> Iterator[Pool]:
-    """A pool that leaves nothing behind."""
+    """A pool whose agents and files are removed after the block."""
     with tempfile.TemporaryDirectory(prefix="moot-test-") as folder, closing(Pool(Path(folder), *options)) as pool:
         yield pool

@@ -6,13 +6,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.interop.matrix.pools import Cell, Pools
+from tests.interop.matrix.pools import Pools, Variant
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     acting = ["serf"] if metafunc.module.__name__.endswith("test_rpc") else ["moot", "serf"]
-    metafunc.parametrize("seal", ["plain", "encrypted"])
-    metafunc.parametrize("way", acting)
+    metafunc.parametrize("encryption", ["plain", "encrypted"])
+    metafunc.parametrize("kind", acting)
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
@@ -32,13 +32,13 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
 @pytest.fixture(scope="package")
 def pools(serf_binary: str) -> Iterator[Pools]:
     with tempfile.TemporaryDirectory(prefix="moot-test-") as folder:
-        made = Pools(Path(folder))
+        pools = Pools(Path(folder))
         try:
-            yield made
+            yield pools
         finally:
-            made.drop_shared()
+            pools.drop_shared()
 
 
 @pytest.fixture
-def cell(pools: Pools, way: str, seal: str) -> Cell:
-    return Cell(pools, way, seal)
+def variant(pools: Pools, kind: str, encryption: str) -> Variant:
+    return Variant(pools, kind, encryption)

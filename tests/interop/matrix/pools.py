@@ -18,12 +18,12 @@ from tests.support.processes import Agent, Pool
 
 KEY = base64.b64encode(bytes(range(200, 232))).decode()
 """The key that encrypted pools start with."""
-HEARD = 'printf "%s %s " $SERF_USER_EVENT $SERF_USER_LTIME; cat'
+LOG_EVENT = 'printf "%s %s " $SERF_USER_EVENT $SERF_USER_LTIME; cat'
 ANSWER = 'printf "%s heard " $SERF_SELF_NAME; cat'
 ROLES = {"0": "web", "1": "db"}
 LETTER = {"moot": "m", "serf": "s"}
 """How the names of agents begin, by kind."""
-ASK_FOR = "-timeout=1s"
+QUERY_TIMEOUT = "-timeout=1s"
 
 
 def other(kind: str) -> str:
@@ -41,12 +41,17 @@ class SharedPool(Pool):
         for kind, letter in LETTER.items():
             for number, role in ROLES.items():
                 name = f"{letter}{number}"
-                handlers = (f"user=({HEARD}) >> {self.folder}/{name}.heard", f"query:ask={ANSWER}")
+                handlers = (f"user=({LOG_EVENT}) >> {self.folder}/{name}.heard", f"query:ask={ANSWER}")
                 tags = (f"kind={kind}", f"n={number}", f"role={role}")
-                self.begin(kind, name, *(f"-event-handler={it}" for it in handlers), *(f"-tag={it}" for it in tags))
+                self.begin(
+                    kind,
+                    name,
+                    *(f"-event-handler={value}" for value in handlers),
+                    *(f"-tag={value}" for value in tags),
+                )
         self.gather()
 
-    def heard(self, agent: Agent, event: str) -> list[tuple[str, str]]:
+    def received(self, agent: Agent, event: str) -> list[tuple[str, str]]:
         """Lamport time and payload of the user events of a name that the agent's handler got, in order."""
         path = self.folder / f"{agent.name}.heard"
         whole_lines = path.read_text().split("\n")[:-1] if path.exists() else []
@@ -55,28 +60,28 @@ class SharedPool(Pool):
 
 
 class Pools:
-    """Makes pools when they are first wanted, and ends them."""
+    """Creates pools on first use, and ends them."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
         self._shared: dict[str, SharedPool] = {}
 
-    def shared(self, seal: str) -> SharedPool:
-        """The pool for tests that change nothing for good."""
-        if seal not in self._shared:
-            self._shared[seal] = self._make(SharedPool, seal)
-            self._shared[seal].build()
-        return self._shared[seal]
+    def shared(self, encryption: str) -> SharedPool:
+        """The pool for tests that undo their changes."""
+        if encryption not in self._shared:
+            self._shared[encryption] = self._make(SharedPool, encryption)
+            self._shared[encryption].build()
+        return self._shared[encryption]
 
     @contextmanager
-    def fresh(self, seal: str) -> Iterator[Pool]:
+    def fresh(self, encryption: str) -> Iterator[Pool]:
         """An empty pool that is ended afterwards."""
-        with closing(self._make(Pool, seal)) as pool:
+        with closing(self._make(Pool, encryption)) as pool:
             yield pool
 
-    def _make(self, kind: type[P], seal: str) -> P:
+    def _make(self, kind: type[P], encryption: str) -> P:
         folder = Path(tempfile.mkdtemp(dir=self._folder))
-        return kind(folder, *([f"-encrypt={KEY}"] if seal == "encrypted" else []))
+        return kind(folder, *([f"-encrypt={KEY}"] if encryption == "encrypted" else []))
 
     def drop_shared(self) -> None:
         """End the shared pools: the next test gets a new one."""
@@ -86,34 +91,34 @@ class Pools:
 
 
 @dataclass(frozen=True)
-class Cell:
-    """A variant of a test: `way` is the kind of agent that acts, `seal` is `plain` or `encrypted`."""
+class Variant:
+    """A variant of a test: `kind` is the kind of agent that acts, `encryption` is `plain` or `encrypted`."""
 
     pools: Pools
-    way: str
-    seal: str
+    kind: str
+    encryption: str
 
     @property
     def pool(self) -> SharedPool:
         """Two agents of each kind, shared with other tests."""
-        return self.pools.shared(self.seal)
+        return self.pools.shared(self.encryption)
 
     @property
     def actor(self) -> Agent:
         """The agent that acts."""
-        return self.pool.agents[LETTER[self.way] + "0"]
+        return self.pool.agents[LETTER[self.kind] + "0"]
 
     @property
-    def seer(self) -> Agent:
+    def observer(self) -> Agent:
         """An agent of the other kind."""
-        return self.pool.agents[LETTER[other(self.way)] + "0"]
+        return self.pool.agents[LETTER[other(self.kind)] + "0"]
 
-    def all_hear(self, event: str, payload: str) -> None:
+    def all_receive(self, event: str, payload: str) -> None:
         """Wait until every agent's handler got the event. All got it once, with the same Lamport time."""
         pool = self.pool
         agents = pool.agents.values()
-        until(f"all hear {event}", lambda: all(pool.heard(agent, event) for agent in agents), logs=[*agents])
-        heard = [pool.heard(agent, event) for agent in agents]
+        until(f"all receive {event}", lambda: all(pool.received(agent, event) for agent in agents), logs=[*agents])
+        heard = [pool.received(agent, event) for agent in agents]
         ltime = heard[0][0][0]
         assert heard == [[(ltime, payload)]] * len(heard)
 
@@ -122,32 +127,32 @@ class Cell:
         name, agents = self.actor.name, self.pool.agents.values()
         until(f"all list {tags}", lambda: all(agent.listing()[name]["tags"] == tags for agent in agents))
 
-    def all_answer(self, names: Collection[str], *words: str) -> None:
+    def all_answer(self, names: Collection[str], *args: str) -> None:
         """Send a query: just these members ack and answer. Asks again when one was late."""
 
         def complete() -> bool:
-            acks, answers = asked(self.actor, *words, "ask", "something")
+            acks, answers = asked(self.actor, *args, "ask", "something")
             assert acks <= set(names)
             assert answers.items() <= {name: f"{name} heard something\n" for name in names}.items()
             return len(acks) == len(answers) == len(names)
 
         until(f"acks and answers of {names}", complete)
 
-    def keys(self, agent: Agent, *words: str) -> CompletedProcess[str]:
+    def keys(self, agent: Agent, *args: str) -> CompletedProcess[str]:
         """Run `serf keys` until all members did it or refused, and none was late."""
         done: list[CompletedProcess[str]] = []
 
         def complete() -> bool:
-            done.append(agent.ask("keys", *words))
+            done.append(agent.ask("keys", *args))
             return done[-1].returncode == 0 or done[-1].stdout.count("failed:") == len(self.pool.agents)
 
-        until(f"all answer keys {words}", complete, logs=[agent])
+        until(f"all answer keys {args}", complete, logs=[agent])
         return done[-1]
 
 
-def asked(agent: Agent, *words: str) -> tuple[set[str], dict[str, str]]:
+def asked(agent: Agent, *args: str) -> tuple[set[str], dict[str, str]]:
     """The members that ack a query, each once, and the answers by sender."""
-    found = json.loads(agent.tell("query", "-format=json", ASK_FOR, *words))
+    found = json.loads(agent.output("query", "-format=json", QUERY_TIMEOUT, *args))
     # a real agent may report an ack and an answer without a sender
     acks = [name for name in found["Acks"] or [] if name or agent.kind == "moot"]
     assert len(set(acks)) == len(acks)

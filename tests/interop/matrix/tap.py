@@ -1,4 +1,4 @@
-"""A tap: what is sent to an agent by UDP passes through here, and is dropped when its sender is cut off."""
+"""A UDP proxy in front of an agent, which drops the packets of selected senders."""
 
 import selectors
 import socket
@@ -13,7 +13,7 @@ END = b""
 
 
 class Tap:
-    """Stands before the agent at `inside`, which advertises the address `outside`. Responses go back the same way."""
+    """Forwards packets to the agent at `inside`, which advertises `outside`, and returns its responses."""
 
     def __init__(self, outside: str, inside: str) -> None:
         self._outside, self._inside = (outside, GOSSIP_PORT), (inside, GOSSIP_PORT)
@@ -24,13 +24,13 @@ class Tap:
         """By sender: the socket from which the agent receives its packets."""
 
     def _open(self, address: tuple[str, int], sender: tuple[str, int] | None) -> socket.socket:
-        made = socket.socket(type=socket.SOCK_DGRAM)
-        made.bind(address)
-        self._selector.register(made, selectors.EVENT_READ, sender)
-        return made
+        pools = socket.socket(type=socket.SOCK_DGRAM)
+        pools.bind(address)
+        self._selector.register(pools, selectors.EVENT_READ, sender)
+        return pools
 
     def cut(self, *hosts: str) -> None:
-        """From now on drop what these send."""
+        """Drop the packets of these hosts."""
         self._cut = frozenset(hosts)
 
     def run(self) -> None:
@@ -59,12 +59,12 @@ class Tap:
 @contextmanager
 def tap(outside: str, inside: str) -> Iterator[Tap]:
     """A tap that runs during the block."""
-    made = Tap(outside, inside)
-    thread = threading.Thread(target=made.run, name="tap")
+    pools = Tap(outside, inside)
+    thread = threading.Thread(target=pools.run, name="tap")
     thread.start()
     try:
-        yield made
+        yield pools
     finally:
-        made.end()
+        pools.end()
         thread.join()
-        made.close()
+        pools.close()

@@ -4,13 +4,13 @@ import json
 import re
 import subprocess
 
-from tests.interop.matrix.pools import ASK_FOR, LETTER, ROLES, Cell, asked
+from tests.interop.matrix.pools import LETTER, QUERY_TIMEOUT, ROLES, Variant, asked
 from tests.support.launching import GOSSIP_PORT, until
 
 KINDS = {letter: kind for kind, letter in LETTER.items()}
 
 
-def in_one_order(text: str) -> str:
+def normalized(text: str) -> str:
     """Lines sorted, and the tags in each, which Serf shows in any order; no blanks at their ends."""
     lines = [
         re.sub(r"\S+=\S*,\S+", lambda found: ",".join(sorted(found[0].split(","))), line).rstrip()
@@ -19,39 +19,39 @@ def in_one_order(text: str) -> str:
     return "\n".join(sorted(lines))
 
 
-def same(cell: Cell, *words: str) -> str:
+def same(variant: Variant, *args: str) -> str:
     """The output of a command for moot's agent, which must be the same for serf's agent."""
-    said = cell.seer.tell(*words)
-    assert in_one_order(said) == in_one_order(cell.actor.tell(*words))
-    return said
+    output = variant.observer.output(*args)
+    assert normalized(output) == normalized(variant.actor.output(*args))
+    return output
 
 
-def listed(cell: Cell, *filters: str) -> set[str]:
+def listed(variant: Variant, *filters: str) -> set[str]:
     """Names that the command lists with these filters, as text and as JSON."""
-    table = [line for line in same(cell, "members", *filters).splitlines() if " 127." in line]
-    document = same(cell, "members", "-format=json", *filters)
+    table = [line for line in same(variant, "members", *filters).splitlines() if " 127." in line]
+    document = same(variant, "members", "-format=json", *filters)
     members = json.loads(document[document.index("{") :])["members"] or []
     names = {str(member["name"]) for member in members}
     assert {line.split()[0] for line in table} == names
     return names
 
 
-def test_all_members_are_listed(cell: Cell) -> None:
+def test_all_members_are_listed(variant: Variant) -> None:
     expected = [
         f"{name} {agent.address} alive kind={KINDS[name[0]]},n={name[1]},role={ROLES[name[1]]}"
-        for name, agent in cell.pool.agents.items()
+        for name, agent in variant.pool.agents.items()
     ]
-    listing = in_one_order(same(cell, "members")).splitlines()
+    listing = normalized(same(variant, "members")).splitlines()
     assert [" ".join(line.split()) for line in listing if line] == sorted(expected)
 
 
-def test_protocol_versions_are_listed(cell: Cell) -> None:
-    said = same(cell, "members", "-detailed")
-    assert said.count("alive") == said.count("Protocol Version: 5  Available Protocol Range: [2, 5]") == 4
+def test_protocol_versions_are_listed(variant: Variant) -> None:
+    output = same(variant, "members", "-detailed")
+    assert output.count("alive") == output.count("Protocol Version: 5  Available Protocol Range: [2, 5]") == 4
 
 
-def test_members_are_listed_as_json(cell: Cell) -> None:
-    members = json.loads(same(cell, "members", "-format=json"))["members"]
+def test_members_are_listed_as_json(variant: Variant) -> None:
+    members = json.loads(same(variant, "members", "-format=json"))["members"]
     expected = [
         {
             "name": name,
@@ -61,87 +61,78 @@ def test_members_are_listed_as_json(cell: Cell) -> None:
             "status": "alive",
             "protocol": {"min": 2, "max": 5, "version": 5},
         }
-        for name, agent in sorted(cell.pool.agents.items())
+        for name, agent in sorted(variant.pool.agents.items())
     ]
     assert sorted(members, key=lambda member: str(member["name"])) == expected
 
 
-def test_members_are_listed_by_status(cell: Cell) -> None:
-    assert listed(cell, "-status=alive") == set(cell.pool.agents)
-    assert listed(cell, "-status=failed|left") == set()
-    assert listed(cell, "-status=al") == set()
+def test_members_are_filtered_by_status_name_tag_and_role(variant: Variant) -> None:
+    assert listed(variant, "-status=alive") == set(variant.pool.agents)
+    assert listed(variant, "-status=failed|left") == set()
+    assert listed(variant, "-status=al") == set()
+    assert listed(variant, "-name=m0") == {"m0"}
+    assert listed(variant, "-name=[ms]1") == {"m1", "s1"}
+    assert listed(variant, "-name=m") == set()
+    assert listed(variant, "-tag=kind=moot") == {"m0", "m1"}
+    assert listed(variant, "-tag=kind=.*", "-tag", "n=0") == {"m0", "s0"}
+    assert listed(variant, "-tag=none=.+") == set()
+    assert listed(variant, "-role=d.") == {"m1", "s1"}
 
 
-def test_members_are_listed_by_name(cell: Cell) -> None:
-    assert listed(cell, "-name=m0") == {"m0"}
-    assert listed(cell, "-name=[ms]1") == {"m1", "s1"}
-    assert listed(cell, "-name=m") == set()
-
-
-def test_members_are_listed_by_tag(cell: Cell) -> None:
-    assert listed(cell, "-tag=kind=moot") == {"m0", "m1"}
-    assert listed(cell, "-tag=kind=.*", "-tag", "n=0") == {"m0", "s0"}
-    assert listed(cell, "-tag=none=.+") == set()
-
-
-def test_members_are_listed_by_role(cell: Cell) -> None:
-    assert listed(cell, "-role=d.") == {"m1", "s1"}
-
-
-def test_acks_and_responses_are_printed(cell: Cell) -> None:
+def test_acks_and_responses_are_printed(variant: Variant) -> None:
     expected = [
         "Query 'ask' dispatched",
-        f"Ack from '{cell.actor.name}'",
-        f"Response from '{cell.actor.name}': {cell.actor.name} heard x",
+        f"Ack from '{variant.actor.name}'",
+        f"Response from '{variant.actor.name}': {variant.actor.name} heard x",
         "Total Acks: 1",
         "Total Responses: 1",
     ]
-    words = ("query", ASK_FOR, f"-node={cell.actor.name}", "ask", "x")
-    until("the response is printed", lambda: cell.seer.tell(*words).splitlines() == expected)
+    args = ("query", QUERY_TIMEOUT, f"-node={variant.actor.name}", "ask", "x")
+    until("the response is printed", lambda: variant.observer.output(*args).splitlines() == expected)
 
 
-def test_an_agent_tells_about_itself(cell: Cell) -> None:
-    ours, theirs = (json.loads(agent.tell("info", "-format=json")) for agent in (cell.seer, cell.actor))
+def test_an_agent_reports_its_statistics(variant: Variant) -> None:
+    ours, theirs = (json.loads(agent.output("info", "-format=json")) for agent in (variant.observer, variant.actor))
     assert {section: set(facts) for section, facts in theirs.items()}.items() <= {
         section: set(facts) for section, facts in ours.items()
     }.items()
-    assert ours["agent"] == {"name": cell.seer.name}
-    encrypted = str(cell.seal == "encrypted").lower()
+    assert ours["agent"] == {"name": variant.observer.name}
+    encrypted = str(variant.encryption == "encrypted").lower()
     assert ours["serf"].items() >= {"members": "4", "failed": "0", "encrypted": encrypted}.items()
-    assert ours["tags"] == cell.seer.listing()[cell.seer.name]["tags"]
+    assert ours["tags"] == variant.observer.listing()[variant.observer.name]["tags"]
 
 
-def test_an_agent_reaches_all(cell: Cell) -> None:
+def test_an_agent_reaches_all(variant: Variant) -> None:
     def reached() -> bool:
-        done = cell.seer.ask("reachability", "-verbose")
+        done = variant.observer.ask("reachability", "-verbose")
         assert "Total members: 4, live members: 4\n" in done.stdout
         acks = [line for line in done.stdout.splitlines() if line.startswith("\tAck from ")]
-        assert set(acks) <= {f"\tAck from '{name}'" for name in cell.pool.agents}
+        assert set(acks) <= {f"\tAck from '{name}'" for name in variant.pool.agents}
         return "Successfully contacted all live nodes\n" in done.stdout and (done.returncode, len(acks)) == (0, 4)
 
     until("all are reached", reached)
 
 
-def test_an_agent_streams_its_log_and_events(cell: Cell) -> None:
-    output = cell.pool.folder / "monitor"
-    cell.actor.tell("event", "-coalesce=false", "past", "before the monitor")
-    cell.all_hear("past", "before the monitor")
+def test_an_agent_streams_its_log_and_events(variant: Variant) -> None:
+    output = variant.pool.folder / "monitor"
+    variant.actor.output("event", "-coalesce=false", "past", "before the monitor")
+    variant.all_receive("past", "before the monitor")
 
     def shows(*texts: str) -> bool:
         return all(text in output.read_text() for text in texts)
 
     with output.open("wb") as file:
-        command = ["serf", "monitor", f"-rpc-addr={cell.seer.rpc}", "-log-level=debug"]
+        command = ["serf", "monitor", f"-rpc-addr={variant.observer.rpc}", "-log-level=debug"]
         monitor = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=file, stderr=subprocess.STDOUT)
     try:
         until("the log so far is shown", lambda: shows("user event: name=past"))
-        cell.actor.tell("event", "-coalesce=false", "seen", "for the monitor")
+        variant.actor.output("event", "-coalesce=false", "seen", "for the monitor")
         payload = ", ".join(f"0x{byte:x}" for byte in b"for the monitor")
         until("the event is shown", lambda: shows('Name: "seen"', f"Payload: []byte{{{payload}}}"))
         until("the log goes on", lambda: shows("user event: name=seen"))
 
         def question_is_shown() -> bool:
-            asked(cell.actor, "question")
+            asked(variant.actor, "question")
             return shows('Name: "question"', 'Event: "query"')
 
         until("the query is shown", question_is_shown)

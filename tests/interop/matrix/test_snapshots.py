@@ -2,49 +2,51 @@
 
 import signal
 
-from tests.interop.matrix.pools import Cell, other
+from tests.interop.matrix.pools import Variant, other
 from tests.support.launching import until
 from tests.support.processes import Agent, Pool
 
 
-def hear(pool: Pool, event: str) -> None:
-    """Both agents see each other, and the heir gets a new event."""
-    peer, heir = pool.agents["peer"], pool.agents["heir"]
-    both = {"peer": "alive", "heir": "alive"}.items()
-    until("both are alive", lambda: both <= peer.view().items() and both <= heir.view().items(), logs=pool.running)
-    peer.tell("event", "-coalesce=false", event)
-    until(f"the heir hears {event}", lambda: event in heir.user_events(), logs=pool.running)
+def receive(pool: Pool, event: str) -> None:
+    """Both agents see each other, and the restarted one gets a new event."""
+    peer, restarted = pool.agents["peer"], pool.agents["restarted"]
+    both = {"peer": "alive", "restarted": "alive"}.items()
+    until(
+        "both are alive", lambda: both <= peer.view().items() and both <= restarted.view().items(), logs=pool.running
+    )
+    peer.output("event", "-coalesce=false", event)
+    until(f"the agent receives {event}", lambda: event in restarted.user_events(), logs=pool.running)
 
 
-def lines(heir: Agent) -> set[str]:
-    return set((heir.log.parent / "snapshot").read_text().splitlines())
+def lines(restarted: Agent) -> set[str]:
+    return set((restarted.log.parent / "snapshot").read_text().splitlines())
 
 
-def test_a_snapshot_goes_from_one_kind_to_the_other_and_back(cell: Cell) -> None:
-    with cell.pools.fresh(cell.seal) as pool:
-        peer = pool.begin(other(cell.way), "peer")
-        heir = pool.begin(cell.way, "heir", f"-snapshot={pool.folder}/snapshot")
+def test_a_snapshot_goes_from_one_kind_to_the_other_and_back(variant: Variant) -> None:
+    with variant.pools.fresh(variant.encryption) as pool:
+        peer = pool.begin(other(variant.kind), "peer")
+        restarted = pool.begin(variant.kind, "restarted", f"-snapshot={pool.folder}/snapshot")
         lost = pool.begin("serf", "lost")
         pool.gather()
         lost.kill()
         pool.settle(pool.whole | {"lost": "failed"})
-        for number, kind in enumerate((other(cell.way), cell.way), start=1):
-            hear(pool, f"event-{number}")
-            heir.process.send_signal(signal.SIGTERM)  # it ends without a leave
-            heir.process.wait(30)
-            heir.restart_as(kind)
-            assert {f"alive: peer {peer.address}", f"event-clock: {number}"} <= lines(heir)
-            assert (number == 2) or "not-alive: lost" in lines(heir)
-        hear(pool, "event-3")
-        assert heir.user_events() == ["event-3"], "past events are not delivered again"
-        assert not [words for words in ("nrecognized", "left out", "parse") if words in heir.log_text()]
+        for number, kind in enumerate((other(variant.kind), variant.kind), start=1):
+            receive(pool, f"event-{number}")
+            restarted.process.send_signal(signal.SIGTERM)  # it ends without a leave
+            restarted.process.wait(30)
+            restarted.restart_as(kind)
+            assert {f"alive: peer {peer.address}", f"event-clock: {number}"} <= lines(restarted)
+            assert (number == 2) or "not-alive: lost" in lines(restarted)
+        receive(pool, "event-3")
+        assert restarted.user_events() == ["event-3"], "past events are not delivered again"
+        assert not [words for words in ("nrecognized", "left out", "parse") if words in restarted.log_text()]
 
-        heir.leave()
-        assert "leave" in lines(heir)
+        restarted.leave()
+        assert "leave" in lines(restarted)
         kept = (pool.folder / "snapshot").read_bytes()
-        heir.restart_as(other(cell.way))
-        assert heir.view() == {"heir": "alive"}, "after a leave it starts alone"
-        heir.kill()
+        restarted.restart_as(other(variant.kind))
+        assert restarted.view() == {"restarted": "alive"}, "after a leave it starts alone"
+        restarted.kill()
         (pool.folder / "snapshot").write_bytes(kept)
-        heir.restart_as(other(cell.way), *heir.options, "-rejoin")
-        hear(pool, "event-4")
+        restarted.restart_as(other(variant.kind), *restarted.options, "-rejoin")
+        receive(pool, "event-4")

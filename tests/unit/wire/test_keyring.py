@@ -1,4 +1,4 @@
-"""Keyring: operations in the reference's words, sealing, opening, padding."""
+"""Keyring: key operations, encryption and padding."""
 
 import pytest
 
@@ -13,30 +13,18 @@ def ring(*keys: bytes) -> Keyring:
     return Keyring(keys, lambda: NONCE)
 
 
-def test_the_first_key_is_primary_and_repeated_keys_count_once() -> None:
+def test_keys_are_added_once_made_primary_and_removed() -> None:
     keys = ring(A, B, A)
-    assert keys.keys == [A, B]
-    assert keys.primary == A
-
-
-def test_adding_keeps_the_primary_and_adding_again_changes_nothing() -> None:
-    keys = ring(A)
-    keys.add(B)
-    keys.add(A)
-    assert keys.keys == [A, B]
-
-
-def test_using_a_key_makes_it_the_first() -> None:
-    keys = ring(A, B, C)
-    keys.use(C)
-    assert keys.keys == [C, A, B]
-
-
-def test_removing_a_key_forgets_it_and_one_that_is_not_there_is_no_error() -> None:
-    keys = ring(A, B)
-    keys.remove(B)
-    keys.remove(C)
-    assert keys.keys == [A]
+    assert (keys.keys, keys.primary) == ([A, B], A)
+    for change, key, expected in (
+        (keys.add, C, [A, B, C]),
+        (keys.add, A, [A, B, C]),
+        (keys.use, C, [C, A, B]),
+        (keys.remove, B, [C, A]),
+        (keys.remove, B, [C, A]),
+    ):
+        change(key)
+        assert keys.keys == expected
     with pytest.raises(CryptoError):
         keys.decrypt(ring(B).encrypt(b"text"))
 
@@ -64,27 +52,27 @@ def test_members_that_change_keys_one_after_the_other_understand_each_other() ->
 
 @pytest.mark.parametrize("size", [0, 1, 15, 16, 17])
 def test_version_0_pads_to_whole_blocks_and_back(size: int) -> None:
-    sealed = ring(A).encrypt(b"x" * size, b"aad", version=0)
-    assert (len(sealed) - 29) % 16 == 0
-    assert len(sealed) <= 45 + size
-    assert ring(A).decrypt(sealed, b"aad") == b"x" * size
+    encrypted = ring(A).encrypt(b"x" * size, b"aad", version=0)
+    assert (len(encrypted) - 29) % 16 == 0
+    assert len(encrypted) <= 45 + size
+    assert ring(A).decrypt(encrypted, b"aad") == b"x" * size
 
 
 @pytest.mark.parametrize("plain", [b"", b"\x00" * 16, b"\x11" * 32, b"x" * 15 + b"\x02", b"\x10" * 15])
 def test_wrong_padding_under_the_right_key_is_a_crypto_error(plain: bytes) -> None:
-    sealed = b"\x00" + ring(A).encrypt(plain)[1:]
+    encrypted = b"\x00" + ring(A).encrypt(plain)[1:]
     with pytest.raises(CryptoError):
-        ring(A).decrypt(sealed)
+        ring(A).decrypt(encrypted)
 
 
-def test_what_cannot_be_sealed_bytes_is_refused_before_any_key_is_tried() -> None:
-    sealed = ring(A).encrypt(b"")
-    assert ring(A).decrypt(sealed) == b""
-    for junk in (b"", b"\x02" + sealed[1:], sealed[:-1], b"\x00" + sealed[1:] + bytes(15)):
+def test_an_invalid_version_or_length_is_refused_before_any_key_is_tried() -> None:
+    encrypted = ring(A).encrypt(b"")
+    assert ring(A).decrypt(encrypted) == b""
+    for junk in (b"", b"\x02" + encrypted[1:], encrypted[:-1], b"\x00" + encrypted[1:] + bytes(15)):
         with pytest.raises(CryptoError, match=r"unknown encryption version|too few"):
             ring(A).decrypt(junk)
 
 
-def test_other_authenticated_data_do_not_open() -> None:
+def test_decryption_fails_with_other_authenticated_data() -> None:
     with pytest.raises(CryptoError, match="no installed key"):
         ring(A).decrypt(ring(A).encrypt(b"text", b"blue"), b"red")

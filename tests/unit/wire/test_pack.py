@@ -1,4 +1,4 @@
-"""What readers of fields accept and refuse, and how a cursor reads big structures."""
+"""Field readers, the cursor, and Serf's state in a push/pull."""
 
 import math
 from collections.abc import Callable
@@ -10,6 +10,7 @@ from moot.gossip.pack import (
     OBJECT_MAX,
     PIECE,
     Cursor,
+    DecodeCache,
     Fields,
     Slices,
     as_fields,
@@ -39,7 +40,7 @@ SEVENS = [
     *(b"\x07", b"\xcc\x07", b"\xcd\x00\x07", b"\xce\x00\x00\x00\x07", b"\xcf" + b"\0" * 7 + b"\x07"),
     *(b"\xd0\x07", b"\xd1\x00\x07", b"\xd2\x00\x00\x00\x07", b"\xd3" + b"\0" * 7 + b"\x07"),
 ]
-TAKEN: list[tuple[Reader, bytes, object]] = [
+ACCEPTED: list[tuple[Reader, bytes, object]] = [
     *[(u32, form, 7) for form in SEVENS],
     (u8, b"\xcc\xff", 255),
     (u16, b"\xcd\xff\xff", 65_535),
@@ -78,15 +79,15 @@ REFUSED: list[tuple[Reader, bytes]] = [
 ]
 
 
-@pytest.mark.parametrize(("read", "encoded", "value"), TAKEN)
-def test_every_form_of_a_value_is_taken(read: Reader, encoded: bytes, value: object) -> None:
+@pytest.mark.parametrize(("read", "encoded", "value"), ACCEPTED)
+def test_every_encoding_of_a_value_is_accepted(read: Reader, encoded: bytes, value: object) -> None:
     found = read({b"K": unpack(encoded)}, b"K")
     assert found == value
     assert type(found) is type(value)
 
 
 @pytest.mark.parametrize(("read", "encoded"), REFUSED)
-def test_what_does_not_fit_a_field_is_refused(read: Reader, encoded: bytes) -> None:
+def test_a_value_of_the_wrong_type_or_range_is_refused(read: Reader, encoded: bytes) -> None:
     with pytest.raises(WireError, match="field"):
         read({b"K": unpack(encoded)}, b"K")
 
@@ -115,7 +116,7 @@ def test_lists_are_read_element_by_element() -> None:
             list_of(wrong, text_of)
 
 
-def test_the_first_object_is_told_from_what_follows() -> None:
+def test_the_first_object_is_separated_from_the_rest() -> None:
     assert unpack(b"\x01\x02") == 1
     assert unpack_first(b"\x01\x02") == (1, b"\x02")
     assert unpack_first(b"\x01") == (1, b"")
@@ -159,14 +160,14 @@ def test_a_cursor_checks_counts_against_the_remaining_input() -> None:
             run_slices(Cursor(data).length(3, pairs=pairs))
 
 
-def test_the_state_of_serf_may_come_as_an_array_and_with_unheard_fields() -> None:
+def test_the_state_of_serf_may_come_as_an_array_and_with_unknown_fields() -> None:
     slot = {"LTime": 2, "Events": [{"Name": "deploy", "Payload": b"v1"}]}
-    wanted = SerfPushPull(7, {"a": 6}, ["b"], 3, [None, EventSlot(2, [("deploy", b"v1")])], 4)
+    expected = SerfPushPull(7, {"a": 6}, ["b"], 3, [None, EventSlot(2, [("deploy", b"v1")])], 4)
     as_array = pack([7, {"a": 6}, ["b"], 3, [None, slot], 4, {"surplus": [1]}])
-    assert decode_any_serf(b"\x02" + as_array) == wanted
-    names = ("LTime", "StatusLTimes", "LeftMembers", "EventLTime", "Events", "QueryLTime", "Unheard")
-    unheard: list[object] = [7, {"a": 6}, ["b"], 3, [None, [2, [["deploy", b"v1"]]]], 4, {"x": [1] * 5000}]
-    assert decode_any_serf(b"\x02" + pack(dict(zip(names, unheard, strict=True)))) == wanted
+    assert decode_any_serf(b"\x02" + as_array) == expected
+    names = ("LTime", "StatusLTimes", "LeftMembers", "EventLTime", "Events", "QueryLTime", "Unknown")
+    values: list[object] = [7, {"a": 6}, ["b"], 3, [None, [2, [["deploy", b"v1"]]]], 4, {"x": [1] * 5000}]
+    assert decode_any_serf(b"\x02" + pack(dict(zip(names, values, strict=True)))) == expected
     assert decode_any_serf(b"\x02\xc0") == SerfPushPull(0, {}, [], 0, [], 0)
 
 
@@ -199,7 +200,7 @@ def test_a_state_with_a_wrong_field_is_refused_whole(body: object) -> None:
         {"LTime": 3, "Events": [{"Name": "x", "Payload": bytes(EVENT_SLOT_MAX)}]},
     ],
 )
-def test_an_event_slot_that_cannot_be_read_is_left_out_and_told_once(bad: object) -> None:
+def test_an_event_slot_that_cannot_be_read_is_left_out_and_reported_once(bad: object) -> None:
     good = {"LTime": 2, "Events": [{"Name": "deploy", "Payload": b"v1"}]}
     faults: list[WireError] = []
     body = {"EventLTime": 9, "Events": [bad, good, bad, None], "LTime": 7, "StatusLTimes": {"a": 6}}
@@ -208,7 +209,7 @@ def test_an_event_slot_that_cannot_be_read_is_left_out_and_told_once(bad: object
     assert len(faults) == 1
 
 
-def test_a_conflict_member_with_tags_that_are_none_is_refused() -> None:
+def test_a_conflict_member_whose_tags_are_not_a_map_is_refused() -> None:
     with pytest.raises(WireError, match="tags"):
         decode_any_serf(b"\x06" + pack({"Name": "a", "Tags": [1]}))
     found = decode_any_serf(b"\x06" + pack({"Name": "a", "Tags": None}))
@@ -220,3 +221,12 @@ def test_a_conflict_member_with_tags_that_are_none_is_refused() -> None:
 def test_not_a_number_is_never_read() -> None:
     with pytest.raises(WireError, match="not finite"):
         real({b"K": math.nan}, b"K")
+
+
+def test_the_cache_is_limited_in_bytes() -> None:
+    cache = DecodeCache(bytearray, 100_000)
+    for number in range(200):
+        data = bytes([number]) * 1000
+        assert cache[data] == data
+        assert sum(len(key) + len(value) for key, value in cache.items()) < 100_000
+    assert cache[data] is cache[data]

@@ -1,4 +1,4 @@
-"""StreamReader and frame: who writes labels, what must be encrypted, what a listener answers."""
+"""StreamReader and frame: labels, encryption, push/pulls and errors."""
 
 from itertools import pairwise
 
@@ -16,7 +16,7 @@ from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.limits import USER_MAX
 from moot.gossip.wire.lzw import TABLE_SIZE_MAX
 from moot.gossip.wire.serf_codec import encode_serf
-from moot.gossip.wire.stream import StreamReader, content, error_text, frame
+from moot.gossip.wire.stream import StreamReader, content, error_text, frame, member_cache
 
 PLAIN = WireConfig()
 BLUE = WireConfig(label=b"blue")
@@ -49,18 +49,10 @@ def test_a_reply_under_a_label_is_authenticated_by_it() -> None:
         read(reply, PLAIN, ring(), dialer=False)
 
 
-@pytest.mark.parametrize(
-    ("config", "header", "dialer"),
-    [
-        (PLAIN, b"\xf4\x04blue", True),
-        (BLUE, b"", True),
-        (BLUE, b"\xf4\x03red", True),
-        (BLUE, b"\xf4\x00", True),
-    ],
-)
-def test_another_label_than_ours_is_refused(config: WireConfig, header: bytes, dialer: bool) -> None:
-    with pytest.raises(WireError, match="label"):
-        read(header + encode(PING), config, dialer=dialer)
+def test_a_different_label_is_refused() -> None:
+    for config, header in ((PLAIN, b"\xf4\x04blue"), (BLUE, b""), (BLUE, b"\xf4\x03red"), (BLUE, b"\xf4\x00")):
+        with pytest.raises(WireError, match="label"):
+            read(header + encode(PING), config)
 
 
 def test_a_label_on_a_reply_is_an_unexpected_message() -> None:
@@ -83,7 +75,7 @@ def test_the_error_texts_are_those_of_the_reference() -> None:
         assert reader.kind is None
 
 
-def test_faults_below_the_layers_are_those_that_the_reference_meets_with_silence() -> None:
+def test_the_message_type_is_known_after_an_error_in_the_message() -> None:
     for data in (b"\x05\x80", b"\x0b\x80", b"\x06\x81\xa5Nodes\xa1x", b"\x00\xc1"):
         reader = StreamReader(PLAIN, None, expect_label=True)
         with pytest.raises(WireError) as refused:
@@ -92,14 +84,14 @@ def test_faults_below_the_layers_are_those_that_the_reference_meets_with_silence
         assert error_text(refused.value) == str(refused.value)
 
 
-def test_a_plain_stream_is_taken_where_incoming_is_not_verified() -> None:
+def test_a_plain_stream_is_accepted_if_incoming_is_not_verified() -> None:
     config = WireConfig(verify_incoming=False, verify_outgoing=False)
     assert frame(PING, config, ring(), dialer=True) == encode(PING)
     assert read(encode(PING), config, ring()) == PING
     assert read(frame(PING, PLAIN, ring(), dialer=True), config, ring()) == PING
 
 
-def test_what_ends_inside_a_sealed_frame_can_never_be_completed() -> None:
+def test_a_truncated_message_in_an_encrypted_frame_is_an_error() -> None:
     cut = encode(PushPull(True, [MEMBER], STATE))[:-1]
     head = b"\x0a" + (29 + len(cut)).to_bytes(4, "big")
     with pytest.raises(WireError, match="truncated"):
@@ -112,7 +104,7 @@ def test_a_push_pull_holds_members_and_the_state_of_serf() -> None:
         assert read(frame(message, config, None, dialer=True), config) == message
 
 
-def test_a_member_that_cannot_be_read_is_left_out_and_told() -> None:
+def test_a_member_that_cannot_be_read_is_left_out_and_reported() -> None:
     nodes = [{"Name": "bad", "State": 4}, {"Name": "b", "Port": 65536}, {"Name": "c", "Addr": b"abc"}, {"Name": "d"}]
     nodes += [{"Name": "e", "Meta": b"m" * 513}, {"Name": "n" * 1025}, {"Name": "f", "Vsn": b"v" * 17}]
     data = b"\x06" + pack({"Join": True, "Nodes": len(nodes)}) + b"".join(map(pack, nodes))
@@ -141,23 +133,23 @@ def test_user_messages_travel_on_streams_too() -> None:
         read(b"\x08" + pack({"UserMsgLen": USER_MAX + 1}))
 
 
-def test_a_great_push_pull_is_read_in_slices() -> None:
+def test_a_large_push_pull_is_read_in_slices() -> None:
     members = [Member(f"node-{number}", MEMBER.address, 1, Status.ALIVE, bytes(50)) for number in range(5000)]
     state = SerfPushPull(5, {member.name: 1 for member in members}, [member.name for member in members], 2, [], 1)
     message = PushPull(False, members, state)
     for config in (PLAIN, WireConfig(compress=True)):
         reader = StreamReader(config, ring(), expect_label=True)
         reader.add(frame(message, config, ring(), dialer=True))
-        held = []
+        sizes = []
         while (read := reader.parse()) is None:
             assert not reader.needs_data
-            held.append(reader.memory_used % TABLE_SIZE_MAX)  # without the fixed reserve for decompression
+            sizes.append(reader.memory_used % TABLE_SIZE_MAX)  # without the fixed reserve for decompression
         assert read == message
-        assert 5000 / 256 < len(held) < 400
-        assert max(after - before for before, after in pairwise(held)) < 2**20
+        assert 5000 / 256 < len(sizes) < 400
+        assert max(after - before for before, after in pairwise(sizes)) < 2**20
 
 
-def test_what_a_reader_holds_counts_the_members_and_not_only_their_bytes() -> None:
+def test_the_memory_estimate_counts_the_members_and_not_only_their_bytes() -> None:
     data = content(PushPull(False, [MEMBER] * 1000, STATE), PLAIN)
     reader = StreamReader(PLAIN, None, expect_label=True)
     assert reader.feed(data[:-1]) is None
@@ -167,10 +159,18 @@ def test_what_a_reader_holds_counts_the_members_and_not_only_their_bytes() -> No
 
 def test_compress_messages_are_read_as_maps_in_any_order_and_as_arrays() -> None:
     body = frame(PING, WireConfig(compress=True), None, dialer=True)
-    squeezed = body[body.index(b"\xa3Buf") + 4 :]
+    lzw_data = body[body.index(b"\xa3Buf") + 4 :]
     for form in (
-        b"\x83\xa3Buf" + squeezed + b"\xa7Unheard\x91\x01\xa4Algo\x00",
-        b"\x92\x00" + squeezed,
-        b"\x93\x00" + squeezed + b"\xc0",
+        b"\x83\xa3Buf" + lzw_data + b"\xa7Unknown\x91\x01\xa4Algo\x00",
+        b"\x92\x00" + lzw_data,
+        b"\x93\x00" + lzw_data + b"\xc0",
     ):
         assert read(b"\x09" + form) == PING
+
+
+def test_a_member_that_arrives_in_the_same_bytes_is_decoded_once() -> None:
+    member_cache.clear()
+    first, second = (read(encode(PushPull(join, [MEMBER]))) for join in (True, False))
+    assert isinstance(first, PushPull)
+    assert isinstance(second, PushPull)
+    assert next(iter(first.members)) is next(iter(second.members))
