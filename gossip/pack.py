@@ -272,18 +272,25 @@ class Cursor:
         if not self._waits and count * size_min > len(self._unread):
             raise LimitExceeded("count", f"{count} values announced in fewer bytes than they need")
 
+    def end_after(self, count: int) -> Slices[None]:
+        """Wait for `count` more bytes, and treat them as the end of the input."""
+        yield from self._wait_for(count)
+        del self._unread[count:]
+        self._waits = False
+        self._restart_scanner()
+
     def take(self, count: int) -> Slices[bytes]:
         """The next `count` bytes, not decoded."""
         yield from self._wait_for(count)
-        data = bytes(memoryview(self._unread)[:count])
-        del self._unread[:count]
+        data = self._peek(count)
+        self._advance(count)
         self._restart_scanner()
         return data
 
-    def raw(self) -> Slices[bytes]:
-        """The next object, of any size, not decoded."""
+    def skip(self) -> Slices[None]:
+        """Skip the next object, of any size."""
         yield from self._scan(self._scanner.skip)
-        return self._take_scanned()
+        self._advance(self._scanner.tell() - self._start)
 
     def value(self) -> Slices[object]:
         """Decode the next object, of at most `OBJECT_MAX` bytes."""
@@ -295,7 +302,8 @@ class Cursor:
 
     def byte_string(self) -> Slices[bytes]:
         """Decode a byte string of any length."""
-        raw = yield from self.raw()
+        yield from self._scan(self._scanner.skip)
+        raw = self._take_scanned()
         return raw[_STRING_HEADERS[raw[0]] :] if raw[0] in _STRING_HEADERS else octets_of(unpack_small(raw))
 
     def structure(self, readers: Mapping[bytes, Callable[[], Slices[object]]]) -> Slices[dict[bytes, Any]]:
@@ -313,7 +321,7 @@ class Cursor:
             if key in readers and key not in fields:
                 fields[key] = yield from readers[key]()
             else:
-                yield from self.raw()
+                yield from self.skip()
         return fields
 
     def length(self, count_max: int, *, pairs: bool = False) -> Slices[int]:
@@ -330,19 +338,25 @@ class Cursor:
 
         `overhead` is the memory in bytes that a decoded entry takes in addition to its encoded size.
         """
-        skip, width = self._scanner.skip, 2 if pairs else 1
+        skip, tell, width = self._scanner.skip, self._scanner.tell, 2 if pairs else 1
+        window, start = self._peek(self._fed - self._start), 0  # the scanner's input, and the next entry in it
         for number in range(1, count * width + 1):
             try:
                 skip()  # most objects need no further input, and a generator for each would double the time
             except msgpack.OutOfData:
+                self._advance(start)
                 yield from self._scan(skip)
+                window, start = self._peek(self._fed - self._start), 0
             except _DECODER_ERRORS as error:
                 raise WireError("malformed", str(error)) from error
             if number % width == 0:
-                handle(self._take_scanned())
+                end = tell() - self._start
+                handle(window[start:end])
+                start = end
                 self.overhead += overhead
                 if number % SLICE_OBJECTS == 0:
                     yield
+        self._advance(start)
 
     def _header(self, count_max: int) -> Slices[tuple[int, bool]]:
         """Read the header of a map or array. Returns its number of entries and whether it is a map."""
@@ -376,11 +390,16 @@ class Cursor:
             self._fed += len(piece)
 
     def _take_scanned(self) -> bytes:
-        size = self._scanner.tell() - self._start
-        data = bytes(self._unread[:size])
-        del self._unread[:size]
-        self._start += size
+        data = self._peek(self._scanner.tell() - self._start)
+        self._advance(len(data))
         return data
+
+    def _peek(self, count: int) -> bytes:
+        return bytes(memoryview(self._unread)[:count])
+
+    def _advance(self, count: int) -> None:
+        del self._unread[:count]
+        self._start += count
 
     def _wait_for(self, count: int) -> Slices[None]:
         while len(self._unread) < count:

@@ -28,6 +28,8 @@ _FEW: Final = 36
 _SHORTS: Final = Struct(f"<{_BATCH}H")
 _CHUNK: Final = 8192
 """Number of codes per chunk of output."""
+_CHUNK_SIZE: Final = 128 * 1024
+"""Bytes after which a chunk ends early."""
 _CLEAR_EVERY: Final = 40_000
 """Minimum input between two clear codes in bits, rounded down. Go clears a full table, after 43,255 bits."""
 _LITERALS: Final = [bytes((value,)) for value in range(256)] + [b"", b""]
@@ -47,6 +49,7 @@ def decompress_chunks(data: bytes, limit: int) -> Iterator[bytes]:
     table = _LITERALS.copy()
     pieces: list[bytes] = []
     size = at = clears = 0  # bytes of output, bits of input, clear codes
+    yielded = 0  # bytes in earlier chunks
     bit_count = len(data) << 3
     width, last = WIDTH_MIN, b""  # last: the previous string; empty after a clear code and while the table is full
     while True:
@@ -66,9 +69,9 @@ def decompress_chunks(data: bytes, limit: int) -> Iterator[bytes]:
         if control == END:
             yield b"".join(pieces)
             return
-        if len(pieces) >= _CHUNK:
+        if len(pieces) >= _CHUNK or size - yielded >= _CHUNK_SIZE:
             yield b"".join(pieces)
-            pieces.clear()
+            pieces, yielded = [], size
         if control == CLEAR:
             # a clear code produces no output, so neither the limit nor the chunks would stop a long run of them
             clears += 1

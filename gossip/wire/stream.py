@@ -162,11 +162,10 @@ class StreamReader:
 
     def _state(self, size: int) -> Slices[SerfPushPull | None]:
         """Serf's state. If it is invalid, the error is recorded and the members are still valid."""
-        cursor = Cursor((yield from self._cursor.take(size)))
-        cursor.overhead = self.memory_used
-        self._cursor = cursor
+        yield from self._cursor.end_after(size)
+        self._cursor.overhead += size  # for the strings decoded from it
         try:
-            return (yield from read_state(cursor, self._add_error))
+            return (yield from read_state(self._cursor, self._add_error))
         except WireError as error:
             self._add_error(error)
             return None

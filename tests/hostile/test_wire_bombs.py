@@ -165,7 +165,7 @@ def test_the_table_is_not_cleared_more_often_than_by_a_real_sender(codes: list[i
 @pytest.mark.usefixtures("small_streams")
 def test_the_size_of_a_decompressed_stream_is_limited() -> None:
     bomb = compressed(push_pull(0, 2 * MIB) + bytes(2 * MIB))
-    with memory_below(5 * MIB), pytest.raises(LimitExceeded):
+    with memory_below(6 * MIB), pytest.raises(LimitExceeded):  # table, output, and the last chunks
         read(bomb)
     with pytest.raises(LimitExceeded, match="announced in"):
         read(compressed(push_pull(NODES_MAX) + b"\x91\xa1x" * 200_000))

@@ -130,14 +130,15 @@ def test_the_first_object_is_separated_from_the_rest() -> None:
 @pytest.mark.parametrize("cut", [1, 7, 999, PIECE, 3 * PIECE])
 def test_a_cursor_reads_the_same_however_its_input_is_split(cut: int) -> None:
     largest, long = b"x" * (OBJECT_MAX - 3), bytes(range(256)) * (PIECE // 128)
-    data = pack([1, b"abc"]) + pack(largest) + pack(long) + long + pack(largest + b"x")
+    data = pack([1, b"abc"]) + pack(largest) + 2 * pack(long) + long + pack(largest + b"x")
     pieces = (data[start : start + cut] for start in range(0, len(data), cut))
     cursor = Cursor(waits=True)
 
     def read() -> Slices[None]:
         assert (yield from cursor.value()) == [1, b"abc"]
         assert (yield from cursor.value()) == largest
-        assert (yield from cursor.raw()) == pack(long)
+        assert (yield from cursor.byte_string()) == long
+        yield from cursor.skip()
         assert (yield from cursor.take(len(long))) == long
         with pytest.raises(LimitExceeded, match=f"above {OBJECT_MAX} bytes"):
             yield from cursor.value()
