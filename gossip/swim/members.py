@@ -357,7 +357,7 @@ class MemberTable(PagedTable[Member]):
         if isinstance(members, TableSnapshot):
             return [member for member in members.rows.differing(self.rows) if is_versioned(member)]
         row_of, pages, length = self._name_index.rows.get, self.rows.pages, self.rows.length
-        found = []
+        found, suspect = [], Status.SUSPECT
         for member in members:
             row = row_of(member.name, length)
             known = pages[row >> SHIFT][row & MASK] if row < length else None
@@ -368,7 +368,7 @@ class MemberTable(PagedTable[Member]):
                 or known.meta != member.meta
                 or known.address != member.address
                 or known.versions != member.versions
-                or known.status is Status.SUSPECT
+                or known.status is suspect
             ) and is_versioned(member):
                 found.append(member)
         return found

@@ -260,7 +260,8 @@ def _kinds(members: Collection[Member]) -> Collection[tuple[bytes, bool]]:
     """The version vectors in a push/pull, each with whether a member that has it is ALIVE."""
     if isinstance(members, TableSnapshot):
         return members.kinds
-    return {(member.versions, member.status is Status.ALIVE) for member in members if is_versioned(member)}
+    examples = {(member.versions, member.status): member for member in members}.values()
+    return {(member.versions, member.status is Status.ALIVE) for member in examples if is_versioned(member)}
 
 
 def versions_conflict(remote: Collection[Member], local: Collection[Member]) -> str | None:
