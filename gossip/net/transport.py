@@ -272,7 +272,7 @@ def _bind_pair(family: int, sockaddr: tuple[Any, ...]) -> tuple[socket.socket, s
         tcp.listen(socket.SOMAXCONN)
         with contextlib.suppress(OSError):  # some systems limit the size
             udp.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVE_BUFFER)
-    except BaseException:
+    except BaseException:  # no error may leave the sockets open
         tcp.close()
         udp.close()
         raise
