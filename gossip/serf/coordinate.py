@@ -13,14 +13,16 @@ implementation. Use `distance` as an estimate, not to decide whether to trust a 
 """
 
 from array import array
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from functools import reduce
 from math import sqrt
-from operator import add, sub
+from operator import add
 from random import Random
 
 from moot.gossip.serf.messages import Coordinate
 from moot.gossip.wire.serf_codec import decode_coordinate, encode_coordinate
+
+Vector = Sequence[float]
 
 DIMENSIONS = 8
 ERROR_MAX = 1.5
@@ -52,8 +54,11 @@ def distance(a: Coordinate, b: Coordinate) -> float:
 
     Accepts any finite coordinates with eight dimensions.
     """
-    raw = _raw_distance(a, b)
-    adjusted = raw + a.adjustment + b.adjustment
+    return _adjust(_norm(_subtract(a.vec, b.vec)) + a.height + b.height, a.adjustment, b.adjustment)
+
+
+def _adjust(raw: float, a_adjustment: float, b_adjustment: float) -> float:
+    adjusted = raw + a_adjustment + b_adjustment
     seconds = adjusted if adjusted > 0 else raw
     if not seconds < DURATION_MAX:
         return DURATION_MAX
@@ -61,14 +66,15 @@ def distance(a: Coordinate, b: Coordinate) -> float:
     return ns // NANO + ns % NANO / NANO
 
 
-def _norm(vec: Iterable[float]) -> float:
+def _norm(vec: Vector) -> float:
     # add from the left as Go does; `sum` in newer versions of Python and `hypot` round differently
     a, b, c, d, e, f, g, h = vec
     return sqrt(a * a + b * b + c * c + d * d + e * e + f * f + g * g + h * h)
 
 
-def _raw_distance(a: Coordinate, b: Coordinate) -> float:
-    return _norm(map(sub, a.vec, b.vec)) + a.height + b.height
+def _subtract(a: Vector, b: Vector) -> Vector:
+    # unrolled, because coordinates take a fifth of the simulator's time
+    return a[0] - b[0], a[1] - b[1], a[2] - b[2], a[3] - b[3], a[4] - b[4], a[5] - b[5], a[6] - b[6], a[7] - b[7]
 
 
 def _is_valid(coordinate: Coordinate) -> bool:
@@ -146,37 +152,41 @@ class CoordinateClient:
     def _move(self, other: Coordinate, rtt: float) -> None:
         """Apply the spring, the adjustment and gravity (coordinate/client.go Update)."""
         own = self.coordinate
-        estimated, measured = distance(own, other), max(rtt, ZERO)
+        offset = _subtract(own.vec, other.vec)
+        length = _norm(offset)
+        estimated = _adjust(length + own.height + other.height, own.adjustment, other.adjustment)
+        measured = max(rtt, ZERO)
         weight = own.error / max(own.error + other.error, ZERO)
         relative_error = abs(estimated - measured) / measured
         error = min(ERROR_MAX, ERROR_STEP * weight * relative_error + own.error * (1.0 - ERROR_STEP * weight))
-        own = self._apply_force(own, other, FORCE_STEP * weight * (measured - estimated))
+        force = FORCE_STEP * weight * (measured - estimated)
+        vec, height = self._apply_force(own.vec, own.height, force, offset, length, other.height)
 
-        self._window[self._index] = rtt - _raw_distance(own, other)
+        self._window[self._index] = rtt - (_norm(_subtract(vec, other.vec)) + height + other.height)
         self._index = (self._index + 1) % WINDOW
         adjustment = reduce(add, self._window, 0.0) / (2.0 * WINDOW)  # not `sum`, see `_norm`
-        own = Coordinate(own.vec, error, adjustment, own.height)
 
-        gravity = distance(own, ORIGIN) / GRAVITY_RHO
-        self.coordinate = self._apply_force(own, ORIGIN, -(gravity * gravity))
+        length = _norm(vec)  # the vector is its own offset from the origin
+        gravity = _adjust(length + height + ORIGIN.height, adjustment, 0.0) / GRAVITY_RHO
+        vec, height = self._apply_force(vec, height, -(gravity * gravity), vec, length, ORIGIN.height)
+        self.coordinate = Coordinate(vec, error, adjustment, height)
         if not _is_valid(self.coordinate):
             self.coordinate = ORIGIN
             self._window = array("d", [0.0] * WINDOW)
             self.resets += 1
 
-    def _apply_force(self, own: Coordinate, other: Coordinate, force: float) -> Coordinate:
-        """Move `own` away from `other` by `force` seconds; a negative force moves it closer."""
-        direction: Sequence[float] = tuple(map(sub, own.vec, other.vec))
-        length, height = _norm(direction), own.height
+    def _apply_force(
+        self, vec: Vector, height: float, force: float, offset: Vector, length: float, other_height: float
+    ) -> tuple[Vector, float]:
+        """Move a point `force` seconds away from another. `offset` is their difference, and `length` its norm."""
         if length > ZERO:
-            height = max(HEIGHT_MIN, (height + other.height) * force / length + height)
+            height = max(HEIGHT_MIN, (height + other_height) * force / length + height)
         else:
-            direction, length = self._random_direction(), 1.0
+            offset, length = self._random_direction(), 1.0
         scale = 1.0 / length
-        vec = [own.vec[axis] + direction[axis] * scale * force for axis in range(DIMENSIONS)]
-        return Coordinate(tuple(vec), own.error, own.adjustment, height)
+        return tuple([vec[axis] + offset[axis] * scale * force for axis in range(DIMENSIONS)]), height
 
-    def _random_direction(self) -> Sequence[float]:
+    def _random_direction(self) -> Vector:
         """A random unit vector."""
         parts = [self._rng.random() - 0.5 for _ in range(DIMENSIONS)]
         length = _norm(parts)
