@@ -2,7 +2,7 @@
 
 The driver must follow these rules:
 
-1. Make one call into the core at a time. Perform its effects after the call has returned, in order.
+1. Make one call into the core at a time. Perform its effects in order, without calling back into the core.
 2. Pass `now` in seconds of one monotonic clock that never goes back.
 3. Fire every timer once, never early. Late is fine. The core ignores timers that it has cancelled; to avoid needless
    wake-ups a driver may ask `awaits(kind, token)` and drop them.
@@ -51,7 +51,7 @@ class Timer(enum.IntEnum):
 
 
 class Effects(Protocol):
-    """Requests from the core to its driver. Implementations queue them and never call back into the core."""
+    """Requests from the core to its driver. Implementations must not call back into the core."""
 
     def send_packet(self, to: Address, messages: Sequence[PacketMessage], crc: bool, /) -> None:
         """Send one datagram: a single message as it is, several as a compound. Add a checksum if `crc` is set."""
