@@ -1,6 +1,6 @@
 """An agent from start to stop: its membership, its RPC and its HTTP API.
 
-The exit code is that of Nomad's agent: 0 after a graceful leave, else 1.
+As in Nomad, the exit code is 0 after a graceful leave, and 1 otherwise.
 """
 
 import contextlib
@@ -40,7 +40,7 @@ from moot.http.server import HttpServer, Limits
 from moot.http.tls import HandshakeFailed
 
 LEAVE_TIMEOUT: Final = 5.0
-"""Seconds for a leave after a signal."""
+"""Timeout in seconds for leaving the pool after a signal."""
 CLUSTER_TIMEOUT: Final = 10.0
 """Seconds to wait for the other agents of a local cluster at start."""
 RPC_BACKLOG: Final = 256
@@ -130,20 +130,20 @@ class Agent:
                         await self._ended.wait()
                         await self._stop()
                         services.cancel_scope.cancel()
-                    lock.close()  # while event handlers still run, the next agent can start
+                    lock.close()  # lets the next agent start while event handlers finish
                 nursery.cancel_scope.cancel()
         if self._failure is not None:
             raise self._failure
         return self._exit_code
 
     def end(self, exit_code: int) -> None:
-        """Stop without a leave. The first call decides the exit code."""
+        """Stop without leaving the pool. The first call sets the exit code."""
         if not self._ended.is_set():
             self._exit_code = exit_code
             self._ended.set()
 
     def _end_because(self, failure: GossipError | None) -> None:
-        """Stop because of a failure, or with None on request."""
+        """Stop the agent. `failure` is None if the stop was requested."""
         if not self._ended.is_set():
             self._failure = failure
             self.end(0 if failure is None else 1)
@@ -238,19 +238,19 @@ class Agent:
             try:
                 await self.leave()
             except LeaveUnderWay:
-                await self._ended.wait()  # after a request by a client, which also ends the agent
+                await self._ended.wait()  # a client requested the leave, which will stop the agent
             except CommandError as error:
                 self._log.error("could not leave gracefully", reason=error)
         self.end(1)
 
     async def leave(self) -> None:
-        """Leave the pool and stop. Raises CommandError if the other members do not know; the agent continues then."""
+        """Leave the pool and stop. If the leave cannot be announced, raise CommandError and keep running."""
         if self.member is not None:
             await self.member.node.leave()
         self.end(0)
 
     async def _reload(self) -> None:
-        """Apply the settings that need no restart. After an error in the configuration, nothing changes."""
+        """Apply the settings that need no restart. An invalid configuration changes nothing."""
         await self._serving.wait()
         async with self._reloading:
             self._print("Reloading configuration...")
@@ -314,7 +314,7 @@ class Agent:
 
     @property
     def counters(self) -> Mapping[str, object]:
-        """Dataclasses with counts, by the part of the agent."""
+        """The counters of each component of the agent."""
         return {
             "gossip": self.member.node.counters if self.member else Counters(),
             "http": self.server.counters,
@@ -351,7 +351,7 @@ class Agent:
             self._log.warn(warning)
 
     def _print_started(self) -> None:
-        """Report the start. In a JSON log the line has the addresses, for other programs."""
+        """Announce that the agent has started. JSON logs include its addresses, for other programs to read."""
         if not self.logs.as_json:
             self.logs.write("==> moot agent started! Log data will stream in below:\n")
             return
@@ -385,9 +385,9 @@ def rpc_limits(limits: config.LimitsBlock) -> RpcLimits:
 
 
 def raise_descriptors() -> str | None:
-    """Allow the process as many file descriptors as it needs, and no more, because scripts inherit the number.
+    """Raise the file descriptor limit only as far as needed, because scripts inherit it.
 
-    Returns a warning if the system does not allow so many.
+    Returns a warning if the system limit is too low.
     """
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft in range(DESCRIPTORS):  # otherwise it is sufficient or infinite
@@ -402,7 +402,7 @@ def raise_descriptors() -> str | None:
 
 
 def _without_effect(settings: Config) -> list[str]:
-    """A warning about settings of the pool for an agent that has only the client role."""
+    """A warning if a client-only agent has pool settings, which it ignores."""
     ignored = [key for key in POOL_KEYS if attrgetter(key)(settings) not in ([], {}, "", False)]
     return [f"an agent that is a client only is in no pool; without effect: {', '.join(ignored)}"] if ignored else []
 

@@ -19,10 +19,10 @@ from moot.http.durations import duration_text
 
 PORT: Final = 4647
 TIMEOUT: Final = 5.0
-"""Seconds to look a name up, and to respond to a ping."""
+"""Timeout in seconds for name lookups and pings."""
 REFRESH_MIN: Final = 1.0
 REFRESH_MAX: Final = 10.0
-"""Seconds between two refreshes: the time doubles from one to the other while the list stays the same."""
+"""Bounds of the refresh interval in seconds. The interval doubles while the list is unchanged."""
 NEVER: Final = "2562047h47m16.854775807s"
 """The longest duration in Go, which Nomad shows before the first response."""
 
@@ -85,9 +85,9 @@ class ClientMode:
         return True
 
     async def refresh(self) -> bool:
-        """Replace the list by the alive servers that a known server sees. False when no server responds.
+        """Fetch the list of live servers from a known server. Returns False if none responds.
 
-        The configured servers are looked up again when none of the list responds: their addresses may have changed.
+        The configured servers are looked up again when no listed server responds: their addresses may have changed.
         """
         asked = self.servers
         try:
@@ -102,7 +102,7 @@ class ClientMode:
                 self._log.warn("no server responds", servers=",".join(self._servers), reason=error)
                 return False
         self._responded_at = trio.current_time()
-        if self.servers is asked:  # not set by an operator meanwhile
+        if self.servers is asked:  # unless an operator has replaced the list meanwhile
             self._replace(found)
         return True
 
@@ -112,7 +112,7 @@ class ClientMode:
             response = await self._rpc.call_any(servers, "Status.Members", MembersResponse)
         except NoResponse:
             raise
-        except NomadRpcError:  # the servers require an access token for the members
+        except NomadRpcError:  # listing members requires an access token
             return await self._rpc.call_any(servers, "Status.Peers", list[str], stale=True)
         return self._addresses(response.members)
 
@@ -127,7 +127,7 @@ class ClientMode:
         return found
 
     def _replace(self, servers: Sequence[str]) -> None:
-        """Keep the order of the present list when it contains the same servers."""
+        """Replace the list, unless only its order would change."""
         if servers and set(servers) != set(self._servers):
             self._servers = list(dict.fromkeys(servers))
             shuffle(self._servers)  # so that clients spread over the servers
@@ -188,5 +188,5 @@ class ClientMode:
 
 
 async def _look_up(target: str) -> str:
-    """`ip:port` of `HOST[:PORT]`. Raises ResolveError."""
+    """Resolve `HOST[:PORT]` to `ip:port`. Raises ResolveError."""
     return str((await resolve_target(target, PORT, TIMEOUT))[0])

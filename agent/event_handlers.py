@@ -31,23 +31,23 @@ from moot.gossip.serf.members import SerfMember
 
 KINDS: Final = {"member-join", "member-leave", "member-failed", "member-update", "member-reap", "user", "query"}
 BUFFER: Final = 512
-"""Events that can wait for one subscriber, as in Serf."""
+"""Maximum number of events queued for one subscriber, as in Serf."""
 TIMEOUT: Final = 60.0
 """Seconds that a script may run. Deviation: Serf has no limit."""
 RUNNING_MAX: Final = 8
-"""Scripts of all handlers that run at the same time."""
+"""Maximum number of scripts running concurrently, across all handlers."""
 LOGGED_MAX: Final = 400
-"""Characters of a failed script's output in the log."""
+"""How many characters of a failed script's output are logged."""
 OUTPUT_MAX: Final = 8 * 1024
-"""Bytes at the end of the output that are kept, as in Serf."""
+"""How many trailing bytes of output are kept, as in Serf."""
 SLOW_AFTER: Final = 1.0
 END_TIMEOUT: Final = 2.0
 """Seconds between SIGTERM and SIGKILL."""
 LATE_OUTPUT: Final = 0.2
-"""Seconds in which processes that a script started can still write after its end. Deviation: Serf waits until all of
-them have closed the pipe, so that a daemon stops all handlers."""
+"""Seconds to keep reading output from a script's children after it exits. Deviation: Serf waits until they all close
+the pipe, so a daemon blocks every handler."""
 PAUSE: Final = 0.001
-"""Seconds between two reads of output that is not kept, so that endless output does not keep the agent busy."""
+"""Seconds to pause between reads of excess output, so that endless output cannot keep the agent busy."""
 OWN_VARIABLES: Final = ("SERF_EVENT", "SERF_SELF_", "SERF_TAG_", "SERF_USER_", "SERF_QUERY_")
 """Not inherited: an agent that was started by an event handler would pass on old values."""
 
@@ -68,7 +68,7 @@ class EventFilter:
 
 
 def parse_filter(text: str) -> EventFilter:
-    """An empty text means `*`. Raises ValueError with the first unknown term."""
+    """Parse a filter; the empty string means `*`. Raises ValueError naming the first unknown term."""
     terms = set()
     for term in (text or "*").split(","):
         kind, colon, name = term.partition(":")
@@ -127,7 +127,7 @@ class _Subscriber:
 class Delivery:
     """Coalesces the events of a node, and passes them to subscribers.
 
-    Let the node call `publish` for each event, and start `run` as a task. A subscriber that is too slow loses events.
+    Call `publish` for each node event, and start `run` as a task. A subscriber that is too slow loses events.
     """
 
     def __init__(self, coalescer: Coalescer, log: Log) -> None:
@@ -205,9 +205,9 @@ class Delivery:
 
 
 def environment(name: str, tags: Mapping[str, str], event: Event) -> dict[str, str]:
-    """The variables of a script: those of the agent, and Serf's. `name` and `tags` are those of the local member.
+    """A script's environment: the agent's own plus Serf's variables. `name` and `tags` describe this member.
 
-    A variable cannot contain NUL, so it becomes `\\0`. Deviation: Serf does not run the script then.
+    A variable cannot contain NUL, so it becomes `\\0`. Deviation: Serf skips the script in that case.
     """
     kind, event_name = kind_and_name(event)
     added = {
@@ -258,7 +258,7 @@ def _encode(text: str) -> bytes:
 class ScriptResult:
     """The result of a script. `code` is its exit status, or the negative number of the signal that ended it.
 
-    `output` has the last bytes of stdout and stderr, of `written_count` in all.
+    `output` is the tail of stdout and stderr, and `written_count` is their total size in bytes.
     """
 
     code: int
@@ -272,8 +272,8 @@ async def run_script(
 ) -> ScriptResult:
     """Run `/bin/sh -c SCRIPT` with `data` as its input. Raises OSError when it cannot be started.
 
-    After `limit` seconds, or when cancelled, the script and all processes of its session are ended. Processes that
-    a script leaves behind when it ends by itself continue.
+    After `limit` seconds, or when cancelled, the script and its whole session are terminated. If the script exits by
+    itself, its children keep running.
     """
     process = await trio.lowlevel.open_process(
         ["/bin/sh", "-c", script],
@@ -328,9 +328,9 @@ async def run_script(
 
 
 async def _end(process: trio.Process) -> None:
-    """End a script and its process group.
+    """Terminate a script and its process group.
 
-    The exit status is collected last: until then, no other process can get the number of the group.
+    The script is reaped last, so that its process group id cannot be reused in the meantime.
     """
     os.killpg(process.pid, signal.SIGTERM)
     with trio.move_on_after(END_TIMEOUT):
@@ -341,7 +341,7 @@ async def _end(process: trio.Process) -> None:
 
 
 class _Worker:
-    """A handler, and the events that wait for it."""
+    """A handler and its event queue."""
 
     def __init__(self, handler: Handler, delivery: Delivery) -> None:
         self.handler = handler
@@ -351,7 +351,7 @@ class _Worker:
         self.events = self._subscription.enter_context(delivery.subscribe(name, handler.wanted))
 
     def retire(self) -> None:
-        """Drop the events that wait, and take no more. A running script continues."""
+        """Drop the queued events and accept no more. A running script may finish."""
         self.is_retired = True
         self._subscription.close()
 
@@ -374,7 +374,7 @@ class Handlers:
         self._stopped = trio.Event()
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Run until `stop` was called and all scripts have ended. When cancelled, end the scripts."""
+        """Run until `stop` is called and all scripts have exited. Cancellation terminates the scripts."""
         async with trio.open_nursery() as self._nursery:
             try:
                 self.replace(self.handlers)
@@ -384,14 +384,14 @@ class Handlers:
                 self.stop()
 
     def stop(self) -> None:
-        """Drop the events that wait. A handler that was idle still runs for an event that it has just received."""
+        """Drop the queued events. An event that was just passed to an idle handler is still handled."""
         self._nursery = None
         for worker in self._workers:
             worker.retire()
         self._stopped.set()
 
     def replace(self, handlers: Sequence[Handler]) -> None:
-        """Use these handlers from now on. Those that were used before keep the events that wait."""
+        """Replace the handlers. Unchanged handlers keep their queued events."""
         self.handlers = tuple(handlers)
         if self._nursery is None:
             return
@@ -408,7 +408,7 @@ class Handlers:
             worker.retire()
 
     def listing(self) -> dict[str, str]:
-        """Scripts by `EVENT:NAME`, as in Serf's statistics. Of several with the same filter, the last one counts."""
+        """Scripts by `EVENT:NAME`, as in Serf's statistics. If several share a filter, the last one wins."""
         return {
             f"{kind}:{name}": handler.script
             for handler in self.handlers
@@ -443,7 +443,7 @@ class Handlers:
                 self._node.respond(event.query, outcome.output)
             except CommandError as error:
                 self._log.warn("query not answered", **fields, reason=error)
-                with contextlib.suppress(CommandError):  # accepted if only the size of the first response was wrong
+                with contextlib.suppress(CommandError):  # succeeds if the first response was merely too large
                     self._node.respond(event.query, f"error: {error}".encode())
 
     def _report(self, outcome: ScriptResult, fields: Mapping[str, str]) -> None:

@@ -1,6 +1,6 @@
 """Histories: what happened in a run of real agents or in the simulator, as typed records in order of time.
 
-A file has one JSON object per line. The first is the heading, and each other one is a record; `t` is its kind:
+A file has one JSON object per line. The first is the header, and the rest are records; `t` is its kind:
 
 ```json
 {"moot-history": 1, "scenario": "partition", "seed": 1, "source": "processes", "names": ["moot-1", "moot-2"]}
@@ -9,7 +9,7 @@ A file has one JSON object per line. The first is the heading, and each other on
 {"t":"fault-began","at":2.6,"words":"partition moot-1 moot-2"}
 ```
 
-Times are seconds since the run began, by one clock. Fields that have their defaults are left out. A `Recorder`
+Times are seconds since the run began, on a single clock. Fields that have their defaults are left out. A `Recorder`
 creates the records from the events of agents.
 """
 
@@ -46,7 +46,7 @@ class Seen(Record, frozen=True, tag="seen"):
     """An observer's view of a subject changed, or the observer learned of a newer incarnation.
 
     Statuses are `alive suspect leaving left failed none`; `none` means "not listed". The `accuser` reported that the
-    subject is suspect or failed, and `confirmed` others agreed, as far as the observer knows.
+    subject is suspect or failed, and `confirmed` counts the confirmations that the observer knows of.
     """
 
     observer: str
@@ -63,8 +63,8 @@ class Seen(Record, frozen=True, tag="seen"):
 class Life(Record, frozen=True, tag="life"):
     """An agent `started`, `stopped`, `continued`, is `leaving`, has `left`, was `killed`, or `ended` by itself.
 
-    `left` is the end of its process after a leave. `member` is the agent's name in the pool if that is another one:
-    two agents may claim the same name.
+    `left` means that it exited after leaving. `member` is the agent's name in the pool if it differs, since two
+    agents may claim the same name.
     """
 
     agent: str
@@ -86,7 +86,7 @@ class FaultEnded(Record, frozen=True, tag="fault-ended"):
 
 
 class Command(Record, frozen=True, tag="command"):
-    """An operation ended, after `seconds`. Without an `agent`, the driver carried it out itself.
+    """An operation finished after `seconds`. `agent` is empty if the driver ran it itself.
 
     `error` is empty if it succeeded.
     """
@@ -141,8 +141,8 @@ class KeyState(Record, frozen=True, tag="keys"):
 class Sample(Record, frozen=True, tag="sample"):
     """Measurements of an agent; -1 means not measured.
 
-    `bytes` and `messages` were sent since its start, `health` is its health score, and `ltime` its Lamport time. Its
-    HTTP API answered within `http` seconds, or not at all if that is UNANSWERED.
+    `bytes` and `messages` are totals sent, `health` is its health score, and `ltime` its Lamport time. `http` is the
+    response time of its API in seconds, or UNANSWERED.
     """
 
     agent: str
@@ -177,7 +177,7 @@ R = TypeVar("R")
 class History(Struct, tag_field="moot-history", tag=FORMAT):
     """The records of a run. `names` lists the members.
 
-    `began` is the Unix time at which a run of processes began, to compare with their logs.
+    `began` is the Unix time at which a run on real agents began, for matching records to logs.
     """
 
     names: list[str] = []
@@ -188,7 +188,6 @@ class History(Struct, tag_field="moot-history", tag=FORMAT):
     records: list[Record] = []
 
     def add(self, record: Record) -> None:
-        """Append a record."""
         self.records.append(record)
 
     def of(self, kind: type[R]) -> list[R]:
@@ -218,7 +217,7 @@ class History(Struct, tag_field="moot-history", tag=FORMAT):
 
 
 def line_of(record: Record) -> str:
-    """A record as a line of the file. Times are rounded to microseconds."""
+    """Encode a record as one line. Times are rounded to microseconds."""
     # msgspec's omit_defaults compares floats by identity
     defaults = dict(zip(reversed(record.__struct_fields__), reversed(record.__struct_defaults__), strict=False))
     fields = {key: value for key, value in to_builtins(record).items() if value != defaults.get(key)}
@@ -227,12 +226,12 @@ def line_of(record: Record) -> str:
 
 
 def record_of(line: str) -> Record:
-    """The record of a line. Raises ConfigError."""
+    """Parse one line into a record. Raises ConfigError."""
     return _read(line, AnyRecord)  # type: ignore[arg-type]  # mypy does not accept a union as a type object
 
 
 def load(lines: Iterable[str]) -> History:
-    """The history of a file's lines. Raises ConfigError with the number of the line that is wrong."""
+    """Parse the lines of a history file. Raises ConfigError with the number of the invalid line."""
     history = None
     for number, line in enumerate(lines, 1):
         try:
@@ -268,7 +267,7 @@ class Recorder:
         self._keys: dict[str, tuple[str, ...]] = {}
 
     def event(self, at: float, observer: str, event: object) -> None:
-        """Record an event of an observer's protocol engine, unless histories omit its kind."""
+        """Record an event from an observer's engine. Kinds that histories do not include are ignored."""
         match event:
             case MemberEvent(change=change, member=member, source=accuser):
                 status = "none" if change is MemberChange.REAP else member.status.value
@@ -324,7 +323,7 @@ class Recorder:
         if status == "failed":
             accuser, confirmed = accuser or last.accuser, last.confirmed
         if status in ("left", "none"):
-            # an intent has no incarnation: Serf's own may be older than the one seen before
+            # intents carry no incarnation, and Serf's copy may be older than the last one recorded
             incarnation = max(incarnation, last.incarnation)
         votes = {"accuser": accuser, "confirmed": confirmed}
         self._see(
@@ -332,7 +331,7 @@ class Recorder:
         )
 
     def _see(self, at: float, observer: str, subject: str, status: str, incarnation: int, **more: Any) -> None:
-        """Record a changed view. The Lamport time and the address stay unless they are given."""
+        """Record a changed view. The Lamport time and the address default to their previous values."""
         last = self._last(observer, subject)
         changes = {"accuser": "", "confirmed": 0} | more
         seen = replace(last, at=at, before=last.status, status=status, incarnation=incarnation, **changes)

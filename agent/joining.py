@@ -15,7 +15,7 @@ from moot.gossip.text import join_hint, printable
 RETRY_FIRST = 1.0
 """Seconds before the second attempt of a retried join; doubles up to the retry interval."""
 MERGE_INTERVAL = 60.0
-"""Seconds between two attempts to join the listed addresses that no live member has."""
+"""Seconds between attempts to join configured addresses that belong to no live member."""
 
 
 class Joining:
@@ -25,7 +25,7 @@ class Joining:
         self._node = node
         self._log = log
         self.errors: dict[str, str] = {}
-        """The errors of the last attempt by their targets. The log has hints for them."""
+        """The errors of the last attempt, by target. Hints for them have already been logged."""
 
     async def at_start(self, targets: Sequence[str]) -> None:
         """Join once. Raises ConfigError when the agent has no live peer afterwards."""
@@ -37,7 +37,7 @@ class Joining:
             raise ConfigError(f"could not join any address: {reasons}{advice}")
 
     async def keep(self, targets: Sequence[str], *, retry_max: int, retry_interval: float) -> bool:
-        """Join `targets` whenever the agent has no live peer, and once a minute those that no live member has.
+        """Join `targets` whenever the agent has no live peer. Once a minute, join any that are not live members.
 
         Returns False after `retry_max` retries in a row without a live peer; 0 means no limit. If the agent itself
         is among the targets, others can find it, and there is no limit either. Raises CommandError when the agent
@@ -69,7 +69,7 @@ class Joining:
         return not any(member.status is MemberStatus.ALIVE and member.name != own for member in self._node.members())
 
     def _report(self, outcomes: Sequence[JoinOutcome]) -> None:
-        """Log the results, unless the agent has only joined itself. A hint follows an error only once in a row."""
+        """Log the results, unless the agent has only joined itself. Repeated errors get no second hint."""
         joined = 0
         for outcome in outcomes:
             if outcome.error is not None:

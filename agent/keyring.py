@@ -1,13 +1,13 @@
 """The encryption keys of the whole pool: which members have them, and whether a change would cut a member off.
 
-All members that have not left count, also failed ones:
+The checks cover every member that has not left, including failed ones:
 
 - **use** requires the key on every member, because all messages are encrypted with it from then on.
 - **remove** requires that no member has it as its primary key, and that every member has all the primary keys.
 - Members that do not answer count as lacking the key.
 
-All operations can be repeated without harm. They are repeated while a live member has not answered, because members
-answer once, by UDP.
+All operations are idempotent. They are retried until every live member has answered, because members answer once, by
+UDP.
 """
 
 import hashlib
@@ -30,9 +30,9 @@ from moot.http.agent import KeyOperation
 from moot.http.messages import HttpError
 
 ATTEMPTS: Final = 3
-"""How often an operation is sent while a live member does not answer."""
+"""Maximum number of attempts at an operation while a live member has not answered."""
 RECENT: Final = 300.0
-"""Seconds for which a failed member counts as back after a message from it. Messages are reported once a minute."""
+"""Seconds that a failed member counts as running after it sends a message. Reports arrive once a minute."""
 UNENCRYPTED: Final = (
     "this agent accepts messages without encryption, so it neither shows nor changes keys; how to encrypt a running"
     " pool is in docs/security.md"
@@ -40,7 +40,7 @@ UNENCRYPTED: Final = (
 
 
 def decode_key(text: str) -> bytes:
-    """A gossip key from base64. Raises ValueError, which does not repeat the key."""
+    """Decode a base64 gossip key. Raises ValueError, whose message never contains the key."""
     try:
         key = b64decode(text, validate=True)
     except ValueError:
@@ -67,9 +67,9 @@ class KeyHolder(msgspec.Struct, kw_only=True):
     """The primary key first."""
     primary: str = ""
     text: str = ""
-    """Why the member refused, or that its list was cut."""
+    """The member's reason for refusing, or a note that its key list was truncated."""
     locked_out: bool = False
-    """It failed and is back, but sends messages that this agent cannot decrypt."""
+    """Whether this failed member is running again, but its messages cannot be decrypted."""
 
     def lacks(self, key: str) -> bool:
         """Whether the member is known to lack a key."""
@@ -77,7 +77,7 @@ class KeyHolder(msgspec.Struct, kw_only=True):
 
 
 class Key(msgspec.Struct, omit_defaults=True):
-    """A key by its id, and the names of the members that have it, lack it, use it, or did not answer."""
+    """A key's id, and the names of the members that have it, lack it, use it, or did not answer."""
 
     id: str
     holders: list[str]
@@ -89,7 +89,7 @@ class Key(msgspec.Struct, omit_defaults=True):
 
 
 class KeyListing(msgspec.Struct):
-    """All keys, those that most members use first. `asked` is the number of members that were alive."""
+    """All keys, the most widely used first. `asked` is the number of members that were alive."""
 
     asked: int
     keys: list[Key]
@@ -97,7 +97,7 @@ class KeyListing(msgspec.Struct):
 
 
 class KeyChange(msgspec.Struct, kw_only=True):
-    """The result of a key operation, by the names of the members. `failed` has the reasons."""
+    """The result of a key operation for each member. `failed` contains the reasons for failures."""
 
     operation: KeyOperation
     id: str
@@ -138,7 +138,7 @@ class PoolKeys:
         """Time of the last message that could not be decrypted, by the name of the failed member that sent it."""
 
     async def listing(self, *, show: bool = False) -> KeyListing:
-        """All keys. Only with `show`, the keys themselves are included."""
+        """List all keys by id. With `show`, include the keys themselves."""
         async with self._lock:
             found = await self._list()
         for key in () if show else found.keys:
@@ -168,7 +168,7 @@ class PoolKeys:
         )
 
     def returned(self, event: object) -> list[SerfMember]:
-        """The failed members that are back with an old key, as far as this event of the node shows it.
+        """The failed members that this event shows to be running again with an old key.
 
         They were away while the key changed. All their messages are refused, so nothing else shows that they run.
         """
@@ -180,7 +180,7 @@ class PoolKeys:
             for member in self._node.members()
             if member.status is MemberStatus.FAILED
             and member.address.host == peer.host
-            # the port of a connection says nothing about the member
+            # a connection's source port does not identify the member
             and (isinstance(event, StreamRefused) or member.address.port == peer.port)
         ]
         now = trio.current_time()
@@ -209,7 +209,7 @@ class PoolKeys:
         return KeyListing(report.asked, [_key(key, texts[key], holders) for key in order], holders)
 
     async def ask(self, operation: str, key: bytes = b"") -> KeyReport:
-        """Send an operation, again while a live member is silent. The report has the answers of all attempts."""
+        """Send an operation, retrying while any live member is silent. The report combines all attempts."""
         if not self._node.encrypted:
             raise ConfigError(UNENCRYPTED)
         answers: dict[str, KeyResponse] = {}
@@ -227,7 +227,7 @@ def _decode(given: str) -> bytes:
     try:
         return decode_key(given)
     except ValueError as error:
-        raise ConfigError(f"{error}; a key that is installed can be given by its id, 8 of 0-9 and a-f") from None
+        raise ConfigError(f"{error}; for an installed key you can give its id, which is 8 hex digits") from None
 
 
 def _find(listing: KeyListing, given: str) -> bytes:
@@ -245,7 +245,7 @@ def _key(key: str, text: str, holders: Sequence[KeyHolder]) -> Key:
 
 
 def _holder(name: str, status: str, answer: KeyResponse, texts: dict[str, str]) -> KeyHolder:
-    """A member that answered. Its keys are added to `texts`, by their ids."""
+    """Build a KeyHolder from a member's answer, and add its keys to `texts` by id."""
     if not answer.result:
         return KeyHolder(name=name, status=status, state="refused", text=answer.text or "it refused without a reason")
     ids = []
@@ -263,7 +263,7 @@ def _holder(name: str, status: str, answer: KeyResponse, texts: dict[str, str]) 
 
 
 def check_change(listing: KeyListing, operation: KeyOperation, key: str) -> None:
-    """Raises UnsafeKeyChange if the operation would cut a member off, by the rules at the top."""
+    """Raises UnsafeKeyChange if the operation would cut a member off; see the module docstring."""
     if operation == "install":
         return
     if operation == "remove":
@@ -286,7 +286,7 @@ def check_change(listing: KeyListing, operation: KeyOperation, key: str) -> None
 
 
 def _blocker(holder: KeyHolder, needed: Sequence[str]) -> KeyBlocker | None:
-    """Why a member may lack one of the keys; None if it has all."""
+    """Why a member may lack one of the keys; None if it has them all."""
     missing = [key for key in needed if key not in holder.keys]
     if not missing:
         return None
@@ -309,5 +309,5 @@ def _hints(blockers: Sequence[KeyBlocker], needed: Sequence[str]) -> list[str]:
         hints.append("ask again in a moment; `moot members` shows whether they are still there")
     failed = [blocker.name for blocker in blockers if blocker.status == "failed"]
     hints += [f"bring {name} back first, or mark it as left: moot force-leave {name}" for name in failed]
-    hints.append("or continue without them with --force; members that lack the key are cut off then")
+    hints.append("or continue without them with --force; members that lack the key will be cut off")
     return hints

@@ -1,10 +1,10 @@
-"""The log of an agent, and the events of the pool in it.
+"""The agent's log, and the logging of pool events.
 
 Lines have Nomad's form: `2026-11-23T14:58:41.524Z [INFO]  serf: text: key=value`. As JSON, a line is an object with
 `@level`, `@message`, `@module`, `@timestamp` and the fields.
 
-Peers can cause warnings. So the log has at most 64 warnings or errors with the same text in a minute; the next line
-with this text says how many were left out.
+Because peers can trigger warnings, each warning or error text is limited to 64 lines a minute. Its next line says how
+many were suppressed.
 """
 
 import contextlib
@@ -57,7 +57,7 @@ REPEATS_MAX: Final = 64
 REPEAT_AFTER: Final = 60.0
 """Seconds until the log repeats a suppressed warning, and between two reports of refused messages."""
 SUBJECTS_MAX: Final = 256
-"""Subjects of warnings that are remembered. Their names come from the network."""
+"""Maximum number of warning subjects to track, since their names come from the network."""
 CHANGES: Final = {
     MemberChange.JOIN: "member joined",
     MemberChange.LEAVE: "member left",
@@ -104,7 +104,7 @@ class RepeatLimiter:
     def __init__(self, limit: int) -> None:
         self._limit = limit
         self.windows: dict[tuple[str, str], tuple[float, int]] = {}
-        """The start of the current minute and the lines in it, by subject, the oldest first."""
+        """For each subject, when its current minute began and how many lines it has had. Oldest first."""
 
     def count(self, now: float, subject: tuple[str, str]) -> int | None:
         """Count a line. Returns how many lines before it were suppressed, or None if it must be suppressed, too."""
@@ -120,7 +120,7 @@ class RepeatLimiter:
 
 
 class Logs:
-    """The log of one agent. `levels` has the levels of single modules."""
+    """The log of one agent. `levels` overrides the level for individual modules."""
 
     def __init__(
         self,
@@ -141,7 +141,7 @@ class Logs:
         self._followers: list[_Follower] = []
 
     def set_level(self, level: str, levels: Mapping[str, str] = MappingProxyType({})) -> None:
-        """Write lines from `level` on, and lines of a module from its own level on."""
+        """Set the minimum level, and the per-module overrides."""
         self._rank = LEVELS.index(level)
         self._ranks = {module: LEVELS.index(name) for module, name in levels.items()}
 
@@ -149,10 +149,10 @@ class Logs:
         return Log(self, module)
 
     def follow(self, sink: Callable[[str], None], *, level: str, as_json: bool, located: bool) -> Callable[[], None]:
-        """Call `sink` with all lines from `level` on, until the returned function is called.
+        """Call `sink` with all lines at `level` or above, until the returned function is called.
 
-        The level of the log does not matter. With `located`, a line names the place in the code that wrote it. The
-        level `off` means no lines.
+        The log's own level is ignored. With `located`, each line includes its source location. The level `off` means
+        no lines.
         """
         rank = LEVELS.index(level) if level in LEVELS else len(LEVELS)
         follower = _Follower(sink, rank, as_json, located)
@@ -167,14 +167,14 @@ class Logs:
     def write(self, text: str) -> None:
         """Write lines that are not part of the log.
 
-        Lines that cannot be written are lost, because an agent must survive a full disk and the end of its reader.
+        Lines that cannot be written are lost, because an agent must survive a full disk and a closed pipe.
         """
         with contextlib.suppress(OSError):
             self._stream.write(text + "\n")
             self._stream.flush()
 
     def add(self, level: str, module: str, text: str, fields: Mapping[str, object]) -> None:
-        """Add a line. Only methods of `Log` call this, so that the place in the code is that of their caller."""
+        """Add a line. Call this only from `Log` methods, because their caller is logged as the source location."""
         rank = LEVELS.index(level)
         is_written = rank >= self._ranks.get(module, self._ranks.get(module.partition(".")[0], self._rank))
         if not (is_written or self._followers):
@@ -201,7 +201,7 @@ class Logs:
 
 
 def _place(caller: FrameType) -> str:
-    """File and line, beginning at the package."""
+    """The caller's file and line, relative to the package."""
     _, _, path = caller.f_code.co_filename.rpartition("/moot/")
     return f"{path}:{caller.f_lineno}"
 
@@ -219,7 +219,7 @@ def _format(
 
 
 def _quoted(text: str) -> str:
-    """A value as one word, or quoted as in JSON, so that values from the network cannot add fields or lines."""
+    """Quote a value as JSON unless it is one word, so that network input cannot inject fields or lines."""
     if text and text.isprintable() and not any(char in text for char in ' ="\\'):
         return text
     escaped = "".join(char if char.isprintable() and char not in '"\\' else json.dumps(char)[1:-1] for char in text)
@@ -249,7 +249,7 @@ class EventLog:
             case SuspicionLifted(member):
                 log.debug("suspicion is lifted", name=member.name)
             case Refutation(incarnation, accuser) if is_new("refuted", accuser):
-                if accuser == self._own_name:  # the claim came in a push/pull, or is an old one of this agent
+                if accuser == self._own_name:  # from a push/pull, or an old claim by this agent
                     log.warn("refuted a claim that this agent is dead or different", incarnation=incarnation)
                 else:
                     log.warn("refuted that this agent is dead", accuser=accuser, incarnation=incarnation)

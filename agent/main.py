@@ -21,7 +21,7 @@ INTERRUPTED = 130
 COMMANDS: dict[str, tuple[str, str]] = {
     "agent": ("agent", "Run an agent."),
     "members": ("members", "List the members of the pool."),
-    "why": ("why", "Find out what is wrong with the pool, and which command helps."),
+    "why": ("why", "Diagnose problems with the pool, and suggest fixes."),
     "view": ("members", "Show what one agent knows about each member."),
     "events": ("events", "Follow what happens in the pool."),
     "monitor": ("events", "Follow the log of an agent."),
@@ -46,7 +46,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
 
 
 class LazyGroup(click.Group):
-    """A group with placeholders for help and completion. It imports only the command that runs."""
+    """A Click group that imports a command only to run it. Help and completion use placeholders."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         return list(self.commands)  # unsorted

@@ -45,7 +45,7 @@ KINDS: Final = {
 
 
 class PoolMember:
-    """Call `start`, `serve_ipc` and `log_events` in this order, at the end `stop` and `finish_log`.
+    """Call `start`, `serve_ipc` and `log_events` in that order. To shut down, call `stop` and `finish_log`.
 
     `rpc` is the announced RPC address, and `node_id` the agent's UUID. `end` stops the agent; its argument is the
     reason, or None after a request by Serf's client RPC.
@@ -145,21 +145,21 @@ class PoolMember:
                             "a failed member is back with an unknown key or label",
                             name=member.name,
                             address=member.address,
-                            hint="give it the present key, which `moot keys list --show` prints, and restart it",
+                            hint="give it the current key, which `moot keys list --show` prints, and restart it",
                         )
                 nursery.cancel_scope.cancel()
         self._logged.set()
 
     async def finish_log(self) -> None:
-        """Wait a little until the log has the last events."""
+        """Wait briefly for the last events to be logged."""
         if self._may_log.is_set():
             with trio.move_on_after(LOG_TIMEOUT):
                 await self._logged.wait()
 
-    # ---- changes, and the end
+    # ---- changes and shutdown
 
     async def set_tags(self, tags: Mapping[str, str]) -> None:
-        """Replace the tags. Raises ConfigError if they are too large or describe the agent, and CommandError."""
+        """Replace the tags. Raises CommandError, or ConfigError if they are too large or reserved."""
         if self._settings.in_nomad_pool:
             changed = sorted(name for name in NOMAD_TAGS if tags.get(name) != self.node.tags.get(name))
             if changed:
@@ -182,7 +182,7 @@ class PoolMember:
         self._handlers.replace([parse_handler(spec) for spec in self._settings.moot.event_handlers])
 
     def stop(self) -> None:
-        """Stop without a leave. Event handlers that are running continue."""
+        """Stop without leaving the pool. Running event handlers may finish."""
         self._node_scope.cancel()
         self._delivery.close()
         self._handlers.stop()
@@ -243,7 +243,7 @@ class EventRecorder:
             case Refutation(incarnation, accuser):
                 own_name = self._node.settings.name
                 if own := self._node.member(own_name):
-                    # with the own name as the accuser, the claim came in a push/pull, which does not name its author
+                    # push/pulls do not name the accuser, so the engine substitutes this member's name
                     source = "" if accuser == own_name else accuser
                     self._add("refuted", {**facts_of(own), "incarnation": incarnation}, source)
             case NameConflict(existing, offered):
@@ -279,12 +279,12 @@ class EventRecorder:
 
     def _add(self, kind: str, facts: dict[str, object], accuser: str = "") -> None:
         name = str(facts["name"])
-        if self._node.member(name) is not None:  # otherwise nothing would remove it again
+        if self._node.member(name) is not None:  # or the entry would never be removed
             self.changes[name] = {"accuser": accuser, "kind": kind, "time": timestamp(time.time())}
         self._ring.add(kind, name, member=facts, accuser=accuser)
 
     def _facts(self, record: Member) -> dict[str, object]:
-        """Facts about a member as SWIM knows it. Serf's list may have no such member, or another one."""
+        """Describe a member as SWIM knows it. Serf's entry may be missing or different."""
         existing = self._node.member(record.name)
         facts = facts_of(existing) if existing else {"status": MemberStatus.NONE.value}
         own = {"name": record.name, "address": str(record.address), "incarnation": record.incarnation}

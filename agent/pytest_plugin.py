@@ -1,4 +1,4 @@
-"""The pytest plugin: fixtures that start clusters. It imports nothing of moot until a test uses one of them.
+"""The pytest plugin: fixtures that start clusters. It imports nothing from moot until a test uses one of them.
 
 `@pytest.mark.moot(5, profile="lan")` describes the cluster of a test, with the arguments of `BlockingCluster`.
 """

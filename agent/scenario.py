@@ -56,17 +56,17 @@ SETTING_TYPES: Final[dict[str, Any]] = {
     for info in (*dataclasses.fields(SwimConfig), *dataclasses.fields(SerfConfig))
 }
 _LISTS: Final = ("source", "keys", "islands", "labels", "do", "random")
-"""Keys of lists, for which a file may have a single string."""
+"""Keys that accept a single string in place of a list."""
 
 
 class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The members of a cluster.
 
-    `keys` are names from which the gossip encryption keys are derived, the primary one first. The last `serf` are
-    real serf agents when agents are processes. `islands` are selectors of members that form a pool of their own at
-    first, `labels` the labels of their packets. With `snapshots` a member that restarts has its snapshot. `settings`
-    are fields of SwimConfig and SerfConfig. Without `latency` the simulator has that of a LAN, and processes have
-    none; in a file it is in the table `[network]`.
+    `keys` are names from which the gossip encryption keys are derived, the primary one first. The last `serf` members
+    run real serf, except in the simulator. `islands` select members that start as separate pools, and `labels` are
+    their labels. With `snapshots` a restarted member keeps its snapshot. `settings` are fields of SwimConfig and
+    SerfConfig. Without `latency` (under `[network]` in files) the simulator models a LAN, and real agents add no
+    delay.
     """
 
     size: Annotated[int, Meta(ge=1, le=10_000)] = 5
@@ -97,14 +97,14 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
 
     @property
     def groups(self) -> list[list[str]]:
-        """The members that form a cluster at first: those of each island, and all that are in none."""
+        """The initial pools: one per island, and one for the remaining members."""
         islands = [select(island, self.names) for island in self.islands]
         rest = [name for name in self.names if not any(name in island for island in islands)]
         return [*islands, *([rest] if rest else [])]
 
     @property
     def formed(self) -> "Goal":
-        """The goal that the members of each group have found each other."""
+        """The goal that is reached once each initial pool has formed."""
         return Goal(f"groups {len(self.groups)}") if len(self.groups) > 1 else Goal("agreed")
 
     @property
@@ -113,7 +113,7 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
         return 2 * self.serf > self.size
 
     def placed_latency(self) -> Model | None:
-        """The latency with the zones of these members."""
+        """The latency model, with its zones resolved to member names."""
         return None if self.latency is None else placed(self.latency, self.names)
 
     def configs(self) -> tuple[SwimConfig, SerfConfig]:
@@ -147,7 +147,7 @@ class Goal(str):
     def is_reached(
         self, names: Sequence[str], running: Sequence[str], view: Callable[[str], Mapping[str, str]]
     ) -> bool:
-        """Whether all `running` agents see it reached. `names` are all members.
+        """Whether the goal holds in the view of every `running` agent. `names` lists all members.
 
         `view` returns the status of each member that an agent lists.
         """
@@ -196,7 +196,7 @@ class Wait(_AnyStep, frozen=True, kw_only=True, tag=True):
 
 
 class RandomFaults(_AnyStep, frozen=True, kw_only=True, tag=True):
-    """Cause one of `faults` at random `every` few seconds, on one of `members`. The next one ends it.
+    """Inject one of `faults` on one of `members` at intervals of `every` seconds. Each replaces the last.
 
     The same `seed` draws the same faults; it defaults to the seed of the run.
     """
@@ -219,7 +219,7 @@ AnyStep: TypeAlias = Step | Wait | RandomFaults
 
 
 class Expect(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A checker and its bounds, which are keys of the same table in files. With `on` only that driver runs it.
+    """A checker and its bounds, which share a table in scenario files. `on` restricts it to one driver.
 
     `verdict` is the outcome that is expected, `serf` the one expected if most members are real serf agents.
     """
@@ -255,15 +255,15 @@ class Scenario(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
 
 def load(text: str, path: str = "scenario") -> Scenario:
-    """The scenario of a file's text. Raises ConfigError that names the file, the line and the key."""
+    """Parse a scenario file. Raises ConfigError naming the file, the line and the key."""
     return _scenario(_File(text, path))
 
 
 def load_cluster(text: str, path: str = "cluster") -> ClusterSpec:
-    """The cluster of a file, which may have nothing else. Raises ConfigError, also for islands."""
+    """Parse only the cluster from a scenario file. Raises ConfigError if it is invalid or has islands."""
     file = _File(text, path)
     if "cluster" not in file.tables:
-        raise file.error("has no [cluster]; write it with a size at least")
+        raise file.error("has no [cluster]; add one that sets at least size")
     file.tables.setdefault("name", "cluster")
     spec = _scenario(file).cluster
     if spec.islands:
@@ -273,7 +273,7 @@ def load_cluster(text: str, path: str = "cluster") -> ClusterSpec:
 
 
 class _File:
-    """The tables of a file, and errors with line numbers."""
+    """A parsed TOML file that reports errors with line numbers."""
 
     def __init__(self, text: str, name: str) -> None:
         self._lines = text.splitlines()
@@ -285,7 +285,7 @@ class _File:
             raise ConfigError(f"{name}:{line[1] if line else len(self._lines)}: {error}") from None
 
     def read(self, kind: type[T], value: object, *path: str | int) -> T:
-        """The value at a path as that type. Raises ConfigError."""
+        """Convert the value at a path to `kind`. Raises ConfigError."""
         if isinstance(value, dict):
             value = {key: [item] if key in _LISTS and isinstance(item, str) else item for key, item in value.items()}
         try:
@@ -304,19 +304,19 @@ class _File:
             raise self.error(text, *path, *inner) from None
 
     def read_keys(self, types: Mapping[str, Any], table: Mapping[str, object], *path: str | int) -> dict[str, Any]:
-        """A table of which each key has a type of its own. Raises ConfigError."""
+        """Convert each value in a table to the type given for its key. Raises ConfigError."""
         for key in table:
             if key not in types:
                 raise self.error(f"unknown{_suggestion(key, list(types))}", *path, key)
         return {key: self.read(types[key], value, *path, key) for key, value in table.items()}
 
     def error(self, text: str, *path: str | int) -> ConfigError:
-        """An error at a path, which has keys, and numbers from 0 in lists."""
+        """Build an error for a path of keys and zero-based list indexes."""
         key = ".".join(str(part + 1 if isinstance(part, int) else part) for part in path)
         return ConfigError(f"{self._name}:{self._line_of(path)}: {key}{': ' * bool(key)}{text}")
 
     def _line_of(self, path: Sequence[str | int]) -> int:
-        """The line of a path's last key, or that of the key before if no line begins with it."""
+        """The line number of the deepest key in the path that starts a line."""
         found = 0
         for key, number in zip_longest(path, path[1:]):
             written = re.compile(rf"\s*\[*\s*([\w-]+\.)*{re.escape(str(key))}\s*[]=]")
@@ -415,7 +415,7 @@ def check_operation(operation: Operation, agents: Sequence[str]) -> None:
 
 
 def dump(scenario: Scenario) -> str:
-    """The text of a scenario's file."""
+    """Format a scenario as TOML."""
     heading, cluster = _keys(scenario), _keys(scenario.cluster)
     for key in ("cluster", "step", "expect"):
         heading.pop(key, None)
@@ -433,7 +433,7 @@ def dump(scenario: Scenario) -> str:
 
 
 def _keys(part: Struct) -> dict[str, Any]:
-    """The keys and values of a struct, without those that have their defaults."""
+    """A struct's keys and values, omitting defaults."""
     fields = msgspec.structs.fields(part)
     return {info.encode_name: getattr(part, info.name) for info in fields if getattr(part, info.name) != info.default}
 

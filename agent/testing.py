@@ -1,7 +1,7 @@
 """Pools of real agents for tests. The module `moot.testing` exports these classes.
 
-`BlockingCluster` is for plain tests, `LocalCluster` for tests on trio or asyncio. The agents are processes, which end
-with the test's process, however it ends.
+`BlockingCluster` is for plain tests, `LocalCluster` for tests on trio or asyncio. The agents are processes, which
+never outlive the test process.
 """
 
 import base64
@@ -36,7 +36,7 @@ Condition: TypeAlias = str | Callable[[Views], bool]
 
 
 class NotReached(AssertionError):
-    """The agents did not reach a goal in time. The text shows their views instead."""
+    """The agents did not reach a goal in time. The message shows their actual views."""
 
 
 class BlockingCluster:
@@ -83,7 +83,7 @@ class BlockingCluster:
             self._cluster.start_agents()
             if self._cluster.wait("agreed", self._timeout, starting=True) is None:
                 raise ClusterError(f"the agents do not agree after {self._timeout:g} s: {self.views()}")
-        except BaseException:  # Ctrl-C, too: no agent remains
+        except BaseException:  # leave no agents behind, even on Ctrl-C
             self._cluster.end()
             raise
         return self
@@ -100,7 +100,7 @@ class BlockingCluster:
 
     @property
     def agents(self) -> Sequence[ClusterAgent]:
-        """All agents with their addresses and processes, also those that have ended. Numbers count from 1."""
+        """All agents with their addresses and processes, including those that have exited. Numbers count from 1."""
         return self.cluster.status().agents
 
     def agent(self, member: str | int) -> ClusterAgent:
@@ -122,7 +122,7 @@ class BlockingCluster:
         return path.read_text(errors="replace")
 
     def do(self, operation: str) -> OperationResult:
-        """Carry out an operation of `moot chaos`, such as `kill 3`. Its effect is in force on return."""
+        """Run a `moot chaos` operation such as `kill 3`, and return once it has taken effect."""
         return self.cluster.do(operation)
 
     def views(self) -> Views:
@@ -131,7 +131,7 @@ class BlockingCluster:
 
     def until(self, condition: Condition, within: float = TIMEOUT) -> float:
         """Wait until the views meet a condition; returns the seconds it took. Raises NotReached."""
-        __tracebackhide__ = True  # a failed test shows its own line
+        __tracebackhide__ = True  # point pytest's traceback at the test
         began = time.monotonic()
         if isinstance(condition, str):
             reached = self.cluster.wait(Goal(condition), within) is not None
@@ -151,7 +151,7 @@ class BlockingCluster:
         """The records of one agent: first the members that it knows, then all changes."""
         name = self.agent(by).name
         with self.cluster.history(follow=True) as lines:
-            next(lines)  # the heading
+            next(lines)  # skip the header
             yield (record for record in map(record_of, lines) if _is_by(name, record))
 
 
@@ -186,21 +186,21 @@ class LocalCluster:
             await to_thread.run_sync(self.blocking.__exit__)
 
     async def do(self, operation: str) -> OperationResult:
-        """See BlockingCluster."""
+        """Async version of `BlockingCluster.do`."""
         return await to_thread.run_sync(self.blocking.do, operation)
 
     async def views(self) -> Views:
-        """See BlockingCluster."""
+        """Async version of `BlockingCluster.views`."""
         return await to_thread.run_sync(self.blocking.views)
 
     async def until(self, condition: Condition, within: float = TIMEOUT) -> float:
-        """See BlockingCluster. The wait can be cancelled."""
+        """Async, cancellable version of `BlockingCluster.until`."""
         __tracebackhide__ = True
         return await to_thread.run_sync(self.blocking.until, condition, within, abandon_on_cancel=True)
 
     @asynccontextmanager
     async def events(self, by: str | int = 1) -> AsyncIterator[AsyncIterator[Record]]:
-        """See BlockingCluster."""
+        """Async version of `BlockingCluster.events`."""
         with self.blocking.events(by) as records:
 
             async def follow() -> AsyncGenerator[Record, None]:

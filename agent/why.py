@@ -34,9 +34,9 @@ class Facts:
     view: Mapping[str, Row] = field(default_factory=dict)
     """The entries of /v1/moot/view, by name."""
     unanswered: Collection[str] = ()
-    """Alive members that did not answer a query of the observer."""
+    """Alive members that did not answer the observer's query."""
     events: Sequence[Row] = ()
-    """The events of the last minutes."""
+    """Events from the last few minutes."""
     join_errors: Mapping[str, str] = field(default_factory=dict)
     """The errors of the last attempt to join, by address."""
 
@@ -55,13 +55,13 @@ class Problem:
     others: Sequence[str] = ()
 
     def command(self, facts: Facts) -> str:
-        """A shell command that helps or shows more, directed at the observer; may be empty."""
+        """A shell command to fix or investigate the problem through the observer; may be empty."""
         first = facts.members.get(self.members[0])
         fields = {"host": first["Addr"], "address": address_of(first)} if first else {}
         names = [quote(name) for name in self.members]
         template = situations()[self.situation]["run"]
         if template and facts.product != "moot":
-            _, verb, argument = template.split(maxsplit=2)  # their commands take one member at a time
+            _, verb, argument = template.split(maxsplit=2)  # nomad and serf take one member at a time
             prefix = FOREIGN_COMMANDS[facts.product].format(verb=verb, agent=quote(facts.address))
             return "; ".join(dict.fromkeys(f"{prefix} {argument.format(names=name, **fields)}" for name in names))
         command = template.format(names=" ".join(names), **fields)
@@ -71,7 +71,7 @@ class Problem:
 
 def findings(facts: Facts) -> list[Problem]:
     """All problems, causes before their effects."""
-    # an agent that could not join does not blame the pool for having another key
+    # a failed join already explains any refused messages
     causes = [*(list(_failed_joins(facts)) or _refused(facts)), *_wrong_addresses(facts)]
     explained = {name for finding in causes for name in finding.members}
     effects = [*_silent(facts, explained), *_gone(facts, explained)]
@@ -167,7 +167,7 @@ def _accusations(facts: Facts) -> Iterator[Problem]:
     refuted = [name for name in alive if "refuted" in kinds[name]]
     explained = set()
     for accuser in (*alive, *(name for name, state in facts.ports.items() if state == ANSWERS)):
-        accused = [name for name in refuted if accusers[name] == {accuser}]  # by no other member
+        accused = [name for name in refuted if accusers[name] == {accuser}]  # and by no one else
         if len(accused) > 1:
             yield Problem("accusing", [accuser], f"refuted by {abridge(accused)}", accused)
             explained.update(accused)

@@ -28,7 +28,7 @@ CONFIGURATIONS = {
 SETTLE = 5.0
 STOPS = ("block", "hold", "pause")
 LOOPS = (Timer.PROBE_TIMEOUT, Timer.PROBE_DEADLINE, Timer.GOSSIP, Timer.PUSH_PULL, Timer.EXTRA_PUSH_PULL)
-"""Timers of loops that send. A loop waits until its message has been sent."""
+"""The timers of the sending loops. Each loop blocks until its message has been sent."""
 
 
 class BlockedHost(Host):
@@ -115,7 +115,7 @@ class Anomalies:
 
 @frozen(kw_only=True)
 class AnomalyResult:
-    """The result of a run. Each time one member marks another as dead counts as a declaration."""
+    """The result of a run. A declaration is one member marking another as dead."""
 
     false_at_healthy: int
     """Declarations of healthy members by healthy ones: the paper's FP-."""

@@ -43,7 +43,6 @@ def member(index: int) -> Member:
 
 
 def single_cases() -> Iterator[Case]:
-    """Single messages."""
     source = Address(b"\x7f\0\0\1", 7946)
     messages: dict[str, PacketMessage] = {
         "ping": Ping(70_000, "server-1.global", source, "server-2.global"),
@@ -128,7 +127,7 @@ def exchange(node: SwimDriver, data: bytes) -> bytes:
 
 
 def measure(work: Callable[[], object], seconds: float) -> float:
-    """Seconds of CPU per call, the best of some rounds of about `seconds` each."""
+    """Seconds of CPU per call, the best of several rounds of about `seconds` each."""
     timer = timeit.Timer(work, timer=time.process_time)
     once = max(timer.timeit(1), timer.timeit(1), 1e-7)
     number = max(1, int(seconds / once))

@@ -42,8 +42,6 @@ PAPER = {
 
 @dataclass(frozen=True, slots=True)
 class Experiment:
-    """The parameters of one run."""
-
     experiment: str
     configuration: str
     alpha: int

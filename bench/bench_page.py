@@ -49,7 +49,7 @@ async def metric(browser: Chromium, name: str) -> float:
 
 
 async def load_ms(browser: Chromium, url: str) -> float:
-    """Open the page, and return the CPU time until its first picture."""
+    """Open the page, and return the CPU time until its first frame."""
     await browser.size(1440, 900)
     await browser.call("Performance.enable", timeDomain="threadTicks")
     await browser.open(url)

@@ -19,9 +19,9 @@ from moot.gossip.serf.events import UserEventReceived
 from moot.gossip.sim import SimCluster
 
 IDLE: Final = 100_000
-"""Members times virtual seconds of the idle pool."""
+"""The length of the idle run, in members multiplied by virtual seconds."""
 LARGE_PAGES: Final = {"PYTHONMALLOC": "malloc", "GLIBC_TUNABLES": "glibc.malloc.hugetlb=1"}
-"""Thousands of members fill more pages of 4 KiB than a processor can cache."""
+"""Use huge pages, because thousands of members overflow the TLB with 4 KiB pages."""
 
 
 def idle(n: int) -> dict[str, float]:
@@ -29,7 +29,7 @@ def idle(n: int) -> dict[str, float]:
     cluster = SimCluster(n, seed=1)
     cluster.boot_converged()
     cluster.run_for(15)
-    gc.disable()  # it would run at other moments in small pools than in large ones
+    gc.disable()  # collections would skew the comparison between pool sizes
     events, seconds, began = cluster.queue.event_count, max(1.0, IDLE / n), time.process_time()
     cluster.run_for(seconds)
     spent = time.process_time() - began

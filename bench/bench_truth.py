@@ -141,7 +141,7 @@ def main() -> None:
     parser.add_argument("--runs", type=int, default=20, help="real runs of each scenario")
     parser.add_argument("--sim-runs", type=int, default=200, help="simulated runs of each scenario")
     parser.add_argument("--jobs", type=int, default=2, help="real runs side by side")
-    parser.add_argument("--only", nargs="+", default=[], metavar="NAME", help="some of the scenarios")
+    parser.add_argument("--only", nargs="+", default=[], metavar="NAME", help="run only these scenarios")
     options = parser.parse_args()
     print("| scenario | what, s | processes | n | simulator | n | simulator / processes |")
     print("| --- | --- | ---: | ---: | ---: | ---: | ---: |")

@@ -1,6 +1,6 @@
 """Settings of the engine. They are validated when created and must not change afterwards.
 
-The defaults and the three profiles are those of memberlist and Serf (config.go of both). Durations are in seconds.
+The defaults and the three profiles match config.go in memberlist and Serf. Durations are in seconds.
 """
 
 from dataclasses import fields
@@ -49,8 +49,8 @@ class SwimConfig:
     """The health score stays below this value."""
     lha_probe: bool = True
     """Lifeguard's LHA-Probe: the health score lengthens probes, and relays are asked for nacks. Without it the score
-    stays 0. This and the next two settings exist to measure the effect of each part. Members of a pool may differ in
-    them."""
+    stays 0. This and the next two settings exist to measure the effect of each part. Members of a pool may set them
+    differently."""
     lha_suspicion: bool = True
     """Lifeguard's LHA-Suspicion: suspicions start with a long timeout, which confirmations shorten, and confirmations
     are gossiped. Without it all suspicions have the shortest timeout, as in SWIM."""
@@ -60,7 +60,7 @@ class SwimConfig:
     gossip_interval: float = 0.2
     gossip_nodes: int = 3
     gossip_burst: int = 10
-    """Gossip rounds that may follow each other quickly after a quiet time; 1 for none."""
+    """Maximum number of gossip rounds in quick succession after a quiet period; 1 disables bursts."""
     gossip_to_the_dead_time: float = 30.0
     push_pull_interval: float = 30.0
     catch_ups_max: int = 6
@@ -164,7 +164,7 @@ class SerfConfig:
     reply_rate: float = 256.0
     """Acks, responses and relays sent per second for other members' queries, on average.
 
-    Deviation: the reference has no limit, so that a whole pool floods the address that a forged query names."""
+    Deviation: Serf has no limit, so a forged query can make a whole pool flood any address."""
     reply_burst: int = 1024
 
     def __post_init__(self) -> None:

@@ -16,12 +16,11 @@ class Durations:
 
     def __init__(self) -> None:
         self.counts = [0] * (len(BOUNDS) + 1)
-        """Durations per bucket. The last one has no upper bound."""
+        """The count in each bucket. The last bucket has no upper bound."""
         self.total = 0.0
         """Sum of all durations in seconds."""
 
     def add(self, seconds: float) -> None:
-        """Count a duration."""
         self.counts[bisect_left(BOUNDS, seconds)] += 1
         self.total += seconds
 
@@ -67,7 +66,7 @@ class Counters:
     crashes_proven: int = 0
     """Members declared crashed because their host refused both UDP and TCP."""
     holdups: int = 0
-    """Pauses of this process that were long enough to discard its probes."""
+    """Times this process was paused for so long that its probes were discarded."""
     flaps: int = 0
     """How often members returned shortly after a failure."""
     gossip_rounds: int = 0

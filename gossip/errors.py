@@ -56,4 +56,4 @@ class JoinRefused(GossipError):
 
 
 class NameTaken(GossipError):
-    """The pool that the node joined has another member with its name."""
+    """The pool already has a member with this node's name."""

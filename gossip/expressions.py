@@ -33,7 +33,7 @@ PRICE_MAX = 8_000_000
 """Maximum number of steps for compiling the expressions of one request. A million steps take about 3 ms."""
 PRICE_OF_CHARACTER = 1000
 PRICE_OF_EXPANSION = 250_000
-"""For classes such as `\\pL`, which have 600 ranges, and for counts such as `{9}`, which copy what they repeat."""
+"""The cost of a class such as `\\pL`, which has 600 ranges, or a count such as `{9}`, which copies its operand."""
 MEMORY_MAX = 64 * 1024
 """Maximum size of a compiled expression in bytes; compiling takes up to twice as much. Such an expression has about
 2,500 steps, and searching a tag of 512 bytes takes up to 15 ms."""
@@ -97,7 +97,7 @@ def compile(text: str) -> Expression:  # noqa: A001 - used as expressions.compil
 
 @functools.lru_cache(CACHE_MAX)
 def _compiled(text: str) -> Expression | str:
-    """The expression, or the reason why it is invalid. Both are cached."""
+    """Compile an expression, or return the reason why it is invalid. Either result is cached."""
     try:
         encoded = text.encode("utf-8", "surrogateescape")
     except UnicodeEncodeError:

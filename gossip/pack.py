@@ -29,7 +29,7 @@ Slices: TypeAlias = Generator[None, None, T]
 """A long computation. It yields every few milliseconds, so that other tasks can run, and returns the result."""
 
 ARRAY_MAX: Final = 64
-"""Longest array within one object. Allocating a longer one takes more time than reading as many bytes."""
+"""Maximum length of an array within one object. Longer ones cost more to allocate than their bytes do to read."""
 FIELDS_MAX: Final = 64
 """Maximum number of fields in a structure that a cursor reads. Real structures have up to 11."""
 OBJECT_MAX: Final = 16 * 1024
@@ -208,7 +208,7 @@ def list_of(value: object, read: Callable[[object], T]) -> list[T]:
 class DecodeCache(dict[bytes, T]):
     """`cache[data]` is `decode(data)`, computed once. The results are shared, so they must never be changed.
 
-    The cache starts again when its entries take more than about `size_max` bytes. Errors are not cached.
+    The cache is cleared when its entries take more than about `size_max` bytes. Errors are not cached.
     """
 
     def __init__(self, decode: Callable[[bytes], T], size_max: int) -> None:

@@ -27,7 +27,7 @@ def frozen(*, kw_only: bool) -> Callable[[type[T]], type[T]]: ...
 
 @dataclass_transform(frozen_default=True, field_specifiers=(field,))
 def frozen(cls: type[T] | None = None, /, *, kw_only: bool = False) -> type[T] | Callable[[type[T]], type[T]]:
-    """A dataclass with slots and a hash that only the type checker treats as frozen.
+    """A hashable dataclass with slots, which is frozen for the type checker only.
 
     Creating an instance of a really frozen dataclass takes three times as long (302 ns instead of 93 ns), and some
     are created for each packet. Do not change instances: the simulator shares them between nodes. All classes share

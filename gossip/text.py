@@ -16,8 +16,8 @@ JOIN_HINTS: Final = {
     "eof|connection reset|connection broken|broken pipe": "check --label and --encrypt, and the"
     " log of the other agent",
 }
-"""Advice about a failed join, by a regular expression for its error. The first one counts, because a host
-name can contain any word."""
+"""Hints for failed joins, keyed by a regular expression for the error. Order matters, because a host name can contain
+any word."""
 
 
 def printable(text: str) -> str:
@@ -34,12 +34,12 @@ def address_of(member: Mapping[str, Any]) -> str:
 
 
 def tag_text(tags: dict[str, str]) -> str:
-    """`a=1,b=2`, by name."""
+    """Format tags as `a=1,b=2`, sorted by name."""
     return ",".join(f"{key}={value}" for key, value in sorted(tags.items()))
 
 
 def count(number: int, noun: str, plural: str = "") -> str:
-    """`1 member`, `2 members`."""
+    """Format a number with its noun: `1 member`, `2 members`."""
     return f"{number} {noun if number == 1 else plural or noun + 's'}"
 
 

@@ -37,7 +37,7 @@ class ApiSettings:
 
 
 class ApiAgent(Protocol):
-    """The handlers use it only on the agent's event loop."""
+    """The agent as the handlers see it. Use it only on the agent's event loop."""
 
     api: ApiSettings
     identity: Identity

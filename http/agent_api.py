@@ -68,7 +68,7 @@ class MembersResponse(msgspec.Struct):
 
 
 class RegionServer(NamedTuple):
-    """A server of the pool. In a serf pool these are all members."""
+    """A server in the pool. In a serf pool, every member counts as a server."""
 
     name: str
     region: str
@@ -91,7 +91,7 @@ class Regions:
         self._servers: list[RegionServer] = []
 
     def servers(self) -> list[RegionServer]:
-        """The servers in the member list, by name. They are derived again only after a member has changed."""
+        """The servers in the member list, by name. Cached until a member changes."""
         node, identity = self._agent.node, self._agent.identity
         if self._version != node.members_version:
             self._version = node.members_version
@@ -107,7 +107,7 @@ class Regions:
         return [peer.rpc_address for peer in self.servers() if peer.region == region and peer.status in statuses]
 
     async def leader(self, region: str = "", *, stale: bool = False) -> str:
-        """RPC address of the leader. Without one, empty if `stale`, else HttpError after some seconds."""
+        """The leader's RPC address. If there is none, return "" if `stale`, or else wait, then raise HttpError."""
         own = self._agent.identity.region
         region = region or own
         if self._is_elsewhere(region):
@@ -141,7 +141,7 @@ class Regions:
         return sorted(alive | {self._agent.identity.region})
 
     async def ask(self, method: str, kind: type[T], region: str = "", *, stale: bool = False, token: str = "") -> T:
-        """Call a server of the region; from an agent that is only a client, any known server. Raises HttpError."""
+        """Call a server in the region. A client-only agent calls any known server. Raises HttpError."""
         agent = self._agent
         if agent.identity.is_server:
             servers, error = self.alive(region), NO_PATH
@@ -176,7 +176,7 @@ class AgentApi:
         self._regions = regions
         self._version = -1
         self._members: dict[bool, Response] = {}
-        """The member list as last encoded, by `pretty`."""
+        """The cached member list for each value of `pretty`."""
 
     async def members(self, request: Request) -> object:
         """List the members of all regions, sorted by name."""
@@ -237,7 +237,7 @@ class AgentApi:
         return Response()
 
     async def servers(self, request: Request) -> object:
-        """List the servers that the client role uses; PUT replaces them by those that respond to a ping."""
+        """List the servers that the client role uses; PUT replaces them with those that respond to a ping."""
         client = self._agent.client
         assert client is not None, "the route requires the client role"
         if request.method == "GET":

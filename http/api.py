@@ -1,4 +1,4 @@
-"""The routes of an agent. The checks of a request and the OpenAPI document come from this table, too."""
+"""The agent's route table, which also drives request checks and the OpenAPI document."""
 
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -19,7 +19,7 @@ COMMON: Final = "stale wait index per_page"
 
 
 def build_app(agent: ApiAgent, log: Callable[..., None] | None = None, leader_timeout: float = LEADER_TIMEOUT) -> App:
-    """The whole API. Nomad's reads are open to web pages of other sites, if the operator allows that."""
+    """Build the API. Nomad's read endpoints accept cross-origin requests if the operator enables them."""
     nomad, moot, streams = AgentApi(agent, Regions(agent, leader_timeout)), MootApi(agent), StreamApi(agent)
     log_options = "log_level log_json plain log_include_location"
     public = partial(Route, GET, needs_token=False, is_shared=True)

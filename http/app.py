@@ -21,7 +21,7 @@ from moot.http.durations import duration_text, read_duration
 from moot.http.hosts import check_host, check_origin
 from moot.http.messages import HTML, JSON, Headers, HttpError, Parameters, Request, Response, text_response
 
-if TYPE_CHECKING:  # it needs the event stream, which needs this module
+if TYPE_CHECKING:  # avoids a circular import
     from moot.http.agent import ApiAgent
 
 GET: Final = frozenset({"GET"})
@@ -43,7 +43,7 @@ T = TypeVar("T", bound=msgspec.Struct)
 
 @frozen
 class Route:
-    """One path. The defaults are the strictest."""
+    """An endpoint and its checks. Each option defaults to its strictest value."""
 
     methods: frozenset[str]
     path: str
@@ -53,7 +53,7 @@ class Route:
     needs_token: bool = True
     """False for routes without access control, and for handlers that check the token after their parameters."""
     is_shared: bool = False
-    """Whether web pages of other sites may read it, if the operator allows that by Access-Control-Allow-Origin."""
+    """Whether cross-origin reads are allowed when the operator sets Access-Control-Allow-Origin."""
     checks_query: bool = False
     """Whether it rejects malformed `stale`, `wait`, `index` and `per_page`."""
     parameters: str = ""
@@ -109,7 +109,7 @@ class App:
         return response
 
     def _check(self, route: Route, request: Request) -> None:
-        """Raises HttpError in the order of the module's docstring."""
+        """Run the checks in the order given in the module docstring. Raises HttpError."""
         roles = {"any": True, "server": self._agent.identity.is_server, "client": self._agent.client is not None}
         if request.method not in route.methods:
             raise HttpError(405, "Invalid method")
@@ -131,7 +131,7 @@ def sent_token(request: Request) -> str:
 
 
 def check_token(token: str, sent: str) -> None:
-    """Raises HttpError if the agent has a token and the client has sent none or another one."""
+    """Raises HttpError if a token is required and `sent` does not match it."""
     if token and not sent:
         raise HttpError(403, PERMISSION_DENIED)
     if token and not hmac.compare_digest(sent.encode("utf-8", "surrogateescape"), token.encode()):
@@ -152,7 +152,7 @@ def check_query(query: Parameters) -> None:
 
 
 def read_bool(text: str, error: str) -> bool:
-    """A boolean as Go writes it; empty is false. Raises HttpError with the text `error`."""
+    """Parse a Go-style boolean; empty is false. Raises HttpError with the text `error`."""
     if text and text not in TRUE | FALSE:
         raise HttpError(400, error)
     return text in TRUE
@@ -164,7 +164,7 @@ def read_switch(request: Request, name: str) -> bool:
 
 
 def read_body(request: Request, kind: type[T]) -> T:
-    """The JSON object in the body. Raises HttpError, which does not repeat values, because they may be secret."""
+    """Decode the JSON body. Raises HttpError, whose message omits values because they may be secret."""
     try:
         return msgspec.json.decode(request.body, type=kind)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:

@@ -114,11 +114,11 @@ class ApiClient:
             self._headers["X-Nomad-Token"] = token
 
     def members(self) -> dict[str, Any]:
-        """`{"ServerName", "ServerRegion", "ServerDC", "Members": [...]}`."""
+        """Returns `{"ServerName", "ServerRegion", "ServerDC", "Members": [...]}`."""
         return self.call("GET", "/v1/agent/members")
 
     def self_(self) -> dict[str, Any]:
-        """`{"config", "member", "stats"}`."""
+        """Returns `{"config", "member", "stats"}`."""
         return self.call("GET", "/v1/agent/self")
 
     def join(self, addresses: Sequence[str]) -> tuple[int, str]:
@@ -169,7 +169,7 @@ class ApiClient:
         raise Unreachable(self.url, INCOMPLETE)
 
     def log(self, query: Query = ()) -> Iterator[str]:
-        """Follow the agent's log, line by line, until the agent ends. `query` is that of `/v1/agent/monitor`."""
+        """Follow the agent's log, line by line, until it exits. `query` is passed to `/v1/agent/monitor`."""
         rest = b""
         for frame in self.stream("GET", "/v1/agent/monitor", query, end=b"}"):
             try:
@@ -272,7 +272,7 @@ class ClientResponse:
         self.status = self._parser.get_status_code()
 
     def read(self, end: bytes = b"") -> bytes:
-        """The next part of the body, up to and including the byte `end`; without it, the rest."""
+        """Read the body up to and including the byte `end`, or all of it if `end` is omitted."""
         searched = 0
         while not self._is_complete and (not end or self._body.find(end, searched) < 0):
             searched = len(self._body)
@@ -365,7 +365,7 @@ def _explain(error: OSError) -> str:
 
 def reason_of(error: OSError) -> str:
     """A short description of an OS or TLS error, in lower case."""
-    if reason := getattr(error, "reason", ""):  # of `ssl.SSLError`
+    if reason := getattr(error, "reason", ""):  # set on `ssl.SSLError`
         return str(reason).lower().replace("_", " ")
     text = error.strerror or str(error)
     return text[:1].lower() + text[1:]

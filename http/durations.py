@@ -18,7 +18,7 @@ def read_duration(text: str) -> float | None:
 
 
 def duration_text(seconds: float) -> str:
-    """Such as `30s`, `1m30s`, `1h0m0s`, `500ms`, `70.977µs` and `0s`."""
+    """Format a duration, such as `30s`, `1m30s`, `1h0m0s`, `500ms`, `70.977µs` or `0s`."""
     nanos = round(abs(seconds) * 1e9)
     sign = "-" if seconds < 0 and nanos else ""
     for unit, size in (("ns", 1), ("µs", 1000), ("ms", 1_000_000)):

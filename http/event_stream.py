@@ -21,7 +21,7 @@ from moot.http.app import check_query, check_token, encode, read_bool, sent_toke
 from moot.http.durations import read_duration
 from moot.http.messages import JSON, HttpError, Parameters, Request, Response, Send, Stream
 
-if TYPE_CHECKING:  # it needs the ring
+if TYPE_CHECKING:  # avoids a circular import
     from moot.http.agent import ApiAgent
 
 KINDS: Final = (
@@ -33,22 +33,22 @@ RETRY: Final = 2000
 HEARTBEAT: Final = 10.0
 """Seconds without an event after which a comment is sent."""
 GATHER: Final = 0.05
-"""Seconds in which events are gathered, because a large pool reports thousands at once."""
+"""Seconds to batch events for, because a large pool reports thousands in a burst."""
 BATCH: Final = 16
-"""Events that are sent together."""
+"""Maximum number of events per write."""
 MEMBERS_MAX: Final = 256
 
 LOG_HEARTBEAT: Final = 1.0
 LOG_GATHER: Final = 0.2
 LOG_FRAME: Final = 1024
-"""Bytes of the log in one frame, as in Nomad."""
+"""Maximum number of log bytes per frame, as in Nomad."""
 LOG_PIECE: Final = 16 * 1024
 LOG_WAITING_MAX: Final = 256 * 1024
 LEVELS: Final = ("trace", "debug", "info", "warn", "error", "off")
 
 
 class StoredEvent(NamedTuple):
-    """`member` is the name of the member that it is about, or of the one that sent a query. `at` is Unix time."""
+    """An event in the ring. `member` names its subject, or the sender of a query. `at` is Unix time."""
 
     number: int
     kind: str
@@ -60,8 +60,8 @@ class StoredEvent(NamedTuple):
 class EventRing:
     """The latest events, at most 4,096 and 4 MiB.
 
-    The id of an event is `RUN.NUMBER`. Each start of an agent has another random `run`, so that a client notices
-    that its position belongs to an earlier one.
+    The id of an event is `RUN.NUMBER`. `run` is chosen at random on each start, so that a client can detect that its
+    position predates a restart.
     """
 
     def __init__(self, run: str, *, events_max: int = 4096, bytes_max: int = 4 * 1024 * 1024) -> None:
@@ -100,7 +100,7 @@ class EventRing:
         return [self._events[index] for index in range(start, min(start + count, self.last + 1))]
 
     def since(self, at: float) -> int:
-        """The number after which all events are newer than that time."""
+        """The number of the last event before time `at`."""
         return next((event.number - 1 for event in self._events.values() if event.at >= at), self.last)
 
     async def wait(self, number: int) -> None:
@@ -179,7 +179,7 @@ def read_option(query: Parameters, name: str, title: str) -> bool:
 
 
 def position_of(request: Request, ring: EventRing) -> int | None:
-    """The number after which a stream starts; None if the client was connected to an earlier run of the agent."""
+    """The event number to resume after; None if the client's position predates a restart of the agent."""
     after, since = request.query.first("after"), request.query.first("since")
     if after and since:
         raise HttpError(400, "give either after or since, not both")
@@ -203,7 +203,7 @@ def position_of(request: Request, ring: EventRing) -> int | None:
 async def write_events(
     ring: EventRing, position: int | None, is_wanted: Callable[[StoredEvent], bool], follow: bool, send: Send
 ) -> None:
-    """Send the events after a position, and how many are missing."""
+    """Send the events after a position, and report any gaps."""
     at = position or 0
     out = b"retry: %d\nid: %b.%d\n\n" % (RETRY, ring.run.encode(), at)
     if position is None:
@@ -235,13 +235,13 @@ def _block(ring: EventRing, number: int, data: bytes) -> bytes:
 
 
 def _gap(ring: EventRing, number: int, reason: str, lost: int | None) -> bytes:
-    """An event about missing events, up to that number."""
+    """Encode a `gap` event for the events lost up to `number`."""
     head = {"id": f"{ring.run}.{number}", "kind": "gap", "time": timestamp(time.time())}
     return _block(ring, number, encode({**head, "reason": reason, "lost": lost}))
 
 
 class LogTail:
-    """Lines that wait for one client, at most 256 KiB."""
+    """Log lines buffered for one client, up to 256 KiB."""
 
     def __init__(self, *, is_json: bool, waiting_max: int = LOG_WAITING_MAX) -> None:
         self._is_json = is_json
@@ -260,7 +260,7 @@ class LogTail:
         self.filled.set()
 
     def take(self) -> bytes:
-        """All lines. If some were lost, the last line says how many."""
+        """Remove and return all lines. If some were lost, the last line says how many."""
         lines = bytes(self._lines)
         self._lines.clear()
         if self._lost:
@@ -275,7 +275,7 @@ class LogTail:
 
 
 async def write_log(tail: LogTail, is_plain: bool, send: Send) -> None:
-    """Send lines, or frames of JSON without separators. An empty frame is sent every second without a line."""
+    """Send the log as lines or as concatenated JSON frames. While idle, send an empty frame every second."""
     while True:
         with trio.move_on_after(float("inf") if is_plain else LOG_HEARTBEAT) as waiting:
             await tail.filled.wait()
@@ -289,7 +289,7 @@ async def write_log(tail: LogTail, is_plain: bool, send: Send) -> None:
 
 
 def pieces(text: bytes, size_max: int) -> Iterator[bytes]:
-    """Whole lines of at most `size_max` bytes together. A longer line is cut."""
+    """Split text at line ends into pieces of at most `size_max` bytes. Longer lines are cut."""
     start = 0
     while start < len(text):
         end = text.rfind(b"\n", start, start + size_max) + 1 or start + size_max

@@ -1,4 +1,4 @@
-"""Protection from web pages of other sites.
+"""Protection against cross-site requests and DNS rebinding.
 
 A page of `evil.example` can point that name at the agent after it was loaded (DNS rebinding). To the browser, the
 agent is then the page's own site. So only requests for an IP address, `localhost`, or a known name are served. Over
@@ -19,7 +19,7 @@ HOST = re.compile(r"(?:\[(?P<ipv6>[0-9A-Fa-f:.]+)\]|(?P<name>[^\s:\[\]@/?#]+))(?
 
 
 def host_pattern(text: str) -> str:
-    """A configured name: `name.example`, `*.example` for all names below it, or `*`. Raises ConfigError."""
+    """Parse a host pattern: `name.example`, `*.example` for its subdomains, or `*`. Raises ConfigError."""
     pattern = text.lower()
     if len(pattern) > 254 or not PATTERN.fullmatch(pattern):
         raise ConfigError(f"{text!r} is not a host name; write for example nomad.example, *.example, or * for any")
@@ -27,7 +27,7 @@ def host_pattern(text: str) -> str:
 
 
 def own_names(names: Iterable[str]) -> frozenset[str]:
-    """The names of a node that can be host names, as patterns."""
+    """Convert a node's names to host patterns, skipping any that are not valid host names."""
     return frozenset(host_pattern(name) for name in names if "*" not in name and PATTERN.fullmatch(name.lower()))
 
 

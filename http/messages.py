@@ -55,7 +55,7 @@ class Parameters:
 
 @dataclass(slots=True)
 class Request:
-    """`headers` has the first value of each header by its name in lower case. `client` is an IP."""
+    """An HTTP request. `headers` maps lower-case names to their first value. `client` is an IP address."""
 
     method: str
     path: str
@@ -74,7 +74,7 @@ Send = Callable[[bytes], Awaitable[None]]
 
 @dataclass(slots=True)
 class Stream:
-    """A body of unknown length. The server calls `write` at most once and `close` always."""
+    """A body of unknown length. The server calls `write` at most once and always calls `close`."""
 
     write: Callable[[Send], Awaitable[None]]
     close: Callable[[], None] = lambda: None
@@ -99,12 +99,11 @@ class Response:
 
 
 def text_response(status: int, text: str) -> Response:
-    """A response in plain text."""
     return Response(text.encode("utf-8", "replace"), TEXT, status)
 
 
 def head_of(response: Response, is_compressed: bool = False) -> bytes:
-    """Status line and headers, without those about the length and the connection."""
+    """Encode the status line and headers, except the length and connection headers."""
     lines = _head_lines(response.status, response.content_type, response.headers, is_compressed)
     return b"%bDate: %b\r\n" % (lines, _date(int(time.time())))
 
@@ -125,7 +124,7 @@ def _date(now: int) -> bytes:
 
 @lru_cache(maxsize=64)
 def accepts_gzip(accept_encoding: str) -> bool:
-    """Whether the value of Accept-Encoding names gzip, and not with quality 0."""
+    """Whether an Accept-Encoding value lists gzip with a quality above 0."""
     return bool(re.search(r"\bgzip\b(?!\s*;\s*q=0(\.0*)?\s*(,|$))", accept_encoding, re.IGNORECASE))
 
 

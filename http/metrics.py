@@ -1,6 +1,6 @@
-"""The agent's metrics for Prometheus, and the same values as JSON in the form of Nomad's.
+"""The agent's metrics, in Prometheus format or Nomad's JSON format.
 
-There are as many series with 10,000 members as with three: no label has a value that members or clients can choose.
+The number of series does not grow with the pool, because members and clients cannot choose label values.
 """
 
 import time
@@ -35,7 +35,7 @@ COUNTERS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
         "unsent": ("gossip_unsent_packets", "Packets that the kernel did not deliver.", "errno"),
         "refused": ("gossip_refused_messages", "Invalid messages ignored.", "kind"),
         "streams_in": ("gossip_accepted_streams", "TCP connections that other members opened."),
-        "streams_out": ("gossip_opened_streams", "TCP exchanges with other members started."),
+        "streams_out": ("gossip_opened_streams", "TCP exchanges that this agent started."),
         "streams_failed": ("gossip_failed_streams", "TCP exchanges with other members that failed."),
         "streams_refused": ("gossip_refused_streams", "Connections closed because too many were open."),
         "streams_broken": ("gossip_broken_streams", "Connections of other members that stalled or broke."),
@@ -60,7 +60,7 @@ COUNTERS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
         "connections_shed": ("http_shed_connections", "Waiting connections closed in favour of others."),
         "handshakes_failed": ("http_failed_handshakes", "Failed TLS handshakes."),
         "requests": ("http_requests", "Requests received."),
-        "bad_requests": ("http_bad_requests", "Requests that broke HTTP or a limit."),
+        "bad_requests": ("http_bad_requests", "Requests that were malformed or exceeded a limit."),
         "timeouts": ("http_timeouts", "Clients that were too slow."),
         "faults": ("http_faults", "Requests that failed because of a bug."),
     },
@@ -77,7 +77,7 @@ COUNTERS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
         "errors": ("ipc_failed_requests", "Requests to the client RPC that failed.", "command"),
     },
 }
-"""Name, description and, for counts by kind, label of each counter, by the dataclass that has it."""
+"""For each counter dataclass: the name, description and optional label of its metrics."""
 
 
 def respond(agent: ApiAgent, request: Request) -> Response:
@@ -121,7 +121,7 @@ class Metrics(Collector):
         clocks = {name: float(stats[f"{name}_time"]) for name in ("member", "event", "query")}
         yield _counter("events", "Events of the pool.", "kind", self._agent.pool.events.counts)
         yield _gauge("members", "Members.", "status", statuses | members)
-        yield _gauge("queue_length", "Messages that wait to be gossiped.", "queue", queues)
+        yield _gauge("queue_length", "Messages waiting to be gossiped.", "queue", queues)
         yield _gauge("lamport_time", "Lamport clocks of the pool.", "clock", clocks)
         yield GaugeMetricFamily(
             "moot_health_score", "0 is healthy; more means that this agent is slow.", float(stats["health_score"])

@@ -30,7 +30,7 @@ from moot.http.messages import HTML, JSON, LINES, HttpError, Request, Response, 
 from moot.http.situations import explain
 
 SLICE: Final = 128
-"""Members of the view that are encoded at a time, which takes some milliseconds."""
+"""Number of members to encode per batch. One batch takes a few milliseconds."""
 REFUTE_TIME: Final = 3.0
 """Seconds that a live member has to refute a force-leave."""
 GONE: Final = "gone"
@@ -115,7 +115,7 @@ class MootApi:
         }
 
     async def leave(self, request: Request) -> object:
-        """Leave the pool and exit. The response comes when the other members know."""
+        """Leave the pool and exit. Responds once the leave has been gossiped."""
         await self._agent.leave()
         return {"gossip_name": self._agent.identity.gossip_name}
 
@@ -130,7 +130,7 @@ class MootApi:
         return {"joined": sum(not result["error"] for result in results), "results": results}
 
     async def force_leave(self, request: Request) -> object:
-        """Mark failed members as left, and say why nothing changed."""
+        """Mark failed members as left, and explain any that did not change."""
         names = list(dict.fromkeys(values_of(request, "name", "missing name, the gossip name of a member")))
         prune = read_switch(request, "prune")
         results: list[dict[str, object]] = [{"name": name} for name in names]
@@ -140,7 +140,7 @@ class MootApi:
         return {"observer": self._agent.identity.gossip_name, "results": results}
 
     async def _force_leave(self, result: dict[str, object], prune: bool) -> None:
-        """Force one member to leave, and add `before`, `after`, `done` and an explaining `note` to its result."""
+        """Force one member to leave, and add `before`, `after`, `done` and an explanatory `note` to its result."""
         name = str(result["name"])
         before = after = self._status(name)
         note = ""
@@ -166,7 +166,7 @@ class MootApi:
         return GONE if member is None else member.status.value
 
     async def _settled(self, name: str, wanted: set[str], may_refute: bool) -> str:
-        """The status of a member, for live ones after they had time to refute."""
+        """Return a member's status, after giving a live member time to refute."""
         deadline, was_leaving = trio.current_time() + REFUTE_TIME * may_refute, False
         while True:
             status = self._status(name)
@@ -241,9 +241,9 @@ class MootApi:
         return found
 
     async def view(self, request: Request) -> Response:
-        """Show all that the agent knows about each member.
+        """Show everything the agent knows about each member.
 
-        A pool of 10,000 makes a response of megabytes. So it is encoded in slices and by one request at a time.
+        With 10,000 members the response takes megabytes, so it is encoded in slices, for one request at a time.
         """
         node = self._agent.node
         member_clock, event_clock, query_clock = node.serf.clocks
@@ -306,18 +306,18 @@ def _contact(contact: Contact | None, is_self: bool) -> dict[str, str | None]:
 
 
 def _instant(at: float) -> str:
-    """A time of trio's clock as text."""
+    """Format a time on trio's clock as a timestamp."""
     return timestamp(at + time.time() - trio.current_time())
 
 
 def payload_of(body: EventBody | QueryBody) -> bytes:
-    """The payload in either form. Raises HttpError."""
+    """The payload, from either the `payload` or the `text` field. Raises HttpError."""
     if body.payload and body.text:
         raise HttpError(400, "give either payload (base64) or text, not both")
     try:
         return body.text.encode() or b64decode(body.payload, validate=True)
     except ValueError:
-        raise HttpError(400, "payload must be base64; a text can be given as text instead") from None
+        raise HttpError(400, "payload must be base64; use the field text for plain text") from None
 
 
 def not_sent(error: CommandError) -> HttpError:

@@ -33,19 +33,19 @@ from moot.http.tls import HandshakeFailed, TlsStream
 BACKLOG: Final = 1024
 RECEIVE_SIZE: Final = 65_536
 PIPELINED_MAX: Final = 64
-"""Requests that a client may send ahead."""
+"""Maximum number of pipelined requests."""
 LINGER_SIZE: Final = 4 * 1024 * 1024
-"""Bytes of a rejected request that are read and ignored, because unread bytes would reset the connection."""
+"""How many bytes of a rejected request to discard, because unread bytes would reset the connection."""
 SHED_BATCH: Final = 16
-"""Connections that are closed together when the server is full."""
+"""How many connections to close in one batch when the server is full."""
 JOINED_SIZE: Final = 65_536
-"""Bytes of a body that are sent in one write with the headers."""
+"""Bodies up to this size are sent in the same write as the headers."""
 PLAIN_TO_TLS: Final = "Client sent an HTTP request to an HTTPS server."
 DISCONNECTED: Final = (trio.BrokenResourceError, trio.ClosedResourceError)
 """Errors that mean that the client has disconnected."""
 
 Phase = Literal["idle", "receiving", "serving", "sending"]
-"""A connection waits for a request, the rest of it, the application, or the client to read the response."""
+"""What a connection is waiting for: a new request, the rest of one, the application, or the client to read."""
 
 
 @frozen(kw_only=True)
@@ -53,19 +53,19 @@ class Limits:
     """Limits on the resources that clients use. Durations are in seconds."""
 
     connections_max: int = 512
-    """At most a quarter of the file descriptors that the process may open."""
+    """Also capped at a quarter of the process's file descriptor limit."""
     connections_per_client_max: int = 100
-    """From one IP, Nomad's `limits.http_max_conns_per_client`; 0 sets no limit."""
+    """Per IP address, like Nomad's `limits.http_max_conns_per_client`; 0 sets no limit."""
     header_bytes_max: int = 65_536
     body_bytes_max: int = 65_536
     handshake_timeout: float = 5.0
-    """For TLS, Nomad's `limits.https_handshake_timeout`."""
+    """Time allowed for the TLS handshake, like Nomad's `limits.https_handshake_timeout`."""
     idle_timeout: float = 120.0
-    """Until the next request begins. Go's client keeps connections for 90 s."""
+    """Time allowed between requests. Go's client keeps connections for 90 s."""
     request_timeout: float = 10.0
-    """From the first byte of a request to its last one."""
+    """Time allowed from a request's first byte to its last."""
     write_timeout: float = 30.0
-    """For a response, or one piece of a stream."""
+    """Time allowed for sending a response, or one piece of a stream."""
     slow_after: float = 5.0
     """Clients that take longer to read a response may be disconnected in favour of others."""
     linger_timeout: float = 1.0
@@ -83,7 +83,7 @@ class HttpCounters:
     connections_refused: int = 0
     """Rejected because too many were open."""
     connections_shed: int = 0
-    """Closed in favour of others while the server waited for their clients."""
+    """Idle or slow connections that were closed to make room for others."""
     handshakes_failed: int = 0
     requests: int = 0
     bad_requests: int = 0
@@ -188,9 +188,9 @@ class HttpServer:
                 del self._per_client[client]
 
     def _has_room(self) -> bool:
-        """Whether another connection may be served. If necessary, close some that wait for their clients.
+        """Whether there is room for another connection, after closing idle or slow ones if necessary.
 
-        The clients with the most connections lose theirs first, and of these the connections that waited longest.
+        The clients with the most connections lose theirs first, starting with the longest-waiting.
         """
         descriptors, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
         if len(self.connections) < min(self.limits.connections_max, max(1, descriptors // 4)):
@@ -228,7 +228,7 @@ class HttpConnection:
         self._secure = False
         self._parser = httptools.HttpRequestParser(self)
         self._requests: deque[Request] = deque()
-        """Parsed and not served yet: more than one if the client sends ahead."""
+        """Parsed requests waiting to be served. There are several if the client uses pipelining."""
         self._error: HttpError | None = None
         """The error to send after these requests. It ends the connection."""
         self._begun = self._expects_continue = False
@@ -267,7 +267,7 @@ class HttpConnection:
                 await self._stream.send_eof()
 
     async def _start_tls(self, context: ssl.SSLContext) -> bool:
-        """Whether the handshake succeeded."""
+        """Perform the TLS handshake, and return whether it succeeded."""
         stream = TlsStream(self._transport, context, self._server.handshake_lock)
         try:
             with trio.fail_after(self._limits.handshake_timeout):
@@ -293,9 +293,9 @@ class HttpConnection:
         self.scope.deadline = self.since + timeout
 
     async def _next_request(self) -> Request | None:
-        """None when the client has disconnected or stays idle. Raises HttpError."""
+        """Wait for the next request. Returns None if the client disconnects or stays idle. Raises HttpError."""
         if self._requests:
-            await trio.lowlevel.checkpoint()  # a client that sends ahead must not keep others waiting
+            await trio.lowlevel.checkpoint()  # a pipelining client must not starve the others
         elif self._error is None and not self._server.stopping:
             await self._receive()
         self._enter("serving")
@@ -307,7 +307,7 @@ class HttpConnection:
         return None
 
     async def _receive(self) -> None:
-        """Receive until a request is complete or wrong, or the client has disconnected."""
+        """Receive until a request is complete or invalid, or the client has disconnected."""
         if self._begun:
             self._enter("receiving", self._limits.request_timeout)
         else:
@@ -391,7 +391,7 @@ class HttpConnection:
         context = f"{request.method} {request.path}"
         try:
             response = await self._server.app(request)
-        except Exception as error:  # a bug of the application costs one request
+        except Exception as error:  # an application bug fails only this request
             self._server.report_fault(context, error)
             response = text_response(500, "internal error")
         stream = response.stream
@@ -420,7 +420,7 @@ class HttpConnection:
             await self._write(memoryview(body)[JOINED_SIZE:])
 
     async def _write(self, data: bytes | memoryview) -> None:
-        if not self._secure:  # usually the kernel accepts everything, which makes a request a sixth cheaper
+        if not self._secure:  # fast path, a sixth cheaper: the kernel usually accepts it all
             try:
                 with contextlib.suppress(BlockingIOError):
                     data = data[os.write(self._transport.socket.fileno(), data) :]
@@ -443,7 +443,7 @@ class HttpConnection:
     async def _send_stream(self, context: str, response: Response, stream: Stream) -> None:
         """Send pieces until the stream ends or the client disconnects. Then the connection ends, too.
 
-        Chunks show the client whether it has received everything. HTTP/1.0 has none.
+        Chunked encoding lets the client detect truncation, but is not available in HTTP/1.0.
         """
         chunked = self._parser.get_http_version() != "1.0"
 

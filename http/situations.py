@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Final
 
 FILE: Final = Path(__file__).parents[1] / "agent" / "page" / "assets" / "situations.js"
-"""JSON in a module of the live page, because a page without a server cannot load other files."""
+"""The JSON is embedded in a JavaScript module, because a page without a server cannot load other files."""
 
 
 @cache

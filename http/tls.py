@@ -1,7 +1,7 @@
 """TLS for the HTTP server.
 
-`trio.SSLStream` does not do all that a server needs: it sends no alert when a handshake fails, does not recognize
-plain HTTP, cannot close its own half alone, and encrypts a long body as a whole, which costs a copy per slow client.
+`trio.SSLStream` is not sufficient here: it sends no alert when a handshake fails, does not recognize plain HTTP,
+cannot half-close a connection, and encrypts a long body as a whole, which costs a copy per slow client.
 """
 
 import contextlib
@@ -57,7 +57,7 @@ class TlsStream:
                     is_complete = False
                 except ssl.SSLError as error:
                     with contextlib.suppress(trio.BrokenResourceError):
-                        await self._flush()  # the alert
+                        await self._flush()  # send the alert
                     raise HandshakeFailed(error.reason or str(error)) from error
             await self._flush()
             if is_complete:
@@ -66,13 +66,13 @@ class TlsStream:
         raise trio.BrokenResourceError("the client disconnected during the handshake")
 
     async def receive_some(self, max_bytes: int | None = None) -> bytes:
-        """Empty when the client has closed its half. After `send_eof`, the bytes stay encrypted."""
+        """Receive and decrypt data; empty at EOF. After `send_eof`, data is returned without decryption."""
         await trio.lowlevel.checkpoint()
         while not self._is_closed:
             try:
                 return self._tls.read(max_bytes or PIECE_SIZE)
             except ssl.SSLWantReadError:
-                await self._flush()  # such as the response to new keys
+                await self._flush()  # for example, the response to a key update
             except ssl.SSLError as error:
                 raise trio.BrokenResourceError(str(error)) from error
             data = await self._transport.receive_some(RECORD_SIZE)
@@ -92,7 +92,7 @@ class TlsStream:
             await self._flush()
 
     async def send_eof(self) -> None:
-        """Send close_notify without waiting for that of the client, and close the sending half of the connection."""
+        """Send close_notify without waiting for the client's, and close the sending half of the connection."""
         if not self._is_closed:
             self._is_closed = True
             with contextlib.suppress(ssl.SSLError):

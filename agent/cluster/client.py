@@ -39,7 +39,7 @@ class Cluster:
             supervisor.stdin.flush()
             response: dict[str, str] = decode(supervisor.stdout.readline() or b"{}")
         except KeyboardInterrupt:
-            supervisor.communicate()  # it ends when its standard input does
+            supervisor.communicate()  # it exits when its standard input closes
             raise
         if "name" not in response:
             supervisor.communicate()
@@ -58,15 +58,14 @@ class Cluster:
         self._ask("start")
 
     def status(self) -> ClusterStatus:
-        """The cluster at this moment."""
         return convert(self._ask("status"), ClusterStatus)
 
     def do(self, operation: str) -> OperationResult:
-        """Carry out an operation such as `kill 3` or `loss 10%`. Its effect is in force on return."""
+        """Run an operation such as `kill 3` or `loss 10%`, and return once it has taken effect."""
         return convert(self._ask("do", operation=str(operation)), OperationResult)
 
     def begin(self, operation: str) -> None:
-        """Carry out an operation in the background. The cluster's status is `busy` until it ends."""
+        """Run an operation in the background. The cluster's status is `busy` until it finishes."""
         self._ask("begin", operation=str(operation))
 
     def wait(self, goal: str, within: float, *, starting: bool = False) -> float | None:
@@ -83,13 +82,13 @@ class Cluster:
         return text
 
     def page(self, port: int = 0) -> str:
-        """The address of the live page with its token. Port 0 takes 4640 or the next free one."""
+        """The URL of the live page, including its token. Port 0 selects the first free port from 4640."""
         address: str = self._ask("page", port=port)
         return address
 
     @contextmanager
     def history(self, *, follow: bool = False) -> Iterator[Iterator[str]]:
-        """The lines of the history: the heading, then a record each. `follow` adds new records as they arrive."""
+        """Yield the history's header, then one line per record. With `follow`, keep yielding new records."""
         with self._request("history", follow=follow) as lines:
             yield _until_result(lines)
 
@@ -101,7 +100,7 @@ class Cluster:
             self._supervisor = None
 
     def end(self) -> None:
-        """End the cluster. Returns when all its processes have ended, also if they had ended before."""
+        """Shut down the cluster, and wait for its processes to exit. Safe to call more than once."""
         with suppress(ClusterError):
             self._ask("down")
         if self._supervisor is not None:
@@ -116,7 +115,7 @@ class Cluster:
                 pipe.close()
 
     def _ask(self, call: str, **arguments: object) -> Any:  # noqa: ANN401  # each request has a result of its own
-        """The result of a request. Raises ClusterError."""
+        """Send a request and return its result. Raises ClusterError."""
         response = {}
         with suppress(ConnectionError), self._request(call, **arguments) as lines:
             response = decode(lines.readline() or b"{}")
@@ -143,13 +142,13 @@ class Cluster:
 
 
 def _until_result(lines: BinaryIO) -> Iterator[str]:
-    """The lines before the one that ends the response."""
+    """Yield the lines of a streamed response, except the final result."""
     while (line := lines.readline()) and not line.startswith(b'{"result"'):
         yield line.decode().rstrip("\n")
 
 
 def find(name: str | None = None) -> Cluster:
-    """The running cluster of this name; without a name the only one. Raises ConfigError."""
+    """Find a running cluster. The name may be omitted if only one is running. Raises ConfigError."""
     running = directory.running_clusters()
     if name is None and len(running) > 1:
         raise ConfigError(f"{len(running)} clusters are running; choose one with --name: {', '.join(running)}")

@@ -21,7 +21,7 @@ from moot.gossip.errors import ConfigError
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,39}")
 SOCKET = "supervisor.sock"
 LOG = "supervisor.log"
-"""The errors of a supervisor that failed."""
+"""The supervisor's error log, which is kept if it fails."""
 
 
 def clusters_directory() -> Path:
@@ -53,7 +53,7 @@ def running_clusters() -> list[str]:
 def claim(name: str, *, numbered: bool) -> tuple[Path, socket.socket]:
     """Create the directory of a new cluster, and its listening socket.
 
-    If the name is taken, `numbered` uses the first free one of `NAME-2`, `NAME-3` and so on. Raises ConfigError.
+    If the name is taken, `numbered` uses the first free name among `NAME-2`, `NAME-3` and so on. Raises ConfigError.
     """
     check_name(name)
     with _locked() as directory:
@@ -80,7 +80,7 @@ def release(path: Path) -> None:
 
 @contextmanager
 def _locked() -> Iterator[Path]:
-    """The directory of all clusters, while no other command creates or removes one."""
+    """Lock and yield the clusters directory, so that no other command creates or removes a cluster."""
     path = clusters_directory()
     lock = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
@@ -91,7 +91,7 @@ def _locked() -> Iterator[Path]:
 
 
 def _is_running(directory: Path) -> bool:
-    """Whether a supervisor listens in this directory, which is removed if none does."""
+    """Whether a supervisor is listening in this directory. If not, the directory is removed."""
     with socket.socket(socket.AF_UNIX) as probe, socket_path(directory) as path:
         try:
             probe.connect(path)

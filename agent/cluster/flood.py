@@ -20,11 +20,11 @@ from moot.gossip.wire.packet import PacketCodec, compressed
 
 PACKETS_PER_CONNECTION: Final = 10
 OPEN_MAX: Final = 16
-"""Connections that stay open at a time."""
+"""Maximum number of connections that the attacker keeps open."""
 CONNECT_TIMEOUT: Final = 0.5
 GARBAGE_MAX: Final = 1400
 BOMB: Final = compressed(b"\x08\xee" + bytes(PACKET_MAX))
-"""Expands to more than a packet may hold."""
+"""A decompression bomb that exceeds the size limit for packets."""
 FALSE_LENGTHS: Final = (
     b"\x06\xdf\xff\xff\xff\xff",  # a push/pull whose header has four billion fields
     b"\x06\x83\xa5Nodes\xce\x7f\xff\xff\xff\xacUserStateLen\xce\x7f\xff\xff\xff\xa4Join\xc3",
@@ -35,7 +35,7 @@ FALSE_LENGTHS: Final = (
 
 
 async def flood(host: str, members: Sequence[str], victims: Callable[[], Sequence[tuple[str, int]]]) -> None:
-    """Attack `victims` from the address `host` until there are none. Forged claims are about `members`."""
+    """Attack `victims` from `host` until no victims remain. The forged messages are about `members`."""
     rng, source, codec = Random(), Address.parse(host, 7946), PacketCodec(WireConfig(), None)
     connections: deque[trio.SocketStream] = deque()
     sent = 0

@@ -1,8 +1,8 @@
 """The fork server starts the agents of a cluster, and reports when one of them ends, stops or continues.
 
-It has loaded all modules that an agent needs, so a fork takes some hundredths of a second, and the agents share this
-memory. It has one thread and no event loop, because only such a process can fork safely. The supervisor forks it
-before it starts trio itself.
+It has loaded all modules that an agent needs, so a fork takes tens of milliseconds, and the agents share this memory.
+It has one thread and no event loop, because only such a process can fork safely. The supervisor forks it before it
+starts trio itself.
 
 No process outlives the supervisor: the kernel kills the fork server when its parent ends (PR_SET_PDEATHSIG), and then
 the agents for the same reason. SIGKILL also ends stopped processes.
@@ -38,7 +38,7 @@ NAMES: Final = {os.CLD_STOPPED: "stopped", os.CLD_CONTINUED: "continued", os.CLD
 DESCRIPTORS_MAX: Final = 1024
 PR_SET_PDEATHSIG: Final = 1
 PR_SET_MEMORY_MERGE: Final = 67
-"""Lets the kernel merge equal pages, which reference counts have copied, where its administrator allows that."""
+"""Lets the kernel merge identical pages that reference counting has unshared, if the system enables this."""
 SIGNAL_TIMEOUT: Final = 30.0
 """Seconds that a process may take to react to a signal."""
 END_TIMEOUT: Final = 3.0
@@ -68,10 +68,10 @@ class ProcessChange(Struct):
 
 
 def start_fork_server() -> socket.socket:
-    """Fork the fork server; returns its control socket. Call this in the main thread, before any other starts.
+    """Fork the fork server and return its control socket. Call this before starting any thread.
 
     A start request comes with file descriptors: the agent's channel to the supervisor, and the two ends of a pipe
-    that the agents hold until all that start together are listening.
+    that the agents hold until all of them are listening.
     """
     supervisor_end, control = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     supervisor = os.getpid()
@@ -86,16 +86,16 @@ def start_fork_server() -> socket.socket:
         os.closerange(control.fileno() + 1, DESCRIPTORS_MAX)
         ctypes.CDLL(None).prctl(PR_SET_MEMORY_MERGE, 1, 0, 0, 0)
         ForkServer(control).run()
-    except BaseException:  # the outermost frame of a process
+    except BaseException:  # must not unwind into the parent's code
         traceback.print_exc()
     finally:
         os._exit(0)
 
 
 def die_with(parent: int) -> None:
-    """Let the kernel kill this process when its parent ends."""
+    """Ask the kernel to kill this process when its parent exits."""
     ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
-    if os.getppid() != parent:  # it ended before the call
+    if os.getppid() != parent:  # the parent has already exited
         os._exit(1)
 
 
@@ -123,7 +123,7 @@ class ForkServer:
                     return
                 request = self._decoder.decode(data)
                 for name in self._pids.keys() & request.to:
-                    os.kill(self._pids[name], request.signal)  # not waited for yet, so the pid is still its own
+                    os.kill(self._pids[name], request.signal)  # not reaped yet, so the pid is still valid
                 if request.name:
                     self._start(request, fds)
 
@@ -136,7 +136,7 @@ class ForkServer:
             self._report(ProcessChange(name, event, change.si_status))
 
     def _report(self, change: ProcessChange) -> None:
-        with contextlib.suppress(BrokenPipeError):  # the supervisor ends
+        with contextlib.suppress(BrokenPipeError):  # the supervisor is exiting
             self._control.send(encode(change))
 
     def _start(self, request: ForkRequest, fds: list[int]) -> None:
@@ -167,7 +167,7 @@ class ForkServer:
             Path("/proc/self/comm").write_text(request.name)  # the name in `ps` and `top`
             channel, *gate = fds
             code = run_agent(request.name, request.settings, request.engine, socket.socket(fileno=channel), gate)
-        except BaseException:  # the outermost frame of a process
+        except BaseException:  # must not unwind into the parent's code
             traceback.print_exc()
         finally:
             sys.stdout.flush()
@@ -184,7 +184,7 @@ class Processes:
         self._records = records
         self._changed = trio.Event()
         self._expected: dict[str, tuple[str, float]] = {}
-        """The event to record for the next change of a process, and the time of its request."""
+        """For each agent, the event to record when its process next changes, and when it was requested."""
 
     async def until(self, condition: Callable[[], bool]) -> None:
         """Wait until a condition holds. It is checked when a process has changed, and after `notify`."""
@@ -192,12 +192,12 @@ class Processes:
             await self._changed.wait()
 
     def notify(self) -> None:
-        """Check the conditions that `until` waits for."""
+        """Wake the tasks in `until`, so that they check their conditions again."""
         self._changed.set()
         self._changed = trio.Event()
 
     async def start(self, request: ForkRequest, fds: Sequence[int] = ()) -> None:
-        """Let the fork server start an agent, which inherits these file descriptors."""
+        """Ask the fork server to start an agent, which inherits these file descriptors."""
         rights = [(socket.SOL_SOCKET, socket.SCM_RIGHTS, array.array("i", fds))] if fds else []
         await self._control.sendmsg([encode(request)], rights)
 
@@ -223,7 +223,7 @@ class Processes:
         raise ClusterError("the fork server has ended, and with it all agents")
 
     def expect(self, agents: Sequence[ClusterAgent], event: str) -> None:
-        """Record the next change of these processes as `event`, at the present time."""
+        """When these processes next change state, record that as `event`, backdated to this call."""
         self._expected |= {agent.name: (event, self._records.now()) for agent in agents}
 
     async def send_signal(
@@ -241,7 +241,7 @@ class Processes:
             raise ClusterError(f"{number.name} has had no effect after {SIGNAL_TIMEOUT:g} s")
 
     async def end(self, agents: Sequence[ClusterAgent]) -> None:
-        """End agents by SIGTERM, without a leave, and those that take too long by SIGKILL."""
+        """Terminate agents with SIGTERM, or with SIGKILL if they take too long. They do not leave the pool."""
         agents = [agent for agent in agents if agent.state in ("running", "stopped")]
         self.expect(agents, "killed")
         await self._send(agents, signal.SIGTERM)

@@ -21,7 +21,7 @@ the next push/pull, up to 15 s later. On one machine more messages are cheap."""
 RETRY_INTERVAL: Final = "1s"
 NETWORKS: Final = [f"127.{77 + number // 250}.{number % 250}" for number in range(500)]
 PORTS: Final = ((4646, 4647, 4648), (24646, 24647, 24648))
-"""HTTP, RPC and gossip. The second set is for machines on which a service already uses a port of the first."""
+"""Ports for HTTP, RPC and gossip. The second set is a fallback if a port in the first is taken."""
 LAST_HOST: Final = 252
 STRANGER_HOST: Final = 253
 """The host number from which `flood` sends."""
@@ -110,11 +110,11 @@ class AddressAllocator:
 
     @property
     def stranger(self) -> str:
-        """An address that no agent has."""
+        """An address that belongs to no agent."""
         return "127.0.0.1" if self._config.base_port else f"{self._network}.{STRANGER_HOST}"
 
     def next(self, name: str, member: str, kind: Kind, label: str = "") -> ClusterAgent:
-        """An agent at the next free address. Raises ConfigError."""
+        """Create an agent with the next free address. Raises ConfigError."""
         while True:
             number, self._next = self._next, self._next + 1
             if self._config.base_port:
@@ -132,7 +132,7 @@ class AddressAllocator:
 
 
 def _claim_network() -> tuple[str, tuple[int, int, int], socket.socket]:
-    """The first network without a cluster, its free ports, and the socket that reserves it. Raises ConfigError."""
+    """Reserve an unused network. Returns it, its free ports and the reserving socket. Raises ConfigError."""
     for ports, network in itertools.product(PORTS, NETWORKS):
         claim = socket.socket()
         with contextlib.suppress(OSError):

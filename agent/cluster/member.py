@@ -59,10 +59,10 @@ def run_agent(
     """Run an agent until it ends; returns its exit code.
 
     `settings` are keys of the configuration, `engine` fields of SwimConfig and SerfConfig. `channel` leads to the
-    supervisor. `gate` is a pipe that ends when all agents that started together are listening.
+    supervisor. `gate` is a pipe that closes when all agents that started together are listening.
     """
     try:
-        channel.recv(1, socket.MSG_PEEK)  # the supervisor sends the faults when it has started all of them
+        channel.recv(1, socket.MSG_PEEK)  # faults arrive once the supervisor has started all agents
         injector = FaultInjector(name)
         config = load(options=settings)
         config.engine, config.injector = engine, injector
@@ -104,7 +104,7 @@ async def _run(agent: Agent, injector: FaultInjector, channel: socket.socket) ->
 async def read_lines(stream: trio.SocketStream) -> AsyncIterator[list[bytes]]:
     """The complete lines of a stream, in batches as they arrive."""
     partial = b""
-    with contextlib.suppress(trio.BrokenResourceError):  # a killed process has not read everything
+    with contextlib.suppress(trio.BrokenResourceError):  # the process was killed with unread data
         async for data in stream:
             *lines, partial = (partial + data).split(b"\n")
             if lines:
@@ -142,7 +142,6 @@ class Reporter:
             await self.send_records()
 
     async def send_records(self) -> None:
-        """Send the records that are waiting."""
         self._arrived = trio.Event()
         lines = [line_of(record) for record in self._waiting]
         self._waiting.clear()
@@ -163,7 +162,7 @@ def _sample(node: Node, me: str) -> Sample:
 
 
 def dialling_process(source: Address, here: Address, pids: Mapping[str, int]) -> str | None:
-    """The name in `pids` of the process that connected from `source` to `here`; None if it was another one."""
+    """Which process in `pids` connected from `source` to `here`. Returns its name, or None."""
     ends = [_proc_address(source), _proc_address(here)]
     for fields in map(str.split, Path("/proc/net/tcp").read_text().splitlines()):
         if fields[1:3] == ends:

@@ -14,7 +14,7 @@ Kind = Literal["moot", "serf", "client"]
 """A moot agent, a real serf agent, or a moot agent that is only a client."""
 State = Literal["new", "running", "stopped", "ended"]
 Views = dict[str, dict[str, str]]
-"""The status of each member, by observer and member. Statuses are those of `history.Seen`."""
+"""The status of each member, by observer and member. `history.Seen` lists the statuses."""
 
 
 class ClusterError(GossipError):
@@ -22,12 +22,12 @@ class ClusterError(GossipError):
 
 
 class ClusterConfig(Struct, kw_only=True, omit_defaults=True):
-    """The cluster to start. Its members are called `PREFIX-1` and so on. The last `serf` are real serf agents."""
+    """The cluster to start. Members are named `PREFIX-1` and so on; the last `serf` of them run real serf."""
 
     size: int
     serf: int = 0
     clients: int = 0
-    """Additional agents that are only clients."""
+    """The number of additional client-only agents."""
     name: str = "moot"
     numbered: bool = False
     """If the name is taken, use `NAME-2` and so on."""
@@ -46,9 +46,8 @@ class ClusterConfig(Struct, kw_only=True, omit_defaults=True):
     engine: dict[str, Any] = {}
     """Fields of SwimConfig and SerfConfig that have no key in the configuration."""
     latency: Model | None = None
-    """The latency of the network."""
     islands: list[list[str]] = []
-    """Agents that form a pool of their own at first. All others form one more."""
+    """Groups of agents that start as separate pools. The remaining agents form another pool."""
     labels: list[str] = []
     """The label of each island."""
     restart_with: Literal["snapshot", "peers", "both"] = "both"
@@ -74,7 +73,6 @@ class ClusterAgent(Struct):
 
     @property
     def has_ended(self) -> bool:
-        """Whether its process has ended."""
         return self.state == "ended"
 
     @property
@@ -99,7 +97,7 @@ class ClusterAgent(Struct):
 
 
 class ClusterStatus(Struct, kw_only=True):
-    """A cluster at one moment."""
+    """A snapshot of a cluster's state."""
 
     name: str
     pool: Literal["nomad", "serf"]
@@ -111,9 +109,9 @@ class ClusterStatus(Struct, kw_only=True):
     """Contains the logs, as `AGENT.log`."""
     agents: list[ClusterAgent]
     views: Views
-    """The views of members that run and are not stopped."""
+    """The views of all members that are running and not paused."""
     faults: list[str]
-    """The operations that cause the present faults."""
+    """The active faults, written as operations."""
     age: float
     """Seconds since the cluster began."""
     busy: bool

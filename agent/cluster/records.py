@@ -16,7 +16,7 @@ from moot.gossip.faults.operations import Operation
 from moot.gossip.faults.selectors import CLONE
 
 RECORDS_MAX: Final = 200_000
-"""Beyond this number, the older half is compacted."""
+"""When there are more records than this, the older half is compacted."""
 SETTLE: Final = 20.0
 """Seconds that a saved scenario continues after its last step, to show whether the pool stays in agreement."""
 
@@ -32,7 +32,7 @@ class Records:
         self.position = 0
         """The number of records so far, including those that were dropped."""
         self.agents: dict[str, str] = {}
-        """The name of the agent, by its name in the pool."""
+        """Maps member names to agent names."""
         self._added = trio.Event()
 
     def now(self) -> float:
@@ -40,7 +40,7 @@ class Records:
         return time.monotonic() - self.began
 
     def history(self, names: Sequence[str]) -> History:
-        """All records in the order of time. Agents that wait for a processor may report up to 2 s late."""
+        """All records in chronological order. Agents that are starved of CPU may report up to 2 s late."""
         ordered = sorted(self.records, key=lambda record: record.at)
         return History(list(names), source="processes", began=self._began_at, records=ordered)
 
@@ -50,7 +50,6 @@ class Records:
             await self._added.wait()
 
     def add(self, record: Record) -> None:
-        """Append a record."""
         self.records.append(record)
         self.position += 1
         if len(self.records) > RECORDS_MAX:
@@ -60,7 +59,7 @@ class Records:
         self._added = trio.Event()
 
     def add_observed(self, record: Record) -> None:
-        """Append a record from an agent, which uses the machine's clock, and names from the pool."""
+        """Append a record from an agent, converting its monotonic time and its member names."""
         record = replace(record, at=round(record.at - self.began, 6))
         if isinstance(record, Refuted):
             record = replace(record, accuser=self._agent(record.accuser))
@@ -77,13 +76,13 @@ class Records:
         return self.agents.get(member, member)
 
     def since(self, position: int) -> list[Record]:
-        """The records after a position; all that are left if some of these have been dropped."""
+        """The records after a position, except any that have been dropped."""
         first = len(self.records) - (self.position - position)
         return self.records[first:] if 0 <= first <= len(self.records) else list(self.records)
 
 
 def _compact(records: Sequence[Record]) -> list[Record]:
-    """The records that describe the state at the end: the last view of each member, the lives, and active faults."""
+    """Keep only the records needed for the final state: the latest views, process states and active faults."""
     latest: dict[Hashable, Record] = {}
     for record in records:
         match record:

@@ -21,11 +21,11 @@ TIMEOUT: Final = 120.0
 HTTP_INTERVAL: Final = 1.0
 HTTP_TIMEOUT: Final = 10.0
 HTTP_START_TIME: Final = 15.0
-"""Seconds that an agent may take after its start until it answers for the first time."""
+"""Seconds that a newly started agent has to send its first response."""
 
 
 def carry_out(agent: ClusterAgent, operation: Operation) -> str:
-    """Let an agent carry out an operation, and return its result. This blocks.
+    """Run an operation on an agent, and block until it returns a result.
 
     MEMBER must be a name in the pool, and TARGETS must be addresses. Raises CommandError with the agent's message.
     """
@@ -97,7 +97,7 @@ def _check_missing(names: Iterable[str]) -> None:
 
 
 async def measure_http(agents: Mapping[str, ClusterAgent], records: Records) -> None:
-    """Ask each running agent once a second, and record the time until it answers."""
+    """Poll each running agent once a second, and record its response time."""
     starting: dict[int, float] = {}
     """When each process was first asked; minus infinity once it has answered."""
     async with trio.open_nursery() as nursery:

@@ -1,6 +1,6 @@
 """A real serf agent in a cluster: a proxy applies the faults to it, and its client RPC reports what it observes.
 
-The agent advertises the proxy's address as its own. Messages of other members pass the proxy, and so do the
+The agent advertises the proxy's address as its own. Messages from other members pass through the proxy, and so do the
 responses. The agent's own messages go straight to the others, which apply the faults when they receive them.
 """
 
@@ -24,10 +24,10 @@ from moot.gossip.net.transport import DATAGRAM_MAX, ByteStream
 from moot.gossip.record import Address
 
 ROUTES_MAX: Final = 512
-"""Peers with a socket of their own. Beyond that the proxy forgets the one that was silent longest."""
+"""Maximum number of peers with a forwarding socket. The least recently active peer is evicted first."""
 STREAMS_MAX: Final = 256
 STREAM_TIME: Final = 120.0
-"""Seconds that a connection may last: six times the longest timeout of its ends."""
+"""Maximum lifetime of a connection in seconds: six times the longest timeout on either side."""
 READ_SIZE: Final = 65_536
 POLL_INTERVAL: Final = 0.2
 """Seconds between two requests for the agent's members."""
@@ -42,7 +42,7 @@ class SerfProxy:
         self._transport = transport
         self._to = to
         self._routes: OrderedDict[Address, socket.socket] = OrderedDict()
-        """By peer: the socket from which the agent receives what this peer sent, and to which it responds."""
+        """One socket per peer, which forwards the peer's packets to the agent and receives the responses."""
         self._streams = 0
 
     async def run(self) -> None:
@@ -87,7 +87,7 @@ class SerfProxy:
 
 
 async def _connect(first: ByteStream, second: ByteStream) -> None:
-    """Copy bytes both ways until one end closes. No stream of the protocol continues after that."""
+    """Copy bytes both ways until one end closes. The protocol never uses half-closed connections."""
     async with trio.open_nursery() as nursery:
 
         async def copy(source: ByteStream, to: ByteStream) -> None:
@@ -101,7 +101,7 @@ async def _connect(first: ByteStream, second: ByteStream) -> None:
 
 
 Report = Callable[[Record], None]
-"""Takes a record. It is called in the thread of the observer."""
+"""A callback that receives each record, in the observer's thread."""
 
 
 def observe_members(agent: ClusterAgent, keyring: Path, report: Report) -> None:

@@ -62,7 +62,7 @@ class ControlServer:
                         await stream.send_all(encode(response) + b"\n")
 
     async def _respond(self, request: Mapping[str, Any], stream: trio.SocketStream) -> object:
-        """The result of a request. Raises GossipError."""
+        """Handle a request and return its result. Raises GossipError."""
         supervisor = self._supervisor
         match request:
             case {"call": "start"}:
@@ -91,7 +91,7 @@ class ControlServer:
         return None
 
     async def _open_page(self, port: int) -> str:
-        """The address of the live page, which is served from the first request on. Raises OSError."""
+        """Start serving the live page if necessary, and return its URL. Raises OSError."""
         if not self._page:
             page = Page(LivePage(self._supervisor).handlers)
             server, address = await listen(page, port=port)
@@ -100,10 +100,10 @@ class ControlServer:
         return self._page
 
     async def _send_history(self, stream: trio.SocketStream, *, follow: bool) -> None:
-        """Send all records so far, a line each, after the heading. With `follow`, also send new records."""
+        """Send the header, then one line per record. With `follow`, keep sending new records."""
         records = self._supervisor.records
         history = records.history([agent.name for agent in self._supervisor.members])
-        # checkers would take clients for members that no view lists
+        # checkers would mistake clients for members missing from every view
         history.records = [
             record for record in history.records if not isinstance(record, Life) or record.agent in history.names
         ]
@@ -115,7 +115,7 @@ class ControlServer:
             await stream.send_all("".join(f"{line_of(record)}\n" for record in fresh).encode())
 
     async def end_with_input(self) -> None:
-        """End the cluster when standard input ends, because the process that started it has ended."""
+        """Shut down the cluster when standard input closes, which means that the parent process has exited."""
         async with trio.lowlevel.FdStream(os.dup(0)) as stream:
             while await stream.receive_some():
                 continue
@@ -160,7 +160,7 @@ def _report_start(message: Mapping[str, str]) -> None:
 def main() -> None:
     """Read the configuration, and run the cluster."""
     line = sys.stdin.buffer.readline()
-    if not line:  # the process that started this one was interrupted
+    if not line:  # the parent process was interrupted
         return
     config = decode(line, type=ClusterConfig)
     for name in [name for name in os.environ if name.startswith(SETTINGS_PREFIX)]:

@@ -80,7 +80,6 @@ class Supervisor:
     # requests of clients
 
     def status(self) -> ClusterStatus:
-        """The cluster at this moment."""
         running = [agent.name for agent in self.members if agent.state == "running"]
         return ClusterStatus(
             name=self.directory.name,
@@ -111,12 +110,12 @@ class Supervisor:
         return sorted(self.agents, key=lambda name: self.agents[name].kind == "client")
 
     def faults(self) -> list[str]:
-        """The operations that cause the present faults."""
+        """The active faults, written as operations."""
         stopped = [f"stop {agent.name}" for agent in self.agents.values() if agent.state == "stopped"]
         return [*active(self._conditions), *stopped, *self._floods()]
 
     async def do(self, text: str) -> OperationResult:
-        """Carry out an operation or `add`, and record it. The effect is in force on return. Raises GossipError."""
+        """Run and record an operation or `add`, and return once it has taken effect. Raises GossipError."""
         began, result = self.records.now(), ""
         if added := ADD.fullmatch(text):
             kind: Kind = "serf" if added["kind"] else "moot"
@@ -131,7 +130,7 @@ class Supervisor:
         return OperationResult(did=text, agents=agents, faults=self.faults(), result=result, undo=undo)
 
     def begin(self, text: str) -> None:
-        """Carry out an operation in the background. It is recorded when it ends, with the error if it fails."""
+        """Run an operation in the background, and record its result when it finishes."""
         self._in_background += 1
         self._nursery.start_soon(self._do_in_background, text)
 
@@ -213,7 +212,7 @@ class Supervisor:
     async def _start(self, joins: Mapping[str, Sequence[str]]) -> None:
         """Start agents, each with the addresses that it joins. Returns when all of them are listening."""
         agents = [self.agents[name] for name in joins]
-        listening, write_end = os.pipe()  # it ends when all agents have closed their ends
+        listening, write_end = os.pipe()  # reaches EOF once every agent has closed its copy
         for agent in agents:
             launch.write_keyring(self.directory, agent, self.config)
             if agent.kind != "serf":
@@ -251,7 +250,7 @@ class Supervisor:
         await self.processes.start(ForkRequest(name=agent.name, log=str(self.log_of(agent)), command=command))
         await self.processes.until(lambda: agent.state != "new")
         self._nursery.start_soon(self._run_proxy, agent, transport)
-        await self._distribute_faults()  # the others must know its process, to apply the faults of its connections
+        await self._distribute_faults()  # the others need its pid to apply faults to its connections
 
         def report(record: Record) -> None:
             trio.from_thread.run_sync(self.records.add_observed, record)
@@ -293,7 +292,7 @@ class Supervisor:
             nursery.cancel_scope.cancel()
 
     async def _send_faults(self, stream: trio.SocketStream) -> None:
-        """Send the faults whenever they change. A stopped agent blocks this task only, and gets the newest later."""
+        """Send the faults whenever they change. A paused agent blocks only this task, and catches up later."""
         sent = 0
         with suppress(trio.BrokenResourceError):  # the agent has ended
             while True:
@@ -328,7 +327,7 @@ class Supervisor:
     # operations
 
     async def _carry_out(self, operation: Operation) -> tuple[list[str], str]:
-        """The agents whose processes have changed, and the result of a command. Raises GossipError."""
+        """Run an operation. Returns the affected agents and any command output. Raises GossipError."""
         parts = operation.parts
         match operation.verb:
             case verb if verb in PROCESS_VERBS:
@@ -453,7 +452,7 @@ class Supervisor:
         return list(joins)
 
     def _renew(self, agent: ClusterAgent, *, moved: bool) -> ClusterAgent:
-        """The agent before its next start. Tasks that still follow the ended one keep the old object."""
+        """Copy an agent for a restart. Tasks that still follow the old process keep the old object."""
         if moved:
             agent = self._addresses.next(agent.name, agent.member, agent.kind, agent.label)
         self.agents[agent.name] = fresh = replace(agent, state="new", pid=0)
@@ -464,7 +463,7 @@ class Supervisor:
         return self._create(f"{agent.name}{CLONE}{number}", agent.kind, agent.label)
 
     def _peers(self, agent: ClusterAgent, via: Sequence[str] = ()) -> list[str]:
-        """The addresses that an agent joins: those of `via`, else some members that run."""
+        """The addresses that an agent should join: the members in `via`, or else a few running members."""
         if agent.kind == "client":
             return [other.rpc for other in self.members if other.state == "running"][:PEERS_MAX]
         others = [other for other in self.members if other is not agent and other.label == agent.label]

@@ -25,9 +25,9 @@ VERBS = {
     "leave": "Make agents leave the pool and exit.",
     "partition": "Separate groups such as 1,2 3-5. The remaining members form another group.",
     "cut": "Block links: 'a>b' one way, 'a<>b' both ways, or all links of a.",
-    "loss": "Drop a share of packets, such as 10%. TCP retransmits them, so it slows down.",
+    "loss": "Drop a fraction of packets, such as 10%. TCP retransmits them, so it slows down.",
     "delay": "Delay all messages, for example by 50ms±20ms.",
-    "duplicate": "Deliver a share of packets twice.",
+    "duplicate": "Deliver a fraction of packets twice.",
     "reorder": "Hold back some packets, such as 10% by 50ms, so that later ones overtake them.",
     "corrupt": "Change bytes of packets, and reset streams.",
     "bandwidth": "Limit each link, for example to 64KB/s.",
@@ -104,14 +104,14 @@ def _print_faults(faults: Sequence[str]) -> None:
 
 
 @chaos.command("random", context_settings={"show_default": True})
-@click.option("--seed", type=int, default=1, help="The same seed draws the same faults.")
+@click.option("--seed", type=int, default=1, help="The same seed produces the same faults.")
 @click.option("--for", "lasts", default="60s", metavar="TIME", type=parsed_by(seconds), help="Total duration.")
 @click.option("--every", default="5s", metavar="TIME", type=parsed_by(seconds), help="Duration of each fault.")
 @click.option(
     "--faults",
     default="kill,stop,partition,loss,slow",
     metavar="KIND,...",
-    help="Faults to draw from.",
+    help="Faults to choose from.",
 )
 @click.option("--members", default="all", help="Members that faults may affect.")
 @name_option
@@ -120,7 +120,7 @@ def random_faults(seed: int, lasts: float, every: float, faults: str, members: s
 
     At the end, even after Ctrl-C, all faults are cleared, and agents that were killed start again.
     """
-    from moot.agent.history import History  # these load the lab
+    from moot.agent.history import History  # slow to import
     from moot.agent.lab.player import Player
     from moot.agent.lab.processes import ProcessDriver
     from moot.agent.scenario import RandomFaults, Scenario

@@ -87,7 +87,7 @@ def _size_or_file(_ctx: click.Context, _param: click.Parameter, value: str) -> i
 
 @click.group("cluster")
 def cluster() -> None:
-    """Run N real agents on this machine, each with a loopback address of its own."""
+    """Run N real agents on this machine, each with its own loopback address."""
 
 
 @cluster.command("up")
@@ -121,7 +121,7 @@ def cluster() -> None:
     help="Add K client agents.",
 )
 @click.option("--encrypt", is_flag=True, help="Create a key, and encrypt all gossip with it.")
-@click.option("--label", default="", help="The label of all messages.")
+@click.option("--label", default="", help="Add this label to all messages.")
 @click.option(
     "--tag", "tags", metavar="K=V", multiple=True, callback=pairs_of, help="A tag of every agent; repeatable."
 )
@@ -142,7 +142,7 @@ def cluster() -> None:
 def up(timeout: float | None, in_browser: bool, detach: bool, as_json: bool, **options: Any) -> None:
     """Start N agents, and report changes until Ctrl-C ends them.
 
-    FILE is a scenario, or any TOML file with a [cluster] table like that of a scenario (docs/lab.md).
+    FILE is a scenario, or any TOML file with a [cluster] table in the same format (docs/lab.md).
 
     The exit code is 1 if the cluster does not become ready, or 128 + the signal number if the start is interrupted.
     """
@@ -172,7 +172,7 @@ def up(timeout: float | None, in_browser: bool, detach: bool, as_json: bool, **o
 )
 @click.argument("command", metavar="-- COMMAND...", nargs=-1, required=True)
 def run(timeout: float | None, command: tuple[str, ...], **options: Any) -> int:
-    """Start a cluster, run COMMAND, and end the cluster. The exit code is that of COMMAND.
+    """Start a cluster, run COMMAND, shut the cluster down, and exit with COMMAND's exit code.
 
     COMMAND finds the address of the first agent in NOMAD_ADDR and MOOT_ADDR. Messages about the cluster go to
     stderr. SIGINT, SIGTERM and SIGHUP are passed on to COMMAND.
@@ -189,7 +189,7 @@ def run(timeout: float | None, command: tuple[str, ...], **options: Any) -> int:
 
 
 def exit_code_of(command: tuple[str, ...], variables: Mapping[str, str]) -> int:
-    """Run a command to its end, pass signals on to it, and return its exit code as shells do.
+    """Run a command, forward signals to it, and return its exit code as a shell would.
 
     No other thread may run: it could receive the signals. They stay blocked, so that none interrupts the end of the
     cluster.
@@ -226,7 +226,7 @@ def _config(
     label: str,
     tags: dict[str, str],
 ) -> ClusterConfig:
-    """The cluster that the options describe. Raises BadParameter."""
+    """Build a cluster configuration from the options. Raises BadParameter."""
     if isinstance(size, Path):
         config = _config_of_file(size, name)
         given = {"--profile": profile, "--pool": pool, "--with-serf": with_serf, "--encrypt": encrypt}
@@ -247,7 +247,7 @@ def _config(
 
 
 def _config_of_file(file: Path, name: str) -> ClusterConfig:
-    from moot.agent.lab import library  # these load the lab
+    from moot.agent.lab import library  # slow to import
     from moot.agent.lab.processes import config_of
     from moot.agent.scenario import load_cluster
 

@@ -15,7 +15,7 @@ HEAD = ["Name", "Status", "Seen by", "Gossip", "HTTP", "Pid"]
 SYMBOLS = {"alive": "+", "suspect": "s", "leaving": "<", "left": "-", "failed": "x"}
 LEGEND = "+ alive   s suspect   < leaving   - left   x failed   . unknown"
 SPACED_MAX = 30
-"""With more members, the matrix has no spaces between its columns, so that it fits a terminal."""
+"""Above this many members, the matrix omits the spaces between columns to fit the terminal."""
 NAMES_MAX = 5
 """Larger groups list their agents by number instead of by name."""
 
@@ -56,7 +56,7 @@ def majority(status: ClusterStatus) -> dict[str, tuple[str, int]]:
 
 
 def table(status: ClusterStatus) -> tuple[Sequence[str], list[list[str]]]:
-    """The head and the rows of a table of all members, clones and clients."""
+    """The header and the rows of a table of all members, clones and clients."""
     agents = {agent.name: agent for agent in status.agents}
     rows = [
         [name, seen_as, f"{observers}/{len(status.views)}", *_process_cells(agents.pop(name, None))]

@@ -71,7 +71,7 @@ def parsed_by(parse: Callable[[str], object]) -> Callable[[str], object]:
 
 @contextlib.contextmanager
 def connected(address: str | None, *, changes: bool = False) -> Iterator[ApiClient]:
-    """A client for an agent. API errors end the command with a message.
+    """Create a client for an agent. API errors abort the command with a message.
 
     Set `changes` if the command modifies the pool: an address that the user did not type is then printed first.
     """
@@ -90,7 +90,7 @@ def connected(address: str | None, *, changes: bool = False) -> Iterator[ApiClie
 
 
 def find_agent() -> tuple[str, str]:
-    """The address of the agent to ask without `--address`, and where it was found. Raises ConfigError."""
+    """The default for `--address`, and where it came from. Raises ConfigError."""
     for variable in ("MOOT_ADDR", "NOMAD_ADDR"):
         if address := os.environ.get(variable):
             return address, variable
@@ -139,13 +139,13 @@ def tls_context(variables: Mapping[str, str]) -> "ssl.SSLContext":
         with _file_errors("NOMAD_CLIENT_CERT and NOMAD_CLIENT_KEY", f"{certificate} and {key}"):
             context.load_cert_chain(certificate, key)
     elif certificate or key:
-        raise ConfigError("NOMAD_CLIENT_CERT and NOMAD_CLIENT_KEY need each other")
+        raise ConfigError("NOMAD_CLIENT_CERT and NOMAD_CLIENT_KEY must be set together")
     return context
 
 
 @contextlib.contextmanager
 def _file_errors(variable: str, path: str) -> Iterator[None]:
-    """Raise ConfigError with the variable and the path in place of OSError."""
+    """Convert an OSError into a ConfigError that names the variable and the path."""
     try:
         yield
     except OSError as error:
@@ -168,7 +168,7 @@ def members_of(client: ApiClient) -> tuple[dict[str, Any], list[Member]]:
 
 
 def names_of(member: Mapping[str, Any]) -> list[str]:
-    """The full name of a member and, in a pool of Nomad servers, the one without the region."""
+    """A member's full name and, in a Nomad pool, also its name without the region."""
     full, region = member["Name"], (member["Tags"] or {}).get("region")
     return [full, full.removesuffix(f".{region}")] if region else [full]
 
@@ -180,7 +180,7 @@ def full_names(client: ApiClient, names: Iterable[str]) -> list[str]:
 
 
 def full_name(observer: str, members: Collection[Mapping[str, Any]], name: str) -> str:
-    """The full name of one of these members, which `observer` has listed. Raises ClickException."""
+    """Expand `name` to the full name of a member that `observer` lists. Raises ClickException."""
     matches = [member["Name"] for member in members if name in names_of(member)]
     if name in matches or len(matches) == 1:
         return name if name in matches else str(matches[0])
@@ -228,7 +228,7 @@ def pairs_of(_ctx: click.Context, _param: click.Parameter, values: Iterable[str]
 
 
 def print_json(value: object) -> None:
-    """Print a JSON document: indented on a terminal, else in one line."""
+    """Print a JSON document: indented on a terminal, otherwise on one line."""
     click.echo(json.dumps(value, indent=2 if sys.stdout.isatty() else None))
 
 

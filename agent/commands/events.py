@@ -30,7 +30,7 @@ RECONNECT_INTERVAL = 1.0
 @click.command("event")
 @click.argument("name")
 @click.argument("payload", default="")
-@click.option("--coalesce", is_flag=True, help="Let members skip this event if a newer one has its name.")
+@click.option("--coalesce", is_flag=True, help="Let members skip this event if a newer one has the same name.")
 @client_options(changes=True)
 def event(name: str, payload: str, coalesce: bool, client: ApiClient, as_json: bool) -> None:
     """Send a user event to every member of the pool.
@@ -47,7 +47,7 @@ def event(name: str, payload: str, coalesce: bool, client: ApiClient, as_json: b
 
 
 @click.command("events")
-@click.option("--kind", "kinds", metavar="KIND", multiple=True, help="Such as joined, failed or left; repeatable.")
+@click.option("--kind", "kinds", metavar="KIND", multiple=True, help="A kind such as joined or left; repeatable.")
 @click.option(
     "--member",
     "members",
@@ -193,10 +193,10 @@ def reply_text(reply: Mapping[str, Any]) -> str:
 
 
 @click.command("monitor")
-@click.option("--log-level", metavar="LEVEL", default="info", help="From trace to error, regardless of the agent's.")
+@click.option("--log-level", metavar="LEVEL", default="info", help="From trace to error, for this stream only.")
 @client_options()
 def monitor(log_level: str, client: ApiClient, as_json: bool) -> None:
     """Follow the log of an agent until Ctrl-C, or until the agent exits."""
     for line in client.log([("log_level", log_level), ("log_json", json.dumps(as_json))]):
         click.echo(line if as_json else printable(line))
-    raise click.ClickException("the log has ended, because the agent exits")
+    raise click.ClickException("the log has ended, because the agent is exiting")

@@ -14,7 +14,7 @@ from moot.gossip.text import count, printable
 from moot.http.client import ApiClient, ApiError, KeyChangeRefused
 
 TRIES = 3
-"""How often a rotation attempts each step."""
+"""Maximum number of attempts for each step of a rotation."""
 Member = Mapping[str, Any]
 """A member in the response of /v1/moot/keys."""
 DONE = {"install": "installed", "use": "used", "remove": "removed"}
@@ -105,7 +105,7 @@ def _problems(listing: Mapping[str, Any]) -> Iterator[str]:
 @key_argument
 @client_options(changes=True)
 def install_command(key: str, client: ApiClient, as_json: bool) -> None:
-    """Install a key on all members. They decrypt with it, but do not encrypt."""
+    """Install a key on all members. They decrypt with it, but do not yet encrypt with it."""
     _change("install", key, False, client, as_json)
 
 
@@ -191,11 +191,11 @@ class Rotation:
         self._quiet = quiet
         self.steps: list[dict[str, Any]] = []
         self.id = ""
-        """The id of the new key, once a member may have it."""
+        """The id of the new key. Set as soon as any member may have received it."""
         self.old: list[str] = []
 
     def run(self, new: str) -> None:
-        """Replace all keys by `new`: base64, or the id of an installed key. Raises KeyChangeFailed, ApiError."""
+        """Replace all keys with `new`: base64, or the id of an installed key. Raises KeyChangeFailed, ApiError."""
         began = time.monotonic()
         listing = self._client.keys()
         if problems := self._problems(listing["members"], lambda member: ""):
@@ -213,7 +213,7 @@ class Rotation:
             self._step("remove", old, partial(_still_has, old))
 
     def recovery_hints(self) -> list[str]:
-        """How to continue after a stop, and how to go back."""
+        """Hints on how to resume or roll back an interrupted rotation."""
         if not self.id:
             return ["start again: moot keys rotate"]
         flags = "".join([" --keep-old" * self._keep_old, " --force" * self._force])
@@ -227,7 +227,7 @@ class Rotation:
             echo(f"{step:<8} {text} ({seconds:.1f} s)")
 
     def _step(self, operation: str, key: str, problem: Callable[[Member], str]) -> None:
-        """Repeat an operation until no member that answers has the `problem`."""
+        """Repeat an operation until no responding member has the `problem`."""
         began = time.monotonic()
         for _ in range(TRIES):
             try:

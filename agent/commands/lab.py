@@ -58,7 +58,7 @@ report_option = click.option(
 def lab() -> None:
     """Run scenarios: a pool, a sequence of faults, and the expected results. `moot lab list` shows the library.
 
-    Exit codes: 0 when every run came out as its scenario expects, 1 when one did not, 2 when it is unknown.
+    Exit codes: 0 if every run met its scenario's expectations, 1 if any did not, 2 if the outcome is unknown.
     """
 
 
@@ -68,8 +68,8 @@ def lab() -> None:
 @seed_option
 @click.option("--repeat", type=click.IntRange(min=1), default=1, metavar="N", help="Run each N times, with N seeds.")
 @click.option("--sim", "simulated", is_flag=True, help="Simulate the agents, in virtual time.")
-@click.option("--serf", type=click.IntRange(0, AGENTS_MAX), metavar="K", help="Replace K agents by real serf.")
-@click.option("--quick", is_flag=True, help="Random faults for at most 24 s, and at most 5 s after the last step.")
+@click.option("--serf", type=click.IntRange(0, AGENTS_MAX), metavar="K", help="Replace K agents with real serf.")
+@click.option("--quick", is_flag=True, help="Limit random faults to 24 s and the final wait to 5 s.")
 @click.option(
     "--jobs",
     type=click.IntRange(1, 256),
@@ -80,7 +80,7 @@ def lab() -> None:
 @click.option("--keep", is_flag=True, help="Leave the agents running: `moot cluster status` lists them.")
 @click.option(
     "--timeout", type=click.FloatRange(min=1.0), default=600.0, show_default=True, metavar="SECONDS",
-    help="Give up a run on real agents after this time.",
+    help="Abort a run on real agents after this time.",
 )  # fmt: skip
 @json_option
 def run(
@@ -235,7 +235,7 @@ def _run_json(ran: TaskResult) -> dict[str, Any]:
 @report_option
 @json_option
 def judge(files: tuple[Path, ...], scenario: str | None, report: Path | None, as_json: bool) -> None:
-    """Judge saved histories, such as those in a report. Exit codes are those of `moot lab run`."""
+    """Judge saved histories, such as those in a report. Exit codes are the same as for `moot lab run`."""
     runs = []
     for file in files:
         with usage_errors():
@@ -252,7 +252,7 @@ def judge(files: tuple[Path, ...], scenario: str | None, report: Path | None, as
 @lab.command("list")
 @json_option
 def list_(as_json: bool) -> None:
-    """List the scenarios of the library. Some come out differently with real serf agents."""
+    """List the built-in scenarios. Some have different outcomes with real serf agents."""
     entries = [_scenario_json(library.scenario(name)) for name in library.names()]
     if as_json:
         print_json(entries)
@@ -280,7 +280,7 @@ def _scenario_json(scenario: Scenario) -> dict[str, Any]:
 @scenario_argument
 @json_option
 def show(name: str, as_json: bool) -> None:
-    """Show the file of a scenario: its story, its source and its steps."""
+    """Show a scenario file: its story, its source and its steps."""
     source = library.text(name)
     if as_json:
         scenario = load(source, name)
@@ -369,7 +369,7 @@ def trace(
 
 
 def _events(records: Sequence[Record]) -> list[TraceEvent]:
-    """Records that explain messages; those of one member at one instant become one event."""
+    """Turn records into trace events, merging simultaneous records from the same member."""
     details: dict[tuple[float, str], list[str]] = {}
     for record in records:
         match record:

@@ -29,7 +29,7 @@ def _complete(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> 
 CORES: Final = len(os.sched_getaffinity(0))
 scenario_argument = click.argument("name", metavar="NAME|FILE", shell_complete=_complete)
 scenarios_argument = click.argument("names", nargs=-1, metavar="NAME|FILE...", shell_complete=_complete)
-all_option = click.option("--all", "everything", is_flag=True, help="All scenarios of the library.")
+all_option = click.option("--all", "everything", is_flag=True, help="All built-in scenarios.")
 seed_option = click.option("--seed", type=int, default=1, show_default=True, help="Seed for all random choices.")
 jobs_option = click.option(
     "--jobs",
@@ -199,7 +199,7 @@ def _fails_alike(finding: Finding, trial: Trial) -> bool:
 
 
 def size_of(scenario: Scenario) -> str:
-    """`3 members, 2 steps, 2 operations`."""
+    """Describe a scenario's size, such as `3 members, 2 steps, 2 operations`."""
     operations = sum(len(step.do) for step in scenario.steps if isinstance(step, Step))
     parts = [(scenario.cluster.size, "member"), (len(scenario.steps), "step"), (operations, "operation")]
     return ", ".join(text.count(number, noun) for number, noun in parts)

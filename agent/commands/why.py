@@ -1,4 +1,4 @@
-"""`moot why`: what is wrong with a pool, and which command helps."""
+"""`moot why`: diagnose a pool's problems and suggest commands to fix them."""
 
 import os
 import socket
@@ -28,9 +28,9 @@ from moot.http.client import ApiClient, ApiError, EventFollower, Unreachable
 from moot.http.situations import explain, situations
 
 SINCE: Final = "5m"
-"""Age of the oldest events that count."""
+"""How far back to look for events."""
 PING: Final = "_serf_ping"
-"""A query that every agent acknowledges, real serf agents too."""
+"""A query that every agent acknowledges, including real serf agents."""
 PING_TIMEOUT: Final = 2.0
 PORT_TIMEOUT: Final = 1.0
 PORTS_MAX: Final = 64
@@ -49,7 +49,7 @@ class AgentUnavailable(click.ClickException):
 @address_option
 @json_option
 def why(member: str | None, address: str | None, as_json: bool) -> int:
-    """Find out what is wrong with the pool, or with one member, and which command helps.
+    """Diagnose problems with the pool or one member, and suggest commands to fix them.
 
     --address can also be a Nomad agent, or the RPC address of a serf agent. Exit code 1 if something is wrong, 2 if
     the agent cannot be asked.
@@ -125,7 +125,7 @@ def _ask_moot(client: ApiClient, members: Sequence[Member]) -> dict[str, Any]:
     """The facts that only a moot agent reports."""
     rows = client.view()["members"]
     missing = {member["Name"] for member in members if member["Status"] == "alive"}
-    for _ in range(2):  # one lost packet is no problem
+    for _ in range(2):  # tolerate one lost packet
         if missing:
             with closing(client.query(PING, timeout=PING_TIMEOUT)) as replies:
                 missing -= {reply["from"] for reply in replies if reply["type"] == "ack"}
@@ -138,7 +138,7 @@ def _ask_moot(client: ApiClient, members: Sequence[Member]) -> dict[str, Any]:
 
 
 def _ask_serf(address: str, error: Unreachable) -> tuple[str, list[Member]]:
-    """The name and the members of a serf agent. Raises `error` if there is none."""
+    """Fetch a serf agent's name and members. Raises `error` if no serf agent is at the address."""
     from moot.agent.serf_rpc.client import RpcClient, RpcError
 
     try:
@@ -161,7 +161,7 @@ def _ask_serf(address: str, error: Unreachable) -> tuple[str, list[Member]]:
 
 
 def _probe_port(member: Member) -> tuple[str, str]:
-    """The name of a member, and the state of its gossip port. A paused process accepts, but does not answer."""
+    """Return a member's name and the state of its gossip port. A paused process accepts but never answers."""
     try:
         with socket.create_connection((member["Addr"], member["Port"]), PORT_TIMEOUT) as connection:
             with suppress(ConnectionError):

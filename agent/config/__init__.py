@@ -88,7 +88,7 @@ class ClientBlock(Struct):
 
 
 class Acl(Struct):
-    enabled: Annotated[bool, "not supported: the agent does not start with true; use `moot.token`"] = False
+    enabled: Annotated[bool, "not supported: true prevents startup; use `moot.token`"] = False
 
 
 class Tls(Struct):
@@ -105,9 +105,9 @@ class Tls(Struct):
 
 class LimitsBlock(Struct):
     http_max_conns_per_client: Annotated[Count, "HTTP connections from one IP address; 0 is no limit"] = 100
-    https_handshake_timeout: Annotated[Duration, "for a TLS handshake; 0s is no limit"] = Duration("5s")
+    https_handshake_timeout: Annotated[Duration, "timeout of a TLS handshake; 0s is no limit"] = Duration("5s")
     rpc_max_conns_per_client: Annotated[Count, "RPC connections from one IP address; 0 is no limit"] = 100
-    rpc_handshake_timeout: Annotated[Duration, "for the start of an RPC connection; 0s is no limit"] = Duration("5s")
+    rpc_handshake_timeout: Annotated[Duration, "timeout of an RPC handshake; 0s is no limit"] = Duration("5s")
 
 
 class Telemetry(Struct):
@@ -115,18 +115,18 @@ class Telemetry(Struct):
 
 
 class Timing(Struct, omit_defaults=True):
-    """The default of each key is that of the profile."""
+    """Protocol timing. Each key defaults to the profile's value."""
 
     probe_interval: Annotated[Interval | None, "time between two probes; the profile sets all defaults"] = None
-    probe_timeout: Annotated[Interval | None, "time for the response to a probe"] = None
+    probe_timeout: Annotated[Interval | None, "time to wait for a probe's ack"] = None
     gossip_interval: Annotated[Interval | None, "time between two rounds of gossip"] = None
     push_pull_interval: Annotated[Interval | None, "time between two push/pulls"] = None
-    suspicion_mult: Annotated[Factor | None, "factor of the time that a suspect has to refute"] = None
-    retransmit_mult: Annotated[Factor | None, "factor of the number of retransmissions"] = None
+    suspicion_mult: Annotated[Factor | None, "multiplier for the time that a suspect has to refute"] = None
+    retransmit_mult: Annotated[Factor | None, "multiplier for the number of retransmissions"] = None
 
 
 class Moot(Struct):
-    pool: Annotated[Pool, "nomad for names and tags as Nomad's servers have, serf to mix with serf agents"] = "nomad"
+    pool: Annotated[Pool, "nomad for Nomad-style names and tags, serf to mix with serf agents"] = "nomad"
     profile: Annotated[Profile, "timing of the protocol; wan in nomad pools"] = "lan"
     label: Annotated[str, Meta(max_length=255), "label of the pool; packets with another label are refused"] = ""
     label_verify_incoming: Annotated[bool, "false accepts any label, while a pool changes its label"] = True
@@ -149,14 +149,14 @@ class Moot(Struct):
     tombstone_timeout: Annotated[Interval, "when a member that left is forgotten"] = Interval("24h")
     ipc_addr: Annotated[Endpoint, "where to serve Serf's client RPC; the default port is 7373"] = Endpoint()
     ipc_auth: Annotated[Secret, "key that clients of Serf's RPC need"] = Secret()
-    ipc_auth_file: Annotated[str, "file with that key"] = ""
+    ipc_auth_file: Annotated[str, "file with the key for Serf's RPC"] = ""
     event_handlers: Annotated[list[HandlerSpec], "SCRIPT to run on all events, or FILTER=SCRIPT"] = []
     handler_timeout: Annotated[Duration, "time that a script may run; 0s is no limit"] = Duration("1m")
     timing: Timing = field(default_factory=Timing)
 
 
 class Config(Struct, kw_only=True):
-    """All settings of an agent. The fields without a description are not keys of files."""
+    """All settings of an agent. The fields without a description cannot be set in files."""
 
     name: Annotated[Name, "name of the node; the default is the host name"] = Name()
     region: Annotated[Name, "region, a part of the member's name in nomad pools"] = Name("global")
@@ -184,7 +184,7 @@ class Config(Struct, kw_only=True):
     notices: list[str] = []
     """Unknown keys, and other settings without effect."""
     engine: dict[str, Any] = {}
-    """Fields of SwimConfig and SerfConfig that have no key."""
+    """Fields of SwimConfig and SerfConfig that have no configuration key."""
     injector: Any = None
     """The faults of the local cluster that the agent belongs to, if any: `gossip.net.faulty.FaultInjector`."""
 
@@ -256,7 +256,7 @@ class Config(Struct, kw_only=True):
         return [key for key in changed if not key.startswith(RELOADABLE)]
 
     def set(self, key: str, value: object) -> None:
-        """Change a key, without checks."""
+        """Set a key without validating the value."""
         block, _, name = key.rpartition(".")
         setattr(attrgetter(block)(self) if block else self, name, value)
 
@@ -274,7 +274,7 @@ KEYS: Final = dict(_keys(Config))
 VARIABLES: Final = {f"MOOT_{key.removeprefix('moot.').replace('.', '_').upper()}": key for key in KEYS} | {
     "MOOT_ENCRYPT": "server.encrypt"
 }
-"""The keys by environment variable."""
+"""Maps environment variables to keys."""
 SECRET_KEYS: Final = ("server.encrypt", "moot.token", "moot.ipc_auth")
 SECRETS: Final = [name for name, key in VARIABLES.items() if key in SECRET_KEYS]
 """The variables that no other program should inherit."""
@@ -319,7 +319,7 @@ OPTIONS: Final = {
     "--event-handler": "moot.event_handlers",
     "--handler-timeout": "moot.handler_timeout",
 }
-"""The keys by option of `moot agent`."""
+"""Maps the options of `moot agent` to keys."""
 RELOADABLE: Final = (
     *("log_level", "http_api_response_headers", "tls.", "telemetry.", "limits.http"),
     *("moot.tags", "moot.http_hosts", "moot.token", "moot.event_handlers"),

@@ -1,7 +1,7 @@
 """Descriptions of an agent: configuration and statistics in /v1/agent/self, and the facts that it prints at start.
 
 `nomad_config` has all keys of Nomad's documented sample. Features that moot lacks have the values of a Nomad agent
-that has them disabled. Some durations are nanoseconds, others texts, as documented. Secrets are never included.
+that has them disabled. Some durations are nanoseconds, others strings, as documented. Secrets are never included.
 """
 
 import os
@@ -226,7 +226,7 @@ def summary(agent: "Agent") -> dict[str, object]:
 
 
 def flat(counters: Counters) -> dict[str, int]:
-    """All counters by name. A counter with kinds appears as its sum, and once per kind as `name.kind`."""
+    """All counters by name. A counter that is split by kind appears as a total and as each `name.kind`."""
     found: dict[str, int] = {}
     for field in fields(counters):
         value = getattr(counters, field.name)

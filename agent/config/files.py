@@ -1,7 +1,7 @@
-"""Files, environment variables and options become one `Config`.
+"""Merges files, environment variables and options into one `Config`.
 
-Later sources win: built-in values, `--dev`, files in the order given, environment variables, options. Lists and
-blocks of names from several sources add up.
+Later sources win: built-in values, `--dev`, files in the order given, environment variables, options. Lists and maps
+from several sources are combined.
 """
 
 import functools
@@ -24,11 +24,11 @@ from moot.gossip.serf.members import encode_tags
 from moot.http.app import configured_headers
 
 Tree: TypeAlias = dict[str, Any]
-"""Nested dicts, as files have them."""
+"""Parsed configuration as nested dicts."""
 BYTES_MAX: Final = 64 * 1024
-"""Size of a configuration file."""
+"""Maximum size of a configuration file."""
 SUFFIXES: Final = (".hcl", ".json", ".toml")
-"""Files of a directory that are read."""
+"""Only files with these suffixes are read from a directory."""
 
 
 def load(
@@ -38,7 +38,7 @@ def load(
     dev: bool = False,
     environment: Mapping[str, str] | None = None,
 ) -> Config:
-    """The configuration from files, environment variables, and options or dotted keys.
+    """Load the configuration from files, environment variables, and options or dotted keys.
 
     Raises ConfigError that names the source, the key and what is allowed.
     """
@@ -139,9 +139,9 @@ def _nested(key: str, value: object) -> Tree:
 
 
 def _known(tree: Tree, unknown: list[str], prefix: str = "") -> Tree:
-    """A tree without empty values and unknown keys. The names of the latter are added to `unknown`."""
+    """Remove empty values and unknown keys from a tree, and add the unknown keys to `unknown`."""
     joins = tree.get("server_join")
-    if isinstance(joins, dict):  # the same keys may stand beside this block
+    if isinstance(joins, dict):  # the same keys may also appear outside this block
         tree = _merge(joins, {name: value for name, value in tree.items() if name != "server_join"})
     found = {}
     for name, value in tree.items():
@@ -164,7 +164,7 @@ def _hint(name: str, known: Iterable[str]) -> str:
 
 
 def _from_text(key: str, text: str) -> object:
-    """The value of an environment variable. Lists and blocks are JSON, or separated by commas."""
+    """Parse an environment variable. Lists and blocks are JSON, or separated by commas."""
     kind = get_origin(get_args(KEYS[key].type)[0])
     if kind not in (list, dict):
         return text
@@ -174,11 +174,11 @@ def _from_text(key: str, text: str) -> object:
             return json.loads(text)
         return parts if kind is list else dict(part.split("=", 1) for part in parts)
     except ValueError:
-        return text  # which is refused with the name of the variable
+        return text  # validation will reject it and name the variable
 
 
 def _convert(tree: Tree, prefix: str = "") -> Config:
-    """A tree as a configuration. Raises ConfigError with the key and what is allowed."""
+    """Convert a tree to a Config. Raises ConfigError naming the key and its allowed values."""
     try:
         if b"\\u0000" in msgspec.json.encode(tree):
             raise ConfigError(f"{prefix}strings must not contain NUL")
@@ -194,7 +194,7 @@ def _convert(tree: Tree, prefix: str = "") -> Config:
 
 
 def _custom(kind: type, value: object) -> object:
-    """A value of a type in `values`."""
+    """Convert a value to one of the types in the `values` module."""
     if not isinstance(value, str):
         raise ValueError
     return kind(value)
@@ -204,7 +204,7 @@ def _custom(kind: type, value: object) -> object:
 
 
 def config_files(path: Path) -> list[Path]:
-    """The file, or the configuration files of a directory by name. Raises ConfigError."""
+    """The path itself if it is a file, or a directory's configuration files sorted by name. Raises ConfigError."""
     try:
         if not stat.S_ISDIR(path.stat().st_mode):
             return [path]
@@ -247,7 +247,7 @@ def _read_toml(text: str) -> object:
 
 
 def _read_tree(path: Path) -> Tree:
-    """The content of a file. Its suffix selects the language; the default is HCL. Raises ConfigError."""
+    """Parse a file. Its suffix selects the language; the default is HCL. Raises ConfigError."""
     readers: dict[str, Callable[[str], object]] = {".json": json.loads, ".toml": _read_toml}
     read = readers.get(path.suffix, _read_hcl)
     text = _read_text(path)
@@ -263,7 +263,7 @@ def _read_tree(path: Path) -> Tree:
 
 
 def _join_blocks(tree: Tree) -> Tree:
-    """A tree in which each list of blocks is one block. HCL has such lists, and so does JSON converted from it."""
+    """Merge each list of blocks into one block. Such lists come from HCL, and from JSON converted from HCL."""
     joined = {}
     for name, value in tree.items():
         blocks = value if isinstance(value, list) else [value]
@@ -273,7 +273,7 @@ def _join_blocks(tree: Tree) -> Tree:
 
 
 def _read_hcl(text: str) -> object:
-    """The content of an HCL file. Raises ValueError."""
+    """Parse an HCL file. Raises ValueError."""
     # only the first HCL file loads the grammar, which takes 0.1 s
     from hcl2 import SerializationOptions, loads
     from lark.exceptions import UnexpectedInput
@@ -281,14 +281,14 @@ def _read_hcl(text: str) -> object:
     options = SerializationOptions(with_comments=False, explicit_blocks=False, preserve_heredocs=False)
     try:
         return _plain(loads(text, serialization_options=options))
-    except UnexpectedInput as error:  # its message repeats the text, which can be a secret
+    except UnexpectedInput as error:  # its message quotes the input, which may be secret
         raise ValueError(
             f"line {error.line}, column {error.column}: write KEY = VALUE or BLOCK {{ … }}, without commas in between"
         ) from None
 
 
 def _plain(value: object, key: str = "") -> object:
-    """A value without the quotes and escapes of HCL. Raises ValueError for an expression."""
+    """Strip HCL's quotes and escapes from a value. Raises ValueError for an expression."""
     from hcl2.utils import process_escape_sequences
 
     if isinstance(value, dict):

@@ -28,7 +28,7 @@ RAFT_PROTOCOL = "3"
 
 
 def node_id(data_dir: Path | None) -> str:
-    """The UUID in the data directory, which is created at the first start. Raises ConfigError."""
+    """Read the node's UUID from the data directory, creating it on first start. Raises ConfigError."""
     if data_dir is None:
         return str(uuid.uuid4())
     path = data_dir / "node-id"
@@ -47,7 +47,7 @@ def node_id(data_dir: Path | None) -> str:
 
 @contextlib.contextmanager
 def lock_directory(data_dir: Path | None) -> Iterator[None]:
-    """Lock the directory, because a second agent would have the same node id. Raises ConfigError if one uses it."""
+    """Lock the directory, so that no two agents share a node id. Raises ConfigError if it is in use."""
     if data_dir is None:
         yield
         return
@@ -68,7 +68,7 @@ def _unusable(folder: Path, reason: str | None) -> ConfigError:
 
 
 def keyring_file(settings: Config) -> Path | None:
-    """The file for the keys; in the data directory, only if there is a key. Raises ConfigError."""
+    """The keyring's path. With encryption, it defaults to a file in the data directory. Raises ConfigError."""
     given = settings.moot.keyring_file
     if not (given or settings.data_dir):
         return None
@@ -122,7 +122,7 @@ def advertised_address(settings: Config, service: Service, port: int) -> Address
 
 
 def listen_error(service: str, address: object, error: OSError, options: str) -> ConfigError:
-    """The error for a port that cannot be bound. `options` are those that select another one."""
+    """Build the error for a port that cannot be bound. `options` names the options that change the port."""
     reason = os.strerror(error.errno) if error.errno else str(error)
     return ConfigError(f"{service} cannot listen on {address}: {reason}; give another {options}")
 
@@ -157,8 +157,8 @@ def server_tags(settings: Config, rpc: Address, identifier: str) -> dict[str, st
 def reloaded_tags(tags: Mapping[str, str], before: Mapping[str, str], after: Mapping[str, str]) -> dict[str, str]:
     """The tags of the member after the configured tags have changed from `before` to `after`.
 
-    Tags that were changed at run time and not in the configuration stay. Deviation: Serf returns to the configured
-    tags at every reload.
+    Changes made at run time are kept unless the configuration changed the same tag. Deviation: Serf returns to the
+    configured tags at every reload.
     """
     changed = {name: value for name, value in after.items() if before.get(name) != value}
     return {name: value for name, value in tags.items() if name in after or name not in before} | changed

@@ -22,7 +22,7 @@ VERSIONS: Final = {"tls12": ssl.TLSVersion.TLSv1_2, "tls13": ssl.TLSVersion.TLSv
 EXPIRY_WARNING: Final = timedelta(days=30)
 """How long before a certificate expires the agent warns; at most a fifth of its lifetime."""
 PEM_MAX: Final = 1024 * 1024
-"""Bytes of one file."""
+"""Maximum size of a PEM file in bytes."""
 REQUIRES: Final = {
     "cert_file": ("key_file",),
     "key_file": ("cert_file",),
@@ -34,7 +34,7 @@ REQUIRES: Final = {
 
 @frozen
 class TlsContexts:
-    """None where TLS is off. Open connections keep their context after a reload."""
+    """The agent's TLS contexts, each None if disabled. Open connections keep theirs after a reload."""
 
     http: ssl.SSLContext | None = None
     rpc_server: ssl.SSLContext | None = None

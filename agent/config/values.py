@@ -116,12 +116,12 @@ class Levels(str):
 
     @property
     def general(self) -> str:
-        """The level of all modules that have none of their own."""
+        """The default level for modules without their own."""
         return ",".join(part for part in self.split(",") if "=" not in part) or "info"
 
     @property
     def modules(self) -> dict[str, str]:
-        """Levels of single modules, by name."""
+        """Per-module levels, by module name."""
         return dict(part.split("=", 1) for part in self.split(",") if "=" in part)
 
 

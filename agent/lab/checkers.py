@@ -23,10 +23,10 @@ Bound: TypeAlias = float | bool
 
 
 def detections(run: Timeline, gone: Lifetime, window: float) -> Iterator[tuple[str, float, float]]:
-    """For each observer of a member's end: its name, its detection latency, and the end of its observation.
+    """For each observer of a member's exit: its name, its detection latency, and when it stopped observing.
 
-    The latency is `inf` for an observer that did not see it in the window. Observers listed the member when it ended,
-    and from then on they ran and could reach others.
+    The latency is `inf` for an observer that did not see it in the window. An observer is any agent that listed the
+    member at its exit, and then stayed running and connected.
     """
     last = min(gone.ended + window, run.absent_until(gone.member, gone.ended))
     for observer in run.lives:
@@ -71,8 +71,8 @@ def completeness(run: Timeline, *, within: float = 30.0) -> Verdict:
 def detection(run: Timeline, *, last: float = inf, window: float = 120.0) -> Verdict:
     """All observers detect a crash within `last` seconds.
 
-    The figures are the latencies for the slowest crash, in seconds: of the first observer, the median, 99 %, and the
-    last observer. An observer that needs more than `window` seconds counts as one that never detects it.
+    The figures are the latencies for the slowest crash, in seconds: minimum, median, 99th percentile and maximum. An
+    observer that needs more than `window` seconds counts as one that never detects it.
     """
     figures = {"first": 0.0, "median": 0.0, "p99": 0.0, "last": 0.0}
     late = []
@@ -98,7 +98,7 @@ def detection(run: Timeline, *, last: float = inf, window: float = 120.0) -> Ver
 
 
 def quantile(ordered: Sequence[float], part: float) -> float:
-    """The value below which that part of some values lies; for 0.5 the median."""
+    """The quantile `part` of sorted values; 0.5 gives the median."""
     return median_of(ordered) if part == 0.5 else ordered[min(len(ordered) - 1, int(part * len(ordered)))]
 
 
@@ -107,10 +107,10 @@ def accuracy(
 ) -> Verdict:
     """Running members are declared failed at most `most` times without a cause, and suspected `suspicions` times.
 
-    Each false failure takes a working member out of use. Causes are, in the `grace` seconds before: the member was
-    down, stopped, or leaving; it was cut off from the observer or from half of the agents; an agent that accused it
-    had been stopped, or was cut off from it in both directions. With `healthy-only` a slow member and a wrong clock
-    are causes, too.
+    Each false failure takes a working member out of use. These count as causes if they occurred in the last `grace`
+    seconds: the member was down, stopped, or leaving; it was cut off from the observer or from half of the agents; an
+    agent that accused it had been stopped, or was cut off from it in both directions. With `healthy-only` a slow
+    member and a wrong clock are causes, too.
     """
     false: dict[str, list[Evidence]] = {"failed": [], "suspect": []}
     longest = 0.0
@@ -144,7 +144,7 @@ def accuracy(
 def flaps(run: Timeline, *, most: float = 0.0, total: float = inf, grace: float = 30.0) -> Verdict:
     """Members fail without a cause and come back at most `most` times in one view, and `total` times in all views.
 
-    Each flap moves work away from a member and back. Causes are those of `accuracy`, in the `grace` seconds before.
+    Each flap moves work away from a member and back. Causes and `grace` are as for `accuracy`.
     """
     returns: dict[tuple[str, str], list[Seen]] = {}
     for pair, views in run.views.items():
@@ -170,7 +170,7 @@ def flaps(run: Timeline, *, most: float = 0.0, total: float = inf, grace: float 
 
 
 def _is_false(run: Timeline, seen: Seen, grace: float, healthy_only: bool = False) -> bool:
-    """Whether a running member is suspected or declared failed without any of the causes of `accuracy`."""
+    """Whether a running member is suspected or declared failed without a cause, as defined by `accuracy`."""
     subject, observer, at = seen.subject, seen.observer, seen.at
     since = max(0.0, at - grace)
     lives = run.named.get(subject, [])
@@ -181,7 +181,7 @@ def _is_false(run: Timeline, seen: Seen, grace: float, healthy_only: bool = Fals
         return False
     if not run.life_at(observer, at):
         return False
-    # agents that continue after a stop repeat old claims, and those that lost touch with the member accuse it
+    # resumed agents repeat old claims, and those that lost touch with the member accuse it
     misled = {agent for agent, stops in run.stops.items() for stop in stops if since <= stop.ended <= at}
     agent = current[-1].agent
     for period in run.periods(since, at):
@@ -217,7 +217,7 @@ def _accusation(run: Timeline, seen: Seen, lasted: float) -> Evidence:
 def convergence(run: Timeline, *, within: float = 60.0, listed: bool = False) -> Verdict:
     """All views agree about the running members `within` seconds after a disturbance, until the next one.
 
-    Disturbances are faults and their ends, starts, stops and ends of agents, joins, force-leaves and prunes. With
+    A disturbance is a change of faults, an agent starting, pausing or exiting, a join, a force-leave or a prune. With
     `listed` views must also agree about members that are gone. Stopped agents and a minority that is cut off are left
     out. Nothing is judged while other network faults, floods or slow members can make any view wrong.
     """
@@ -352,7 +352,7 @@ def left_stays_left(run: Timeline, *, within: float = 30.0) -> Verdict:
 
 
 def never_falls(run: Timeline) -> Verdict:
-    """In no view does the incarnation or the Lamport time of a running member fall, nor does an agent's own clock.
+    """A running member's incarnation and Lamport time never decrease in any view, nor does an agent's clock.
 
     Members distinguish new messages from old ones by these numbers.
     """
@@ -364,7 +364,7 @@ def never_falls(run: Timeline) -> Verdict:
             if "none" in (before.status, seen.status):
                 continue
             if any(before.at <= life.began <= seen.at for life in lives):
-                continue  # an agent that starts again begins with 1
+                continue  # a restarted agent begins again at 1
             if len(lives) > 1 and before.address != seen.address:
                 continue  # another agent with the same name
             judged += 1
@@ -391,7 +391,7 @@ def never_falls(run: Timeline) -> Verdict:
 
 
 def _is_outlived(run: Timeline, old: Seen, at: float) -> bool:
-    """Whether a view was of an earlier agent: the one that runs now never claimed so high an incarnation."""
+    """Whether a view predates a restart: the running agent never claimed such a high incarnation."""
     lives = run.named.get(old.subject, [])
     current = [life for life in lives if life.began <= at < life.ended]
     claims = [
@@ -414,6 +414,6 @@ CHECKERS: Final[dict[str, Callable[..., Verdict]]] = {
 
 
 def bounds_of(check: str) -> dict[str, Bound]:
-    """The bounds of a checker by their keys in scenario files, with their defaults."""
+    """A checker's bounds and their defaults, keyed as in scenario files."""
     bounds = list(inspect.signature(CHECKERS[check]).parameters.values())[1:]
     return {bound.name.replace("_", "-"): bound.default for bound in bounds}

@@ -1,4 +1,4 @@
-"""Checkers of the services of agents: events, keys, HTTP, commands, and the goals of scenarios."""
+"""Checkers for what agents provide (events, keys, HTTP, commands) and for scenario goals."""
 
 from bisect import bisect_right
 from collections import Counter
@@ -51,7 +51,7 @@ def delivery(run: Timeline, *, within: float = 30.0) -> Verdict:
 
 
 def _matched(sends: Sequence[float], arrivals: Sequence[float], within: float) -> list[float]:
-    """An arrival for each send, in time if possible, or `inf`. Equal events are indistinguishable."""
+    """Match each send to an arrival, preferably a timely one, or to `inf`. Equal events are interchangeable."""
     rest = list(arrivals)
     found = [inf] * len(sends)
     for limit in (within, inf):

@@ -1,4 +1,4 @@
-"""Draws random faults, as Jepsen's nemesis does. A seed always draws the same ones, before the run begins."""
+"""Generates random faults, like Jepsen's nemesis. The seed determines them all before the run begins."""
 
 from collections.abc import Callable, Sequence
 from random import Random
@@ -45,7 +45,7 @@ DRAWS: Final[dict[str, Draw]] = {
 def draw(
     seed: int, faults: Sequence[str], names: Sequence[str], lasts: float, every: float
 ) -> list[tuple[float, Operation]]:
-    """The operations for some kinds of faults on some members, each with the seconds after which to carry it out."""
+    """Generate random `faults` for the members in `names`. Each operation comes with its delay in seconds."""
     rng = Random(f"monkey/{seed}")  # the recorded digests depend on this prefix
     return [
         (number * every, Operation(DRAWS[rng.choice(faults)](rng, names))) for number in range(int(lasts / every))

@@ -27,9 +27,9 @@ class Finding:
     evidence: str
     expect: Expect | None = None
     faults: frozenset[str] = frozenset()
-    """The kinds of faults that were active then, with `down` and `stop` for agents that did not run."""
+    """The kinds of faults active at the violation. `down` and `stop` stand for exited and paused agents."""
     cause: tuple[str, ...] = ()
-    """The operations that a wait needed to succeed: without a `kill`, waiting for `3 failed` proves nothing."""
+    """The operations that a wait depends on: without a `kill`, waiting for `3 failed` proves nothing."""
 
     def is_like(self, other: "Finding") -> bool:
         """Whether another run went wrong in the same way, and not just because more faults were active."""
@@ -76,7 +76,7 @@ def _active_faults(history: History, at: float) -> frozenset[str]:
 
 
 def _cause(history: History, failed_wait: Evidence, faults: frozenset[str]) -> tuple[str, ...]:
-    """The operations on the members that the wait was about, or all joins when it was about the whole pool."""
+    """The operations on the members that a wait names, or all joins if it concerns the whole pool."""
     text = failed_wait.text.partition(":")[0]
     if text == "ready":
         return ()

@@ -1,6 +1,6 @@
-"""Scenarios of the library and of files, and the files of recorded runs.
+"""Loads built-in scenarios, scenario files and recorded runs.
 
-Each scenario of the library reproduces a problem that people had, or covers a rule of the protocol.
+Each built-in scenario reproduces a reported problem, or covers a rule of the protocol.
 """
 
 import re
@@ -26,12 +26,12 @@ FILE_NAME_MAX: Final = 80
 
 
 def names() -> list[str]:
-    """The names of all scenarios of the library, in alphabetical order."""
+    """The sorted names of the built-in scenarios."""
     return sorted(file.name.removesuffix(SUFFIX) for file in SCENARIOS.iterdir() if file.name.endswith(SUFFIX))
 
 
 def text(name: str) -> str:
-    """The text of a scenario: a file, or one of the library. Raises ConfigError."""
+    """Read a scenario file or a built-in scenario. Raises ConfigError."""
     path = Path(name)
     if path.suffix or path.is_file():
         try:
@@ -46,14 +46,14 @@ def text(name: str) -> str:
 
 
 def scenario(name: str) -> Scenario:
-    """A scenario of a file or of the library. Raises ConfigError."""
+    """Load a scenario file or a built-in scenario. Raises ConfigError."""
     return load(text(name), name)
 
 
 def quick(scenario: Scenario) -> Scenario:
-    """The quick form of a scenario: the same steps, but random faults for at most 24 s, and at most 5 s at the end.
+    """Shorten a scenario: limit random faults to 24 s and the final wait to 5 s.
 
-    It misses problems that show only later.
+    The shorter run misses problems that take longer to appear.
     """
     steps = tuple(
         replace(step, lasts=min(step.lasts, QUICK_RANDOM)) if isinstance(step, RandomFaults) else step
@@ -68,7 +68,7 @@ def file_name(text: str) -> str:
 
 
 def run_names(runs: Iterable[tuple[str, str, int]]) -> list[str]:
-    """A different file name for each run, from its scenario, driver and seed."""
+    """A unique file name for each run, from its scenario, driver and seed."""
     taken: list[str] = []
     for scenario, driver, seed in runs:
         name = file_name(f"{file_name(scenario)}-{driver}-{seed}")
@@ -78,7 +78,7 @@ def run_names(runs: Iterable[tuple[str, str, int]]) -> list[str]:
 
 
 def history_of(file: Path) -> History:
-    """The history in a file. Raises ConfigError."""
+    """Load a history file. Raises ConfigError."""
     try:
         with file.open(errors="replace") as lines:
             return history.load(line.rstrip("\n") for line in lines)
@@ -89,12 +89,12 @@ def history_of(file: Path) -> History:
 
 
 def logs_beside(file: Path) -> dict[str, Path]:
-    """The logs that a report has next to the history of a run, by agent."""
+    """The log files stored next to a history in a report, by agent."""
     return {path.stem: path for path in sorted((file.parent / "logs" / file.stem).glob("*.log"))}
 
 
 def judged(file: Path, by: str | None = None) -> Result:
-    """A recorded run with verdicts, from the file of its history. Raises ConfigError.
+    """Load a history file and judge the run. Raises ConfigError.
 
     The scenario is `by`, a file next to the history, or the one that the history names.
     """

@@ -19,7 +19,7 @@ POLL_INTERVAL: Final = 0.1
 """Seconds between two checks whether a goal is reached."""
 READY_WITHIN: Final = 120.0
 TIME_DIGITS: Final = 6
-"""Times are rounded, so that the same pauses in another order end at the same time."""
+"""Times are rounded, so that a sum of pauses does not depend on their order."""
 
 
 class Driver(Protocol):
@@ -36,10 +36,10 @@ class Driver(Protocol):
 
     @property
     def busy(self) -> bool:
-        """Whether members still carry out commands."""
+        """Whether any command is still in progress."""
 
     def pass_time(self, until: float) -> None:
-        """Return at that time."""
+        """Wait until the given time."""
 
     def do(self, operation: Operation) -> None:
         """Carry out an operation, or begin a long one. Raises GossipError."""
@@ -67,7 +67,7 @@ class Player:
         return self._wait(self._scenario.cluster.formed, READY_WITHIN, "ready")
 
     def play(self) -> None:
-        """Take all steps, and wait until everything that they began has ended."""
+        """Run all steps, and wait for their operations to finish."""
         driver = self._driver
         began = last = driver.now
         for step in drawn(self._scenario, self._seed, driver.names).steps:
@@ -87,14 +87,14 @@ class Player:
     def _take(self, step: Step, due: float) -> None:
         for operation in step.do:
             if self._do(operation, strict=not step.lenient) and step.lasts is not None and operation.undoing:
-                # counted from `due`, or it could undo the next fault of its kind, which replaces this one
+                # count from `due`, or the undo could cancel the next fault of the same kind
                 end = round(due + step.lasts, TIME_DIGITS)
                 heapq.heappush(self._undoing, (end, next(self._order), operation.undoing))
 
     def _wait(self, goal: Goal, within: float, text: str) -> bool:
         driver = self._driver
         began = driver.now
-        deadline = round(began + within, TIME_DIGITS)  # else the clock of the simulator may never reach it
+        deadline = round(began + within, TIME_DIGITS)  # or the simulated clock may never reach it
         self._progress(f"waiting until {text}, {seconds_text(within)} at most")
         while not (reached := driver.is_reached(goal)) and driver.now < deadline:
             self._advance(min(driver.now + POLL_INTERVAL, deadline))

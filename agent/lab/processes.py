@@ -49,7 +49,7 @@ class Task:
 
 @frozen
 class TaskResult:
-    """The result of a task, or the error that prevented one. If the engine `crashed`, that is a violation.
+    """The result of a task, or the error that stopped it. An engine crash (`crashed`) counts as a violation.
 
     `logs` has the log file of each real agent.
     """
@@ -78,7 +78,7 @@ def check(scenario: Scenario) -> None:
 
 
 def config_of(spec: ClusterSpec, name: str) -> ClusterConfig:
-    """The cluster of a scenario."""
+    """Convert a scenario's cluster to a ClusterConfig."""
     return ClusterConfig(
         size=spec.size,
         serf=spec.serf,
@@ -102,7 +102,7 @@ def _play(
     config = config_of(scenario.cluster, "lab")
     config.numbered, config.prefix, config.measure_http = True, "moot", True
     config.restart_with = "snapshot" if scenario.cluster.snapshots else "peers"
-    config.timing = {}  # the profile's own, as in the simulator
+    config.timing = {}  # use the profile's timing, as the simulator does
     with Cluster.start(config) as cluster:
         driver = ProcessDriver(cluster, History(scenario.cluster.names, scenario.name, seed), timeout, stop)
         progress(f"starting {scenario.cluster.size} agents; `moot ui --name {cluster.name}` shows them")
@@ -126,7 +126,7 @@ def _copy_logs(cluster: Cluster, folder: Path) -> dict[str, Path]:
 
 
 class ProcessDriver:
-    """A running cluster on which a Player plays. `history` has only the player's own records."""
+    """Drives a real cluster for a Player. `history` contains only the player's own records."""
 
     def __init__(
         self,
@@ -171,7 +171,7 @@ class ProcessDriver:
         return self._cluster.wait(goal, 0.0) is not None
 
     def whole_history(self) -> History:
-        """The records of the player and of the agents up to now, in the order of time."""
+        """The player's and the agents' records so far, in chronological order."""
         end = self.now
         time.sleep(DRAIN)
         with self._cluster.history() as lines:

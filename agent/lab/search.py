@@ -1,4 +1,4 @@
-"""Searches: one call for each of many items, on all cores of this machine or on the workers of a Dask scheduler."""
+"""Runs many simulations in parallel, on local cores or on Dask workers."""
 
 import importlib
 import multiprocessing
@@ -42,7 +42,7 @@ def workers(jobs: int, dask: str | None = None) -> Iterator[Executor]:
     elif jobs == 1:
         yield _InThisProcess()
     else:
-        # not by fork, because this process may have threads
+        # forking is unsafe, because this process may have threads
         context = multiprocessing.get_context("spawn")
         pool = ProcessPoolExecutor(jobs, mp_context=context, initializer=_end_with_parent)
         with _quiet_threads(), pool as executor:
@@ -62,9 +62,9 @@ def workers(jobs: int, dask: str | None = None) -> Iterator[Executor]:
 
 
 def results_of(executor: Executor, call: Callable[[T], R], items: Sequence[T], title: str = "") -> Iterator[R]:
-    """The results of a call for each item, in their order, with a progress bar if it has a title.
+    """Yield `call(item)` for each item in order. A `title` enables a progress bar.
 
-    Closing the iterator cancels the calls that did not begin.
+    Closing the iterator cancels the calls that have not started.
     """
     results = executor.map(call, items)
     if not (title and sys.stderr.isatty()):
@@ -109,7 +109,7 @@ def _quiet_threads() -> Iterator[None]:
 
 
 def _end_with_parent() -> None:
-    """Let this worker process end when its parent was killed."""
+    """Make this worker exit if its parent is killed."""
     parent = multiprocessing.parent_process()
     assert parent is not None
 
@@ -129,7 +129,7 @@ class Measurement:
 
 
 def axis(text: str) -> tuple[str, list[Setting]]:
-    """The name and the values of `size=8,16`, `suspicion_mult=2..8` or `loss=0%,10%`. Raises ConfigError."""
+    """Parse `size=8,16`, `suspicion_mult=2..8` or `loss=0%,10%` into a name and values. Raises ConfigError."""
     name, _, values = text.partition("=")
     if name not in TYPES:
         raise ConfigError(f"{name!r} is not a setting; write it like suspicion_mult=2..8 or loss=0%,10%")
@@ -142,7 +142,7 @@ def axis(text: str) -> tuple[str, list[Setting]]:
 
 
 def with_settings(scenario: Scenario, settings: Mapping[str, Any]) -> Scenario:
-    """The scenario with another `size`, with packet `loss` from the beginning, or with other settings of the engine.
+    """Copy a scenario with a different `size`, constant packet `loss`, or different engine settings.
 
     Raises ConfigError.
     """
@@ -170,7 +170,7 @@ def measure(task: tuple[Scenario, int]) -> Measurement:
 
 
 def summarize(runs: Sequence[Measurement]) -> dict[str, dict[str, float | None]]:
-    """The least, the median and the greatest value of each figure; None for an infinite value."""
+    """The minimum, median and maximum of each figure; None for an infinite value."""
     summaries = {}
     for name in dict.fromkeys(name for measurement in runs for name in measurement.figures):
         values = [measurement.figures[name] for measurement in runs if name in measurement.figures]

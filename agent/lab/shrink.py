@@ -1,4 +1,4 @@
-"""Shrink: smaller and smaller scenarios that still fail in the same way, as in Zeller's ddmin."""
+"""Reduces a failing scenario to a minimal one that fails in the same way, like Zeller's ddmin."""
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
@@ -13,7 +13,7 @@ from moot.gossip.faults.operations import Operation
 from moot.gossip.record import frozen
 
 SEEDS: Final = 3
-"""A smaller scenario takes another course, so each is tried with this many seeds."""
+"""Shrinking changes how a run unfolds, so each candidate is tried with this many seeds."""
 
 
 @frozen
@@ -25,7 +25,7 @@ class Trial:
 
 
 def smaller_trials(trial: Trial, first_failing: Callable[[Sequence[Trial]], Trial | None]) -> Iterator[Trial]:
-    """Each smaller trial that still fails, down to the smallest. `first_failing` plays trials and returns one."""
+    """Yield ever smaller failing trials. `first_failing` runs candidates and returns the first that fails."""
     changed = True
     while changed:
         changed = False
@@ -36,7 +36,7 @@ def smaller_trials(trial: Trial, first_failing: Callable[[Sequence[Trial]], Tria
 
 
 def _trials(scenarios: Iterator[Scenario], seed: int) -> list[Trial]:
-    """All scenarios with the failing seed, then all with other seeds."""
+    """Pair each scenario with the failing seed first, then with other seeds."""
     candidates = list(scenarios)
     seeds = [seed, *(other for other in range(SEEDS) if other != seed)][:SEEDS]
     return [Trial(scenario, candidate) for candidate in seeds for scenario in candidates]
@@ -46,7 +46,7 @@ def _trials(scenarios: Iterator[Scenario], seed: int) -> list[Trial]:
 
 
 def fewer_steps(scenario: Scenario) -> Iterator[Scenario]:
-    """Without some steps; the others keep their times."""
+    """Remove some steps; the rest keep their times."""
     steps = scenario.steps
     if steps:
         yield replace(scenario, steps=())
@@ -59,7 +59,7 @@ def fewer_steps(scenario: Scenario) -> Iterator[Scenario]:
 
 
 def fewer_members(scenario: Scenario) -> Iterator[Scenario]:
-    """Without some members, the last ones first, because others join through the first ones."""
+    """Remove some members, starting from the end, because the first ones are join targets."""
     size = scenario.cluster.size
     for first, last in _chunks(size):
         kept = [number for number in range(1, size + 1) if not first < number <= last]
@@ -69,7 +69,7 @@ def fewer_members(scenario: Scenario) -> Iterator[Scenario]:
 
 
 def fewer_operations(scenario: Scenario) -> Iterator[Scenario]:
-    """Without one of several operations of a step."""
+    """Remove one operation from a step that has several."""
     for index, step in enumerate(scenario.steps):
         if isinstance(step, Step) and len(step.do) > 1:
             for number in range(len(step.do)):
@@ -77,7 +77,7 @@ def fewer_operations(scenario: Scenario) -> Iterator[Scenario]:
 
 
 def fewer_targets(scenario: Scenario) -> Iterator[Scenario]:
-    """With an operation on one member less; the pool stays as it is."""
+    """Remove one member from an operation's targets, but keep it in the pool."""
     for index, step in enumerate(scenario.steps):
         if isinstance(step, Step):
             for number, operation in enumerate(step.do):
@@ -87,7 +87,7 @@ def fewer_targets(scenario: Scenario) -> Iterator[Scenario]:
 
 
 def plainer_cluster(scenario: Scenario) -> Iterator[Scenario]:
-    """With one option of the pool less."""
+    """Reset one cluster option to its default."""
     cluster = scenario.cluster
     settings = cluster.settings or {}
     changes: list[dict[str, Any]] = [
@@ -106,7 +106,7 @@ def plainer_cluster(scenario: Scenario) -> Iterator[Scenario]:
 
 
 def shorter(scenario: Scenario) -> Iterator[Scenario]:
-    """With shorter pauses and faults. The time limit of a wait stays, because it is a bound."""
+    """Shorten pauses and faults. Wait timeouts are kept, because they are part of the expectation."""
     for less in _shorter_times(scenario.settle):
         yield replace(scenario, settle=less)
     for index, step in enumerate(scenario.steps):

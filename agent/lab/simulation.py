@@ -30,7 +30,7 @@ BOOT_SPREAD: Final = 1.0
 RETRY_JOIN: Final = 5.0
 """Seconds after which a member repeats a failed join, as agents do."""
 PEERS_MAX: Final = 3
-"""The number of members that a starting one joins, unless an operation names them."""
+"""How many peers a starting member joins, unless the operation names them."""
 STRANGER: Final = Address(bytes((10, 255, 255, 254)), 7946)
 """The source of a flood."""
 
@@ -52,12 +52,12 @@ class Result:
 
     @property
     def as_expected(self) -> bool:
-        """Whether the scenario expects all these outcomes."""
+        """Whether every outcome is the expected one."""
         return all(self.expected(expect) in ("", verdict.outcome.value) for expect, verdict in self.verdicts)
 
     @property
     def exit_code(self) -> int:
-        """0 if all verdicts are as expected, 2 if there are none or the others are unknown, else 1."""
+        """0 if all verdicts are as expected; 2 if there are none, or all unexpected ones are unknown; else 1."""
         unexpected = {
             verdict.outcome
             for expect, verdict in self.verdicts
@@ -68,14 +68,14 @@ class Result:
         return 1 if unexpected else 0
 
     def expected(self, expect: Expect) -> str:
-        """The outcome that the scenario expects, empty for any. It may expect another one of real serf agents."""
+        """The expected outcome, which may differ for real serf agents. Empty if any outcome is acceptable."""
         mostly_serf = self.history.source == "processes" and self.scenario.cluster.mostly_serf
         outcome = expect.serf if mostly_serf and expect.serf else expect.verdict
         return "" if outcome == "any" else outcome
 
 
 def judge(scenario: Scenario, history: History) -> tuple[tuple[Expect, Verdict], ...]:
-    """Run the scenario's checkers, and `reached` if it waited for a goal or its members never agreed."""
+    """Run the scenario's checkers. Add `reached` if a step waited for a goal, or the members never agreed."""
     timeline = Timeline(history)
     expects = [expect for expect in scenario.expects if expect.on in ("", history.source)]
     recorded = history.of(Waited)  # none in the history of a cluster that was operated by hand
@@ -97,7 +97,7 @@ def run(scenario: Scenario, seed: int = 0, *, wire: bool = False) -> Result:
 
 
 class _Command(NamedTuple):
-    """A command that a member carries out. Without `operation` it is the join after its start, which it repeats."""
+    """A command in progress on a member. An empty `operation` means the initial join, which is retried."""
 
     host: Host
     ticket: Ticket
@@ -107,7 +107,7 @@ class _Command(NamedTuple):
 
 
 class Simulation:
-    """A cluster of simulated members on which a Player plays."""
+    """Drives a simulated cluster for a Player."""
 
     def __init__(self, scenario: Scenario, seed: int = 0, *, wire: bool = False) -> None:
         spec = scenario.cluster
@@ -152,7 +152,7 @@ class Simulation:
         return self.end()
 
     def boot(self) -> None:
-        """Let all members start soon. Those of an island join its first ones."""
+        """Schedule the start of all members. Each joins the first members of its island."""
         stagger = self.cluster.random("lab boot")
         for island in self.scenario.cluster.groups:
             for name in island:
@@ -260,7 +260,7 @@ class Simulation:
             self._start(name, self._peers(name, operation.parts["VIA"]))
 
     def _peers(self, name: str, via: str) -> list[str]:
-        """The members that a starting one joins: those of `via`, else some that run, unless it has a snapshot."""
+        """The peers that a starting member joins: `via` if given, none with a snapshot, else a few running ones."""
         cluster = self.cluster
         if via:
             return [other for other in select(via, list(cluster.addresses)) if other != name]
@@ -301,7 +301,7 @@ class Simulation:
     # commands
 
     def _command(self, operation: Operation, members: Sequence[str]) -> None:
-        """Let the first of the chosen members that can do so carry out a command."""
+        """Run a command on the first selected member that is able to."""
         parts, running = operation.parts, self.cluster.hosts.keys() - self.cluster.conditions.paused
         by = next((name for name in select(parts["BY"] or "all", members) if name in running), None)
         if by is None:

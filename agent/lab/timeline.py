@@ -15,7 +15,7 @@ from moot.gossip.faults.operations import Operation, apply
 
 GONE: Final = ("failed", "left", "none")
 RUNNING: Final = ("alive", "suspect", "leaving")
-"""The statuses that an observer can give a member; `none` means that it does not list it."""
+"""The statuses that an observer can give a member; `none` means not listed."""
 
 
 class Span(NamedTuple):
@@ -42,7 +42,7 @@ class Lifetime:
 
 
 class Period:
-    """A time in which the faults stayed the same."""
+    """An interval during which the faults did not change."""
 
     def __init__(self, began: float, ended: float, faults: Sequence[str], agents: Sequence[str]) -> None:
         self.began, self.ended = began, ended
@@ -58,7 +58,7 @@ class Period:
         self._cuts: dict[str, tuple[frozenset[str], frozenset[str]]] = {}
 
     def cuts(self, agent: str) -> tuple[frozenset[str], frozenset[str]]:
-        """The agents that it cannot reach, and those that cannot reach it, neither by packets nor by streams."""
+        """The agents that `agent` cannot reach, and those that cannot reach it, over either transport."""
 
         def is_cut(source: str, to: str) -> bool:
             return self.conditions.is_cut(source, to, "packet") and self.conditions.is_cut(source, to, "stream")
@@ -71,7 +71,7 @@ class Period:
 
 
 class Timeline:
-    """The index of a history whose records are in the order of time."""
+    """An index of a history. The records must be in chronological order."""
 
     def __init__(self, history: History) -> None:
         self.history = history
@@ -81,20 +81,20 @@ class Timeline:
         """The changes of each view, by observer and subject, over all lifetimes of the observer."""
         self.lives: dict[str, list[Lifetime]] = {}
         self.stops: dict[str, list[Span]] = {}
-        """When an agent's process was stopped."""
+        """The intervals during which each agent was paused."""
         self.faults: list[tuple[Span, str]] = []
         """Faults in the order in which they began, each as an operation."""
         self.disturbances: list[float] = []
         """The times of faults and operations that change views. The initial starts are not included."""
         self.refutations: dict[str, list[Refuted]] = {}
         self.accusations: dict[tuple[str, str], list[float]] = {}
-        """When an agent called a member suspect or failed, or was named as the source of that."""
+        """The times at which an agent saw a member as suspect or failed, or was named as its accuser."""
         self._subjects: dict[str, set[str]] = {}
         self._read(history)
         self._find_disturbances(history)
         self.lifetimes = [life for lives in self.lives.values() for life in lives]
         self.named: dict[str, list[Lifetime]] = {}
-        """The lifetimes of all agents that had a name in the pool."""
+        """Agent lifetimes by member name."""
         for life in self.lifetimes:
             self.named.setdefault(life.member, []).append(life)
         agents = list(dict.fromkeys([*history.names, *self.lives]))
@@ -155,7 +155,7 @@ class Timeline:
     # agents
 
     def life_at(self, agent: str, at: float) -> Lifetime | None:
-        """The lifetime of an agent that runs, or is stopped, at that time."""
+        """The agent's lifetime at time `at`, if it was running or paused."""
         return next((life for life in self.lives.get(agent, ()) if life.began <= at < life.ended), None)
 
     def crashes(self) -> list[Lifetime]:
@@ -163,17 +163,17 @@ class Timeline:
         return [life for life in self.lifetimes if life.how in ("killed", "ended") and life.leaving_at == inf]
 
     def running(self, at: float) -> set[str]:
-        """The agents that run, or are stopped, at that time."""
+        """The agents that were running or paused at time `at`."""
         return {life.agent for life in self.lifetimes if life.began <= at < life.ended}
 
     def runs(self, agent: str, since: float, until: float) -> bool:
-        """Whether an agent ran all that time, and was never stopped."""
+        """Whether an agent ran throughout the interval without being paused."""
         return any(life.began <= since and until <= life.ended for life in self.lives.get(agent, ())) and not any(
             stop.began <= until and since <= stop.ended for stop in self.stops.get(agent, ())
         )
 
     def absent_until(self, member: str, since: float) -> float:
-        """When an agent with that name in the pool runs again, or the run ends; `since` if one still runs."""
+        """When the member next runs, or else when the run ends. Returns `since` if it is still running."""
         starts = [max(since, life.began) for life in self.named.get(member, ()) if since < life.ended]
         return min([self.end, *starts])
 
@@ -201,7 +201,7 @@ class Timeline:
     # faults
 
     def periods(self, since: float, until: float) -> Iterator[Period]:
-        """The periods that overlap with that time."""
+        """The periods that overlap the interval."""
         first = bisect_left(self._periods, since, key=attrgetter("ended"))
         for period in self._periods[first:]:
             if period.began > until:
@@ -211,13 +211,13 @@ class Timeline:
     # agreement
 
     def quiet_periods(self) -> Iterator[tuple[float, float]]:
-        """The times between disturbances in which views have to agree. The last one can have no length."""
+        """The intervals between disturbances, in which views must converge. The last may be empty."""
         for at, following in pairwise([*self.disturbances, inf]):
             if self._comparable(at):
                 yield at, min(following, self.end)
 
     def _comparable(self, at: float) -> Set[str]:
-        """The agents whose views of each other have to become right after a disturbance."""
+        """The agents whose views of each other must converge after a disturbance."""
         after = nextafter(at, inf)
         period = next(self.periods(after, after))
         awake = frozenset(agent for agent in self.lives if self.runs(agent, after, after))
@@ -228,14 +228,14 @@ class Timeline:
         groups = [awake - frozenset.intersection(*period.cuts(agent)) for agent in awake]
         together = max(groups, key=len, default=awake)
         apart = awake - together
-        # otherwise some agents are cut off one way, or from a part of the others
+        # otherwise some agents are cut off one way, or from only some of the others
         clean = all(awake & frozenset.union(*period.cuts(agent)) == apart for agent in together)
         return together if clean and len(apart) < len(together) else frozenset()
 
     def agreement(self, at: float, until: float, listed: bool) -> tuple[float, dict[str, Counter[str]]]:
-        """Since when views agree in a quiet period; or `inf`, and the statuses that views give each disputed member.
+        """When the views converged in a quiet period. If they never did: `inf` and the disputed statuses.
 
-        With `listed` they have to agree about members that do not run as well. Suspect members count as alive.
+        With `listed` they have to agree about members that are down, too. Suspect members count as alive.
         """
         observers = self._comparable(at)
         running = {life.agent: life.member for life in self.lifetimes if life.began <= at < life.ended}

@@ -15,20 +15,20 @@ from moot.gossip.faults.operations import ARROW, SELECTORS, Operation
 from moot.gossip.faults.selectors import CLONE, numbered, select
 
 JITTER: Final = 0.25
-"""A pause becomes longer or shorter by up to this share of it."""
+"""A pause becomes longer or shorter by up to this fraction."""
 SHIFT: Final = 0.2
-"""Seconds by which a step moves in any case: a gossip round of most profiles."""
+"""Seconds by which a step may shift even without a pause: one gossip round in most profiles."""
 STORM: Final = 30.0
 """Seconds of random faults before the first step."""
 STORM_EVERY: Final = 5.0
 Places: TypeAlias = Mapping[int, int]
-"""The new number of each member by its old one, from 1. Members without one are removed."""
+"""Maps old member numbers to new ones, counting from 1. Members that are not listed are removed."""
 
 
 def varied(scenario: Scenario, seed: int, faults: tuple[str, ...] = ()) -> Scenario:
-    """The scenario with other roles for its members, moved steps, and random faults as the steps that the seed draws.
+    """Vary a scenario by seed: shuffle the members, shift the steps, and expand random faults into steps.
 
-    With `faults`, such faults come before the first step, and the pool must recover from them.
+    With `faults`, faults of these kinds are added before the first step, and the pool must recover from them.
     """
     rng = Random(f"{seed}/schedule")
     numbers = range(1, scenario.cluster.size + 1)
@@ -40,7 +40,7 @@ def varied(scenario: Scenario, seed: int, faults: tuple[str, ...] = ()) -> Scena
 
 
 def drawn(scenario: Scenario, seed: int, names: Sequence[str] = ()) -> Scenario:
-    """The same scenario with the steps that the seed draws in place of random faults.
+    """Replace a scenario's random faults with the concrete steps that the seed generates.
 
     `names` replaces the scenario's member names.
     """
@@ -70,7 +70,7 @@ def _drawn(spec: RandomFaults, seed: int, names: Sequence[str]) -> list[AnyStep]
     faults = draw(seed if spec.seed is None else spec.seed, spec.faults, members, spec.lasts, spec.every)
     steps = [Step(do=(fault,), after=offset, lasts=spec.every, lenient=True) for offset, fault in faults]
     steps.append(Step(do=(Operation("clear"),), after=spec.lasts + spec.every))
-    # each step counts from the one before
+    # each delay is relative to the previous step
     pauses = [step.after - before.after for before, step in pairwise(steps)]
     first = replace(steps[0], after=spec.after + steps[0].after)
     if spec.at is not None:
@@ -79,9 +79,9 @@ def _drawn(spec: RandomFaults, seed: int, names: Sequence[str]) -> list[AnyStep]
 
 
 def renamed(scenario: Scenario, places: Places) -> Scenario | None:
-    """The scenario with renumbered members, without steps that are about removed members only.
+    """Renumber a scenario's members, and drop steps that involve only removed members.
 
-    None if no members remain. Names that no member has stay as they are.
+    Returns None if no members remain. Unknown names are left unchanged.
     """
     if not places:
         return None
@@ -105,7 +105,7 @@ def renamed(scenario: Scenario, places: Places) -> Scenario | None:
 
 
 def renamed_step(step: AnyStep, names: Sequence[str], places: Places) -> AnyStep | None:
-    """A step with renumbered members. None if it was about removed members only."""
+    """Renumber a step's members. Returns None if they were all removed."""
     if isinstance(step, Step):
         operations = [renamed_operation(operation, names, places) for operation in step.do]
         do = tuple(operation for operation in operations if operation is not None)
@@ -120,7 +120,7 @@ def renamed_step(step: AnyStep, names: Sequence[str], places: Places) -> AnyStep
 
 
 def renamed_operation(operation: Operation, names: Sequence[str], places: Places) -> Operation | None:
-    """An operation with renumbered members. None if it was about removed members only, apart from `via` and `by`."""
+    """Renumber an operation's members. Returns None if they were all removed, not counting `via` and `by`."""
     parts = {}
     for part in SELECTORS:
         if selector := operation.parts.get(part):
@@ -136,7 +136,7 @@ def renamed_operation(operation: Operation, names: Sequence[str], places: Places
 
 
 def moved(selector: str, names: Sequence[str], places: Places) -> str:
-    """A selector of the same members by their new numbers. Empty if all of them are removed."""
+    """Renumber the members in a selector. The result is empty if they were all removed."""
     if CLONE in selector:
         parts = selector.split(",")
         others = ",".join(part for part in parts if CLONE not in part)

@@ -1,4 +1,4 @@
-"""Verdicts: the answers of checkers about a run."""
+"""The verdicts that checkers return."""
 
 import enum
 from collections.abc import Sequence
@@ -12,7 +12,7 @@ EVIDENCE_MAX = 20
 
 
 class Outcome(enum.Enum):
-    """Whether a property holds; UNKNOWN if the history has too little to judge."""
+    """Whether a property holds; UNKNOWN if the history has too little data to judge."""
 
     HOLDS = "holds"
     VIOLATED = "violated"
@@ -20,7 +20,7 @@ class Outcome(enum.Enum):
 
 
 class Evidence(Struct, frozen=True):
-    """An observation at some second of the run, and the members that it is about."""
+    """A timestamped observation, and the members that it concerns."""
 
     at: float
     text: str
@@ -28,18 +28,17 @@ class Evidence(Struct, frozen=True):
 
 
 class Verdict(Struct, frozen=True):
-    """A summary, the first pieces of the evidence, and the measured seconds or counts, by name."""
+    """A checker's result: a summary, the earliest evidence, and named measurements in seconds or counts."""
 
     outcome: Outcome
     summary: str
     evidence: tuple[Evidence, ...] = ()
     figures: dict[str, float] = {}
     evidence_count: int = 0
-    """How many pieces of evidence there are."""
+    """The total before `evidence` was truncated."""
 
 
 def holds(summary: str, **figures: float) -> Verdict:
-    """The verdict on a property that holds."""
     return Verdict(Outcome.HOLDS, summary, figures=figures)
 
 
@@ -49,7 +48,7 @@ def unknown(summary: str, **figures: float) -> Verdict:
 
 
 def violated(summary: str, evidence: Sequence[Evidence], **figures: float) -> Verdict:
-    """The verdict on a property that does not hold."""
+    """A verdict of violation, with the earliest `EVIDENCE_MAX` pieces of evidence."""
     first = tuple(sorted(evidence, key=lambda piece: piece.at)[:EVIDENCE_MAX])
     return Verdict(Outcome.VIOLATED, summary, first, figures, len(evidence))
 

@@ -1,4 +1,4 @@
-"""Nomad's internal RPC, as far as client agents and other regions need it.
+"""The subset of Nomad's internal RPC that client agents and other regions need.
 
 The first byte of a connection selects its mode: 1 is plain RPC, and 4 is TLS, after which another mode byte follows.
 RPC is Go's net/rpc in MessagePack. A request consists of a map `{ServiceMethod, Seq}` and a map of arguments, a

@@ -17,11 +17,11 @@ from moot.http.app import PERMISSION_DENIED, TOKEN_NOT_FOUND
 from moot.http.messages import HttpError
 
 RESPONSE_MAX: Final = 16 * 1024 * 1024
-"""Bytes of a result. 10,000 members take a third of it."""
+"""Maximum size of a result in bytes. A list of 10,000 members needs a third of this."""
 CONTAINERS_MAX: Final = 1 << 17
-"""Maps and arrays in a result. Each member has two."""
+"""Maximum number of maps and arrays in a result. Each member has two."""
 TRIES_MAX: Final = 3
-"""Servers that one call tries."""
+"""Maximum number of servers to try per call."""
 TIMEOUT: Final = 10.0
 CHECK: Final = "Check that this is an RPC port (4647 by default), and that both sides use TLS or neither"
 """Advice when a server does not respond properly."""
@@ -90,7 +90,7 @@ class NomadRpcClient:
         token: str = "",
         within: float = TIMEOUT,
     ) -> T:
-        """The result of a call to the server at `IP:PORT`, checked to be of the type `kind`. Raises NomadRpcError."""
+        """Call the server at `IP:PORT`, and decode the result as `kind`. Raises NomadRpcError."""
         region = region or self._region
         arguments = {"AllowStale": stale, "AuthToken": token, "Forwarded": self._is_server, "Region": region}
         server_name = f"server.{region if self._is_server else self._region}.nomad"
@@ -140,7 +140,7 @@ def decode_result(body: bytes, kind: type[T]) -> T:
 
 
 def _with_text(value: object) -> object:
-    """The value with text instead of byte strings, at all levels."""
+    """Recursively decode byte strings to text."""
     if isinstance(value, bytes):
         return value.decode("utf-8", "surrogateescape")
     if isinstance(value, list):

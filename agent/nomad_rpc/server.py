@@ -24,11 +24,11 @@ from moot.http.app import check_token
 from moot.http.messages import HttpError
 
 REQUEST_MAX: Final = 16 * 1024
-"""Bytes of a request's arguments. Those of the methods served here take a few hundred."""
+"""Maximum size of a request's arguments in bytes. Real requests need a few hundred."""
 SEND_BYTES: Final = 64 * 1024
-"""TLS encrypts a whole piece at once, so large results are sent in several."""
+"""TLS encrypts each write as a whole, so large results are sent in pieces of this size."""
 FORWARDS_MAX: Final = 32
-"""Requests that are being forwarded to other regions at a time; further ones wait."""
+"""Maximum number of concurrent requests forwarded to other regions. The rest wait."""
 METHODS: Final = frozenset({"Status.Ping", "Status.Leader", "Status.Peers", "Status.Members", "Region.List"})
 
 
@@ -37,15 +37,15 @@ class RpcLimits:
     """Limits of connections. Durations are seconds."""
 
     connections_max: int = 512
-    """At most a quarter of the file descriptors that the process may open."""
+    """Also capped at a quarter of the process's file descriptor limit."""
     connections_per_client_max: int = 100
-    """From one IP, Nomad's `limits.rpc_max_conns_per_client`; 0 sets no limit."""
+    """Per IP address, like Nomad's `limits.rpc_max_conns_per_client`; 0 sets no limit."""
     handshake_timeout: float = 5.0
-    """For the mode bytes and TLS, Nomad's `limits.rpc_handshake_timeout`."""
+    """Time allowed for the mode bytes and TLS, like Nomad's `limits.rpc_handshake_timeout`."""
     idle_timeout: float = 60.0
-    """Until the next request is complete."""
+    """Time allowed for the next request to arrive in full."""
     response_timeout: float = 30.0
-    """From then until the client has received the response."""
+    """Time allowed for handling a request and sending the response."""
 
 
 class NomadRpcServer:
@@ -57,7 +57,7 @@ class NomadRpcServer:
 
     def __init__(self, listener: socket.socket, agent: ApiAgent, log: Log, limits: RpcLimits | None = None) -> None:
         self.tls: ssl.SSLContext | None = None
-        """Connections without TLS are refused while it is set, unless `tls_optional` is true."""
+        """If set, connections without TLS are refused unless `tls_optional` is true."""
         self.tls_optional = False
         self.counters = RpcCounters()
         host, port, *_ = listener.getsockname()
@@ -125,10 +125,10 @@ class NomadRpcServer:
             raise WireError("mode", f"mode {mode.hex()} is not served")
         reader = MessageReader(stream, REQUEST_MAX)
         while await self._serve_request(stream, reader):
-            pass  # nothing of a request stays in memory while the next one is awaited
+            pass  # each request is freed before the next one is awaited
 
     async def _serve_request(self, stream: trio.abc.Stream, reader: MessageReader) -> bool:
-        """False when the client has disconnected."""
+        """Serve one request. Returns False if the client has disconnected."""
         with trio.fail_after(self._limits.idle_timeout):
             request = await reader.read()
         if request is None:
@@ -150,7 +150,7 @@ class NomadRpcServer:
         return True
 
     async def _call(self, method: str, body: bytes) -> bytes:
-        """The encoded result. Raises HttpError or CommandError with the text for the client."""
+        """Call a method and encode its result. Raises HttpError or CommandError with a message for the client."""
         decoded = pack.unpack(body)
         arguments = decoded if isinstance(decoded, dict) else {}
         match method:
@@ -171,13 +171,13 @@ class NomadRpcServer:
         ask = self._regions.leader if method == "Status.Leader" else self._regions.peers
         if region in ("", self._agent.identity.region):
             return await ask(region, stale=stale)
-        if pack.flag(arguments, b"Forwarded"):  # two servers that take each other for a server of that region
+        if pack.flag(arguments, b"Forwarded"):  # prevent a forwarding loop between two servers
             raise HttpError(500, NO_PATH)
         async with self._forwards:
             return await ask(region, stale=stale)
 
     def _encoded_members(self) -> bytes:
-        """Encoded once per change of the member list, and shared by all responses."""
+        """The encoded member list, cached until a member changes."""
         version = self._agent.node.members_version
         if self._members_version != version:
             self._members_version = version

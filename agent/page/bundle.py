@@ -22,7 +22,7 @@ VERDICTS: Final = "<!-- verdicts -->"
 
 
 def one_file(lines: Iterable[str], title: str = "moot", verdicts: str = "") -> str:
-    """The page with the lines of a history in it. `verdicts` is HTML for the top of its right column."""
+    """Build a page with an embedded history. `verdicts` is HTML for the top of the right column."""
     script, style = bundled_script(), (ASSETS / "page.css").read_text()
     history = base64.b64encode(gzip.compress("\n".join(lines).encode("utf-8", "surrogatepass"), 9, mtime=0)).decode()
     policy = POLICY.format(script=_digest(script), style=_digest(style))

@@ -23,7 +23,7 @@ OPERATION_MAX: Final = 4096
 OBSERVERS_MAX: Final = 8
 """How many agents are asked about a selected member."""
 LOG_MAX: Final = 20_000
-"""Bytes of a log that are sent at a time."""
+"""Maximum number of log bytes per response."""
 
 
 class OperationRequest(Struct, forbid_unknown_fields=True):

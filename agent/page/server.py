@@ -16,7 +16,7 @@ from moot.http.server import HttpServer
 
 PORT: Final = 4640
 PORTS: Final = 100
-"""The number of following ports to try if that one is in use."""
+"""How many further ports to try if the default is in use."""
 POLICY: Final = (
     "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; "
     "base-uri 'none'; form-action 'none'; frame-ancestors 'none'"

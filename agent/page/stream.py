@@ -12,7 +12,7 @@ from moot.agent.page.server import Handler
 from moot.http.messages import LINES, HttpError, Parameters, Request, Response, Send, Stream
 
 GATHER: Final = 0.02
-"""Seconds in which records are gathered: agents report the same news within some milliseconds, in any order."""
+"""Seconds to batch records for, because agents report the same change milliseconds apart, in any order."""
 CLOCK_INTERVAL: Final = 1.0
 
 
@@ -26,7 +26,7 @@ def records_handlers(records: Records, header: Callable[[], dict[str, object]]) 
         return Response("\n".join([encode(decode(first) | header() | live).decode(), *lines]).encode(), LINES)
 
     async def stream(_request: Request, query: Parameters) -> Response:
-        """New records as Server-Sent Events, each an array, and every second the present time."""
+        """Stream arrays of new records as Server-Sent Events, and the current time once a second."""
         position = number_of(query, "after")
 
         async def write(send: Send) -> None:

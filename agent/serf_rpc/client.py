@@ -22,10 +22,10 @@ from moot.gossip.record import Address, frozen
 
 TIMEOUT: Final = 120.0
 OBJECT_MAX: Final = 64 * 1024 * 1024
-"""Bytes of a response. The members of a large pool take 300 each."""
+"""Maximum size of a response in bytes. Each member takes about 300."""
 CONTAINERS_MAX: Final = 1 << 20
 BACKLOG_MAX: Final = 1 << 16
-"""Records that may arrive while the client waits for something else."""
+"""Maximum number of stream records buffered while the client waits for something else."""
 
 
 class RpcError(GossipError):
@@ -81,7 +81,7 @@ class RpcClient:
         self._seq = 0
         self._objects = ObjectReader(OBJECT_MAX)
         self._records: dict[int, deque[Fields]] = {}
-        """Records of each open stream that were received and not read yet, by its Seq."""
+        """The unread records of each open stream, by Seq."""
         self._socket = socket.create_connection((host.strip("[]"), int(port)), timeout)
         try:
             self.call("handshake", Version=VERSION)
@@ -102,7 +102,7 @@ class RpcClient:
         self.close()
 
     def call(self, command: str, **arguments: object) -> Fields:
-        """Send any command of Serf's RPC, with all its arguments by Serf's names; returns the response's body."""
+        """Send any RPC command, and return the response body. Arguments use Serf's field names."""
         self._seq += 1
         request = pack_typed({"Command": command, "Seq": self._seq})
         if arguments:
@@ -132,7 +132,7 @@ class RpcClient:
         return map(_event, records)
 
     def query(self, name: str, payload: bytes = b"", *, ack: bool = False, timeout: float = 0.0) -> Iterator[Reply]:
-        """Send a query now; returns the replies until its deadline, which 0 leaves to the agent."""
+        """Send a query, and iterate over the replies until its deadline. A timeout of 0 uses the default."""
         records = self.stream(
             "query",
             FilterNodes=None,
@@ -162,7 +162,7 @@ class RpcClient:
             yield records.popleft()
 
     def _read_header(self, seq: int) -> Fields:
-        """The next header with this Seq. Records of streams that arrive before it are kept."""
+        """Read the next header with this Seq, buffering any stream records that arrive first."""
         while True:
             header = self._read()
             found = u64(header, b"Seq")

@@ -1,4 +1,4 @@
-"""A client's connection: requests in, responses and records out, within limits of size and time."""
+"""Reads a client's requests and writes its responses and records, enforcing size and time limits."""
 
 import contextlib
 from collections.abc import Iterable
@@ -10,16 +10,16 @@ from moot.agent.serf_rpc.protocol import ObjectReader, decode, fields_of
 from moot.gossip.pack import Fields
 
 REQUEST_MAX: Final = 64 * 1024
-"""Bytes of a header or of arguments. The largest useful ones are events whose payload the agent then refuses."""
+"""Maximum size of a header or of arguments in bytes. This is well above the size limit for user events."""
 CONTAINERS_MAX: Final = 64
-"""Maps and arrays in one of them. Real ones have up to 3."""
+"""Maximum number of maps and arrays in a header or arguments. Real requests have up to 3."""
 RECEIVE_BYTES: Final = 16 * 1024
 SEND_BYTES: Final = 16 * 1024
 DRAIN_BYTES_MAX: Final = 1024 * 1024
 REQUEST_TIMEOUT: Final = 30.0
-"""Seconds from the first byte of a header, or from the header of arguments, to the last byte."""
+"""Seconds allowed to finish sending a header once it has begun, and again to send the arguments."""
 SEND_TIMEOUT: Final = 600.0
-"""Seconds that a client may refuse to read: people page through the output of a monitor."""
+"""Seconds that a client may go without reading. This is long because people pipe `monitor` into a pager."""
 CLOSE_TIMEOUT: Final = 1.0
 """Seconds for the client to read the last response."""
 
@@ -36,7 +36,7 @@ class RpcConnection:
         self._outgoing, self._to_write = trio.open_memory_channel[Iterable[bytes]](0)
 
     async def read_header(self) -> Fields:
-        """The header of the next request, however long that takes to begin. Raises like `read`."""
+        """Wait indefinitely for the next request, and read its header. Raises the same errors as `read`."""
         if not self._objects.has_data:
             await self._receive()
         return await self.read()
@@ -55,7 +55,7 @@ class RpcConnection:
         self._objects.feed(data)
 
     async def send(self, parts: Iterable[bytes]) -> None:
-        """Send all parts without anything between them. They are written after this returns.
+        """Queue the parts to be written contiguously. Returns before they are written.
 
         A sender that is cancelled while it waits has sent nothing.
         """

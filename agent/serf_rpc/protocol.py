@@ -26,7 +26,7 @@ AUTH_REQUIRED: Final = "Authentication required"
 """The only error after which no body follows."""
 
 FEED_MAX: Final = 64 * 1024
-"""Bytes that a reader accepts in one call."""
+"""Maximum number of bytes to feed to a reader in one call."""
 
 
 class ObjectReader:

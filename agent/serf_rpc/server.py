@@ -19,7 +19,7 @@ KEEPALIVE: Final = (
     (socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 15),
     (socket.IPPROTO_TCP, socket.TCP_KEEPCNT, 4),
 )
-"""Socket options by which vanished clients are noticed after two minutes."""
+"""Socket options that detect a vanished client within two minutes."""
 
 
 class RpcServer:
@@ -32,7 +32,7 @@ class RpcServer:
         """Connections that are being served."""
 
     async def listen(self, host: str, port: int) -> Address:
-        """Bind, to any free port for port 0, and return the address. Raises OSError."""
+        """Bind and return the address. Port 0 selects a free port. Raises OSError."""
         self._listeners = await trio.open_tcp_listeners(port, host=host)
         return _address(self._listeners[0].socket.getsockname())
 

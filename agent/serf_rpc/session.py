@@ -1,6 +1,6 @@
 """One client of Serf's RPC, from the handshake to the end of its connection.
 
-Checks, their order, error texts and which errors end the connection are Serf's.
+It matches Serf in the order of its checks, its error texts, and which errors close the connection.
 """
 
 import hmac
@@ -44,17 +44,17 @@ HANDSHAKE_REQUIRED: Final = "Handshake required"
 UNSUPPORTED_COMMAND: Final = "Unsupported command"
 
 HANDSHAKE_TIMEOUT: Final = 10.0
-"""Seconds until the client must have sent the handshake and, if there is one, the right key."""
+"""Seconds allowed for the handshake and any authentication."""
 STREAMS_MAX: Final = 64
-"""Streams, monitors and queries that are open on one connection."""
+"""Maximum number of open streams, monitors and queries per connection."""
 LEVELS: Final = {"TRACE": "trace", "DEBUG": "debug", "INFO": "info", "WARN": "warn", "ERR": "error"}
 """The agent's log levels by Serf's names."""
 LINES_MAX: Final = 512
-"""Log lines that a new monitor receives, and that it may lag behind."""
+"""How many past log lines a new monitor receives, and how far it may fall behind."""
 PENDING_MAX: Final = 512
-"""Received queries that a connection may still answer. The oldest are dropped."""
+"""Maximum number of unanswered queries per connection. The oldest are dropped."""
 SLICE: Final = 64
-"""Members that are encoded at a time."""
+"""Number of members to encode per batch."""
 TIME_SLICE: Final = 0.002
 """Seconds that filtering members may take before other tasks run."""
 DONE_DELAY: Final = 0.1
@@ -67,7 +67,7 @@ _packer: Final = msgpack.Packer()
 
 
 class LogHistory:
-    """The latest lines of the agent's log, and those to come."""
+    """Keeps the latest log lines, and passes new ones to monitors."""
 
     def __init__(self, logs: Logs) -> None:
         self.lines: deque[str] = deque(maxlen=LINES_MAX)
@@ -76,7 +76,7 @@ class LogHistory:
 
     @contextmanager
     def follow(self, level: str) -> Iterator[trio.MemoryReceiveChannel[str]]:
-        """Lines from a level of LEVELS up. A slow reader loses lines and finds a line that says how many."""
+        """Follow the lines at `level` or above. A slow reader loses lines, and gets a notice of how many."""
         lower = tuple(LEVELS)[: tuple(LEVELS).index(level)]
         recent = [line for line in self.lines if line.partition("[")[2].partition("]")[0] not in lower]
         send, receive = trio.open_memory_channel[str](len(recent) + LINES_MAX)
@@ -127,7 +127,7 @@ class Disconnect(Exception):
 
 
 class Session:
-    """Serves requests one after the other, and streams next to them. `client` is the client's address."""
+    """Serves one client's requests in order, and its streams concurrently. `client` is its address."""
 
     def __init__(self, stream: trio.abc.HalfCloseableStream, agent: ServedAgent, client: str) -> None:
         self._connection = RpcConnection(stream)
@@ -139,7 +139,7 @@ class Session:
         """Open streams, monitors and queries, by kind and Seq."""
         self._query_numbers = itertools.count(1)
         self._pending: dict[int, QueryReceived] = {}
-        """Queries that the client may answer, by the number that it received."""
+        """Queries that the client may answer, by the ID sent to the client."""
         self._nursery: trio.Nursery
 
     async def run(self) -> None:
@@ -177,7 +177,7 @@ class Session:
         if not self._is_authenticated and command not in ("handshake", "auth"):
             log.warn("command without authentication", client=self._client)
             await self._respond(seq, AUTH_REQUIRED)
-            if has_arguments:  # Serf takes them for another header and responds twice
+            if has_arguments:  # discard them; Serf misreads them as a header and responds twice
                 await self._connection.read()
             return
         if command not in COMMANDS:
@@ -198,7 +198,7 @@ class Session:
         await self._connection.send(parts)
 
     async def _execute(self, command: str, seq: int, arguments: Fields) -> None:
-        """Execute a command and respond. Raises CommandError or ConfigError, whose text is the response then."""
+        """Execute a command and respond. Raises CommandError or ConfigError, whose text becomes the response."""
         node = self._agent.node
         body: Mapping[str, object] | None = None
         match command:
@@ -285,7 +285,7 @@ class Session:
         return found
 
     async def _join(self, arguments: Fields) -> int:
-        """The number of addresses joined. Raises CommandError if there were some and none was."""
+        """Join, and return the number of successes. Raises CommandError if every address failed."""
         addresses = list_of(arguments.get(b"Existing"), text_of)
         outcomes = await self._agent.node.join(addresses, replay=flag(arguments, b"Replay"))
         errors = [outcome.error for outcome in outcomes if outcome.error is not None]
@@ -346,7 +346,7 @@ class Session:
                         await trio.sleep(DONE_DELAY)
                         await self._connection.send((header, _encode_record("done")))
             finally:
-                if self._streams.get((kind, seq)) is scope:  # not stopped, and perhaps started again
+                if self._streams.get((kind, seq)) is scope:  # a new stream may have reused this Seq
                     del self._streams[kind, seq]
 
         await self._nursery.start(send_records)
@@ -360,7 +360,7 @@ class Session:
         return level
 
     def _encode_event(self, event: Event) -> Parts:
-        """The record of an event. A query gets a number, by which the client may answer it."""
+        """Encode an event as a record. A query gets an ID that the client uses to respond."""
         if isinstance(event, MemberEvents):
             return encode_members(event.members, Event=event.change.value)
         message = event.event if isinstance(event, UserEventReceived) else event.query
@@ -403,7 +403,7 @@ def _encode_record(kind: str, sender: str = "", payload: bytes = b"") -> bytes:
 
 
 def encode_members(members: Sequence[SerfMember], **before: str) -> Iterator[bytes]:
-    """`{"Members": [...]}` in parts, because a pool may be large. `before` are fields that precede it."""
+    """Encode `{"Members": [...]}` in parts, since pools can be large. `before` has the preceding fields."""
     fields = b"".join(pack_typed(key) + pack_typed(value) for key, value in before.items())
     yield _packer.pack_map_header(len(before) + 1) + fields + pack_typed("Members")
     yield _packer.pack_array_header(len(members))
@@ -430,9 +430,9 @@ def _coordinate(found: Coordinate | None) -> dict[str, object]:
 
 
 def decode_base64(key: str) -> bytes:
-    """The bytes of a key. Raises CommandError with the text of Go's decoder."""
+    """Decode a key. Raises CommandError with the same message as Go's decoder."""
     groups = re.match(r"([A-Za-z0-9+/]{4})*([A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?", key)
-    assert groups is not None, "it matches the empty text, too"
+    assert groups is not None, "the pattern matches any string"
     if groups.end() < len(key):
         raise CommandError(f"illegal base64 data at input byte {groups.end()}")
     return b64decode(key)

@@ -31,7 +31,7 @@ IDLE_SECONDS = 10.0
 
 
 def start(plan: Plan) -> Iterator[Row]:
-    """The start of one agent, until its client RPC responds, and its memory a second later."""
+    """Measure the time until a new agent's client RPC responds, and its memory a second later."""
 
     def measure(program: str) -> tuple[float, float, float]:
         with MeasuredPool(plan.poller, [program], fork=False) as pool:

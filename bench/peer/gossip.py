@@ -117,7 +117,7 @@ def time_between(starts: Sequence[float], ends: Sequence[float]) -> list[float]:
 def _detection_times(
     plan: Plan, pools: Sequence[MeasuredPool], silent: bool = False
 ) -> tuple[list[list[float]], list[list[float]]]:
-    """End an agent in both pools. Returns the seconds until the first agent knows, and until the last one does."""
+    """Kill one agent per pool. Returns the seconds until the first agent knows, and until the last one does."""
     first, last = [], []
     for pool in pools:
         pool.follow_logs()

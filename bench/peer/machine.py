@@ -32,12 +32,12 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 def cpu_seconds(pid: int) -> float:
-    """User and system time of a process so far, by its CPU clock, because /proc has only hundredths of a second."""
+    """A process's user and system time. Reads its CPU clock, because /proc has only 10 ms resolution."""
     return time.clock_gettime(~pid << 3 | CPUCLOCK_SCHED)
 
 
 def checkpoint_us() -> float:
-    """µs of CPU that a checkpoint of trio takes, which shows how fast this machine runs a Python agent."""
+    """CPU time of one trio checkpoint in µs, as a measure of this machine's speed."""
 
     async def steps() -> None:
         for _ in range(STEPS):
@@ -49,7 +49,7 @@ def checkpoint_us() -> float:
 
 
 def pss_mib(pid: int) -> float:
-    """The memory of a process in MiB. A page that several processes share counts in part."""
+    """The memory of a process in MiB. Shared pages are divided among the processes that use them."""
     lines = Path(f"/proc/{pid}/smaps_rollup").read_text().splitlines()
     return next(int(line.split()[1]) / 1024 for line in lines if line.startswith("Pss:"))
 
@@ -76,7 +76,7 @@ def isolate() -> bool:
 
 
 def count_udp(seconds: float, port: int, hosts: Sequence[Collection[str]]) -> list[tuple[int, int]]:
-    """UDP packets and their payload in bytes that each group of hosts sent from a port on loopback.
+    """Count the UDP packets and payload bytes that each group of hosts sends from a loopback port.
 
     Raises PermissionError without the right to see packets, OSError when some were missed.
     """

@@ -10,7 +10,7 @@ HEADER = "|  | moot | serf | ratio | goal |\n| --- | ---: | ---: | ---: | --- |\
 
 @dataclass(frozen=True)
 class Goal:
-    """An upper limit for moot's median, or with `worst` for its highest value. `ratio` makes it relative to serf."""
+    """An upper limit for moot's median, or its maximum if `worst`. `ratio` makes the limit relative to serf."""
 
     limit: float
     ratio: bool = False

@@ -1,4 +1,4 @@
-"""Amounts as people write them: durations such as `50ms`, shares such as `10%`, and rates such as `64KB/s`."""
+"""Parses and formats durations such as `50ms`, fractions such as `10%`, and rates such as `64KB/s`."""
 
 import re
 from abc import ABC
@@ -13,7 +13,7 @@ SECONDS_MAX = 10 * 365 * 24 * 3600.0
 
 
 def seconds(text: str) -> float:
-    """`50ms`, `1.5s`, `2m`, `1h`, or seconds without a unit. Raises ConfigError."""
+    """Parse `50ms`, `1.5s`, `2m`, `1h`, or seconds without a unit. Raises ConfigError."""
     match = _AMOUNT.fullmatch(text)
     if match is None or match[2] not in _DURATIONS:
         raise ConfigError(f"{text!r} is not a duration; write it like 50ms, 1.5s or 2m")
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 else:
 
     class Seconds(ABC):  # noqa: B024  # only so that a float can be registered as one
-        """The type of a struct's field that is a float, and that files may give as a text such as `5ms`."""
+        """A float field that files may also write as a string, such as `5ms`."""
 
         def __new__(cls, value: object) -> float:
             if isinstance(value, str):
@@ -48,7 +48,7 @@ def from_text(kind: type[Any], value: object) -> object:
 
 
 def share(text: str) -> float:
-    """`10%` or `0.1`: a part of 1. Raises ConfigError."""
+    """Parse `10%` or `0.1` into a fraction from 0 to 1. Raises ConfigError."""
     match = _AMOUNT.fullmatch(text)
     amount = float(match[1]) / (100.0 if match[2] else 1.0) if match and match[2] in ("", "%") else -1.0
     if not 0.0 <= amount <= 1.0:
@@ -57,7 +57,7 @@ def share(text: str) -> float:
 
 
 def rate(text: str) -> float:
-    """`64KB/s` in bytes per second; a KB has 1000 bytes. Raises ConfigError."""
+    """Parse `64KB/s` into bytes per second; 1 KB is 1000 bytes. Raises ConfigError."""
     match = _AMOUNT.fullmatch(text)
     if match is None or not float(match[1]) or match[2].upper() not in _RATES:
         raise ConfigError(f"{text!r} is not a rate; write it like 64KB/s")
@@ -65,19 +65,19 @@ def rate(text: str) -> float:
 
 
 def seconds_text(amount: float) -> str:
-    """The text that `seconds` reads, to a microsecond."""
+    """Format a duration to the nearest microsecond. The inverse of `seconds`."""
     if amount >= 1.0 or not amount:
         return f"{_plain(amount)}s"
     return f"{_plain(amount * 1e3, 3)}ms" if amount >= 1e-3 else f"{_plain(amount * 1e6, 0)}us"
 
 
 def share_text(amount: float) -> str:
-    """The text that `share` reads, to a millionth."""
+    """Format a fraction as a percentage. The inverse of `share`."""
     return f"{_plain(amount * 100, 4)}%"
 
 
 def rate_text(amount: float) -> str:
-    """The text that `rate` reads, to a byte."""
+    """Format bytes per second. The inverse of `rate`."""
     unit, size = next((unit, size) for unit, size in _RATES.items() if amount >= size or size == 1.0)
     return f"{_plain(amount / size, 9)}{unit[:-1]}s"
 

@@ -1,4 +1,4 @@
-"""Conditions: all present faults of the network and of members, and what they do to each message.
+"""The active network and member faults, and their effect on each message.
 
 The simulated network and the sockets of real agents call `Conditions.packet` and `Conditions.stream` to find out
 whether and when a message arrives. `operations` contains the commands that change conditions. The supervisor of a
@@ -24,7 +24,7 @@ RESEND_FIRST = 0.2
 RESENDS_MAX = 6
 """A stream fails after this many losses in a row. That takes 12.6 s, longer than any stream timeout in a LAN."""
 RETRY_FIRST, RETRY_MAX = 0.2, 1.0
-"""Seconds between attempts of a blocked stream; they double. The caller has a timeout."""
+"""Seconds before a blocked stream is retried. The delay doubles until the caller times out."""
 BACKLOG_MAX = 1.0
 """A packet that would wait longer for a link with limited bandwidth is lost."""
 LINKS_MAX = 4096
@@ -44,9 +44,9 @@ class Arrival(NamedTuple):
 class Fault(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
     """A fault of the links from any of `source` to any of `to`, and back with `both_ways`. None means all members.
 
-    `loss` (1 is a cut), `duplicate`, `corrupt` and `reorder` are shares of the packets. A reordered packet is delayed
-    by `reorder_delay`, so that later ones overtake it. Streams resend lost data, which takes time. `corrupt` resets
-    them; `duplicate` and `reorder` do not affect them. `delay` and up to `jitter` are added to each crossing.
+    `loss` (1 is a cut), `duplicate`, `corrupt` and `reorder` are fractions of the packets. A reordered packet is
+    delayed by `reorder_delay`, so that later ones overtake it. Streams resend lost data, which takes time. `corrupt`
+    resets them; `duplicate` and `reorder` do not affect them. `delay` and up to `jitter` are added each way.
     `bandwidth` applies to each link separately, in bytes per second. `transport` None means both.
     """
 
@@ -74,7 +74,7 @@ class Fault(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknow
 
 
 class Clock(Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
-    """A wrong clock: it jumped by `offset` seconds, and runs 1 + `drift` times as fast as a correct one."""
+    """A faulty clock: it jumped by `offset` seconds, and runs 1 + `drift` times as fast as a correct one."""
 
     offset: float = 0.0
     drift: float = 0.0
@@ -102,7 +102,7 @@ class SkewedClock:
         self._last = 0.0
 
     def read(self, now: float, clock: Clock) -> float:
-        """The time on the clock at the true time `now`, which never goes back."""
+        """The clock's reading at the true time `now`. Readings never decrease."""
         if clock != self._clock:
             step = 0.0 if clock == TRUE_CLOCK else clock.offset - self._clock.offset
             self._reading, self._clock, self._anchor = self._at(now) + step, clock, now
@@ -138,15 +138,14 @@ class Conditions(Struct, omit_defaults=True, forbid_unknown_fields=True, dict=Tr
 
     def __post_init__(self) -> None:
         self._free_at: dict[tuple[str, str, str], float] = {}
-        """When each link with limited bandwidth (label, source, to) has sent its queue."""
+        """When each link with limited bandwidth (label, source, to) will have drained its queue."""
 
     def partition(self, *groups: Iterable[str]) -> None:
-        """Block all messages between groups. This replaces the previous partition; without groups it ends."""
+        """Block all messages between groups. Replaces any previous partition; pass no groups to heal it."""
         self.sides = {name: number for number, group in enumerate(groups, 1) for name in group}
 
     @property
     def groups(self) -> list[list[str]]:
-        """The groups of the partition, in its order."""
         groups: dict[int, list[str]] = {}
         for name, number in self.sides.items():
             groups.setdefault(number, []).append(name)
@@ -209,7 +208,7 @@ class Conditions(Struct, omit_defaults=True, forbid_unknown_fields=True, dict=Tr
         return tuple([Arrival(delay, any(rng.random() < share for share in spoils)) for _ in range(copies)])
 
     def stream(self, source: str, to: str, rng: Random, *, size: int = 0, now: float = 0.0) -> Arrival | None:
-        """One crossing of a stream with `size` bytes, including resends; None if they never arrive."""
+        """How `size` bytes sent on a stream arrive, including retransmissions; None if they never do."""
         latency = self.latency
         if not self.faults and not self.sides and latency is None:
             return _UNDISTURBED[0]
@@ -241,7 +240,7 @@ class Conditions(Struct, omit_defaults=True, forbid_unknown_fields=True, dict=Tr
     def _queue(
         self, link: tuple[str, str, str], rate: float, size: int, now: float, backlog_max: float
     ) -> float | None:
-        """Seconds until a link has sent these bytes, too; None when its queue is full."""
+        """Queue bytes on a link. Returns the seconds until they are sent, or None if the queue is full."""
         free_at = max(now, self._free_at.get(link, 0.0))
         if free_at - now > backlog_max:
             return None

@@ -1,7 +1,7 @@
-"""Latency: the time of a packet, or of one crossing of a stream, without faults.
+"""Models of the one-way delay of packets and stream data in a network without faults.
 
-There are four models: `constant`, `uniform`, `lognormal` (most crossings are near the median, a few take much longer,
-as in real networks), and `matrix` with a median for each pair of zones, such as datacentres. In a scenario file a
+There are four models: `constant`, `uniform`, `lognormal` (most delays are near the median, a few are much longer, as
+in real networks), and `matrix` with a median for each pair of zones, such as datacentres. In a scenario file a
 latency is a table:
 
 ```toml
@@ -26,19 +26,19 @@ from moot.gossip.faults.selectors import CLONE, select
 
 CROSSING_MAX: Final = 60.0
 Sigma: TypeAlias = Annotated[float, Meta(ge=0.0, le=3.0)]
-"""The standard deviation of the logarithm. With 3, one crossing of a hundred takes a thousand times the median."""
+"""The standard deviation of the logarithm. At 3, one delay in a hundred is a thousand times the median."""
 
 
 class Latency(Struct, frozen=True, forbid_unknown_fields=True, tag_field="model"):
     """The base class of the models."""
 
     def draw(self, rng: Random, source: str, to: str) -> float:
-        """Draw the seconds of one crossing."""
+        """Sample a one-way delay in seconds."""
         raise NotImplementedError
 
 
 class Constant(Latency, frozen=True, tag="constant"):
-    """Each crossing takes the same time."""
+    """Every message has the same delay."""
 
     time: Seconds
 
@@ -65,7 +65,7 @@ class Uniform(Latency, frozen=True, tag="uniform"):
 
 
 class LogNormal(Latency, frozen=True, tag="lognormal"):
-    """Half of the crossings take longer than the `median`."""
+    """Log-normal delays around `median`."""
 
     median: Seconds
     sigma: Sigma
@@ -80,7 +80,7 @@ class LogNormal(Latency, frozen=True, tag="lognormal"):
 class Matrix(Latency, frozen=True, dict=True, tag="matrix"):
     """Zones of members, and the median time from each zone (a row) to each zone (a column).
 
-    `zones` are selectors, which `placed` replaces with names. With `sigma` crossings are log-normal.
+    `zones` are selectors, which `placed` replaces with names. With `sigma`, delays are log-normal.
     """
 
     zones: Annotated[tuple[str, ...], Meta(min_length=1, max_length=256)]
@@ -109,7 +109,7 @@ Model: TypeAlias = Constant | Uniform | LogNormal | Matrix
 
 
 def placed(model: Model, names: Sequence[str]) -> Model:
-    """The model for members of these names. Raises ConfigError if a member is in no zone, or in two."""
+    """Resolve a model's zones to member names. Raises ConfigError unless each member is in exactly one."""
     if not isinstance(model, Matrix):
         return model
     zones = [select(zone, names) for zone in model.zones]

@@ -63,13 +63,13 @@ UNDOING: Final = {
     "kill": "start {MEMBERS}",
     "leave": "start {MEMBERS}",
 }
-"""The operation that ends a lasting one."""
+"""The operation that undoes each persistent fault."""
 SELECTORS: Final = ("MEMBERS", "MEMBER", "TARGETS", "VIA", "BY", "GROUPS", "WAY")
 ARROW: Final = re.compile("(<>|>|↔|→)")
 WORD: Final = r"\S+"
 _PART: Final = re.compile(r"(via |by )?(udp\|tcp|off|fresh|[A-Z]+)")
 _PARTS: Final = {verb: {part: before for before, part in _PART.findall(form)} for verb, form in FORMS.items()}
-"""The parts of each form, each with the word before it."""
+"""For each verb, maps its parts to the keywords that introduce them."""
 _PATTERNS: Final = {
     "GROUPS": r"\S+(?: \S+)*",
     "WAY": r"(?!(?:udp|tcp)$)\S+",
@@ -110,21 +110,21 @@ class Operation(str):
         return self
 
     def having(self, **parts: str) -> "Operation":
-        """The same operation with other texts for some parts. Empty ones are omitted."""
+        """Copy the operation with some parts replaced. Empty parts are omitted."""
         values = {**self.parts, **parts}
         form = _PARTS[self.verb].items()
         return Operation(" ".join([self.verb, *(before + values[part] for part, before in form if values[part])]))
 
     @property
     def undoing(self) -> "Operation | None":
-        """The operation that ends this one, if it lasts."""
+        """The operation that undoes this one, if it has a lasting effect."""
         template = UNDOING.get(self.verb)
-        parts = {**self.parts, "WAY": self.parts.get("WAY") or "all"}  # `heal loss` alone would heal every way
+        parts = {**self.parts, "WAY": self.parts.get("WAY") or "all"}  # `heal loss` alone would heal every link
         return None if template is None else Operation(template.format_map(parts))
 
 
 def apply(conditions: Conditions, operation: Operation, names: Sequence[str]) -> bool:
-    """Change the conditions, and return True. Operations of other kinds, such as `kill`, return False.
+    """Apply a fault operation and return True. Return False for other operations, such as `kill`.
 
     `names` are all members, in order. A fault replaces one with the same verb and way. Raises ConfigError, and
     changes nothing, if a member does not exist or is in two groups of a partition.
@@ -156,7 +156,7 @@ def apply(conditions: Conditions, operation: Operation, names: Sequence[str]) ->
 
 
 def active(conditions: Conditions) -> list[str]:
-    """The operations that cause all present faults."""
+    """All active faults, written as operations."""
     operations = ["partition " + " ".join(map(",".join, conditions.groups))] if conditions.groups else []
     for label, fault in conditions.faults.items():
         effect = _effect_of(label.split()[0], fault)
@@ -171,7 +171,7 @@ def active(conditions: Conditions) -> list[str]:
 
 
 def _set(faulty: dict[str, T], names: Sequence[str], value: T, normal: T) -> None:
-    """Set a fault of these members, or end it if the value is `normal`."""
+    """Set a fault on these members, or clear it if `value` equals `normal`."""
     for name in names:
         faulty.pop(name, None)
         if value != normal:
@@ -193,7 +193,7 @@ def key_of(name: str) -> bytes:
 
 
 def _fault(operation: Operation, names: Sequence[str]) -> Fault:
-    """The fault that an operation on links causes. For `heal` it has no effect, only the ends."""
+    """Build the Fault for a link operation. For `heal`, it only identifies the links."""
     parts = operation.parts
     effects: dict[str, Any] = {}
     match operation.verb:
@@ -231,7 +231,7 @@ def _heal(operation: Operation, conditions: Conditions, names: Sequence[str]) ->
 
 
 def _way_of(fault: Fault) -> str:
-    """The way and transport as text, with names of members; empty for all links."""
+    """Format a fault's links and transport, using member names; empty for all links."""
     source, to = ("all" if end is None else ",".join(sorted(end, key=natural)) for end in (fault.source, fault.to))
     if fault.both_ways and "all" in (source, to):
         way = to if source == "all" else source

@@ -13,14 +13,14 @@ _FORBIDDEN = re.compile(r"[\s<>→↔]")
 
 
 def check(selector: str) -> str:
-    """The selector itself. Raises ConfigError if it is invalid for any members."""
+    """Check a selector's syntax, and return it unchanged. Raises ConfigError."""
     if not selector or _FORBIDDEN.search(selector) or not all(part.strip("!") for part in selector.split(",")):
         raise ConfigError(f"{selector!r} names no members; write a name, a number, 1-5, a glob, or a list of these")
     return selector
 
 
 def select(selector: str, names: Sequence[str]) -> list[str]:
-    """The selected members, in the order of `names`; numbers count from 1. An exact name is always that member.
+    """The selected members, in the order of `names`; numbers count from 1. An exact name takes precedence.
 
     If all parts exclude members, all others are selected. Raises ConfigError if a part selects no member.
     """
@@ -60,7 +60,7 @@ def select_one(selector: str, names: Sequence[str]) -> str:
 
 
 def numbered(numbers: Sequence[int]) -> str:
-    """The selector of members with these numbers, which are in order: `1-3,5`."""
+    """Format sorted member numbers as a selector, such as `1-3,5`."""
     spans: list[tuple[int, int]] = []
     for number in numbers:
         if spans and spans[-1][1] == number - 1:

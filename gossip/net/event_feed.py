@@ -15,7 +15,7 @@ from moot.gossip.swim.events import ProtocolEvent
 BUFFER = 1024
 """Default number of events that a reader may be behind; enough for the join of a large pool."""
 REPORT_INTERVAL = 60.0
-"""Seconds during which the same error of the same address is not reported again."""
+"""Seconds during which the same error from the same address is not reported again."""
 REPORTS_MAX = 16
 """Maximum number of errors reported in that time, since source addresses can be forged."""
 
@@ -59,7 +59,7 @@ class ErrorReports:
     def __init__(self, publish: Callable[[NodeEvent], None]) -> None:
         self._publish = publish
         self._reported_at: dict[object, float] = {}
-        """By key, oldest first."""
+        """When each error was last reported, oldest first."""
 
     def add(self, event: PeerUnreadable | StreamRefused, key: object) -> None:
         """Publish an error, unless another one with the same `key` was published in the last minute."""

@@ -1,6 +1,6 @@
 """A transport with fault injection, for clusters and chaos tests.
 
-The sender applies the faults to packets, and the client applies those of both directions of a connection. *Passive*
+The sender applies the faults to packets, and the client applies them to both directions of a connection. *Passive*
 members, such as Serf agents, cannot apply faults. The receiver does it for their packets and for the connections that
 they open. Each message is therefore affected exactly once, provided that all members have the same conditions.
 """
@@ -69,7 +69,7 @@ class FaultInjector:
         self.changed()
 
     def name_of(self, address: Address) -> str:
-        """The member at that address, or the address if unknown. Only faults for all members affect unknown ones."""
+        """The name of the member at an address, or else the address itself, which only global faults affect."""
         return self._names.get(address) or str(address)
 
     def is_passive(self, name: str) -> bool:
@@ -197,7 +197,7 @@ class FaultyTransport(Transport):
         await super().accept_streams(serve_with_faults, nursery)
 
     async def _client(self, stream: ByteStream) -> str | None:
-        """The passive member that opened a connection, None for others, which apply the faults themselves."""
+        """The name of the passive member that opened a connection. None if the client applies faults itself."""
         source = peer_address(stream)
         if source is None or not self.injector.passive:
             return None
@@ -219,7 +219,7 @@ class FaultyTransport(Transport):
 
 
 class FaultyStream(trio.abc.AsyncResource):
-    """A connection to `peer` with the faults of both directions. If it is None, only the local slowness applies."""
+    """A connection with faults in both directions. If `peer` is None, only this member's slowness applies."""
 
     def __init__(self, stream: ByteStream, injector: FaultInjector, peer: str | None, *, is_client: bool) -> None:
         self._stream = stream

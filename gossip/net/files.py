@@ -22,7 +22,7 @@ KEYRING_SIZE_MAX = 64 * 1024
 def replace_file(path: Path, content: bytes, mode: int = 0o600) -> None:
     """Replace a file atomically, so that a crash leaves either the old or the new one.
 
-    Follows symbolic links. Raises OSError; then nothing has changed.
+    Follows symbolic links. On OSError, the file is unchanged.
     """
     path = Path(os.path.realpath(path))
     temporary = path.with_name(f"{path.name}.{os.getpid()}.new")
@@ -47,7 +47,7 @@ def replace_file(path: Path, content: bytes, mode: int = 0o600) -> None:
 
 
 def open_regular(path: Path) -> BinaryIO:
-    """Open a file for reading. Raises OSError, also for a pipe or device, which could block."""
+    """Open a regular file for reading. Raises OSError, including for pipes and devices, which could block."""
     file = open(path, "rb", opener=lambda path, flags: os.open(path, flags | os.O_NONBLOCK))  # noqa: SIM115  # the caller closes it
     if not stat.S_ISREG(os.fstat(file.fileno()).st_mode):
         file.close()

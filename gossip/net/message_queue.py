@@ -12,13 +12,11 @@ from moot.gossip.swim.messages import Ack, IndirectPing, Nack, PacketMessage, Pi
 URGENT: Final = frozenset({Ping, IndirectPing, Ack, Nack})
 """Messages that a peer is waiting for."""
 BATCH_TIME: Final = 0.01
-"""Seconds to spend on other messages before other tasks can run."""
+"""Seconds to spend on non-urgent messages before yielding to other tasks."""
 BATCH_STEP: Final = 16
 """Number of messages between two checks of the time."""
 WAITING_MAX: Final = 128
-"""Number of packets whose other messages can wait. The oldest are dropped; gossip and push/pulls repeat their
-contents.
-"""
+"""Maximum number of packets with non-urgent messages queued. The oldest are dropped, since gossip repeats them."""
 
 
 class MessageQueue:
@@ -31,7 +29,7 @@ class MessageQueue:
         """Whether a task is processing waiting messages."""
 
     def add(self, source: Address, messages: Sequence[PacketMessage], nursery: trio.Nursery) -> None:
-        """Process the messages of one packet. `nursery` runs a task for those that take longer."""
+        """Process the messages of one packet. Any backlog is handled by a task in `nursery`."""
         urgent = [message for message in messages if type(message) in URGENT]
         if urgent:
             self._handle(source, urgent)

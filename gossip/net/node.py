@@ -86,7 +86,7 @@ class _Effects:
 
 
 class Node:
-    """A member of a pool. Start `run` in a task first; only `subscribe` and `listen` work before.
+    """A member of a pool. Start `run` in a task first; only `subscribe` and `listen` work before that.
 
     Cancelling `run` stops the node without sending anything, so that the other members see a crash. Call `leave`
     first for an orderly departure. A command continues if its caller is cancelled.
@@ -117,7 +117,7 @@ class Node:
 
     @property
     def serf(self) -> Serf:
-        """The core, for reading. Raises CommandError until `run` has reported that it started."""
+        """The core, for read-only use. Raises CommandError until `run` has reported that it started."""
         if self._serf is None:
             raise CommandError("the node is not running")
         return self._serf
@@ -173,7 +173,7 @@ class Node:
         return self.serf.membership.flaps[name]
 
     def subscribe(self, buffer: int = BUFFER) -> AbstractContextManager[trio.MemoryReceiveChannel[NodeEvent]]:
-        """Open a channel of all events from now on. It contains EventsLost where a reader was `buffer` events behind.
+        """Open a channel of future events. A reader that falls `buffer` events behind receives EventsLost.
 
         Also works before `run`, so that no event is missed. The channel ends with the node.
         """
@@ -257,7 +257,7 @@ class Node:
                 self.serf.sent_queries.abandon(ticket)
 
     def respond(self, query: Query, payload: bytes) -> None:
-        """Respond to a received query. Raises CommandError for a late, second or too large response."""
+        """Respond to a received query. Raises CommandError for a late, duplicate or oversized response."""
         self._call(self.serf.received_queries.respond, query, payload)
 
     async def change_keys(self, operation: str, key: bytes = b"") -> KeyReport:
@@ -271,7 +271,7 @@ class Node:
         return done.report
 
     async def _command(self, command: Callable[..., Ticket], *args: object) -> End:
-        """Call a command of the core and wait for its end."""
+        """Run a core command and wait for it to finish."""
         results, result = trio.open_memory_channel[End](1)
 
         def begin(now: float) -> Ticket:

@@ -22,7 +22,7 @@ RETRY_FIRST, RETRY_MAX = 1.0, 30.0
 STAY_MIN = 0.4
 """Minimum seconds between join and leave. If a leave overtakes the join, other members list the member as failed."""
 NOMAD_TAGS = {"role": "nomad", "region": "programs", "build": "1", "port": "0"}
-"""The fewest tags that a Nomad pool admits. The region keeps servers from electing the member as their leader."""
+"""The minimal tags that a Nomad pool requires. A separate region keeps the member from being elected leader."""
 DEFAULT_PORTS = {"serf": 7946, "nomad": 4648}
 """The default gossip port of each kind of pool."""
 
@@ -60,7 +60,7 @@ class RunningMember:
 
     def members(self) -> list[SerfMember]:
         """All known members of any status, including this one, sorted by name."""
-        return self.node.members()  # under asyncio from another thread, which is safe because entries never change
+        return self.node.members()  # safe to call from asyncio's thread, because entries are immutable
 
     def events(self) -> EventIterator:
         """Members that join, leave, fail or change their tags, from now on.
@@ -87,7 +87,7 @@ async def member(
     keys: Sequence[bytes] = (),
     pool: Literal["serf", "nomad"] = "serf",
 ) -> AsyncIterator[RunningMember]:
-    """Be a member of a pool while the block runs, and leave the pool at its end. Works under trio and asyncio.
+    """Join a pool for the duration of the block, then leave it. Works under trio and asyncio.
 
     `join` lists addresses `host[:port]` of other members; the port defaults to 7946, or to 4648 in a Nomad pool. The
     block starts after the first attempt to join. While the member is alone, further attempts follow, at most 30
@@ -100,7 +100,7 @@ async def member(
     Pools of Nomad servers admit only servers. With `pool="nomad"` the member therefore announces itself as a server
     of the region `programs`: its tags `role`, `region`, `build` and `port` are replaced.
 
-    Raises TypeError, ConfigError or KeyringError for a wrong argument, JoinRefused when the pool does not admit the
+    Raises TypeError, ConfigError or KeyringError for a bad argument, JoinRefused when the pool does not admit the
     member, and NameTaken when the pool already has a member of this name. The last two can also interrupt the block.
     """
     tags = {} if tags is None else tags
@@ -206,7 +206,7 @@ async def _join(node: Node, join: Sequence[str]) -> None:
     try:
         outcomes = await node.join(join)
     except CommandError:
-        await trio.sleep_forever()  # the node has stopped; its task raises the reason, which cancels this one
+        await trio.sleep_forever()  # the node has stopped, and its exception will cancel this task
     errors = [outcome.error for outcome in outcomes if outcome.error is not None]
     if errors and len(errors) == len(outcomes) and all("crypt" in error for error in errors):
         raise JoinRefused(f"{errors[0]}; check `keys`")
@@ -222,7 +222,7 @@ async def _join(node: Node, join: Sequence[str]) -> None:
 async def _run_in_thread(
     node: Node, join: Sequence[str], publish: Callable[[MemberEvent], object]
 ) -> AsyncIterator[None]:
-    """Run the node on trio in a thread of its own, beside an asyncio program."""
+    """Run the node in a separate trio thread, for an asyncio program."""
     loop = asyncio.get_running_loop()
     token: asyncio.Future[trio.lowlevel.TrioToken] = loop.create_future()
     joined = asyncio.Event()

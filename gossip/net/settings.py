@@ -76,7 +76,7 @@ class NodeSettings:
     snapshot: Path | None = None
     """File that lists the pool's members, so that the node can join again after a restart. Has Serf's format."""
     rejoin_after_leave: bool = False
-    """Also join again after a leave."""
+    """Rejoin from the snapshot even after a graceful leave."""
     versions: bytes = VERSIONS
     guard: MergeGuard | None = None
     seed: int | None = None

@@ -29,7 +29,7 @@ from moot.gossip.serf.snapshot import Restored, SnapshotRecorder, replay
 
 READ_SIZE = 64 * 1024
 READ_MAX = 64 * 1024 * 1024
-"""Only the last part of a larger file is read. The largest pool's file has a third of this before it is compacted."""
+"""Only the tail of a larger file is read. Even the largest pool is compacted at a third of this size."""
 MODE = 0o644
 """Mode of a new file before the umask, as in Serf. It contains no secrets."""
 MODE_KEPT = 0o664
@@ -75,7 +75,7 @@ class Snapshotter:
         """Held while a thread may be using the file."""
         self._is_open = False
         self._broken = False
-        """Whether lines are missing in the file, so that it must be compacted."""
+        """Whether lines are missing from the file, so that it must be compacted."""
         self._needs_compaction = False
         self._tried_at = -math.inf
         self._last_error = ""
@@ -204,7 +204,7 @@ class Snapshotter:
         with suppress(FileNotFoundError):
             mode = stat.S_IMODE(self._path.stat().st_mode) & MODE_KEPT
         replace_file(self._path, content, mode)
-        self._broken = True  # if the new file cannot be opened
+        self._broken = True  # in case the new file cannot be opened
         self._open_for_append()
 
     def _check_space(self) -> None:
@@ -213,7 +213,7 @@ class Snapshotter:
 
     def _close_file(self) -> None:
         if self._file is not None:
-            with suppress(OSError):  # the same error as in an earlier write
+            with suppress(OSError):  # an earlier write has reported this error
                 self._file.close()
 
     def _fail(self, action: str, error: OSError) -> None:

@@ -28,14 +28,14 @@ STREAMS_MAX = 256
 PUSH_PULLS_MAX = 128
 """Maximum number of push/pulls and other large requests served concurrently, as in memberlist."""
 MEMORY_MAX = 128 * 1024 * 1024
-"""Maximum size in bytes of all incomplete requests and unsent replies together, and of one received reply. A pool of
-a hundred thousand members needs three quarters of it.
+"""Maximum total bytes of incomplete requests and unsent replies; also the limit for one received reply. A push/pull
+of 100,000 members needs three quarters of this.
 """
 READ_SIZE = 65_536
 RPC: Final = "an RPC port"
 GOSSIP: Final = "a gossip port"
 _SERVICES: Final = {RPC: f" is {RPC};".encode(), GOSSIP: f" is {GOSSIP};".encode(), "an HTTP port": b"HTTP/"}
-"""The text that identifies the response of each service. The first match counts."""
+"""The text that identifies the response of each service. The first match wins."""
 _REPLIES: dict[type, tuple[tuple[type, ...], str]] = {
     PushPull: ((PushPull, ErrorReply), "pushPullMsg (6)"),
     Ping: ((Ack, ErrorReply), "ackRespMsg (2)"),
@@ -89,9 +89,7 @@ class Streams:
         self._served: list[_Served] = []
         """Oldest first."""
         self._parsing = trio.Lock()
-        """Held while a part of a message is parsed, so that many connections together delay other tasks by only one
-        part.
-        """
+        """Held while parsing one slice, so that other tasks wait for one slice at most, not one per connection."""
         self._last_push_pull: StreamMessage | None = None
         self._last_content = b""
 
@@ -281,7 +279,7 @@ def _unexpected(request: StreamMessage, kind: int | None, peer: Address) -> str:
 
 
 def _cause(error: Exception, step: str) -> str:
-    """The reason of a system error in the format of Go: the call, and the message in lower case."""
+    """Format a system error as Go does: the call, then the message in lower case."""
     root = error if isinstance(error, OSError) else error.__cause__
     if not isinstance(root, OSError) or root.errno is None:
         return "connection broken"

@@ -22,7 +22,7 @@ class JoinOutcome:
     """The result for one address of a join target.
 
     `target` is the caller's text, `address` the address tried, None if the target could not be resolved. `cause` is
-    the reason of a failure, None for success.
+    the reason for a failure, None for success.
     """
 
     target: str

@@ -13,7 +13,7 @@ from moot.gossip.swim.effects import Timer
 LATE = 0.05
 """A timer that is this many seconds late shows that the process was paused or the machine overloaded."""
 SLEPT = 0.5
-"""Minimum duration in seconds of a machine's sleep that is reported to the core."""
+"""System suspends shorter than this many seconds are not reported to the core."""
 
 
 def asleep() -> float:

@@ -28,11 +28,11 @@ RECEIVE_BUFFER = 2 * 1024 * 1024
 DRAIN_MAX = 64
 """Number of packets to process before timers and streams can run."""
 DRAIN_TIME = 0.005
-"""Seconds to spend on them. The last packet is always finished, which can take a few milliseconds more."""
+"""Time limit for one batch in seconds. Finishing the last packet can take a few milliseconds more."""
 CATCH_UP_MAX = 4096
 """Number of packets to process after the process was paused; more than the kernel's buffer contains."""
 CATCH_UP_TIME = 0.1
-"""Seconds to spend on them. Only a flood takes that long."""
+"""Time limit for catching up, in seconds. Only a flood takes that long."""
 BIND_ATTEMPTS = 64
 """Number of attempts to find a port that is free for both TCP and UDP."""
 ACCEPT_MAX = 64
@@ -144,7 +144,7 @@ class Transport:
                 self.drain(handle, DRAIN_MAX, DRAIN_TIME)
 
     def drain(self, handle: Handle, count_max: int, within: float) -> None:
-        """Pass up to `count_max` waiting datagrams to `handle`, and start none after `within` seconds."""
+        """Pass up to `count_max` waiting datagrams to `handle`, stopping after `within` seconds."""
         udp, counters = self._udp, self._counters
         until = trio.current_time() + within
         for _ in range(count_max):
@@ -272,7 +272,7 @@ def _bind_pair(family: int, sockaddr: tuple[Any, ...]) -> tuple[socket.socket, s
         tcp.listen(socket.SOMAXCONN)
         with contextlib.suppress(OSError):  # some systems limit the size
             udp.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVE_BUFFER)
-    except BaseException:  # no error may leave the sockets open
+    except BaseException:  # close the sockets on any error
         tcp.close()
         udp.close()
         raise

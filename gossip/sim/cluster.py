@@ -28,7 +28,7 @@ E = TypeVar("E")
 SERF: Final = SerfConfig()
 PORT: Final = 7946
 COMMANDS_WAIT: Final = 60.0
-"""Virtual seconds within which every command ends because of its own timeouts."""
+"""Every command finishes or times out within this many virtual seconds."""
 
 
 class SimCluster:
@@ -73,10 +73,10 @@ class SimCluster:
         self._nonces = self.random("nonces")
         self._snapshots = snapshots
         self.starts: dict[str, int] = {}
-        """How often each member has started."""
+        """How many times each member has started."""
         self._address_count = 0
         self._clocks: dict[str, Clock] = {}
-        """The wrong clocks in the last run."""
+        """The clock faults that were active when time last advanced."""
         self._swim = swim
         self._serf = serf
         self._name_indexes = NameIndex(shared=True), NameIndex(shared=True)
@@ -202,24 +202,24 @@ class SimCluster:
         return core
 
     def join(self, name: str, targets: Sequence[str]) -> Ticket:
-        """Let a member join others."""
+        """Make a member join others."""
         host = self.hosts[name]
         return host.core.join(host.now, [self.addresses[target] for target in targets])
 
     def begin_leave(self, name: str) -> Ticket:
-        """Let a member leave."""
+        """Make a member start leaving."""
         host = self.hosts[name]
         if host.disk:
             host.disk.append(host.disk.recorder.leave(), is_full=name in self.conditions.disk_full)
         return self.serf(name).leave(host.now)
 
     def leave(self, name: str) -> None:
-        """Let a member leave, then end its process."""
+        """Make a member leave, then end its process."""
         self.finish(name, self.begin_leave(name))
         self.crash(name)
 
     def force_leave(self, name: str, gone: str, *, prune: bool = False) -> None:
-        """Let a member force another one to leave, and run until the command has ended."""
+        """Make `name` force-leave `gone`, and run until the command finishes."""
         self.finish(name, self.serf(name).force_leave(self.hosts[name].now, gone, prune))
 
     def finish(self, name: str, ticket: Ticket) -> Done:
@@ -247,7 +247,7 @@ class SimCluster:
                     host.on_clock_change()
             self._clocks = dict(clocks)
         was_enabled = gc.isenabled()
-        gc.disable()  # events leave no cyclic garbage, and the search for it would take a third of the time
+        gc.disable()  # events leave no cyclic garbage, and looking for it would take a third of the time
         try:
             self.queue.run_until(self.now + seconds)
         finally:

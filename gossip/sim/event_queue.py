@@ -1,7 +1,7 @@
 """The event queue and virtual clock of a simulation.
 
-A dict has the events of each tick, and a heap the ticks: adding an event is appending to a list. With 50,000 pending
-events, that is three times as fast as a heap of events.
+A dict maps each tick to a list of events, and a heap orders the ticks. With 50,000 pending events, that is three
+times as fast as a heap of events.
 """
 
 import heapq
@@ -13,7 +13,7 @@ TICKS_PER_SECOND = 10_000
 
 
 class EventQueue:
-    """Runs calls in the order of time, and those of one tick in the order in which they were added.
+    """Runs calls in chronological order, first in, first out within each tick.
 
     `now` is in seconds, from 0. Times are rounded up to the next tick of 0.1 ms, so that no call is early.
     """
@@ -45,7 +45,7 @@ class EventQueue:
         self.at(self.now + delay, call, *args)
 
     def cancel(self, call: Callable[..., object]) -> list[tuple[Any, ...]]:
-        """Remove all pending calls of a function, and return their arguments in order. Not for use during a call."""
+        """Unschedule all calls to a function, and return their arguments in order. Do not use from a callback."""
         cancelled = []
         for tick in sorted(self._slots):
             slot = self._slots[tick]
@@ -54,7 +54,7 @@ class EventQueue:
         return cancelled
 
     def run_until(self, end: float) -> None:
-        """Run all calls that are due until `end`, also those that other calls add. Then `now` is `end`."""
+        """Run all calls due by `end`, including newly scheduled ones, and advance `now` to `end`."""
         slots, ticks = self._slots, self._ticks
         last = int(end * TICKS_PER_SECOND)
         while ticks and ticks[0] <= last:

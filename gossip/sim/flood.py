@@ -13,7 +13,7 @@ from moot.gossip.wire.serf_codec import encode_serf
 FLOOD_INTERVAL: Final = 0.05
 """Seconds between two packets to one member."""
 INCARNATIONS: Final = 20
-"""Upper limit of forged incarnations. Members cannot refute the largest one of 32 bits."""
+"""Upper limit of forged incarnations. Members cannot refute the maximum 32-bit value."""
 GHOSTS: Final = 5
 
 

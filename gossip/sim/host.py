@@ -34,7 +34,7 @@ class Disk:
         return restored
 
     def append(self, lines: bytes, *, is_full: bool) -> None:
-        """Append lines of `recorder`. After a full disk has space again, write the complete snapshot."""
+        """Append lines from `recorder`. Once a full disk has space again, rewrite the whole snapshot."""
         if is_full:
             self._is_incomplete = self._is_incomplete or bool(lines)
         elif self._is_incomplete:
@@ -73,15 +73,15 @@ class Host:
         """The results of commands."""
         self.alive = True
         self.dark = False
-        """Whether the whole machine is down, so that it refuses no packets and connections."""
+        """Whether the whole machine is down, so that traffic is dropped instead of refused."""
         self.unanswered: list[RequestStream] = []
-        """Streams of other members whose requests have no reply yet."""
+        """Incoming streams that are awaiting a reply."""
         self._network = network
         self._queue = network.queue
         self._conditions = network.conditions
         self._observe = observe
         self._missed: list[tuple[Callable[..., None], tuple[object, ...]]] = []
-        """Calls that wait because the process is stopped."""
+        """Calls deferred while the process is paused."""
         self._dialled: set[Ticket] = set()
         self._reply: StreamMessage | None = None
         self._clock: SkewedClock | None = None
@@ -135,7 +135,7 @@ class Host:
     # calls of the engine
 
     def receive(self, call: Callable[..., None], *args: object) -> None:
-        """Process a message; later if the member is slow."""
+        """Process a message, after a delay if the member is slow."""
         late = self._conditions.slow.get(self.name)
         if late is None:
             self.process(call, *args)
@@ -163,7 +163,7 @@ class Host:
         self._network.send_reply(stream, reply)
 
     def on_stream_end(self, now: float, ticket: Ticket, reply: StreamMessage | None, reason: str) -> None:
-        """Process the end of a stream: the reply, or the reason of a failure. Only the first one counts."""
+        """Handle a stream's reply or failure. Later results for the same stream are ignored."""
         if ticket not in self._dialled:
             return
         self._dialled.remove(ticket)
@@ -175,7 +175,7 @@ class Host:
     # timers
 
     def on_clock_change(self) -> None:
-        """Set all timers again, because the changed clock reaches their times earlier or later."""
+        """Reschedule all timers to match the changed clock."""
         self._clock = self._clock or SkewedClock()
         for timer in self._queue.cancel(self.on_timer):
             self._set_timer(*timer)
@@ -190,5 +190,5 @@ class Host:
     def on_timer(self, kind: Timer, token: int, _due: float) -> None:
         if self._conditions.paused:
             self.process(self.core.on_timer, kind, token)
-        elif self.alive:  # the same without a call in between, because most events are timers
+        elif self.alive:  # an inlined `process`, because most events are timers
             self.core.on_timer(self.now, kind, token)

@@ -197,9 +197,9 @@ class Network:
         self.queue.after(delay, client.process, client.on_stream_end, ticket, None, reason)
 
     def _cross_stream(self, *names: str, size: int = 0) -> Arrival | None:
-        """Cross the network from each of these members to the next, the last time with `size` bytes.
+        """Simulate one hop between each pair of consecutive names. The last hop carries `size` bytes.
 
-        Returns None if a crossing fails.
+        Returns None if a hop fails.
         """
         total, spoiled = 0.0, False
         for number, (source, to) in enumerate(pairwise(names), 2):

@@ -14,7 +14,7 @@ _HIDDEN: Final = ("source", "source_node", "filters", "flags", "relay_factor", "
 
 @frozen
 class Sent:
-    """A packet, or one message of a stream, which was sent `at` that time.
+    """A packet or stream message, sent at time `at`.
 
     `to` is the member that has or last had the address, or else the address. `delays` are the times that its copies
     take to arrive; if none does, `fate` is `lost`, `corrupted`, `reset`, `refused`, `unreadable` or `host down`.
@@ -35,7 +35,7 @@ class Sent:
 
 
 def words(message: Message) -> str:
-    """The kind of a message, and those of its fields that are not empty."""
+    """Describe a message by its kind and its non-empty fields."""
     match message:
         case Alive(member=member):
             return f"Alive {member.name} incarnation {member.incarnation}"

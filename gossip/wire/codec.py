@@ -131,7 +131,7 @@ def _read_member(fields: Fields, name_key: bytes, status: Status) -> Member:
 
 
 def encode(message: Message) -> bytes:
-    """Type byte and body. A user message keeps the bytes in which it was received."""
+    """Encode a message as type byte and body. A received user message reuses its original bytes."""
     fields: dict[bytes, object]
     match message:
         case User():

@@ -92,10 +92,10 @@ class Keyring:
         return bytes((version,)) + nonce + cipher.encrypt(nonce, plaintext, aad)
 
     def decrypt(self, encrypted: bytes, aad: bytes = b"") -> bytes:
-        """Decrypt with the first key that fits. Raises CryptoError.
+        """Decrypt with the first key that works. Raises CryptoError.
 
         For large messages only the first keys are tried, see `TRIED_BYTES_MAX`. Deviation: the padding of version 0
-        is verified. The reference trusts its last byte, and may crash.
+        is verified. memberlist trusts its last byte, and may crash.
         """
         if not encrypted or encrypted[0] not in OVERHEAD:
             raise CryptoError("crypto", "unknown encryption version")

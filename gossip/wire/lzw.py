@@ -31,7 +31,7 @@ _CHUNK: Final = 8192
 _CHUNK_SIZE: Final = 128 * 1024
 """Bytes after which a chunk ends early."""
 _CLEAR_EVERY: Final = 40_000
-"""Minimum input between two clear codes in bits, rounded down. Go clears a full table, after 43,255 bits."""
+"""Minimum number of input bits between clear codes. Go clears only when its table is full, at 43,255 bits."""
 _LITERALS: Final = [bytes((value,)) for value in range(256)] + [b"", b""]
 
 

@@ -46,7 +46,7 @@ def lzw_data(value: object) -> bytes:
 
 
 def _response_size(request: Ping | IndirectPing) -> int:
-    """Maximum number of bytes that a stranger's request makes this member send."""
+    """The most bytes that this member sends in response to a request from an unknown sender."""
     if isinstance(request, Ping):
         return size_of(Ack(request.seq))
     return size_of(short_ping(0xFFFF_FFFF, request.node)) + (size_of(Nack(request.seq)) if request.nack else 0)

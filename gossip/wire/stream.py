@@ -53,7 +53,7 @@ class StreamReader:
 
     @property
     def needs_data(self) -> bool:
-        """Whether `parse` stopped at the end of the input. Otherwise it only paused."""
+        """Whether `parse` ran out of input, as opposed to pausing for other tasks."""
         return self._cursor.needs_data
 
     def feed(self, data: bytes) -> StreamMessage | None:
@@ -161,7 +161,7 @@ class StreamReader:
         return PushPull(flag(header, b"Join"), members, (yield from self._state(state_size)) if state_size else None)
 
     def _state(self, size: int) -> Slices[SerfPushPull | None]:
-        """Serf's state. If it is invalid, the error is recorded and the members are still valid."""
+        """Read Serf's state. An invalid state is recorded as an error, but does not invalidate the members."""
         yield from self._cursor.end_after(size)
         self._cursor.overhead += size  # for the strings decoded from it
         try:
@@ -212,5 +212,5 @@ _TEXTS: Final = {
 
 
 def error_text(error: WireError) -> str:
-    """The text of an ErrorReply. Errors that memberlist 0.2 also reports have its wording."""
+    """The text of an ErrorReply. Errors that memberlist 0.2 also reports use its wording."""
     return _TEXTS.get(error.kind, str(error))
