@@ -260,7 +260,7 @@ class Agent:
                 if self.member is not None:
                     await self.member.reload_tags(self.settings.moot.tags, fresh.moot.tags)
             except ConfigError as error:
-                self._log.error("configuration not reloaded, the old one stays", reason=error)
+                self._log.error("configuration not reloaded, keeping the old one", reason=error)
                 return
             if fixed := self.settings.reload(fresh):
                 self._log.warn("some changes need a restart of the agent", settings=", ".join(fixed))
@@ -304,7 +304,7 @@ class Agent:
     def pool(self) -> PoolMember:
         """Raises CommandError if the agent has only the client role."""
         if self.member is None:
-            raise CommandError("this agent is a client only, and in no pool; ask one of its servers")
+            raise CommandError("this agent is a client, not a pool member; ask one of its servers")
         return self.member
 
     @property
@@ -404,7 +404,7 @@ def raise_descriptors() -> str | None:
 def _without_effect(settings: Config) -> list[str]:
     """A warning if a client-only agent has pool settings, which it ignores."""
     ignored = [key for key in POOL_KEYS if attrgetter(key)(settings) not in ([], {}, "", False)]
-    return [f"an agent that is a client only is in no pool; without effect: {', '.join(ignored)}"] if ignored else []
+    return [f"a client-only agent ignores these pool settings: {', '.join(ignored)}"] if ignored else []
 
 
 def _listen_rpc(settings: Config) -> tuple[socket.socket | None, Address]:

@@ -449,7 +449,7 @@ class Handlers:
     def _report(self, outcome: ScriptResult, fields: Mapping[str, str]) -> None:
         text = outcome.output.decode("utf-8", "replace").strip()
         if outcome.written_count > OUTPUT_MAX:
-            self._log.warn("event handler wrote more than is kept", **fields, bytes=outcome.written_count)
+            self._log.warn("event handler output was truncated", **fields, bytes=outcome.written_count)
         if outcome.timed_out:
             self._log.error("event handler took too long and was ended", **fields, limit=f"{self._timeout:g}s")
         elif outcome.code < 0:

@@ -244,7 +244,7 @@ def load(lines: Iterable[str]) -> History:
         except ConfigError as error:
             raise ConfigError(f"line {number}: {error}") from None
     if history is None:
-        raise ConfigError("line 1: no heading of a history")
+        raise ConfigError("line 1: not a history header")
     return history
 
 

@@ -252,7 +252,7 @@ class EventLog:
                 if accuser == self._own_name:  # from a push/pull, or an old claim by this agent
                     log.warn("refuted a claim that this agent is dead or different", incarnation=incarnation)
                 else:
-                    log.warn("refuted that this agent is dead", accuser=accuser, incarnation=incarnation)
+                    log.warn("refuted a claim that this agent is dead", accuser=accuser, incarnation=incarnation)
             case ProbeFailed(member):
                 log.debug("no answer to a probe", name=member.name, address=member.address)
             case CrashProven(member):
@@ -286,7 +286,7 @@ class EventLog:
             case QueryReceived(query):
                 log.debug("query", name=query.name, ltime=query.ltime, sender=query.source_node)
             case QueueDeep(queue, depth, dropped) if is_new("queue", queue):
-                log.warn("many messages wait for gossip", queue=queue, depth=depth, dropped=dropped)
+                log.warn("gossip queue is long", queue=queue, depth=depth, dropped=dropped)
             case EventsLost(count):
                 log.warn("too many events at once, some are not in this log", count=count)
             case SnapshotNote(text):
@@ -294,7 +294,7 @@ class EventLog:
             case GivenUp(name):
                 log.info("member of the snapshot not found, giving up", name=name)
             case NameInUse(address):
-                log.error("the pool has another member of this name; ending", address=address)
+                log.error("the pool has another member of this name; exiting", address=address)
 
     async def report_refused(self, counters: Counters) -> None:
         """Report once a minute which messages were refused, until cancelled."""

@@ -84,7 +84,7 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
         if self.serf > self.size:
             raise ConfigError(f"serf: must be at most size, {self.size}")
         if self.labels and len(self.labels) != len(self.islands):
-            raise ConfigError("labels: must be as many as islands")
+            raise ConfigError("labels: must have one per island")
         for island in self.islands:
             select(island, self.names)
         self.placed_latency()
@@ -178,7 +178,7 @@ class _AnyStep(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
 
 class Step(_AnyStep, frozen=True, kw_only=True, tag=True):
-    """Carry out operations, and undo them `lasts` seconds later if that is given.
+    """Run operations, and undo them `lasts` seconds later if that is given.
 
     An operation that fails is recorded as a failed command, unless the step is `lenient`.
     """
@@ -210,7 +210,7 @@ class RandomFaults(_AnyStep, frozen=True, kw_only=True, tag=True):
     def __post_init__(self) -> None:
         super().__post_init__()
         if unknown := [fault for fault in self.faults if fault not in DRAWS]:
-            raise ConfigError(f"random: {unknown[0]!r} cannot be drawn; there are {', '.join(DRAWS)}")
+            raise ConfigError(f"random: {unknown[0]!r} is not a random fault; choose from {', '.join(DRAWS)}")
         if not self.every:
             raise ConfigError("every: must be above zero")
 
@@ -267,7 +267,7 @@ def load_cluster(text: str, path: str = "cluster") -> ClusterSpec:
     file.tables.setdefault("name", "cluster")
     spec = _scenario(file).cluster
     if spec.islands:
-        text = "is for runs of scenarios; `moot chaos partition` divides a running cluster"
+        text = "applies only to scenarios; `moot chaos partition` divides a running cluster"
         raise file.error(text, "cluster", "islands")
     return spec
 

@@ -29,7 +29,7 @@ from moot.http.client import ApiClient
 TIMEOUT: Final = 60.0
 """The default timeout of waits, in seconds."""
 RECONNECT_INTERVAL: Final = 2.0
-"""Seconds between two attempts to reach a failed member. Serf waits 30, which would slow down tests."""
+"""Seconds between attempts to reach a failed member. Serf waits 30, which would slow down tests."""
 POLL_INTERVAL: Final = 0.05
 Condition: TypeAlias = str | Callable[[Views], bool]
 """A goal as in scenarios, such as `agreed`, `3 failed` or `groups 2`, or a function of the views."""

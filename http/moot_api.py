@@ -147,7 +147,7 @@ class MootApi:
         if name == self._agent.identity.gossip_name:
             note = "that is the agent you asked; make it leave with PUT /v1/moot/leave"
         elif before == "left" and not prune:
-            note = "it had left already, so nothing was sent; with prune it is forgotten"
+            note = "it had left already, so nothing was sent; use prune to remove it"
         elif before == GONE:
             before, after, note = "unknown", "unknown", UNKNOWN
         else:
@@ -158,7 +158,7 @@ class MootApi:
             after = await self._settled(name, {GONE} if prune else {"left", GONE}, before in ("alive", "leaving"))
         done = after == GONE or (after == "left" and not prune)
         if not (note or done):
-            note = explain("forced") if after == "alive" else f"it is still {after}; look again in a moment"
+            note = explain("forced") if after == "alive" else f"it is still {after}; check again in a moment"
         result.update(before=before, after=after, done=done, note=note)
 
     def _status(self, name: str) -> str:

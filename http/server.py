@@ -435,9 +435,9 @@ class HttpConnection:
         if self._server.stopping:
             return text_response(503, "the agent is stopping")
         if len(streams) >= self._limits.streams_max:
-            return text_response(503, "too many streams at once; try again when one of them is over")
+            return text_response(503, "too many streams at once; try again when one has closed")
         if list(streams.values()).count(self.client) >= self._limits.streams_per_client_max:
-            return text_response(429, "too many streams of one client at once")
+            return text_response(429, "too many streams from one client")
         return None
 
     async def _send_stream(self, context: str, response: Response, stream: Stream) -> None:

@@ -43,7 +43,7 @@ class Cluster:
             raise
         if "name" not in response:
             supervisor.communicate()
-            raise ClusterError(response.get("error", "the supervisor ended during its start"))
+            raise ClusterError(response.get("error", "the supervisor exited during startup"))
         return cls(response["name"], supervisor)
 
     def __enter__(self) -> Self:

@@ -41,7 +41,7 @@ def clusters_directory() -> Path:
 def check_name(name: str) -> None:
     """Raises ConfigError for an invalid cluster name."""
     if not NAME.fullmatch(name):
-        raise ConfigError(f"{name!r} cannot be the name of a cluster; use up to 40 letters, digits, - and _")
+        raise ConfigError(f"{name!r} is not a valid cluster name; use up to 40 letters, digits, - and _")
 
 
 def running_clusters() -> list[str]:

@@ -28,7 +28,7 @@ from moot.gossip.net.node import Node
 from moot.gossip.record import Address
 
 SAMPLE_INTERVAL: Final = 1.0
-"""Seconds between two samples of an agent's metrics."""
+"""Seconds between samples of an agent's metrics."""
 BATCH_TIME: Final = 0.005
 """Seconds for which records are batched, because a starting pool produces hundreds of them."""
 

@@ -30,7 +30,7 @@ STREAM_TIME: Final = 120.0
 """Maximum lifetime of a connection in seconds: six times the longest timeout on either side."""
 READ_SIZE: Final = 65_536
 POLL_INTERVAL: Final = 0.2
-"""Seconds between two requests for the agent's members."""
+"""Seconds between requests for the agent's members."""
 SAMPLE_INTERVAL: Final = 1.0
 RPC_TIMEOUT: Final = 30.0
 

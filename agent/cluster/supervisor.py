@@ -49,7 +49,7 @@ FAULTS_TIMEOUT: Final = 30.0
 PEERS_MAX: Final = 3
 """How many members a restarted agent tries to join."""
 POLL_INTERVAL: Final = 0.02
-"""Seconds between two checks whether a goal is reached."""
+"""Seconds between checks whether a goal is reached."""
 
 
 class Supervisor:

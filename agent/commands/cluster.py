@@ -231,7 +231,7 @@ def _config(
         config = _config_of_file(size, name)
         given = {"--profile": profile, "--pool": pool, "--with-serf": with_serf, "--encrypt": encrypt}
         for option in [option for option, value in given.items() if value]:
-            raise click.BadParameter(f"the file {size} decides this", param_hint=f"'{option}'")
+            raise click.BadParameter(f"already set by the file {size}", param_hint=f"'{option}'")
     else:
         keys = [new_key()] if encrypt else []
         pool = pool or ("serf" if with_serf else "nomad")

@@ -218,7 +218,7 @@ class Rotation:
             return ["start again: moot keys rotate"]
         flags = "".join([" --keep-old" * self._keep_old, " --force" * self._force])
         back = [f"or go back to the old key: moot keys use {key}" for key in self.old[:1]]
-        return [f"continue when that is repaired: moot keys rotate --new {self.id}{flags}", *back]
+        return [f"resume once that is fixed: moot keys rotate --new {self.id}{flags}", *back]
 
     def _record(self, step: str, text: str, began: float) -> None:
         seconds = time.monotonic() - began

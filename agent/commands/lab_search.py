@@ -57,7 +57,7 @@ def scenario_of(name: str) -> Scenario:
 def _faults(_ctx: click.Context, _param: click.Parameter, value: str) -> tuple[str, ...]:
     kinds = tuple(filter(None, value.split(",")))
     if unknown := set(kinds) - set(DRAWS):
-        raise click.BadParameter(f"{unknown.pop()} cannot be drawn; there are {', '.join(DRAWS)}")
+        raise click.BadParameter(f"{unknown.pop()} is not a random fault; choose from {', '.join(DRAWS)}")
     return kinds
 
 

@@ -65,7 +65,7 @@ def build_contexts(settings: Tls, *, region: str = "global", is_server: bool = T
             rpc_client.check_hostname = settings.verify_server_hostname
     except OSError as error:  # each file is read more than once
         reason = (error.strerror or str(error)).lower()
-        raise ConfigError(f"tls: {reason}; were its files replaced just now?") from None
+        raise ConfigError(f"tls: {reason}; the files may have changed while being read") from None
     return TlsContexts(http, rpc_server, rpc_client, tuple(warnings))
 
 

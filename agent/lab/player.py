@@ -16,7 +16,7 @@ from moot.gossip.faults.operations import PROCESS_VERBS, Operation
 from moot.gossip.faults.selectors import select
 
 POLL_INTERVAL: Final = 0.1
-"""Seconds between two checks whether a goal is reached."""
+"""Seconds between checks whether a goal is reached."""
 READY_WITHIN: Final = 120.0
 TIME_DIGITS: Final = 6
 """Times are rounded, so that a sum of pauses does not depend on their order."""
@@ -42,7 +42,7 @@ class Driver(Protocol):
         """Wait until the given time."""
 
     def do(self, operation: Operation) -> None:
-        """Carry out an operation, or begin a long one. Raises GossipError."""
+        """Run an operation, or begin a long one. Raises GossipError."""
 
     def is_reached(self, goal: Goal) -> bool:
         """Whether all running members see that a goal is reached."""
@@ -103,7 +103,7 @@ class Player:
         return reached
 
     def _do(self, operation: Operation, *, strict: bool = True) -> bool:
-        """Carry out an operation, and return whether it may have had an effect. If `strict`, record its failure."""
+        """Run an operation, and return whether it may have had an effect. If `strict`, record its failure."""
         self._progress(operation)
         try:
             self._driver.do(operation)

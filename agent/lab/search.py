@@ -95,7 +95,7 @@ def _dask(address: str) -> Iterator[Executor]:
         try:
             yield client.get_executor(pure=False)
         except distributed.KilledWorker as error:
-            raise GossipError(f"Dask gave up a run, because several workers died with it: {error}") from None
+            raise GossipError(f"Dask abandoned a run that killed several workers: {error}") from None
 
 
 @contextmanager

@@ -51,7 +51,7 @@ class LivePage:
         return {"scenario": status.name, "names": [agent.name for agent in status.members], "can": CAPABILITIES}
 
     async def do(self, request: Request, _query: Parameters) -> Response:
-        """Carry out an operation."""
+        """Run an operation."""
         if request.headers.get("content-type") != "application/json":
             raise HttpError(415, "send application/json")
         try:

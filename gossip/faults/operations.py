@@ -99,7 +99,7 @@ class Operation(str):
         self = super().__new__(cls, " ".join(text.split()))
         self.verb = self.partition(" ")[0]
         if self.verb not in FORMS:
-            raise ConfigError(f"there is no operation {self.verb!r}; there are {', '.join(sorted(FORMS))}")
+            raise ConfigError(f"there is no operation {self.verb!r}; choose from {', '.join(sorted(FORMS))}")
         match = _GRAMMAR[self.verb].fullmatch(self)
         if match is None:
             raise ConfigError(f"write it as: {self.verb} {FORMS[self.verb]}".strip())
@@ -260,7 +260,7 @@ def _delay(text: str) -> tuple[float, float]:
     middle, _, swing = text.replace("+-", "±").partition("±")
     centre, half = seconds(middle), seconds(swing) if swing else 0.0
     if half > centre:
-        raise ConfigError(f"a delay of {text} would be negative at times")
+        raise ConfigError(f"a delay of {text} could be negative")
     return round(centre - half, 9), round(2 * half, 9)
 
 

@@ -316,7 +316,7 @@ class Node:
         pool has another member of this name.
         """
         if self._transport is not None:
-            raise CommandError("a node runs once")
+            raise CommandError("a node can only run once")
         try:
             transport = self.settings.transport(self.counters)
         except ConfigError:

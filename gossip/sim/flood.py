@@ -11,7 +11,7 @@ from moot.gossip.swim.messages import Ack, Alive, Dead, Nack, PacketMessage, Pin
 from moot.gossip.wire.serf_codec import encode_serf
 
 FLOOD_INTERVAL: Final = 0.05
-"""Seconds between two packets to one member."""
+"""Seconds between packets to one member."""
 INCARNATIONS: Final = 20
 """Upper limit of forged incarnations. Members cannot refute the maximum 32-bit value."""
 GHOSTS: Final = 5

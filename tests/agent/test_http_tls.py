@@ -288,8 +288,8 @@ async def test_all_files_of_a_folder_of_authorities_are_trusted(tmp_path: Path) 
         ({"NOMAD_CACERT": "/gone"}, "NOMAD_CACERT: /gone: no such file or directory"),
         ({"NOMAD_CAPATH": "/gone"}, "NOMAD_CAPATH: /gone: no such file or directory"),
         ({"NOMAD_CACERT": "/dev/null"}, "NOMAD_CACERT: /dev/null: no certificate or crl found"),
-        ({"NOMAD_CLIENT_CERT": "/dev/null"}, "NOMAD_CLIENT_CERT and NOMAD_CLIENT_KEY need each other"),
-        ({"NOMAD_CLIENT_KEY": "/dev/null"}, "NOMAD_CLIENT_CERT and NOMAD_CLIENT_KEY need each other"),
+        ({"NOMAD_CLIENT_CERT": "/dev/null"}, "NOMAD_CLIENT_CERT and NOMAD_CLIENT_KEY must be set together"),
+        ({"NOMAD_CLIENT_KEY": "/dev/null"}, "NOMAD_CLIENT_CERT and NOMAD_CLIENT_KEY must be set together"),
         (
             {"NOMAD_CLIENT_CERT": "/gone", "NOMAD_CLIENT_KEY": "/gone"},
             "NOMAD_CLIENT_CERT and NOMAD_CLIENT_KEY: /gone and /gone: no",

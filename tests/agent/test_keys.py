@@ -164,7 +164,7 @@ async def test_a_key_is_not_used_while_a_member_may_lack_it() -> None:
         f"install it there first: moot keys install {NEW_ID}",
         "ask again in a moment; `moot members` shows whether they are still there",
         "bring e back first, or mark it as left: moot force-leave e",
-        "or continue without them with --force; members that lack the key are cut off then",
+        "or continue without them with --force; members that lack the key will be cut off",
     ]
     node.asked, node.lost, node.broken = [], {}, {}
     change = await keys_of(node).change("use", text_of(NEW), force=True)
@@ -282,7 +282,7 @@ def test_a_rotation_that_stopped_at_the_installation_can_continue() -> None:
     node = pool(OLD)
     stop = stopped(node, lambda operation: node.broken.update(b="disk full"))
     assert str(stop).startswith("stopped at install: b says: disk full")
-    assert stop.hints == [f"continue when that is repaired: moot keys rotate --new {NEW_ID}"]
+    assert stop.hints == [f"resume once that is fixed: moot keys rotate --new {NEW_ID}"]
     assert node.asked.count("install") == TRIES
     assert rings(node) == [[OLD, NEW], [OLD], [OLD, NEW]]
     node.broken = {}
@@ -298,7 +298,7 @@ def test_a_rotation_that_stopped_between_two_keys_can_continue_or_go_back() -> N
     stop = stopped(node, lambda operation: node.lost.update(c=999) if operation == "use" else None)
     assert str(stop).startswith("stopped at use: ")
     assert stop.hints == [
-        f"continue when that is repaired: moot keys rotate --new {NEW_ID}",
+        f"resume once that is fixed: moot keys rotate --new {NEW_ID}",
         f"or go back to the old key: moot keys use {OLD_ID}",
     ]
     assert all(set(ring) == {OLD, NEW} for ring in rings(node))

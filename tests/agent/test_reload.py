@@ -16,7 +16,7 @@ from tests.cli.running import PATIENCE, RunningAgent, launched
 from tests.support.certificates import Authority
 
 pytestmark = pytest.mark.live
-RELOADED, REFUSED = "configuration reloaded", "configuration not reloaded, the old one stays"
+RELOADED, REFUSED = "configuration reloaded", "configuration not reloaded, keeping the old one"
 
 
 def reload(agent: RunningAgent, file: Path, settings: object, result: str = RELOADED) -> str:

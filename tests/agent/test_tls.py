@@ -129,7 +129,7 @@ def test_a_file_that_disappears_while_it_is_read_is_refused(
 
     monkeypatch.setattr(tls, "_read", read_last)
     assert refused(only_http(authority.issue("one"))) == (
-        "tls: no such file or directory; were its files replaced just now?"
+        "tls: no such file or directory; the files may have changed while being read"
     )
 
 

@@ -314,8 +314,8 @@ async def test_a_client_that_disconnects_or_does_not_read_ends_its_stream(end: s
 async def test_streams_are_limited_in_total_and_per_client() -> None:
     app = Streaming(b"here\n")
     for limits, status, text in (
-        (Limits(streams_max=1), 503, "too many streams at once; try again when one of them is over"),
-        (Limits(streams_per_client_max=1), 429, "too many streams of one client at once"),
+        (Limits(streams_max=1), 503, "too many streams at once; try again when one has closed"),
+        (Limits(streams_per_client_max=1), 429, "too many streams from one client"),
     ):
         async with serving(app, limits) as live, live.asking("GET", "/") as stream:
             await stream.until(lambda answer: answer.body == b"here\n")

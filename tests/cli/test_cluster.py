@@ -136,8 +136,8 @@ def test_the_table_has_a_row_for_each_member_clone_and_client() -> None:
         ("up 2 --with-serf 1 --label x", "real serf agents need --pool serf and no --label"),
         ("up pool.toml --encrypt", "'--encrypt': the file"),
         ("up wrong.toml", "wrong.toml:3: cluster.profile: invalid value 'fast'; choose"),
-        ("up 2 --name ../x", "'../x' cannot be the name of a cluster"),
-        ("down --name ../x", "'../x' cannot be the name of a cluster"),
+        ("up 2 --name ../x", "'../x' is not a valid cluster name"),
+        ("down --name ../x", "'../x' is not a valid cluster name"),
     ],
 )
 def test_wrong_usage_is_exit_code_2(arguments: str, message: str) -> None:

@@ -61,7 +61,7 @@ def test_commands_that_ask_an_agent_load_neither_the_engine_nor_large_libraries(
         ("chaos loss 200%", "'200%' is not a share"),
         ("chaos clock 1", "write it as: clock MEMBERS"),
         ("chaos smile", "No such command 'smile'"),
-        ("chaos random --faults smile", "'smile' cannot be drawn"),
+        ("chaos random --faults smile", "'smile' is not a random fault"),
     ],
 )
 def test_wrong_usage_is_exit_code_2_and_points_to_help(arguments: str, expected: str) -> None:

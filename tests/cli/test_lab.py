@@ -146,7 +146,7 @@ def test_a_saved_history_is_judged_again() -> None:
     Path("sound.toml").unlink()
     assert "--scenario" in moot("lab", "judge", str(history)).stderr
     history.write_text("nonsense\n")
-    assert "line 1: no heading" in moot("lab", "judge", str(history)).stderr
+    assert "line 1: not a history header" in moot("lab", "judge", str(history)).stderr
 
 
 @pytest.mark.parametrize(

@@ -102,7 +102,7 @@ def test_no_response_error_or_log_line_contains_a_secret(tmp_path: Path) -> None
                 reloads = len(agent.lines("Reloading configuration..."))
                 agent.process.send_signal(signal.SIGHUP)
                 agent.wait_for("Reloading configuration...", reloads + 1)
-                agent.wait_for("configuration not reloaded, the old one stays", reloads + 1)
+                agent.wait_for("configuration not reloaded, keeping the old one", reloads + 1)
         log = agent.text()
         assert client.error_count > 50
         assert {where: found(text) for where, text in client.responses.items() if found(text)} == {}

@@ -32,6 +32,6 @@ def test_a_second_agent_of_a_name_ends(variant: Variant) -> None:
     with variant.pools.fresh(variant.encryption) as outside:
         second = outside.begin(variant.kind, LETTER[other(variant.kind)] + "1", f"-join={variant.actor.address}")
         until("the second one ends", lambda: second.process.poll() is not None, logs=[second])
-        assert re.search("minority in name conflict|another member of this name; ending", second.log_text())
+        assert re.search("minority in name conflict|another member of this name; exiting", second.log_text())
     variant.pool.settle(variant.pool.whole)
     assert variant.actor.listing() == variant.observer.listing() == before
