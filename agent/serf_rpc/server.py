@@ -10,6 +10,7 @@ from typing import Final
 import trio
 
 from moot.agent.serf_rpc.session import ServedAgent, Session
+from moot.gossip.net.transport import to_address
 from moot.gossip.record import Address
 
 CONNECTIONS_MAX: Final = 128
@@ -34,7 +35,7 @@ class RpcServer:
     async def listen(self, host: str, port: int) -> Address:
         """Bind and return the address. Port 0 selects a free port. Raises OSError."""
         self._listeners = await trio.open_tcp_listeners(port, host=host)
-        return _address(self._listeners[0].socket.getsockname())
+        return to_address(*self._listeners[0].socket.getsockname()[:2])
 
     async def serve(self) -> None:
         """Serve clients until cancelled, which closes all connections."""
@@ -44,7 +45,7 @@ class RpcServer:
         """Serve one client; the caller closes the connection."""
         log, counters = self._agent.log, self._agent.counters
         try:
-            client = str(_address(stream.socket.getpeername()))
+            client = str(to_address(*stream.socket.getpeername()[:2]))
             for level, option, value in KEEPALIVE:
                 stream.setsockopt(level, option, value)
         except OSError:  # the client has disconnected already
@@ -61,7 +62,3 @@ class RpcServer:
             log.error("internal error", client=client, traceback="".join(traceback.format_exception(error)))
         finally:
             self.open_count -= 1
-
-
-def _address(name: tuple[str, int]) -> Address:
-    return Address.parse(name[0].partition("%")[0], name[1])

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from bench.peer import machine
 from bench.peer.pool import PROGRAMS, MeasuredPool, Plan
-from bench.peer.table import Goal, Row
+from bench.peer.table import BenchGoal, Row
 from moot.agent.cluster.client import Cluster
 from moot.agent.cluster.model import ClusterAgent, ClusterConfig
 from moot.gossip.config import WireConfig
@@ -40,7 +40,7 @@ def start(plan: Plan) -> Iterator[Row]:
             return pool.start_seconds, cpu, pool.pss_mib()
 
     runs = [[measure(program) for program in PROGRAMS] for _ in range(plan.repeats)]
-    goals = {"first response, s": None, "CPU until then, s": None, "PSS, MiB": Goal(3.0, ratio=True)}
+    goals = {"first response, s": None, "CPU until then, s": None, "PSS, MiB": BenchGoal(3.0, ratio=True)}
     for index, (title, goal) in enumerate(goals.items()):
         yield Row(title, [(moot[index], serf[index]) for moot, serf in runs], goal)
 
@@ -66,8 +66,8 @@ def cluster(plan: Plan) -> Iterator[Row]:
             plan.poller.sleep(2.0)
             times.append((seconds, serf.start_seconds))
             memory.append((pss, serf.pss_mib()))
-    yield Row(f"all respond, {size}, s", times, Goal(3.0))
-    yield Row(f"PSS per agent, {size}, MiB", memory, Goal(1.0, ratio=True))
+    yield Row(f"all respond, {size}, s", times, BenchGoal(3.0))
+    yield Row(f"PSS per agent, {size}, MiB", memory, BenchGoal(1.0, ratio=True))
 
 
 def _await_answer(agent: ClusterAgent) -> None:
@@ -90,13 +90,13 @@ def idle(plan: Plan) -> Iterator[Row]:
             before = {pool: pool.cpu_seconds() for pool in pools}
             plan.poller.sleep(IDLE_SECONDS)
             cpu.append([100 * (pool.cpu_seconds() - before[pool]) / agent_seconds for pool in pools])
-        yield Row(f"CPU per agent, {size}, % of a core", cpu, Goal(0.6, ratio=True))
+        yield Row(f"CPU per agent, {size}, % of a core", cpu, BenchGoal(0.6, ratio=True))
         yield Row(f"PSS per agent, {size}, MiB", [[pool.pss_mib() for pool in pools]])
         hosts = [{agent.host for agent in pool.agents} for pool in pools]
         traffic = machine.count_udp(IDLE_SECONDS, GOSSIP_PORT, hosts)
     for unit, moot, serf in zip(("packets", "bytes"), *traffic, strict=True):
         rates = moot / agent_seconds, serf / agent_seconds
-        yield Row(f"UDP {unit} per agent and second", [rates], Goal(1.1, ratio=True))
+        yield Row(f"UDP {unit} per agent and second", [rates], BenchGoal(1.1, ratio=True))
 
 
 def ping(plan: Plan) -> Iterator[Row]:
@@ -106,7 +106,7 @@ def ping(plan: Plan) -> Iterator[Row]:
         options = [f"-encrypt={base64.b64encode(key).decode()}"] if key else []
         with plan.pools(1, "lan", *options, fork=False) as pools:
             _warm_up, *times = [[_ping_us(pool, keyring) for pool in pools] for _ in range(plan.repeats + 1)]
-        yield Row(f"{title}, µs of CPU", times, Goal(0.5, ratio=True))
+        yield Row(f"{title}, µs of CPU", times, BenchGoal(0.5, ratio=True))
 
 
 def _ping_us(pool: MeasuredPool, keyring: Keyring | None) -> float:
@@ -136,7 +136,7 @@ def members(plan: Plan) -> Iterator[Row]:
             ["serf", "members", f"-rpc-addr={serf.agents[0].host}:{SERF_RPC_PORT}"],
         ]
         times = [[_command_ms(command, size) for command in commands] for _ in range(6 * plan.repeats)]
-    yield Row(f"the command, {size}, ms", times, Goal(60.0))
+    yield Row(f"the command, {size}, ms", times, BenchGoal(60.0))
 
 
 def _command_ms(command: Sequence[str], count: int) -> float:

@@ -9,14 +9,14 @@ from typing import Any
 
 from bench.peer import machine
 from bench.peer.pool import FAILED, SUSPECTED, MeasuredPool, Plan, pool_programs
-from bench.peer.table import Goal, Row
+from bench.peer.table import BenchGoal, Row
 
 JOIN_TIMEOUT = 15.0
 EVENT_TIMEOUT = 10.0
 LEAVE_TIMEOUT = 20.0
 DETECTION_TIMEOUT = 60.0
 RECOVERY_TIMEOUT = 90.0
-AS_FAST_AS_SERF = Goal(1.0, ratio=True)
+AS_FAST_AS_SERF = BenchGoal(1.0, ratio=True)
 
 rng = random.Random(1)
 
@@ -25,7 +25,7 @@ def join(plan: Plan) -> Iterator[Row]:
     """All agents join one agent at the same moment. Sizes just below 100 get the fewest retransmissions."""
     for profile, sizes in (("lan", [30, 60, 99, 100]), ("local", [30, 60, 100])):
         for size in [plan.size] if plan.size else sizes:
-            goal = Goal(1.2) if (profile, size) == ("lan", 100) else Goal(5.0, worst=True)
+            goal = BenchGoal(1.2) if (profile, size) == ("lan", 100) else BenchGoal(5.0, worst=True)
             yield Row(f"all agree, {profile}, {size}, s", _join_times(plan, pool_programs(size), profile), goal)
 
 
@@ -45,7 +45,7 @@ def event(plan: Plan) -> Iterator[Row]:
     with plan.pools(size) as pools:
         times = [[_query_time(pool) for pool in pools] for _ in range(2 * plan.repeats)]
         yield Row(f"all acknowledge a query, {size}, s", times, AS_FAST_AS_SERF)
-        yield Row(f"reaches all, {size}, s", _event_times(plan, pools), Goal(0.3))
+        yield Row(f"reaches all, {size}, s", _event_times(plan, pools), BenchGoal(0.3))
 
 
 def _send_event(pool: MeasuredPool) -> str:
@@ -88,7 +88,7 @@ def undelivered(plan: Plan) -> Iterator[Row]:
             plan.poller.sleep(0.06)
         plan.poller.sleep(EVENT_TIMEOUT)
         missing = [events * size - sum(map(len, pool.arrivals.values())) for pool in pools]
-    yield Row(f"copies of {events} events, local, {size}", [missing], Goal(0))
+    yield Row(f"copies of {events} events, local, {size}", [missing], BenchGoal(0))
 
 
 def kill(plan: Plan) -> Iterator[Row]:
@@ -96,8 +96,8 @@ def kill(plan: Plan) -> Iterator[Row]:
     for size in [plan.size] if plan.size else [30, 100]:
         with plan.pools(size + plan.repeats) as pools:
             first, last = _detection_times(plan, pools)
-        yield Row(f"first detection, {size}, s", first, Goal(0.2, ratio=True))
-        yield Row(f"all know, {size}, s", last, Goal(0.2, ratio=True))
+        yield Row(f"first detection, {size}, s", first, BenchGoal(0.2, ratio=True))
+        yield Row(f"all know, {size}, s", last, BenchGoal(0.2, ratio=True))
 
 
 def vanish(plan: Plan) -> Iterator[Row]:
@@ -106,7 +106,7 @@ def vanish(plan: Plan) -> Iterator[Row]:
     with plan.pools(size + plan.repeats) as pools:
         first, last = _detection_times(plan, pools, silent=True)
     yield Row(f"first detection, {size}, s", first, AS_FAST_AS_SERF)
-    yield Row(f"from then until all know, {size}, s", list(map(time_between, first, last)), Goal(0.1))
+    yield Row(f"from then until all know, {size}, s", list(map(time_between, first, last)), BenchGoal(0.1))
 
 
 def time_between(starts: Sequence[float], ends: Sequence[float]) -> list[float]:
@@ -140,8 +140,8 @@ def _detection_times(
 def leave(plan: Plan) -> Iterator[Row]:
     """An agent leaves gracefully."""
     for profile, size, goal in (
-        ("lan", plan.size or 100, Goal(0.4)),
-        ("local", plan.size or 60, Goal(0.1, ratio=True)),
+        ("lan", plan.size or 100, BenchGoal(0.4)),
+        ("local", plan.size or 60, BenchGoal(0.1, ratio=True)),
     ):
         with plan.pools(size + plan.repeats, profile) as pools:
             for pool in pools:
@@ -179,8 +179,8 @@ def pause(plan: Plan) -> Iterator[Row]:
                 pool.join()
                 results.append(_pause_repeatedly(pool, paused, running))
         failures, suspicions, recovery = zip(*results, strict=True)
-        yield Row(f"healthy agents failed, {profile}, {size}", [failures], Goal(0))
-        yield Row(f"healthy agents suspected, {profile}, {size}", [suspicions], Goal(0))
+        yield Row(f"healthy agents failed, {profile}, {size}", [failures], BenchGoal(0))
+        yield Row(f"healthy agents suspected, {profile}, {size}", [suspicions], BenchGoal(0))
         yield Row(f"all agree again, {profile}, {size}, s", [recovery])
 
 

@@ -9,7 +9,7 @@ HEADER = "|  | moot | serf | ratio | goal |\n| --- | ---: | ---: | ---: | --- |\
 
 
 @dataclass(frozen=True)
-class Goal:
+class BenchGoal:
     """An upper limit for moot's median, or its maximum if `worst`. `ratio` makes the limit relative to serf."""
 
     limit: float
@@ -31,7 +31,7 @@ class Row:
 
     title: str
     samples: Sequence[Sequence[float]]
-    goal: Goal | None = None
+    goal: BenchGoal | None = None
 
     def markdown(self, benchmark: str) -> str:
         moot, serf = zip(*self.samples, strict=True)
