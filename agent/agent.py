@@ -397,7 +397,7 @@ def raise_descriptors() -> str | None:
         return None
     return (
         f"the process may open {soft} files and connections, so HTTP and RPC take {soft // 4} each;"
-        f" more with `ulimit -Hn {DESCRIPTORS}`, or LimitNOFILE={DESCRIPTORS} for systemd"
+        f" raise the limit with `ulimit -Hn {DESCRIPTORS}`, or LimitNOFILE={DESCRIPTORS} for systemd"
     )
 
 

@@ -34,8 +34,8 @@ ATTEMPTS: Final = 3
 RECENT: Final = 300.0
 """Seconds that a failed member counts as running after it sends a message. Reports arrive once a minute."""
 UNENCRYPTED: Final = (
-    "this agent accepts messages without encryption, so it neither shows nor changes keys; how to encrypt a running"
-    " pool is in docs/security.md"
+    "this agent accepts messages without encryption, so it neither shows nor changes keys; to encrypt a running"
+    " pool, see docs/security.md"
 )
 
 

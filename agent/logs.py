@@ -242,7 +242,7 @@ class EventLog:
             case MemberEvent():
                 self._write_change(event)
             case MemberLeaving(member):
-                change = "is leaving" if member.status is MemberStatus.LEAVING else "stays after all"
+                change = "is leaving" if member.status is MemberStatus.LEAVING else "is no longer leaving"
                 log.debug(f"member {change}", name=member.name)
             case MemberSuspected(member, accuser):
                 log.debug("member is suspected", name=member.name, accuser=accuser)

@@ -163,7 +163,7 @@ def _show(ran: TaskResult) -> None:
 def _show_verdicts(title: str, result: Result) -> None:
     """Print a line for each verdict, and evidence for those that are not as expected."""
     as_expected = "as expected" if result.as_expected else f"not as expected ({result.outcome.value})"
-    outcome = as_expected if result.verdicts else "nothing was asked"
+    outcome = as_expected if result.verdicts else "no expectations"
     echo(f"{title}, {result.history.source}: {outcome}")
     for expect, verdict in result.verdicts:
         expected, actual = result.expected(expect), verdict.outcome.value
@@ -360,7 +360,7 @@ def trace(
         return
     rows: list[Sent | TraceEvent] = sorted([*sent, *events], key=lambda row: row.at)
     if not rows:
-        click.echo("nothing happened then", err=True)
+        click.echo("nothing happened in that period", err=True)
         return
     for line in _diagram(rows[:ROWS_MAX], list(simulation.cluster.addresses)):
         echo(line)

@@ -189,7 +189,7 @@ async def test_every_event_that_matters_is_one_line() -> None:
     ("event", "line"),
     [
         (MemberLeaving(member(MemberStatus.LEAVING)), "[DEBUG] serf: member is leaving: name=web"),
-        (MemberLeaving(member()), "[DEBUG] serf: member stays after all: name=web"),
+        (MemberLeaving(member()), "[DEBUG] serf: member is no longer leaving: name=web"),
         (Refutation(7, "db"), "[WARN]  serf: refuted a claim that this agent is dead: accuser=db incarnation=7"),
         (Refutation(7, "me"), "[WARN]  serf: refuted a claim that this agent is dead or different: incarnation=7"),
         (NameConflict(WEB, WEB), "[ERROR] serf: two members have the same name; the first is kept: name=web"),

@@ -106,7 +106,7 @@ def test_runs_as_expected_end_with_0() -> None:
     [
         ("violated", 1, "holds (expected: violated)  reached"),
         ("unknown", 2, "unknown (expected: holds)  completeness: no crash was observed"),
-        ("idle", 2, "idle (seed 1), simulator: nothing was asked\n"),
+        ("idle", 2, "idle (seed 1), simulator: no expectations\n"),
     ],
 )
 def test_other_results_end_with_1_and_missing_ones_with_2(name: str, code: int, expected: str) -> None:
@@ -347,7 +347,7 @@ def test_a_trace_shows_messages_between_members() -> None:
     messages = json.loads(lab_prints(0, *window, "--member", "2", "--json"))["messages"]
     assert messages
     assert all("moot-2" in (entry["from"], entry["to"]) and 14.0 <= entry["at"] <= 14.8 for entry in messages)
-    assert moot("lab", "trace", "dead-seed", "--from", "900s").stderr == "nothing happened then\n"
+    assert moot("lab", "trace", "dead-seed", "--from", "900s").stderr == "nothing happened in that period\n"
     whole = moot("lab", "trace", "random-faults")
     assert len(whole.stdout.splitlines()) == 401
     assert "more lines; narrow it with --from, --to or --member" in whole.stderr

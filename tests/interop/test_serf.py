@@ -54,7 +54,7 @@ def test_http_lists_real_agents_and_explains_why_a_member_stays_or_fails(pool: P
     (result,) = ours.api.call("PUT", "/v1/moot/force-leave", {"name": ["s0"]})["results"]
     assert (result["before"], result["after"], result["done"]) == ("alive", "alive", False)
     theirs.output("force-leave", "m1")
-    until("m1 refutes", lambda: "member stays after all: name=m1" in ours.log_text(), logs=[ours])
+    until("m1 refutes", lambda: "member is no longer leaving: name=m1" in ours.log_text(), logs=[ours])
     lost.kill()
     pool.settle(pool.whole | {"s1": "failed"})
     for address in (ours.api.url, theirs.rpc):

@@ -257,7 +257,7 @@ async def test_a_node_runs_once_and_its_events_begin_and_end_with_it() -> None:
     with node.subscribe() as events:
         async with trio.open_nursery() as nursery:
             await nursery.start(node.run)
-            with pytest.raises(CommandError, match="runs once"):
+            with pytest.raises(CommandError, match="only run once"):
                 await node.run()
             nursery.cancel_scope.cancel()
         first, *_ = [event async for event in events]

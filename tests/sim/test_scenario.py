@@ -115,7 +115,7 @@ def test_a_scenario_is_read_and_written() -> None:
         ('until = "3 failed"', "", "25: step.2: must have one of do, until and random"),
         ('until = "3 failed"', 'until = "3 tired"', "27: step.2.until: '3 tired' is not a goal"),
         ('until = "3 failed"', 'until = "moot-3~2 alive"', "27: step.2.until: there is no member moot-3~2"),
-        ('["kill", "cut"]', '["dance"]', "31: step.3.random: 'dance' cannot be drawn"),
+        ('["kill", "cut"]', '["dance"]', "31: step.3.random: 'dance' is not a random fault"),
         ('members = "2-4"', 'members = "2-7"', "34: step.3.members: there is no member 2-7"),
         ('check = "accuracy"', 'check = "beauty"', "37: expect.1.check: there is no checker 'beauty'"),
         ("most = 2", "least = 2", "38: expect.1.least: unknown; choose most, suspicions, healthy-only or grace"),
