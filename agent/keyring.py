@@ -146,7 +146,7 @@ class PoolKeys:
         return found
 
     async def change(self, operation: KeyOperation, given: str, *, force: bool) -> KeyChange:
-        """`given` is base64 or an id. Raises UnsafeKeyChange unless `force`, and ConfigError for an invalid key."""
+        """Apply an operation to a key (base64 or id). Raises ConfigError, or UnsafeKeyChange unless `force`."""
         key = b"" if re.fullmatch("[0-9a-f]{8}", given) else _decode(given)
         async with self._lock:
             if not key or not (force or operation == "install"):

@@ -30,7 +30,7 @@ VERSIONS: Final = ("protocol_min", "protocol_max", "protocol_cur", "delegate_min
 
 
 class MemberInfo(msgspec.Struct, rename="pascal"):
-    """A member. The defaults stand for an agent that is in no pool."""
+    """A member as the API lists it. The defaults describe a client-only agent."""
 
     addr: str | None = None
     delegate_cur: int = 0

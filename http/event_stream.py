@@ -58,7 +58,7 @@ class StoredEvent(NamedTuple):
 
 
 class EventRing:
-    """The latest events, at most 4,096 and 4 MiB.
+    """A ring buffer of the latest events, limited to 4,096 entries and 4 MiB.
 
     The id of an event is `RUN.NUMBER`. `run` is chosen at random on each start, so that a client can detect that its
     position predates a restart.

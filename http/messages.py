@@ -82,7 +82,7 @@ class Stream:
 
 @dataclass(slots=True)
 class Response:
-    """The server adds the other headers and compresses `body`. A response without a stream can be sent many times."""
+    """An HTTP response, reusable unless it has a stream. The server adds standard headers and compression."""
 
     body: bytes = b""
     content_type: str = ""

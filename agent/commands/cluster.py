@@ -123,7 +123,7 @@ def cluster() -> None:
 @click.option("--encrypt", is_flag=True, help="Create a key, and encrypt all gossip with it.")
 @click.option("--label", default="", help="Add this label to all messages.")
 @click.option(
-    "--tag", "tags", metavar="K=V", multiple=True, callback=pairs_of, help="A tag of every agent; repeatable."
+    "--tag", "tags", metavar="K=V", multiple=True, callback=pairs_of, help="A tag for every agent; repeatable."
 )
 @click.option(
     "--base-port",
@@ -231,7 +231,7 @@ def _config(
         config = _config_of_file(size, name)
         given = {"--profile": profile, "--pool": pool, "--with-serf": with_serf, "--encrypt": encrypt}
         for option in [option for option, value in given.items() if value]:
-            raise click.BadParameter(f"already set by the file {size}", param_hint=f"'{option}'")
+            raise click.BadParameter(f"the file {size} already sets this", param_hint=f"'{option}'")
     else:
         keys = [new_key()] if encrypt else []
         pool = pool or ("serf" if with_serf else "nomad")

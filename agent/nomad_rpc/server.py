@@ -34,7 +34,7 @@ METHODS: Final = frozenset({"Status.Ping", "Status.Leader", "Status.Peers", "Sta
 
 @frozen(kw_only=True)
 class RpcLimits:
-    """Limits of connections. Durations are seconds."""
+    """Connection limits. Durations are in seconds."""
 
     connections_max: int = 512
     """Also capped at a quarter of the process's file descriptor limit."""

@@ -48,7 +48,7 @@ class RpcMember:
 
 @frozen
 class RpcEvent:
-    """`kind` is `user`, `query`, or a change of members such as `member-join`. Fields of other kinds are empty."""
+    """An event of kind `user`, `query`, `member-join` and so on. Fields that do not apply are empty."""
 
     kind: str
     name: str

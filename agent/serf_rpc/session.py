@@ -311,7 +311,7 @@ class Session:
         try:
             self._agent.node.respond(received.query, payload)
         except CommandError as error:
-            raise CommandError(f"failed to respond to key query: {error}") from error  # Serf says "key", too
+            raise CommandError(f"failed to respond to key query: {error}") from error  # Serf's wording
 
     def _stats(self) -> dict[str, object]:
         node = self._agent.node

@@ -64,7 +64,7 @@ class Fault(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknow
     bandwidth: Annotated[float, Meta(gt=0.0)] | None = None
 
     def affects(self, source: str, to: str, transport: Transport) -> bool:
-        """Whether the fault affects such messages from `source` to `to`."""
+        """Whether the fault applies to messages from `source` to `to` over this transport."""
         if self.transport is not None and self.transport != transport:
             return False
         return self._on_way(source, to) or (self.both_ways and self._on_way(to, source))

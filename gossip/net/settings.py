@@ -91,7 +91,7 @@ class NodeSettings:
         return FaultyTransport.bind(self.bind_host, self.bind_port, counters, self.injector)
 
     def timers(self, fire: Callable[[Timer, int], None]) -> Timers:
-        """Create the timers, which follow the injected clock errors."""
+        """Create the timers. Injected clock faults affect them."""
         if self.injector is None:
             return Timers(fire)
         timers = Timers(fire, self.injector.now, self.injector.wakes_at)
