@@ -1,13 +1,12 @@
 """TLS and mutual TLS of the HTTP listener, with real certificates, real clients and bad ones."""
 
 import contextlib
-import os
 import shutil
 import ssl
-import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -21,6 +20,7 @@ from moot.http.messages import Request, Response
 from moot.http.server import App, Limits
 from tests.api.live import GET, HOST, Live, exchange, read_to_end, serving
 from tests.api.scripted import dev
+from tests.cli.running import moot
 from tests.support.certificates import DAY, NOW, Authority, Pair
 from tests.support.pool import PATIENCE, until
 
@@ -310,22 +310,10 @@ async def test_commands_use_nomads_environment_variables(tmp_path: Path) -> None
     async with serving_tls(tmp_path, build_app(dev())) as live:
         live.use(live.authority.issue("server", names=["server.global.nomad"]), verify=True)
         member = live.authority.issue("member")
-        command = [sys.executable, "-m", "moot", "members", "--address", f"https://{live.address}"]
-
-        async def run(**variables: str) -> tuple[int, str]:
-            environment = os.environ | {f"NOMAD_{name}": value for name, value in variables.items()}
-            done = await trio.run_process(
-                command, capture_stdout=True, capture_stderr=True, check=False, env=environment
-            )
-            return done.returncode, (done.stdout + done.stderr).decode()
-
-        code, text = await run(
-            CACERT=live.authority.ca_file,
-            CLIENT_CERT=member.cert_file,
-            CLIENT_KEY=member.key_file,
-            TLS_SERVER_NAME="server.global.nomad",
-        )
-        assert code == 0, text
-        assert "alive" in text
-        code, text = await run(SKIP_VERIFY="true")
-        assert (code, text.count("it requires a client certificate")) == (1, 1)
+        command = partial(moot, "members", "--address", f"https://{live.address}")
+        files = {"NOMAD_CLIENT_CERT": member.cert_file, "NOMAD_CLIENT_KEY": member.key_file}
+        trust = {"NOMAD_CACERT": live.authority.ca_file, "NOMAD_TLS_SERVER_NAME": "server.global.nomad"}
+        done = await trio.to_thread.run_sync(partial(command, **files, **trust))
+        assert (done.returncode, "alive" in done.stdout) == (0, True), done
+        done = await trio.to_thread.run_sync(partial(command, NOMAD_SKIP_VERIFY="true"))
+        assert (done.returncode, done.stderr.count("it requires a client certificate")) == (1, 1)

@@ -1,10 +1,7 @@
 """ApiClient with a real server, and with services that are not agents."""
 
 import itertools
-import socket
-import threading
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from typing import TypeVar
 
 import pytest
@@ -15,10 +12,10 @@ from moot.http.messages import Request, Response
 from tests.api.live import Live, serving, serving_api
 from tests.api.scripted import three
 from tests.support.pool import until
+from tests.support.rpc import answering
 
 T = TypeVar("T")
 OK = b"HTTP/1.0 200 OK\r\n\r\n"
-LOCAL = ("127.41.0.9", 0)
 
 
 async def in_thread(live: Live, call: Callable[[ApiClient], T]) -> T:
@@ -79,30 +76,6 @@ async def test_the_token_and_a_path_before_the_api_are_sent() -> None:
         assert (await in_thread(live, lambda api: api.request("GET", "/"))).endswith(b"None")
 
 
-@contextmanager
-def answering(answer: bytes | None) -> Iterator[str]:
-    """A listener that sends these bytes and hangs up, or with None stays silent."""
-    done = threading.Event()
-
-    def serve() -> None:
-        link, _ = listener.accept()
-        with link:
-            if answer is None:
-                done.wait(10)
-                return
-            link.recv(65_536)
-            link.sendall(answer)
-
-    with socket.create_server(LOCAL) as listener:
-        thread = threading.Thread(target=serve)
-        thread.start()
-        try:
-            yield f"127.41.0.9:{listener.getsockname()[1]}"
-        finally:
-            done.set()
-            thread.join()
-
-
 @pytest.mark.parametrize(
     ("answer", "reason"),
     [
@@ -113,7 +86,7 @@ def answering(answer: bytes | None) -> Iterator[str]:
     ],
 )
 def test_a_service_without_http_is_an_error_that_says_what_happened(answer: bytes | None, reason: str) -> None:
-    with answering(answer) as address, pytest.raises(Unreachable, match=reason):
+    with answering(answer or b"", silent=answer is None) as (address, _), pytest.raises(Unreachable, match=reason):
         ApiClient(address, timeout=0.3 if answer is None else 30).agent()
 
 
@@ -155,11 +128,11 @@ def test_port_and_scheme_have_defaults(given: str, url: str) -> None:
     "body", [b"hello", b"[1]", b"{" * 2_000_000, b'{"Data":5}', b'{"Data":"x"}', b'{"":' + b"[" * 9999], ids=len
 )
 def test_a_malformed_log_is_an_error(body: bytes) -> None:
-    with answering(OK + body) as address, pytest.raises(ApiError, match="the response is not a log"):
+    with answering(OK + body) as (address, _), pytest.raises(ApiError, match="the response is not a log"):
         list(ApiClient(address).log())
 
 
 @pytest.mark.parametrize("body", [b"<html>", b"", b"[1, 2", b'"text"', b"\xff"])
 def test_a_response_must_be_a_json_object(body: bytes) -> None:
-    with answering(OK + body) as address, pytest.raises(ApiError, match="does not speak the agent's API"):
+    with answering(OK + body) as (address, _), pytest.raises(ApiError, match="does not speak the agent's API"):
         ApiClient(address).members()

@@ -4,7 +4,6 @@ import contextlib
 import json
 import re
 import time
-import tracemalloc
 from urllib.parse import quote
 
 import pytest
@@ -18,6 +17,7 @@ from moot.http.messages import JSON, Parameters, Request, Response, Send, Stream
 from moot.http.server import HttpServer, Limits
 from tests.api.live import GET, HOST, Reader, exchange, read_to_end, serving
 from tests.api.scripted import dev
+from tests.support.counting import memory_below
 from tests.support.pool import until
 
 
@@ -192,16 +192,11 @@ async def test_slow_clients_share_one_body() -> None:
 
     async with serving(kept) as live:
         streams = [await live.connect() for _ in range(10)]
-        tracemalloc.start()
-        try:
+        with memory_below(len(body) // 2):
             for stream in streams:
                 await stream.send_all(GET)
             await until(lambda: live.server.counters.requests == len(streams))
             await trio.testing.wait_all_tasks_blocked()
-            _, most = tracemalloc.get_traced_memory()
-        finally:
-            tracemalloc.stop()
-        assert most < len(body) / 2
         for stream in streams:
             assert (await Reader(stream).answer()).body == body
             await stream.aclose()

@@ -108,12 +108,12 @@ class RunningAgent:
 
 
 @contextlib.contextmanager
-def launched(*arguments: str, ready: bool = True, program: Sequence[str] = MOOT) -> Iterator[RunningAgent]:
+def launched(*arguments: str, ready: bool = True) -> Iterator[RunningAgent]:
     """An agent on any free ports of 127.0.0.1, ended after the block. `ready` waits until it serves HTTP."""
     with tempfile.NamedTemporaryFile() as output:
         ports = ["--http-port", "0", "--rpc-port", "0", "--serf-port", "0"]
         log = Path(output.name)
-        process = launching.start([*program, "agent", "--log-json", *ports, *arguments], log)
+        process = launching.start([*MOOT, "agent", "--log-json", *ports, *arguments], log)
         agent = RunningAgent(process, log)
         try:
             if ready:

@@ -1,15 +1,24 @@
-"""`moot ui` prints an address that serves the page and its history, until it is interrupted."""
+"""The live page is served by `moot ui`, and by the clusters of an installed wheel."""
 
 import json
+import os
+import re
+import shutil
 import signal
 import subprocess
+import sys
+import sysconfig
 import urllib.request
+import venv
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
+from urllib.parse import urljoin
+from urllib.request import urlopen
 
 import pytest
 
+from moot import __version__
 from moot.agent.cluster.client import Cluster
 from moot.agent.cluster.model import ClusterConfig
 from tests.cli.running import MOOT, PATIENCE
@@ -57,3 +66,47 @@ def test_remote_agents() -> None:
         expected = {"observer": second.member, "subject": third.member, "status": "failed"}
         heading, *_ = served(*addresses, until=lambda record: expected.items() <= record.items())
     assert heading["names"] == names
+
+
+# ---- an installed wheel
+
+
+ROOT = Path(__file__).parents[2]
+PACKAGES = ("src", "agent", "gossip", "http")  # src has links to the others
+LINKED = re.compile(r'(?:src=|href=|from |import )"([^":]+)"')
+"""Files that a page or a module loads."""
+
+
+@pytest.mark.live
+def test_an_installed_wheel_runs_clusters_and_serves_the_live_page(own_runtime_dir: Path, tmp_path: Path) -> None:
+    source, home = tmp_path / "source", tmp_path / "venv"
+    for name in PACKAGES:  # a build writes into its source
+        shutil.copytree(ROOT / name, source / name, symlinks=True, ignore=shutil.ignore_patterns("__pycache__"))
+    for name in ("pyproject.toml", "README.md", "LICENSE"):
+        shutil.copy(ROOT / name, source)
+    pip = [sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check"]
+    subprocess.run([*pip, "wheel", "--no-deps", "--no-build-isolation", "-w", tmp_path, source], check=True)
+    venv.create(home, with_pip=False)
+    subprocess.run([*pip, "--python", home, "install", "--no-deps", *tmp_path.glob("*.whl")], check=True)
+    (packages,) = home.glob("lib/python*/site-packages")
+    (packages / "dependencies.pth").write_text(sysconfig.get_path("purelib"))
+
+    def run(*command: str) -> str:
+        variables = os.environ | {"PATH": f"{home}/bin:{os.environ['PATH']}"}
+        return subprocess.run(command, env=variables, cwd=tmp_path, stdout=-1, text=True, check=True).stdout
+
+    assert Path(run(f"{home}/bin/python", "-c", "import moot; print(moot.__file__)")).is_relative_to(home)
+    assert run("moot", "--version") == f"moot {__version__}\n"
+    assert "partition-heals" in run("moot", "lab", "list")
+    assert "sees 2 alive" in run("moot", "cluster", "run", "2", "--", "moot", "members")
+
+    url = json.loads(run("moot", "cluster", "up", "2", "--detach", "--json"))["page"]
+    loaded: dict[str, str] = {}
+    waiting = [url.partition("#")[0]]
+    while waiting:
+        link = waiting.pop()
+        with urlopen(link, timeout=10) as response:
+            loaded[link] = response.read().decode()
+        waiting += {urljoin(link, name) for name in LINKED.findall(loaded[link])} - {*loaded, *waiting}
+    assets = {path.name for path in (ROOT / "agent/page/assets").iterdir() if path.suffix in (".js", ".css")}
+    assert {name.rpartition("/")[2] for name in loaded} == {"", *assets}

@@ -19,14 +19,8 @@ PROGRAMS = re.findall(r"^```python\n(.*?)^```$", PAGE.read_text(), re.MULTILINE 
 @pytest.mark.parametrize("program", PROGRAMS, ids=["python-nomad", "nomadpy"])
 def test_an_example_runs_and_finds_the_pool(federation: Federation, program: str) -> None:
     environment = os.environ | {"NOMAD_ADDR": federation.g1.url}
-    done = subprocess.run(
-        [sys.executable, "-c", program],
-        capture_output=True,
-        text=True,
-        env=environment,
-        timeout=PATIENCE,
-        check=False,
-    )
+    command = [sys.executable, "-c", program]
+    done = subprocess.run(command, capture_output=True, text=True, env=environment, timeout=PATIENCE)
     assert (done.returncode, done.stderr) == (0, "")
     assert [line.split()[:2] for line in done.stdout.splitlines()[:3]] == [
         ["e1.europe", "alive"],

@@ -13,7 +13,7 @@ from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.packet import PacketCodec
 from moot.gossip.wire.serf_codec import decode_coordinate, decode_serf, encode_coordinate
 from moot.gossip.wire.stream import StreamReader, error_text, frame
-from tests.golden.wire_vectors import assert_same, describe, describe_serf, load
+from tests.golden.wire_vectors import assert_same, describe, load
 
 UDP = {scenario["scenario"]: scenario for scenario in load("captured_udp")["scenarios"]}
 TCP = {scenario["scenario"]: scenario for scenario in load("captured_tcp")["scenarios"]}
@@ -61,10 +61,10 @@ def assert_recorded(recorded: dict[str, Any], message: PacketMessage) -> None:
     if not isinstance(message, User):
         assert_same(recorded["body"], describe(message))
     else:
-        assert_same(recorded["serf"]["body"], describe_serf(message.body))
+        assert_same(recorded["serf"]["body"], describe(message.body))
         if isinstance(message.body, Relay):
             inner = recorded["serf"]["inner"]
-            assert_same(inner["body"], describe_serf(decode_serf(message.body.inner)))
+            assert_same(inner["body"], describe(decode_serf(message.body.inner)))
     if isinstance(message, Ack) and "payload_decoded" in recorded:
         wanted = recorded["payload_decoded"]["coordinate"]
         found = decode_coordinate(message.payload)
@@ -115,7 +115,7 @@ def test_a_captured_stream_is_decoded_and_encoded(name: str, index: int, side: s
         assert isinstance(found, list)
         for wanted, member in zip(recorded["nodes"], found, strict=True):
             assert_same(wanted, member)
-        assert_same(recorded["user_state"]["body"], describe_serf(message.state))
+        assert_same(recorded["user_state"]["body"], describe(message.state))
     ring = keyring(TCP[name], nonce=data[6:18], first=recorded.get("key", ""))
     ours = frame(message, WireConfig(compress=recorded.get("compressed", False)), ring, dialer=side == "dialer")
     if any(form in data for form in OTHER_FORMS):

@@ -16,7 +16,7 @@ from moot.gossip.wire.serf_codec import (
     encode_filter,
     encode_serf,
 )
-from tests.golden.wire_vectors import assert_same, describe, describe_serf, vectors
+from tests.golden.wire_vectors import assert_same, describe, vectors
 from tests.support.serf import decode_any_serf
 
 MEMBERLIST = vectors("memberlist_messages")
@@ -82,7 +82,7 @@ def test_a_serf_message_of_the_real_library_is_decoded_and_encoded(name: str) ->
     for data in both(vector):
         message = decode_any_serf(data)
         assert data[0] == vector["decoded"]["type"]
-        assert_same(vector["decoded"], describe_serf(message))
+        assert_same(vector["decoded"], describe(message))
         if isinstance(message, Relay):
             assert message.inner == bytes.fromhex(SERF["query_response"]["hex"])
         ours = encode_serf(message)

@@ -1,5 +1,6 @@
 """Loads the recorded vectors, and compares messages with them by Go's field names."""
 
+import inspect
 import json
 from pathlib import Path
 from typing import Any
@@ -27,125 +28,63 @@ def vectors(name: str) -> dict[str, dict[str, Any]]:
     return {vector["name"]: vector for vector in load(name)["vectors"]}
 
 
-def _node(member: Member, name_key: str) -> dict[str, object]:
-    return {
-        name_key: member.name,
-        "Addr": member.address.ip,
-        "Port": member.address.port,
-        "Meta": member.meta,
-        "Incarnation": member.incarnation,
-        "Vsn": member.versions,
-    }
-
-
-def _source(message: swim.Ping | swim.IndirectPing) -> dict[str, object]:
-    source = message.source or NO_SOURCE
-    return {"SourceAddr": source.ip, "SourcePort": source.port, "SourceNode": message.source_node}
+GO_NAMES = {
+    "seq": "SeqNo",
+    "ltime": "LTime",
+    "event_ltime": "EventLTime",
+    "query_ltime": "QueryLTime",
+    "status_ltimes": "StatusLTimes",
+    "id": "ID",
+    "source": "From",
+    "sender": "From",
+    "coalesce": "CC",
+    "versions": "Vsn",
+    "text": "Message",
+    "primary": "PrimaryKey",
+    "destination_name": "DestName",
+}
+"""Other fields have the same name in Go, in camel case."""
+VERSION_NAMES = ("ProtocolMin", "ProtocolMax", "ProtocolCur", "DelegateMin", "DelegateMax", "DelegateCur")
 
 
 def describe(message: object) -> dict[str, object]:
-    """A memberlist message by Go's field names; byte strings are bytes, nil and empty are the same."""
+    """A message or a part of one by Go's field names."""
+    if isinstance(message, swim.User):
+        return describe(message.body)
+    names = inspect.get_annotations(type(message))
+    fields = {GO_NAMES.get(name, name.title().replace("_", "")): getattr(message, name) for name in names}
+    return fields | _reshaped(message)
+
+
+def _reshaped(message: object) -> dict[str, object]:
+    """The fields that have another structure in Go."""
     match message:
         case swim.Ping():
-            return {"SeqNo": message.seq, "Node": message.node, **_source(message)}
+            return dict(zip(("SourceAddr", "SourcePort"), message.source or NO_SOURCE, strict=True))
         case swim.IndirectPing():
-            target = {"Target": message.target.ip, "Port": message.target.port}
-            return {"SeqNo": message.seq, "Node": message.node, "Nack": message.nack, **target, **_source(message)}
-        case swim.Ack():
-            return {"SeqNo": message.seq, "Payload": message.payload}
-        case swim.Nack():
-            return {"SeqNo": message.seq}
-        case swim.Suspect() | swim.Dead():
-            return {"Incarnation": message.incarnation, "Node": message.node, "From": message.source}
+            ip, port = message.source or NO_SOURCE
+            return {"SourceAddr": ip, "SourcePort": port, "Target": message.target.ip, "Port": message.target.port}
+        case Member():
+            return {"Addr": message.address.ip, "Port": message.address.port, "State": int(message.status)}
         case swim.Alive():
-            return _node(message.member, "Node")
+            return {"Node": message.member.name, **describe(message.member)}
         case swim.ErrorReply():
             return {"Error": message.text}
         case swim.PushPull():
-            return {
-                "Join": message.join,
-                "Nodes": len(message.members),
-                "states": [{**_node(member, "Name"), "State": int(member.status)} for member in message.members],
-            }
-        case swim.User():
-            return describe_serf(message.body)
-    raise AssertionError(message)
-
-
-def describe_serf(message: object) -> dict[str, object]:
-    """The same for a Serf message."""
-    match message:
-        case serf.LeaveIntent():
-            return {"LTime": message.ltime, "Node": message.node, "Prune": message.prune}
-        case serf.JoinIntent():
-            return {"LTime": message.ltime, "Node": message.node}
-        case serf.UserEvent():
-            head = {"LTime": message.ltime, "Name": message.name}
-            return {**head, "Payload": message.payload, "CC": message.coalesce}
-        case serf.Query():
-            return _describe_query(message)
-        case serf.QueryResponse():
-            head = {"LTime": message.ltime, "ID": message.id, "From": message.sender}
-            return {**head, "Flags": message.flags, "Payload": message.payload}
-        case serf.Relay():
-            ip, port = message.destination
-            return {"DestAddr": {"IP": ip, "Port": port, "Zone": ""}, "DestName": message.destination_name}
+            return {"Nodes": len(message.members), "states": [describe(member) for member in message.members]}
+        case serf.Query(source=(ip, port)):
+            return {"Addr": ip, "Port": port, "Timeout": message.timeout_ns, "Timeout_ns": message.timeout_ns}
+        case serf.Relay(destination=(ip, port)):
+            return {"DestAddr": {"IP": ip, "Port": port, "Zone": ""}}
         case serf.ConflictResponse():
-            return _describe_conflict(message)
-        case serf.KeyRequest():
-            return {"Key": message.key}
-        case serf.KeyResponse():
-            head = {"Result": message.result, "Message": message.text}
-            return {**head, "Keys": message.keys, "PrimaryKey": message.primary}
+            return describe(message.member) if message.member else {"member": None}
+        case serf.ConflictMember(address=(ip, port)):
+            return {"Addr": ip, "Port": port, **dict(zip(VERSION_NAMES, message.versions, strict=True))}
         case serf.SerfPushPull():
-            return _describe_state(message)
-    raise AssertionError(message)
-
-
-def _describe_query(message: serf.Query) -> dict[str, object]:
-    return {
-        "LTime": message.ltime,
-        "ID": message.id,
-        "Addr": message.source.ip,
-        "Port": message.source.port,
-        "SourceNode": message.source_node,
-        "Filters": message.filters,
-        "Flags": message.flags,
-        "RelayFactor": message.relay_factor,
-        "Timeout": message.timeout_ns,
-        "Timeout_ns": message.timeout_ns,
-        "Name": message.name,
-        "Payload": message.payload,
-    }
-
-
-def _describe_conflict(message: serf.ConflictResponse) -> dict[str, object]:
-    member = message.member
-    if member is None:
-        return {"member": None}
-    names = ("ProtocolMin", "ProtocolMax", "ProtocolCur", "DelegateMin", "DelegateMax", "DelegateCur")
-    return {
-        "Name": member.name,
-        "Addr": member.address.ip,
-        "Port": member.address.port,
-        "Tags": dict(member.tags),
-        "Status": member.status,
-        **dict(zip(names, member.versions, strict=True)),
-    }
-
-
-def _describe_state(message: serf.SerfPushPull) -> dict[str, object]:
-    return {
-        "LTime": message.ltime,
-        "EventLTime": message.event_ltime,
-        "QueryLTime": message.query_ltime,
-        "StatusLTimes": dict(message.status_ltimes),
-        "LeftMembers": message.left_members,
-        "Events": [
-            slot and {"LTime": slot.ltime, "Events": [{"Name": name, "Payload": load} for name, load in slot.events]}
-            for slot in message.events
-        ],
-    }
+            return {"Events": [slot and describe(slot) for slot in message.events]}
+        case serf.EventSlot():
+            return {"Events": [{"Name": name, "Payload": payload} for name, payload in message.events]}
+    return {}
 
 
 def assert_same(recorded: dict[str, Any], found: dict[str, object]) -> None:

@@ -4,7 +4,6 @@ import itertools
 import random
 import socket
 import time
-import tracemalloc
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
@@ -23,6 +22,7 @@ from moot.agent.serf_rpc.server import RpcServer
 from moot.agent.serf_rpc.session import HANDSHAKE_TIMEOUT, STREAMS_MAX
 from moot.gossip.serf.events import UserEventReceived
 from moot.gossip.serf.messages import UserEvent
+from tests.support.counting import another_task, memory_below
 from tests.support.pool import until
 from tests.support.rpc import Caller, FakeAgent, request, session, unpack_all
 
@@ -73,16 +73,12 @@ def test_any_requests_get_headers_and_bodies_until_the_session_ends(junk: list[b
 )
 async def test_false_lengths_take_little_memory_and_time(autojump_clock: MockClock, bomb: bytes) -> None:
     async with session(FakeAgent()) as caller:
-        tracemalloc.start()
-        try:
+        with memory_below(2 * 2**20):
             began = time.process_time()
             await caller.send(bomb)
             assert await caller.is_disconnected()
             assert trio.current_time() <= REQUEST_TIMEOUT + CLOSE_TIMEOUT + 1
             assert time.process_time() - began < 0.5
-            assert tracemalloc.get_traced_memory()[1] < 2 * 1024 * 1024
-        finally:
-            tracemalloc.stop()
 
 
 async def test_a_request_that_trickles_in_ends_the_session(autojump_clock: MockClock) -> None:
@@ -162,21 +158,10 @@ async def test_a_seq_has_64_bits_without_a_sign() -> None:
 
 
 async def test_a_flood_of_requests_leaves_time_for_other_tasks() -> None:
-    async with session(FakeAgent()) as caller:
-        turns = 0
-
-        async def others() -> None:
-            nonlocal turns
-            while True:
-                turns += 1
-                await trio.lowlevel.checkpoint()
-
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(others)
-            await caller.send(*(request("event", seq, Name="x") for seq in range(500)))
-            await caller.take(500)
-            nursery.cancel_scope.cancel()
-        assert turns >= 500
+    async with session(FakeAgent()) as caller, another_task() as turns:
+        await caller.send(*(request("event", seq, Name="x") for seq in range(500)))
+        await caller.take(500)
+    assert len(turns) >= 500
 
 
 # ---- the server, on sockets

@@ -3,7 +3,6 @@
 import contextlib
 import socket
 import struct
-import tracemalloc
 from collections.abc import AsyncIterator
 
 import msgpack
@@ -18,6 +17,7 @@ from moot.agent.nomad_rpc.client import NomadRpcClient, NomadRpcError, NoRespons
 from moot.agent.nomad_rpc.server import REQUEST_MAX, RpcLimits
 from tests.api.live import Server, serving_rpc
 from tests.api.scripted import fake_member, server_tags
+from tests.support.counting import memory_below
 from tests.support.pool import PATIENCE, until
 
 HOST = "127.46.2.1"
@@ -122,14 +122,10 @@ async def test_a_large_result_is_not_copied_for_clients_that_do_not_read_it() ->
         server.backend.fake.table = [fake_member(f"{n}.{'x' * 4000}", HOST, server_tags()) for n in range(500)]
         server.backend.fake.members_version += 1
         request = RPC + encode_request("Status.Members", 1, {})
-        tracemalloc.start()
-        try:
+        with memory_below(10 * 2**20):  # the result has 2 MiB
             streams = [await connect(server, request) for _ in range(30)]
             await until(lambda: server.rpc.counters.requests["Status.Members"] == 30)
             await trio.testing.wait_all_tasks_blocked()
-            assert tracemalloc.get_traced_memory()[1] < 10 * 2**20, "the result has 2 MiB"
-        finally:
-            tracemalloc.stop()
         assert server.backend.fake.members_calls == 1
         await until(lambda: not server.rpc.counters.errors and server.rpc._connections.total() == 0)
         for stream in streams:

@@ -23,6 +23,7 @@ from moot.gossip.swim.messages import Ack, ErrorReply, Ping, PushPull, StreamMes
 from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.packet import PacketCodec
 from moot.gossip.wire.stream import StreamReader, content, frame
+from tests.support.counting import another_task
 from tests.support.pool import PATIENCE, open_pool, settings_of, until
 
 KEY = bytes(range(16))
@@ -240,19 +241,9 @@ async def test_the_stream_that_holds_most_memory_is_closed(monkeypatch: pytest.M
 async def test_a_large_push_pull_leaves_time_for_other_tasks() -> None:
     members = [Member(f"node-{number}", Address(bytes(4), 1), 1, Status.ALIVE) for number in range(10_000)]
     data = frame(PushPull(False, members), WireConfig(compress=True), None, dialer=True)
-    turns = 0
-
-    async def other() -> None:
-        nonlocal turns
-        while True:
-            turns += 1
-            await trio.lowlevel.checkpoint()
-
-    async with serving() as server, trio.open_nursery() as nursery:
-        nursery.start_soon(other)
+    async with serving() as server, another_task() as turns:
         assert await server.exchange(data) == server.reply
-        nursery.cancel_scope.cancel()
-    assert turns > len(members) / 256
+    assert len(turns) > len(members) / 256
 
 
 async def test_an_unchanged_push_pull_is_encoded_once(monkeypatch: pytest.MonkeyPatch) -> None:

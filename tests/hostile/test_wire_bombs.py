@@ -1,8 +1,6 @@
 """Small inputs that demand much memory or work are refused early."""
 
-import tracemalloc
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from random import Random
 
 import pytest
@@ -29,6 +27,7 @@ from moot.gossip.wire.limits import (
 from moot.gossip.wire.packet import DecodedPacket, PacketCodec, compound, compressed
 from moot.gossip.wire.serf_codec import decode_coordinate, decode_filter, decode_serf, read_state
 from moot.gossip.wire.stream import StreamReader
+from tests.support.counting import memory_below
 
 MIB = 1 << 20
 NODE = pack({"Name": "n", "Port": 1})
@@ -40,18 +39,6 @@ USER = b"\x08\xee"
 def small_streams(monkeypatch: pytest.MonkeyPatch) -> None:
     """Limit streams to 2 MiB instead of 20."""
     monkeypatch.setattr(limits, "STREAM_MAX", 2 * MIB)
-
-
-@contextmanager
-def memory_below(limit: int) -> Iterator[None]:
-    """Check that the block never allocates more than `limit` bytes."""
-    tracemalloc.start()
-    try:
-        yield
-        _, peak = tracemalloc.get_traced_memory()
-    finally:
-        tracemalloc.stop()
-    assert peak < limit, f"{peak / MIB:.1f} MiB"
 
 
 def decode(packet: bytes) -> DecodedPacket:

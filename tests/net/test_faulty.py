@@ -1,8 +1,10 @@
 """Injected faults on real sockets: which side applies them, and what they do to packets and streams."""
 
 import dataclasses
-from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+import os
+import socket
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager, closing, suppress
 from pathlib import Path
 from typing import Any
 
@@ -11,12 +13,16 @@ import trio
 import trio.testing
 from trio.testing import MockClock
 
+from moot.agent.cluster import serf_proxy
+from moot.agent.cluster.member import dialling_process
+from moot.agent.cluster.serf_proxy import SerfProxy
 from moot.gossip.counters import Counters
 from moot.gossip.faults.conditions import Conditions, Fault
 from moot.gossip.faults.latency import Constant
+from moot.gossip.faults.operations import Operation, apply
 from moot.gossip.net.event_feed import SnapshotNote
 from moot.gossip.net.faulty import FaultInjector, FaultyStream, FaultyTransport
-from moot.gossip.net.transport import ByteStream, Transport
+from moot.gossip.net.transport import ByteStream, Transport, to_address
 from moot.gossip.record import Address
 from tests.support.pool import PATIENCE, open_pool, settings_of, until
 
@@ -31,6 +37,7 @@ class Member:
         self.transport = FaultyTransport.bind("127.41.2.1", 0, self.counters, injector)
         self.address = self.transport.address
         self.received: list[bytes] = []
+        self.sources: list[Address] = []
 
     def send(self, data: bytes, to: "Member") -> None:
         self.transport.send_packet(data, to.address)
@@ -41,6 +48,7 @@ class Member:
 
     def handle(self, data: bytes, source: Address) -> None:
         self.received.append(data)
+        self.sources.append(source)
 
     async def echo(self, stream: ByteStream) -> None:
         try:
@@ -219,3 +227,85 @@ async def test_a_node_with_a_full_disk_reports_it(tmp_path: Path) -> None:
                 if isinstance(event, SnapshotNote):
                     assert "No space left on device" in event.text
                     break
+
+
+# the proxy in front of a Serf agent, which cannot apply faults itself
+
+
+def set_faults(proxy: Member, members: Sequence[Member], *operations: str) -> None:
+    """Replace the faults of the proxy. The members apply none themselves."""
+    conditions, addresses = Conditions(), {member.name: [member.address] for member in members}
+    for operation in operations:
+        apply(conditions, Operation(operation), list(addresses))
+    proxy.transport.injector.update(conditions, addresses, frozenset(addresses))
+
+
+@asynccontextmanager
+async def proxied(*, gone: bool = False) -> AsyncIterator[list[Member]]:
+    """A proxy, its agent and two other members. With `gone`, no agent listens at the address that the proxy uses."""
+    proxy = Member("serf", relays=True, owner=lambda source, here: "one")
+    members = [Member(name) for name in ("serf", "one", "two")]
+    set_faults(proxy, members)
+    address = Address.parse("127.41.4.2", members[0].address.port) if gone else members[0].address
+    with closing(proxy.transport):
+        async with running(*members), trio.open_nursery() as nursery:
+            nursery.start_soon(SerfProxy(proxy.transport, address).run)
+            await trio.testing.wait_all_tasks_blocked()
+            yield [proxy, *members]
+            nursery.cancel_scope.cancel()
+
+
+async def test_packets_reach_the_agent_and_its_responses_their_senders() -> None:
+    async with proxied() as (proxy, agent, one, two):
+        one.send(b"1", proxy)
+        two.send(b"2", proxy)
+        await until(lambda: len(agent.received) == 2)
+        for data, source in zip(agent.received, agent.sources, strict=True):
+            agent.transport.send_packet(b"re: " + data, source)
+        await until(lambda: one.received == [b"re: 1"])
+        await until(lambda: two.received == [b"re: 2"])
+        assert one.sources == two.sources == [proxy.address]
+        set_faults(proxy, [agent, one, two], "cut one>serf")
+        one.send(b"lost", proxy)
+        two.send(b"3", proxy)
+        await until(lambda: len(agent.received) == 3)
+        assert agent.received[-1] == b"3"
+
+
+async def test_streams_pass_with_the_faults_of_passive_members() -> None:
+    async with proxied() as (proxy, agent, one, two):
+        await one.exchange(proxy)
+        set_faults(proxy, [agent, one, two], "delay 100ms one<>serf tcp")
+        assert await one.exchange(proxy) >= 0.2
+
+
+async def test_a_stream_ends_if_the_agent_has_ended() -> None:
+    async with proxied(gone=True) as (proxy, _, one, _):
+        one.send(b"lost", proxy)
+        with trio.fail_after(PATIENCE), suppress(trio.BrokenResourceError):
+            async with await one.transport.dial(proxy.address) as stream:
+                assert await stream.receive_some(10) == b""
+
+
+async def test_the_proxy_forgets_the_peer_that_was_silent_longest(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(serf_proxy, "ROUTES_MAX", 1)
+    async with proxied() as (proxy, agent, one, two):
+        one.send(b"x", proxy)
+        await until(lambda: len(agent.received) == 1)
+        two.send(b"x", proxy)
+        await until(lambda: len(agent.received) == 2)
+        for source in agent.sources:
+            agent.transport.send_packet(b"response", source)
+        await until(lambda: len(two.received) == 1)
+        assert one.received == []
+
+
+def test_the_process_that_opened_a_connection_is_found() -> None:
+    with (
+        socket.create_server(("127.41.3.1", 0)) as listener,
+        socket.create_connection(listener.getsockname()) as link,
+    ):
+        source, to = to_address(*link.getsockname()), to_address(*link.getpeername())
+        assert dialling_process(source, to, {"other": os.getppid(), "dialler": os.getpid()}) == "dialler"
+        assert dialling_process(source, to, {"other": os.getppid(), "gone": 1 << 22}) is None
+        assert dialling_process(to, source, {"dialler": os.getpid()}) is None

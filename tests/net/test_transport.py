@@ -12,6 +12,7 @@ from moot.gossip.counters import Counters
 from moot.gossip.errors import ConfigError
 from moot.gossip.net.transport import DRAIN_MAX, ByteStream, Transport, peer_address, refused_packets, to_address
 from moot.gossip.record import Address
+from tests.support.counting import another_task
 from tests.support.pool import PATIENCE, until
 
 HOST = "127.41.1.1"
@@ -98,21 +99,12 @@ async def test_a_batch_of_packets_is_limited_by_number_and_time(mock_clock: Mock
 
 async def test_a_flood_of_packets_leaves_time_for_other_tasks() -> None:
     end = End(HOST)
-    turns = 0
-    async with trio.open_nursery() as nursery:
-
-        async def other() -> None:
-            nonlocal turns
-            while True:
-                await trio.lowlevel.checkpoint()
-                turns += 1
-
+    async with another_task() as turns, trio.open_nursery() as nursery:
         for _ in range(50):
             end.send(b"x", end.address)
         nursery.start_soon(end.transport.receive_packets, end.send)  # each packet causes the next one
-        nursery.start_soon(other)
         await until(lambda: end.counters.packets_in >= 20 * DRAIN_MAX)
-        assert turns >= end.counters.packets_in // DRAIN_MAX - 1
+        assert len(turns) >= end.counters.packets_in // DRAIN_MAX - 1
         nursery.cancel_scope.cancel()
     end.transport.close()
 

@@ -1,8 +1,12 @@
 """Measures work without a clock, so that the load of the machine does not matter."""
 
 import sys
-from collections.abc import Callable
+import tracemalloc
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager
 from types import FrameType
+
+import trio
 
 
 def calls_in(work: Callable[[], object]) -> int:
@@ -20,3 +24,31 @@ def calls_in(work: Callable[[], object]) -> int:
     finally:
         sys.setprofile(former)
     return count
+
+
+@contextmanager
+def memory_below(limit: int) -> Iterator[None]:
+    """Check that the block never allocates more than `limit` bytes."""
+    tracemalloc.start()
+    try:
+        yield
+        _, peak = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert peak < limit, f"{peak / 2**20:.1f} MiB"
+
+
+@asynccontextmanager
+async def another_task() -> AsyncIterator[list[float]]:
+    """Run a task that is always ready. Yields the times of its turns."""
+    turns: list[float] = []
+
+    async def run() -> None:
+        while True:
+            turns.append(trio.current_time())
+            await trio.lowlevel.checkpoint()
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(run)
+        yield turns
+        nursery.cancel_scope.cancel()

@@ -1,8 +1,10 @@
 """A session of Serf's client RPC without sockets, and a scripted node and events for it."""
 
 import math
+import socket
+import threading
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import asynccontextmanager, contextmanager, suppress
 from io import StringIO
 from types import SimpleNamespace
 from typing import Any, cast
@@ -253,3 +255,25 @@ def unpack_all(data: bytes | Iterable[bytes]) -> list[Any]:
     unpacker = msgpack.Unpacker(raw=False, unicode_errors="surrogateescape")
     unpacker.feed(data if isinstance(data, bytes) else b"".join(data))
     return list(unpacker)
+
+
+@contextmanager
+def answering(*responses: bytes, silent: bool = False) -> Iterator[tuple[str, bytearray]]:
+    """A server that sends all responses and then disconnects or stays silent; its address and what it received."""
+    received = bytearray()
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+
+        def serve() -> None:
+            with listener.accept()[0] as link, suppress(ConnectionError):
+                link.sendall(b"".join(responses))
+                if not silent:
+                    link.shutdown(socket.SHUT_WR)
+                while data := link.recv(65536):
+                    received.extend(data)
+
+        thread = threading.Thread(target=serve)
+        thread.start()
+        try:
+            yield f"127.0.0.1:{listener.getsockname()[1]}", received
+        finally:
+            thread.join(10)

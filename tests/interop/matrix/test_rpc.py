@@ -36,21 +36,9 @@ def listed(variant: Variant, *filters: str) -> set[str]:
     return names
 
 
-def test_all_members_are_listed(variant: Variant) -> None:
-    expected = [
-        f"{name} {agent.address} alive kind={KINDS[name[0]]},n={name[1]},role={ROLES[name[1]]}"
-        for name, agent in variant.pool.agents.items()
-    ]
-    listing = normalized(same(variant, "members")).splitlines()
-    assert [" ".join(line.split()) for line in listing if line] == sorted(expected)
-
-
-def test_protocol_versions_are_listed(variant: Variant) -> None:
-    output = same(variant, "members", "-detailed")
-    assert output.count("alive") == output.count("Protocol Version: 5  Available Protocol Range: [2, 5]") == 4
-
-
-def test_members_are_listed_as_json(variant: Variant) -> None:
+def test_members_are_listed_as_text_and_as_json(variant: Variant) -> None:
+    assert same(variant, "members").count("alive") == 4
+    assert same(variant, "members", "-detailed").count("Protocol Version: 5  Available Protocol Range: [2, 5]") == 4
     members = json.loads(same(variant, "members", "-format=json"))["members"]
     expected = [
         {

@@ -1,10 +1,6 @@
 """RpcClient with a fake agent on a real socket."""
 
 import itertools
-import socket
-import threading
-from collections.abc import Iterator
-from contextlib import contextmanager
 from typing import Any
 
 import msgpack
@@ -13,7 +9,7 @@ import pytest
 from moot.agent.serf_rpc.client import RpcClient, RpcClosed, RpcError
 from moot.gossip.errors import WireError
 from tests.golden.ipc_conversations import Conversation, conversations, ids
-from tests.support.rpc import canonical, request, unpack_all
+from tests.support.rpc import answering, canonical, request, unpack_all
 
 
 def response(seq: int, body: object = None, error: str = "") -> bytes:
@@ -22,28 +18,6 @@ def response(seq: int, body: object = None, error: str = "") -> bytes:
 
 
 HANDSHAKE = response(1)
-
-
-@contextmanager
-def agent(*responses: bytes, silent: bool = False) -> Iterator[tuple[str, bytearray]]:
-    """An agent that sends all responses and then disconnects or stays silent; its address and what it received."""
-    received = bytearray()
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-
-        def serve() -> None:
-            with listener.accept()[0] as link:
-                link.sendall(b"".join(responses))
-                if not silent:
-                    link.shutdown(socket.SHUT_WR)
-                while data := link.recv(65536):
-                    received.extend(data)
-
-        thread = threading.Thread(target=serve)
-        thread.start()
-        try:
-            yield f"127.0.0.1:{listener.getsockname()[1]}", received
-        finally:
-            thread.join(10)
 
 
 @pytest.mark.parametrize(
@@ -59,14 +33,14 @@ def agent(*responses: bytes, silent: bool = False) -> Iterator[tuple[str, bytear
     ],
 )
 def test_other_protocols_are_a_wire_error(junk: bytes) -> None:
-    with agent(junk) as (address, _), pytest.raises(WireError), RpcClient(address) as client:
+    with answering(junk) as (address, _), pytest.raises(WireError), RpcClient(address) as client:
         client.members()
 
 
 def test_an_agent_that_disconnects_or_stays_silent_is_given_up() -> None:
     for silent in (False, True):
         with (
-            agent(HANDSHAKE, b"\xdd\xff\xff\xff\xff", silent=silent) as (address, _),
+            answering(HANDSHAKE, b"\xdd\xff\xff\xff\xff", silent=silent) as (address, _),
             RpcClient(address, timeout=0.2) as client,
             pytest.raises(RpcClosed),
         ):
@@ -75,7 +49,7 @@ def test_an_agent_that_disconnects_or_stays_silent_is_given_up() -> None:
 
 def test_errors_come_with_a_body_except_without_authentication() -> None:
     refusals = response(2, {"Num": 0}, "1 error"), response(3, error="Authentication required"), response(4, {})
-    with agent(HANDSHAKE, *refusals) as (address, _), RpcClient(address) as client:
+    with answering(HANDSHAKE, *refusals) as (address, _), RpcClient(address) as client:
         for text in ("1 error", "Authentication required"):
             with pytest.raises(RpcError, match=f"^{text}$"):
                 client.call("join", Existing=["a"], Replay=False)
@@ -86,7 +60,7 @@ def test_errors_come_with_a_body_except_without_authentication() -> None:
 def test_members_are_read_in_both_dialects_of_msgpack(modern: bool) -> None:
     member = {"Name": "n" * 40, "Addr": b"\x7f\0\0\xff", "Port": 300, "Tags": {"a": "b"}, "Status": "alive"}
     body = msgpack.packb({"Members": [member] * 5000}, use_bin_type=modern)
-    with agent(HANDSHAKE, response(2) + body) as (address, _), RpcClient(address) as client:
+    with answering(HANDSHAKE, response(2) + body) as (address, _), RpcClient(address) as client:
         members = client.members()
     assert len(members) == 5000
     assert (members[0].name, str(members[0].address), members[0].tags) == ("n" * 40, "127.0.0.255:300", {"a": "b"})
@@ -96,7 +70,7 @@ def test_records_that_arrive_before_a_response_are_kept() -> None:
     asked = response(2, {"Event": "query", "ID": 9, "LTime": 3, "Name": "load", "Payload": b"p"})
     log = [response(3, {"Log": text}) for text in "ab"]
     responses = (HANDSHAKE, response(2), response(3), log[0], asked, response(4), log[1])
-    with agent(*responses) as (address, received), RpcClient(address) as client:
+    with answering(*responses) as (address, received), RpcClient(address) as client:
         events, lines = client.events("query"), client.stream("monitor", LogLevel="DEBUG")
         client.call("respond", ID=9, Payload=b"42")
         event = next(events)
@@ -122,7 +96,7 @@ def perform(client: RpcClient, command: str, arguments: dict[str, Any]) -> None:
 @pytest.mark.parametrize("conversation", conversations("ipc_cli.json"), ids=ids)
 def test_requests_equal_those_recorded_from_the_serf_command(conversation: Conversation) -> None:
     failures = []
-    with agent(*conversation.answers) as (address, received), RpcClient(address) as client:
+    with answering(*conversation.answers) as (address, received), RpcClient(address) as client:
         for command, _, body, _ in list(conversation.requests())[1:]:
             try:
                 perform(client, command, body or {})
@@ -141,10 +115,10 @@ def test_requests_equal_those_recorded_from_the_serf_command(conversation: Conve
 def test_recorded_responses_of_the_real_agent_are_decoded() -> None:
     found = {recording.commands[1:]: recording for recording in reversed(conversations("ipc_cli.json"))}
     responses = found["stats", "get-coordinate", "get-coordinate"].answers
-    with agent(*responses) as (address, _), RpcClient(address) as client:
+    with answering(*responses) as (address, _), RpcClient(address) as client:
         assert client.stats()["agent"] == {"name": "n1"}
         assert client.call("get-coordinate", Node="n2")[b"Ok"]
-    with agent(*found["members", "query"].answers) as (address, _), RpcClient(address) as client:
+    with answering(*found["members", "query"].answers) as (address, _), RpcClient(address) as client:
         n1 = client.members()[0]
         assert (n1.name, str(n1.address), n1.status, n1.tags["role"]) == ("n1", "127.0.1.1:7946", "alive", "web")
         replies = [(reply.kind, reply.sender) for reply in client.query("_serf_ping", ack=True)]
