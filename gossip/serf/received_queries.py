@@ -46,6 +46,8 @@ expression takes about ten thousand steps.
 """
 FILTER_EFFORT = 5000
 """Steps charged for decoding one filter."""
+NAME_EFFORT = 400
+"""Additional steps per byte of a node filter, since each byte can be a name."""
 ANSWERABLE_MAX = 1024
 """Maximum number of queries that the program can respond to; beyond it, responses to the oldest count as too late."""
 RELAY_PROTOCOL_MIN = 5
@@ -201,7 +203,8 @@ class ReceivedQueries:
         if len(filters) > FILTERS_MAX:
             refused["query-filter"] += 1
             return False
-        if not self._effort.allow(now, FILTER_EFFORT * len(filters)):
+        name_bytes = sum(len(encoded) for encoded in filters if encoded[:1] == b"\0")  # node filters have type 0
+        if not self._effort.allow(now, FILTER_EFFORT * len(filters) + NAME_EFFORT * name_bytes):
             refused["query-effort"] += 1
             return False
         tags = decode_tags(self._context.swim.me.meta)

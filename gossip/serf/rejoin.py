@@ -111,6 +111,8 @@ class NameCheck:
 
     def _on_ping_end(self, other: Member, now: float, reply: StreamMessage | None, reason: str) -> None:
         """Report the conflict if the other member answered, or else replace its old entry in the pool."""
+        if self._context.swim.leaving:
+            return
         if not isinstance(reply, Ack):
             self._context.swim.member_states.announce_self(now, above=other.incarnation)
         elif self._context.config.conflict == "exit":

@@ -91,6 +91,7 @@ class UnreachablePorts:
         self._answered: dict[Address, float] = {}
         """The time until which a member counts as reachable at its address, so that announced moves are rejected."""
         self._reports = RateLimiter(REPORTS_MAX, REPORTS_MAX)
+        self._cleanups = RateLimiter(1.0, 1)
         member_states.on_moved = self.on_moved
 
     def on_refused(self, now: float, to: Address, transport: Transport) -> None:
@@ -176,13 +177,12 @@ class UnreachablePorts:
         """The member to check after a first report; None if the report is ignored or no member has that address."""
         if self._ignored.get(to, 0.0) > now or not self._reports.allow(now):
             return None
-        self._ignored = {address: until for address, until in self._ignored.items() if until > now}
         under_way = sum(check.moved is None for check in self.checks.values())
         if under_way >= CHECKS_MAX or self._prober.relays_to(to):
             return None  # the member that requested our ping checks it; otherwise checks would cause further checks
         member = next(self._members_at(to), None)
         if member is None:
-            self._ignored[to] = now + self._state.config.probe_interval
+            self._ignore(now, to, self._state.config.probe_interval)
         return member
 
     def _on_answer(self, now: float, check: PortCheck, ignore: float) -> None:
@@ -239,11 +239,17 @@ class UnreachablePorts:
         """End the check, and ignore reports about its address for `ignore` seconds."""
         self._state.timers.cancel(check.timer)
         del self.checks[check.address]
-        self._ignored[check.address] = now + ignore
+        self._ignore(now, check.address, ignore)
         if check.moved is not None:
-            self._answered = {address: until for address, until in self._answered.items() if until > now}
             self._answered[check.address] = now + ignore
             self._state.delegate.on_event(now, NameConflict(check.member, check.moved))
+
+    def _ignore(self, now: float, to: Address, seconds: float) -> None:
+        """Ignore reports about an address for a while. Also drops expired entries, at most once per second."""
+        if self._cleanups.allow(now):
+            self._ignored = {address: until for address, until in self._ignored.items() if until > now}
+            self._answered = {address: until for address, until in self._answered.items() if until > now}
+        self._ignored[to] = now + seconds
 
     def _members_at(self, to: Address) -> Iterator[Member]:
         """Other members at that address whose state a proven crash would change."""

@@ -160,6 +160,6 @@ class SwimState:
     def end_stream(self, now: float, ticket: Ticket, reply: StreamMessage | None, reason: str) -> None:
         """Pass the end of a stream that we opened to its callback."""
         on_end, name = self._streams.pop(ticket)
-        if name and self.contacts is not None:
+        if self.contacts is not None and name in self.members:  # other names would never be forgotten
             self.contacts.record(now, name, "stream", reply is not None, reason=reason)
         on_end(now, reply, reason)

@@ -377,3 +377,10 @@ def test_a_long_list_of_keys_is_truncated() -> None:
     assert response.keys == [text(key) for key in keys[:count]]
     assert response.text == f"truncated key list response, showing first {count} of 50 keys"
     assert change(KeyResponder(OLD, size_max=50), "list-keys") is None
+
+
+def test_long_node_filters_are_decoded_at_a_limited_rate() -> None:
+    node = Responder()
+    names = encode_filter(NodeFilter(("me", *[""] * 2000)))
+    node.receive_serf(*(query(3, number, filters=[names]) for number in range(30)))
+    assert 5 < len(received(node)) < 15

@@ -179,3 +179,12 @@ def test_only_the_first_pool_can_make_an_agent_exit(node: SerfDriver, joins: boo
         node.sync(push_pull(), [member("b")], join=True)
     push_pull_with(node, member("b"), OTHER)
     assert node.opened(Ping) == []
+
+
+def test_a_name_check_that_ends_after_a_leave_does_not_revive_the_agent(node: SerfDriver) -> None:
+    push_pull_with(node, member("b"), OTHER)
+    (ping,) = node.opened(Ping)
+    node.serf.leave(node.now)
+    node.run(1.0)
+    node.fail(ping)
+    assert node.serf.swim.me.status is Status.LEFT

@@ -148,3 +148,10 @@ def test_port_zero_stands_for_the_local_port() -> None:
     assert [to for to, _ in node.sent(Ping)] == [address(60)]
     node.run(0.3)
     assert {message.member.address for _, message in node.sent(Alive)} == {ME.address, address(7)}
+
+
+def test_a_ping_to_a_removed_member_leaves_no_contact() -> None:
+    node = SwimDriver()
+    node.swim.ping_member(member("pruned"), lambda *result: None)
+    node.fail(*node.streams)
+    assert node.contacts.get("pruned", "stream") is None

@@ -261,3 +261,10 @@ def test_a_name_moves_if_its_old_address_answers_but_does_not_refute(node: Pool,
     assert node.status("b") is not Status.ALIVE
     node.run(0.2)
     assert node.member("b") == member("b", at=NEW)
+
+
+def test_forged_moves_do_not_accumulate_addresses(node: Pool) -> None:
+    for port in range(1, 40):
+        node.receive(Dead(1, "b", "b"), alive("b", at=Address(B.ip, port)))
+        node.run(1.0)
+    assert len(node.swim._unreachable_ports._ignored) < 15
