@@ -261,14 +261,15 @@ class MemberStates:
         state.members.put(now, me)
         self._gossip.broadcast(now, Alive(me), me.name, done)
 
-    def on_suspicion_timer(self, now: float, name: str) -> None:
+    def on_suspicion_timer(self, now: float, name: str, due: float) -> None:
         """Declare the suspect dead if its time is over; otherwise set the next timer."""
-        if self._next_check.get(name, math.inf) <= now:
+        reached = max(now, due)  # rounding can leave `now` just short of the time for which the timer was set
+        if self._next_check.get(name, math.inf) <= reached:
             del self._next_check[name]
         suspicion = self.suspicions.get(name)
         if suspicion is None:
             return
-        if suspicion.due > now:
+        if suspicion.due > reached:
             self._set_timer(now, name)
             return
         member = self._state.members[name]
@@ -288,7 +289,7 @@ class MemberStates:
         due = self.suspicions[name].due
         if due < self._next_check.get(name, math.inf):
             self._next_check[name] = due
-            self._state.timers.set(due - now, partial(self.on_suspicion_timer, name=name), Timer.SUSPICION)
+            self._state.timers.set(due - now, partial(self.on_suspicion_timer, name=name, due=due), Timer.SUSPICION)
 
     def _is_admitted(self, known: Member | None, received: Member) -> bool:
         state = self._state

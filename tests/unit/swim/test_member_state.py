@@ -204,3 +204,12 @@ def test_a_second_suspicion_gets_its_full_timeout() -> None:
     assert node.status("b") is S
     node.run(2)
     assert node.status("b") is D
+
+
+def test_a_suspicion_expires_if_rounding_makes_its_timer_early() -> None:
+    node = SwimDriver("b")
+    node.receive(Suspect(1, "b", "c"))
+    (timer,) = (timer for timer in node.timers if timer.kind is Timer.SUSPICION)
+    timer.at -= 1e-12
+    node.run(timer.at + 1.0)
+    assert node.status("b") is D
