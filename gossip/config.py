@@ -80,8 +80,6 @@ class SwimConfig:
     validate_addresses: bool = False
     """Send only pings to a new host until one of its members has answered. Agents enable this without encryption,
     since strangers can then announce members."""
-    networks_allowed: tuple[str, ...] = ()
-    """CIDR blocks that members may come from; empty for all."""
 
     def __post_init__(self) -> None:
         durations = ("probe_interval", "probe_timeout", "gossip_interval", "stream_timeout")
@@ -158,7 +156,6 @@ class SerfConfig:
     conflict: str = "exit"
     """Reaction to a name conflict: "off" ignores it, "warn" reports an event, and "exit" also stops an
     agent that joins a pool in which its name is taken."""
-    coordinates: bool = True
     replay: bool = False
     """Whether a new member receives the past user events of its pool."""
     reply_rate: float = 256.0

@@ -88,7 +88,7 @@ class SerfContext:
         self.counters = swim.counters
         self.state = SerfState.ALIVE
         self.queues = BroadcastQueues(self)
-        self.coordinates = CoordinateClient(swim.rng) if config.coordinates else None
+        self.coordinates = CoordinateClient(swim.rng)
 
     def live_record(self, name: str) -> Member | None:
         """Swim's record of a member that it considers alive or suspect, otherwise None."""
@@ -97,7 +97,6 @@ class SerfContext:
 
     def forget(self, name: str) -> None:
         """Drop the coordinate of a member that is no longer listed, and the latest contacts with it."""
-        if self.coordinates is not None:
-            self.coordinates.forget(name)
+        self.coordinates.forget(name)
         if self.swim.contacts is not None:
             self.swim.contacts.forget(name)

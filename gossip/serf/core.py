@@ -198,8 +198,6 @@ class Serf(Delegate):
     def coordinate(self, name: str | None = None) -> Coordinate | None:
         """The coordinate of this member, or the last one received from another; None when there is none."""
         client = self._context.coordinates
-        if client is None:
-            return None
         return client.coordinate if name is None or name == self.name else client.coordinate_of(name)
 
     @property
@@ -235,9 +233,8 @@ class Serf(Delegate):
             "event_queue": len(self._context.queues.events),
             "query_queue": len(self._context.queues.queries),
             "encrypted": str(self._encrypted).lower(),
+            "coordinate_resets": self._context.coordinates.resets,
         }
-        if self._context.coordinates is not None:
-            stats["coordinate_resets"] = self._context.coordinates.resets
         return {name: str(value) for name, value in stats.items()}
 
     # Delegate: calls from Swim
@@ -340,13 +337,12 @@ class Serf(Delegate):
         return None
 
     def ack_payload(self) -> bytes:
-        """The coordinate of this member, encoded; empty when coordinates are disabled."""
-        return self._context.coordinates.ack_payload() if self._context.coordinates is not None else b""
+        """The coordinate of this member, encoded."""
+        return self._context.coordinates.ack_payload()
 
     def on_rtt(self, now: float, member: Member, rtt: float, payload: bytes, /) -> None:
         """Update the coordinate with the round-trip time of a probe in seconds, and the coordinate in its ack."""
-        client = self._context.coordinates
-        if client is not None and payload and not client.on_ack(member.name, rtt, payload):
+        if payload and not self._context.coordinates.on_ack(member.name, rtt, payload):
             self.counters.refused["coordinate"] += 1
 
     # internals

@@ -83,7 +83,7 @@ class Swim(SwimState):
                         self.prober.on_ack(now, source, message)
                 case Nack():
                     self.prober.on_nack(message)
-                case Alive() if self.admits(source):
+                case Alive():
                     self.member_states.apply_alive(now, message)
                 case Suspect() | Dead():
                     self._on_suspect_or_dead(now, message)

@@ -181,7 +181,7 @@ class MemberStates:
             assert known is not None
             if known.name == state.name or not self.on_moved(now, known, received):
                 state.delegate.on_event(now, NameConflict(known, received))
-        elif decision is Decision.APPLY and self._is_admitted(known, received):
+        elif decision is Decision.APPLY and self._is_admitted(received):
             if known is not None and not is_versioned(received):
                 # an incomplete version vector does not replace a complete one
                 received = replace(received, versions=known.versions)
@@ -291,13 +291,11 @@ class MemberStates:
             self._next_check[name] = due
             self._state.timers.set(due - now, partial(self.on_suspicion_timer, name=name, due=due), Timer.SUSPICION)
 
-    def _is_admitted(self, known: Member | None, received: Member) -> bool:
+    def _is_admitted(self, received: Member) -> bool:
         state = self._state
         if not state.members.has_room_for(received):
             return False
         if state.config.validate_addresses and text_size(received.name) > NAME_MAX:
-            return False
-        if (known is None or known.address != received.address) and not state.admits(received.address):
             return False
         if not versions_compatible(received.versions, state.me.versions):
             # Deviation: memberlist gossips such a member, which makes every push/pull of the pool fail

@@ -2,7 +2,6 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from ipaddress import IPv6Address, ip_address, ip_network
 from random import Random
 from typing import TypeAlias
 
@@ -93,7 +92,6 @@ class SwimState:
         """Set by `leave` and never reset: we no longer refute."""
         self.incarnation = 0
         """The highest incarnation that we have used."""
-        self._networks = [ip_network(text) for text in self.config.networks_allowed]
         self._seq = 0
         self._ticket = 0
         self._streams: dict[Ticket, tuple[OnStreamEnd, str]] = {}
@@ -127,17 +125,6 @@ class SwimState:
     def has_live_peers(self) -> bool:
         """Whether any other member is alive or suspect."""
         return self.members.live_count > self.me.is_live
-
-    def admits(self, address: Address) -> bool:
-        """Whether a member may have this address (memberlist's CIDRsAllowed; an empty list allows all)."""
-        if not self._networks:
-            return True
-        if len(address.ip) not in (4, 16):
-            return False
-        ip = ip_address(address.ip)
-        if isinstance(ip, IPv6Address) and ip.ipv4_mapped:
-            ip = ip.ipv4_mapped
-        return any(ip in network for network in self._networks)
 
     def send(self, to: Address, *messages: PacketMessage, crc: bool = False) -> None:
         """Send these messages in one packet, with a checksum if `crc` is set."""

@@ -6,7 +6,6 @@ from random import Random
 
 import pytest
 
-from moot.gossip.config import SerfConfig
 from moot.gossip.serf.coordinate import DURATION_MAX, HEIGHT_MIN, ORIGIN, PART_MAX, CoordinateClient, distance
 from moot.gossip.serf.messages import Coordinate
 from moot.gossip.wire.serf_codec import decode_coordinate, encode_coordinate
@@ -131,12 +130,3 @@ def test_acks_carry_the_current_coordinate_and_those_of_others_are_kept() -> Non
     node.serf.on_rtt(0.0, record, 0.05, b"")  # from a member without coordinates
     assert node.serf.coordinate("b") == kept == replace(at(0.1), vec=list(at(0.1).vec))
     assert node.serf.counters.refused["coordinate"] == 4
-
-
-def test_coordinates_can_be_disabled() -> None:
-    node = SerfDriver(config=SerfConfig(coordinates=False))
-    node.in_status("b", node.member("me").status)
-    node.serf.on_rtt(0.0, node.member("b").record, 0.05, encode_coordinate(at(0.1)))
-    assert (node.serf.ack_payload(), node.serf.coordinate(), node.serf.coordinate("b")) == (b"", None, None)
-    assert "coordinate_resets" not in node.serf.stats()
-    node.leave_intent("b", 9, prune=True)

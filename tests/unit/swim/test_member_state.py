@@ -135,18 +135,6 @@ def test_new_versions_replace_the_old_ones() -> None:
     assert node.member("b") == member("b", 2, versions=newer)
 
 
-def test_members_and_senders_outside_the_allowed_networks_are_ignored() -> None:
-    node = SwimDriver(networks_allowed=("127.0.0.0/24",))
-    inside, outside = address(9), Address.parse("127.0.1.5", 7946)
-    node.receive(alive("b"), alive("c", at=outside), Dead(1, "b", "b"), source=inside)
-    node.receive(alive("d"), source=outside)
-    assert (node.status("c"), node.status("d")) == (None, None)
-    for at, status in ((outside, L), (inside, A)):
-        node.receive(alive("b", 2, at=at), source=inside)
-        node.run(LAN.probe_timeout)
-        assert node.status("b") is status
-
-
 # suspicions
 
 
