@@ -24,13 +24,13 @@ from moot.gossip.counters import Counters
 from moot.gossip.net.event_feed import EventsLost, SnapshotNote, StreamRefused
 from moot.gossip.serf.events import (
     CommandDone,
-    GivenUp,
     MemberChange,
     MemberEvent,
     MemberLeaving,
     NameInUse,
     QueryReceived,
-    QueueDeep,
+    QueueBacklog,
+    RejoinAbandoned,
     UserEventReceived,
 )
 from moot.gossip.serf.members import MemberStatus
@@ -285,13 +285,13 @@ class EventLog:
                 log.debug("user event", name=received.name, ltime=received.ltime)
             case QueryReceived(query):
                 log.debug("query", name=query.name, ltime=query.ltime, sender=query.source_node)
-            case QueueDeep(queue, depth, dropped) if is_new("queue", queue):
+            case QueueBacklog(queue, depth, dropped) if is_new("queue", queue):
                 log.warn("gossip queue is long", queue=queue, depth=depth, dropped=dropped)
             case EventsLost(count):
                 log.warn("too many events at once, some are not in this log", count=count)
             case SnapshotNote(text):
                 log.warn(text)
-            case GivenUp(name):
+            case RejoinAbandoned(name):
                 log.info("member of the snapshot not found, giving up", name=name)
             case NameInUse(address):
                 log.error("the pool has another member of this name; exiting", address=address)

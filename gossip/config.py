@@ -63,7 +63,7 @@ class SwimConfig:
     """Maximum number of gossip rounds in quick succession after a quiet period; 1 disables bursts."""
     gossip_to_the_dead_time: float = 30.0
     push_pull_interval: float = 30.0
-    catch_ups_max: int = 6
+    extra_push_pulls_max: int = 6
     """Maximum number of extra push/pulls per minute while many members join; 0 for none."""
     stream_timeout: float = 10.0
     dead_node_reclaim_time: float = 0.0
@@ -137,7 +137,7 @@ class SerfConfig:
     prune_memory: float = 24 * 3600.0
     """For this long, push/pulls cannot bring back a pruned member unless it answers itself. Members that missed the
     prune may list it until then."""
-    ghost_timeout: float = 120.0
+    relist_timeout: float = 120.0
     """A pruned member that is still alive after this time is listed again."""
     queue_check_interval: float = 30.0
     queue_depth_warning: int = 128

@@ -47,7 +47,7 @@ from moot.gossip.serf.members import MemberStatus, SerfMember
 from moot.gossip.serf.messages import Coordinate, Query, Question
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.messages import PacketMessage, StreamMessage
-from moot.gossip.swim.push_pull import JOIN_PATIENCE
+from moot.gossip.swim.push_pull import JOIN_TIMEOUT_MIN
 from moot.gossip.swim.state import Contacts
 from moot.gossip.wire.packet import PacketCodec
 
@@ -335,7 +335,7 @@ class Node:
                 transport,
                 wire=self.settings.wire,
                 keyring=self._keyring,
-                timeout=max(self.settings.swim.stream_timeout, JOIN_PATIENCE),
+                timeout=max(self.settings.swim.stream_timeout, JOIN_TIMEOUT_MIN),
                 counters=self.counters,
                 publish=self._feed.publish,
             )

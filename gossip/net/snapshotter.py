@@ -89,8 +89,8 @@ class Snapshotter:
             notes.append(f"cannot be read, so nothing is restored and the file is left as it is: {error.strerror}")
         else:
             self._is_open = True
-            self._needs_compaction = self.restored.overruled_leave
-        for note in (*notes, *self.restored.complaints):
+            self._needs_compaction = self.restored.ignored_leave
+        for note in (*notes, *self.restored.warnings):
             self._report(note)
         if self._is_open:
             try:

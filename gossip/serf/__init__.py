@@ -12,6 +12,6 @@ again, unless it is still running.
 User events and queries are gossiped in the same way (`user_events`, `received_queries`, `sent_queries`). A buffer of
 recent Lamport times detects duplicates. Messages wait in three broadcast queues (`context`).
 
-`core` is the entry point: it passes each message and event to the part that processes it. The reference is Serf;
-differences from its behaviour are marked `Deviation:`.
+`core` is the entry point: it passes each message and event to the part that processes it. Deliberate
+differences from HashiCorp's Serf are marked "Deviation". "The program" is the code that embeds the member.
 """

@@ -4,7 +4,7 @@ import enum
 
 from moot.gossip.config import SerfConfig
 from moot.gossip.serf.coordinate import CoordinateClient
-from moot.gossip.serf.events import QueueDeep
+from moot.gossip.serf.events import QueueBacklog
 from moot.gossip.serf.members import SerfTable
 from moot.gossip.serf.messages import Query, UserEvent
 from moot.gossip.swim.core import Swim
@@ -27,9 +27,9 @@ class BroadcastQueues:
         self._context = context
 
     def put(self, now: float, user: User, done: Action | None = None, name: str | None = None) -> None:
-        """Queue a message. Calls `done(now)` when it has been retransmitted often enough or was dropped.
+        """Queue a message. Calls `done(now)` when it reaches its retransmit limit, or is replaced or dropped.
 
-        A message replaces an older one with the same `name`. Without a name it replaces none.
+        A message replaces an older one with the same `name`, if given.
 
         Deviation: a message that does not fit into any packet is not queued; Serf keeps it without sending it. A
         queue never exceeds twice its limit; Serf checks the limit only every 30 s, so that a flood can fill its
@@ -63,7 +63,7 @@ class BroadcastQueues:
             depth = len(queue)
             dropped = queue.prune(now, config.queue_depth_max)
             if depth >= config.queue_depth_warning:
-                self._context.effects.notify(QueueDeep(name, depth, dropped))
+                self._context.effects.notify(QueueBacklog(name, depth, dropped))
 
 
 class SerfState(enum.Enum):

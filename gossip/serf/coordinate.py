@@ -41,7 +41,7 @@ ZERO = 1e-6
 """Smaller values count as zero."""
 RTT_MAX = 10.0
 PART_MAX = 1000.0
-"""Bound for each part of a coordinate. Regular values stay near RTT_MAX. From 45,000 on, gravity, which grows with
+"""Bound for each part of a coordinate. Normal values stay near RTT_MAX. From 45,000 on, gravity, which grows with
 the square of the distance, would overshoot the origin.
 """
 NANO = 1_000_000_000
@@ -137,8 +137,7 @@ class CoordinateClient:
 
         `packed` is an encoded form of the coordinate to store instead of the object.
 
-        Returns False if the coordinate has other dimensions or exceeds the bounds, or the time is negative or longer
-        than 10 s.
+        Returns False if the coordinate is invalid, or the time is negative or longer than 10 s.
         """
         if not (0.0 <= rtt <= RTT_MAX and _is_valid(other)):
             return False

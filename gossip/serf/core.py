@@ -48,9 +48,9 @@ from moot.gossip.swim.state import Contacts
 class Serf(Delegate):
     """A member of a Serf pool. Takes the same inputs as Swim, and implements its `Delegate`.
 
-    `guard` decides which members may join the pool. `keyring` is the one that key queries of other agents change;
-    None without encryption. Commands return a ticket at once. A later JoinDone, CommandDone, QueryDone or KeysDone
-    event carries the same ticket.
+    `guard` decides which members may join the pool. Key queries act on `keyring`, which is None without
+    encryption. Commands return a ticket immediately. A later JoinDone, CommandDone, QueryDone or KeysDone event
+    carries the same ticket.
     """
 
     def __init__(
@@ -69,9 +69,9 @@ class Serf(Delegate):
         counters: Counters | None = None,
         keyring: KeyStore | None = None,
         contacts: Contacts | None = None,
-        listed: NameIndex | None = None,
+        serf_name_index: NameIndex | None = None,
     ) -> None:
-        """`name_index` numbers the rows of Swim's table, `listed` those of Serf's. Raises ConfigError."""
+        """`name_index` numbers the rows of Swim's table, `serf_name_index` those of Serf's. Raises ConfigError."""
         self.name = name
         self.counters = counters or Counters()
         self.swim = swim = Swim(
@@ -84,7 +84,7 @@ class Serf(Delegate):
             counters=self.counters,
             contacts=contacts,
         )
-        self._context = context = SerfContext(config, swim, SerfTable(listed))
+        self._context = context = SerfContext(config, swim, SerfTable(serf_name_index))
         self.table = context.table
         self._config, self._effects, self._guard = config, effects, guard
         self._encrypted = keyring is not None
@@ -131,7 +131,7 @@ class Serf(Delegate):
 
         The steps are to gossip a leave intent, leave Swim, and wait until the messages have spread. If a broadcast
         times out the leave continues, as in current versions of Serf. If this member has already left, the command
-        completes at once. Raises LeaveUnderWay during another leave.
+        completes immediately. Raises LeaveUnderWay during another leave.
         """
         if self.state is SerfState.LEAVING:
             raise LeaveUnderWay
@@ -211,7 +211,6 @@ class Serf(Delegate):
         return decode_tags(self.swim.me.meta)
 
     def member(self, name: str) -> SerfMember | None:
-        """The member of that name, None when there is none."""
         return self.table.get(name)
 
     def members(self) -> list[SerfMember]:
@@ -259,7 +258,7 @@ class Serf(Delegate):
                     self._effects.notify(event)
 
     def on_user(self, now: float, user: User, /) -> None:
-        """Process a Serf message."""
+        """Dispatch a Serf message by type, and rebroadcast new intents."""
         match user.body:
             case LeaveIntent() as intent:
                 if self.membership.apply_leave_intent(now, intent):
@@ -357,8 +356,8 @@ class Serf(Delegate):
         self._joins.discard(event.ticket)
         if not self._joins:
             self.user_events.end_join(now)
-        enough = joined or self.state is not SerfState.ALIVE
-        is_rejoin = self._rejoin.on_join_finished(now, event.ticket, enough=enough)
+        stop = joined or self.state is not SerfState.ALIVE
+        is_rejoin = self._rejoin.on_join_finished(now, event.ticket, stop=stop)
         if joined and (is_requested or is_rejoin):
             # Deviation: Serf sends no join intent after a rejoin, so an old leave intent can make the member appear
             # to leave
@@ -390,7 +389,7 @@ class Serf(Delegate):
         self._context.queues.put(now, User(intent), on_sent)
 
     def _reconnect(self, now: float) -> None:
-        """Try to reach a failed member, and one of the snapshot that has not appeared yet."""
+        """Try to reach a failed member, and a member from the snapshot that has not appeared yet."""
         if self.state is SerfState.ALIVE:
             member = self.membership.choose_failed()
             if member is not None:

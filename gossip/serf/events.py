@@ -1,4 +1,4 @@
-"""Events for the embedding program. Those about one member are in the order in which they occurred."""
+"""Events for the embedding program, and their coalescing. Events about the same member arrive in order."""
 
 import enum
 from collections.abc import Mapping, Sequence
@@ -40,14 +40,14 @@ class MemberLeaving(ProtocolEvent):
 
 
 @frozen
-class GivenUp(ProtocolEvent):
+class RejoinAbandoned(ProtocolEvent):
     """The agent no longer looks for a member of its snapshot, because it left or has not appeared in time."""
 
     name: str
 
 
 @frozen
-class QueueDeep(ProtocolEvent):
+class QueueBacklog(ProtocolEvent):
     """A broadcast queue is unusually long, because gossip is slow or another host floods the pool."""
 
     queue: str
@@ -137,14 +137,16 @@ class JoinDone(ProtocolEvent):
 
 @frozen
 class CommandDone(ProtocolEvent):
-    """The end of a leave, force-leave or change of tags. `error` is a message for people, None for success."""
+    """The end of a leave, force-leave or change of tags. `error` is a readable message, None for success."""
 
     ticket: Ticket
     error: str | None
 
 
 PERIOD = 3.0
+"""Maximum seconds for which an event is delayed (Serf's CoalescePeriod)."""
 QUIESCENCE = 1.0
+"""Seconds without a new event after which waiting events are delivered (Serf's QuiescentPeriod)."""
 WAITING_MAX = 4096
 """Maximum number of waiting members, and of waiting user events; if exceeded, all are delivered immediately.
 
@@ -163,14 +165,14 @@ class MemberEvents:
 _GONE = {MemberStatus.FAILED: MemberChange.FAILED, MemberStatus.LEFT: MemberChange.LEAVE}
 
 
-def _difference(reported: SerfMember | None, now: SerfMember) -> MemberChange | None:
+def _difference(reported: SerfMember | None, current: SerfMember) -> MemberChange | None:
     """The change of a member since its last reported state, None when there is none."""
     before = _GONE.get(reported.status) if reported else None
-    if gone := _GONE.get(now.status):
+    if gone := _GONE.get(current.status):
         return None if gone is before else gone
     if reported is None or before:
         return MemberChange.JOIN
-    same = reported.address == now.address and reported.record.meta == now.record.meta
+    same = reported.address == current.address and reported.record.meta == current.record.meta
     return None if same else MemberChange.UPDATE
 
 
@@ -185,7 +187,7 @@ class _Window:
         """None while no event is waiting."""
 
     def extend(self, now: float) -> None:
-        """Update the time for a new event."""
+        """Postpone `due` after a new event, but not beyond the end of the period."""
         if self.due is None:
             self._end = now + self._period
         self.due = min(self._end, now + self._quiescence)

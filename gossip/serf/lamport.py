@@ -1,4 +1,4 @@
-"""Lamport clocks, which order messages without a common time, and a buffer that detects duplicate messages."""
+"""Lamport clocks, which order messages without synchronised time, and a buffer that detects duplicate messages."""
 
 from collections.abc import Container, Hashable, Iterator
 from dataclasses import dataclass, field
@@ -6,8 +6,8 @@ from typing import Generic, TypeVar
 
 LTIME_MAX = 2**64 - 1
 """The highest Lamport time."""
-LEAP = 2**24
-"""The largest step above 2**63 that one message can cause."""
+JUMP_MAX = 2**24
+"""Above 2**63, one message can advance a clock by at most this much, so that forged times cannot exhaust it."""
 
 
 class LamportClock:
@@ -18,10 +18,10 @@ class LamportClock:
 
     def is_plausible(self, ltime: int) -> bool:
         """Whether a pool can have reached this time without forged messages."""
-        return 0 <= ltime <= min(max(2**63, self.time) + LEAP, LTIME_MAX)
+        return 0 <= ltime <= min(max(2**63, self.time) + JUMP_MAX, LTIME_MAX)
 
     def increment(self) -> None:
-        """Advance by one. Stops at the end of uint64 instead of wrapping."""
+        """Advance by one. Saturates at the uint64 maximum instead of wrapping."""
         self.time = min(self.time + 1, LTIME_MAX)
 
     def catch_up(self, ltime: int) -> None:

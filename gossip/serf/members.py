@@ -1,4 +1,4 @@
-"""SerfMember and SerfTable: a member's status, in addition to Swim's record, and the list of all members."""
+"""Serf's members: their tags and status, the member table, and the check that admits only Nomad servers."""
 
 import enum
 import re
@@ -150,9 +150,9 @@ class SerfTable(PagedTable[SerfMember]):
         self.leaving: dict[str, None] = {}
         self.left: dict[str, None] = {}
         self.failed: dict[str, None] = {}
-        """Names of the members with this status, in the order in which they got it."""
+        """Names of the members with this status, oldest change first."""
         self.alive_count = 0
-        """Number of members with the status ALIVE, without LEAVING ones."""
+        """Number of members with the status ALIVE, not counting LEAVING ones."""
         self.size = 0
         """The most bytes that all members take in a push/pull. Failed and left members count twice: a left member is
         listed in two places, and a failed one may become left at any time.

@@ -39,8 +39,8 @@ CHECKS_PER_SECOND = 1000
 class Pruned:
     """The incarnation and Lamport time of a member when it was pruned.
 
-    Both times are in seconds of the driver's clock: the entry expires at `until`, and from `relist_at` on the member
-    is listed again if Swim still considers it alive.
+    The entry expires at `until`. After `relist_at` the member is listed again if Swim still considers it alive. Both
+    are seconds on the driver's clock.
     """
 
     incarnation: int
@@ -65,14 +65,13 @@ class PrunedMembers(dict[str, Pruned]):
         self._next: dict[str, Member] = {}
 
     def add(self, name: str, pruned: Pruned) -> None:
-        """Add or replace an entry."""
+        """Add or replace an entry, evicting the oldest if necessary."""
         self.pop(name, None)
         if len(self) >= PRUNED_MAX:
             del self[next(iter(self))]
         self[name] = pruned
 
     def is_checking(self, name: str) -> bool:
-        """Whether a check of that member is in progress."""
         return name in self._checking
 
     def rejects(self, member: Member) -> bool:
@@ -139,7 +138,7 @@ class Membership:
         self._config = context.config
         self._table = context.table
 
-    # events of Swim
+    # events from Swim
 
     def on_joined(self, now: float, record: Member) -> None:
         """Add a new member, or mark a known one as alive (serf.go handleNodeJoin)."""
@@ -257,7 +256,7 @@ class Membership:
             self._context.timers.set(self._context.swim.config.gossip_interval, refute)
 
     def _witness(self, ltime: int) -> bool:
-        """Advance the clock beyond a received time. Returns False if no regular pool can have reached it."""
+        """Advance the clock beyond a received time. Returns False if the time is implausible."""
         if not self.clock.is_plausible(ltime):
             self._context.counters.refused["lamport-time"] += 1
             return False
@@ -298,11 +297,10 @@ class Membership:
         The state does not contain the Lamport times of leave intents. As in Serf, a member that the peer lists as
         left is treated like a leave intent whose time is one above that of the peer's entry.
 
-        Deviation: Serf does this for every left member, here it is only done for failed and unknown ones, and for the
-        local one, which refutes. In Serf each push/pull raises the Lamport time of a left member, on both sides in
-        turn. A member that has come back, which the peer does not know yet, becomes leaving, and stays so if its join
-        intent is not newer than that time. If a member really left, Swim's part of the same push/pull has already
-        marked it as failed.
+        Deviation: this applies only to failed and unknown members, and to the local one, which refutes. Serf applies
+        it to all, so every push/pull raises a left member's Lamport time. If the member has rejoined and the peer
+        does not know yet, it is marked as leaving, and stays so unless its join intent is newer. Skipping live
+        members loses nothing: if one really left, Swim's part of the push/pull has already marked it as failed.
         """
         if remote.ltime > 0:
             self._witness(remote.ltime - 1)
@@ -388,10 +386,10 @@ class Membership:
             return None
         return table.get(failed[int(rng.random() * len(failed))])
 
-    # the limit of the list
+    # the size limit
 
     def has_room(self, name: str) -> bool:
-        """Whether the table has room for that member even if no failed or left member can be removed.
+        """Whether the table has room for that member once failed and left members are evicted.
 
         Deviation: Serf's table has no limit, see `_make_room`.
         """
@@ -401,7 +399,7 @@ class Membership:
         return self._table.live_size + entry_size(name) <= TABLE_BYTES_MAX
 
     def _make_room(self) -> None:
-        """Remove the members that left or failed first while the table is too large.
+        """Evict left members, then failed ones, oldest first, until the table is within its limits.
 
         Deviation: Serf lists all members that failed within a day. Invented names can fill its memory, and make its
         push/pulls larger than peers accept. `has_room` limits the members that are alive.
@@ -444,7 +442,7 @@ class Membership:
         name = member.name
         self._cancel_prune(name)
         record = self._context.swim.members.get(name) or member.record
-        until, relist_at = now + self._config.prune_memory, now + self._config.ghost_timeout
+        until, relist_at = now + self._config.prune_memory, now + self._config.relist_timeout
         self.pruned.add(name, Pruned(record.incarnation, member.ltime, until, relist_at))
         self._remove(name)
 

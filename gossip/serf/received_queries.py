@@ -1,4 +1,4 @@
-"""Received queries: duplicates, filters, responses and relays, and the answers to queries between agents."""
+"""Received queries: duplicates, filters, responses and relays, and Serf's internal queries."""
 
 from base64 import b64encode
 from collections.abc import Sequence
@@ -54,7 +54,7 @@ RELAY_PROTOCOL_MIN = 5
 """Lowest memberlist protocol version that supports relayed messages."""
 
 INTERNAL_PREFIX = "_serf_"
-"""Name prefix of queries between agents, which the program does not see."""
+"""Name prefix of internal queries, which the program does not see."""
 KEY_OPERATIONS = {
     "_serf_install-key": "install",
     "_serf_use-key": "use",
@@ -76,7 +76,7 @@ Deviation: Serf has no limit. A keyring file is written to disk before a change 
 for some milliseconds, and one datagram can request 255 changes.
 """
 KEY_CHANGES_BURST = 10
-"""Number of changes allowed at once; a key rotation needs three."""
+"""Number of changes allowed in a burst; a key rotation needs three."""
 
 
 class KeyStore(Protocol):
@@ -275,10 +275,10 @@ class ReceivedQueries:
         member = self._context.table.get(peer.name)
         return member is not None and member.status is MemberStatus.ALIVE
 
-    # queries between agents
+    # internal queries
 
     def _answer_internal(self, now: float, query: Query) -> None:
-        """Answer a query of another agent. Unknown ones are ignored; `_serf_ping` needs only its acknowledgement."""
+        """Answer an internal query. Unknown ones are ignored; `_serf_ping` needs only its acknowledgement."""
         if query.name == "_serf_conflict":
             name = query.payload.decode(errors="surrogateescape")
             if name == self._context.name:

@@ -6,7 +6,7 @@ from functools import partial
 from moot.gossip.rate_limit import RateLimiter
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.context import SerfContext, SerfState
-from moot.gossip.serf.events import GivenUp, NameInUse
+from moot.gossip.serf.events import NameInUse, RejoinAbandoned
 from moot.gossip.serf.members import MemberStatus
 from moot.gossip.serf.membership import Membership
 from moot.gossip.serf.messages import JoinIntent, SerfPushPull
@@ -15,7 +15,7 @@ from moot.gossip.swim.messages import Ack, Dead, PushPull, StreamMessage, User
 
 
 class Rejoin:
-    """Looks for the members of a snapshot until they have appeared or the reconnect timeout is over.
+    """Looks for the members of a snapshot until they have appeared or the reconnect timeout expires.
 
     Deviation: Serf only tries the members that were alive, once at the start. It does not store failed ones, so an
     agent that restarts during an outage must wait until another member contacts it.
@@ -39,12 +39,12 @@ class Rejoin:
             self._untried += addresses
         self._try_next(now)
 
-    def on_join_finished(self, now: float, ticket: Ticket, *, enough: bool) -> bool:
-        """Process the end of a join, and try the next members unless `enough`. Returns False for other joins."""
+    def on_join_finished(self, now: float, ticket: Ticket, *, stop: bool) -> bool:
+        """Process the end of a join, and try the next members unless `stop`. Returns False for other joins."""
         if ticket != self._ticket:
             return False
         self._ticket = None
-        if enough:
+        if stop:
             self._untried.clear()
         else:
             self._try_next(now)
@@ -57,7 +57,7 @@ class Rejoin:
             del missing[name]
         if now > self._until:
             for name in missing:
-                context.effects.notify(GivenUp(name))
+                context.effects.notify(RejoinAbandoned(name))
             missing.clear()
         addresses = self._addresses(missing)
         if addresses and self._ticket is None:
@@ -74,7 +74,7 @@ class Rejoin:
         if self._missing:
             for name in names:
                 if self._missing.pop(name, None) is not None and name not in self._context.table:
-                    self._context.effects.notify(GivenUp(name))
+                    self._context.effects.notify(RejoinAbandoned(name))
 
     def _addresses(self, names: Iterable[str]) -> list[Address]:
         """Addresses of these members, without the local one, which the agent may have used under another name."""
@@ -90,7 +90,7 @@ class Rejoin:
 
 
 class NameCheck:
-    """Looks for another member with the local name in the first pool."""
+    """Detects whether the first pool that the agent joins already has a member with its name."""
 
     def __init__(self, context: SerfContext) -> None:
         self._context = context
@@ -119,11 +119,11 @@ class NameCheck:
             self._context.effects.notify(NameInUse(other.address))
 
 
-PAUSE = 0.2
+REANNOUNCE_DELAY = 0.2
 """Seconds between the dead and the alive message. If both came together, a peer could process them in reverse order.
 """
-INTERVAL = 10.0
-"""Minimum number of seconds between two attempts."""
+RECOVERY_INTERVAL = 10.0
+"""Minimum number of seconds between two attempts to recover from a prune."""
 
 
 class PruneRecovery:
@@ -136,10 +136,10 @@ class PruneRecovery:
     def __init__(self, context: SerfContext, membership: Membership) -> None:
         self._context = context
         self._membership = membership
-        self._limiter = RateLimiter(1 / INTERVAL, 1)
+        self._limiter = RateLimiter(1 / RECOVERY_INTERVAL, 1)
 
     def check(self, now: float, peer: Member, reply: PushPull) -> None:
-        """Check a peer's reply to a push/pull."""
+        """Start a recovery if Swim's part of a push/pull reply lists this member, but Serf's part does not."""
         context = self._context
         if (
             context.state is not SerfState.ALIVE
@@ -154,7 +154,7 @@ class PruneRecovery:
         intent = JoinIntent(self._membership.clock.time, me.name)
         self._membership.broadcast_join(now)
         context.swim.send(peer.address, User(intent), Dead(me.incarnation, me.name, me.name))
-        context.timers.set(PAUSE, self._reannounce)
+        context.timers.set(REANNOUNCE_DELAY, self._reannounce)
 
     def _reannounce(self, now: float) -> None:
         if self._context.state is SerfState.ALIVE:

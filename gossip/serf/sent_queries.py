@@ -30,21 +30,21 @@ from moot.gossip.swim.messages import User
 from moot.gossip.wire.serf_codec import encode_filter, encode_serf
 
 PING = "_serf_ping"
-"""The only query between agents that the program may send. Its acks show which members are reachable."""
+"""The only internal query that the program may send. Its acks show which members are reachable."""
 OPEN_MAX = 1024
 """Maximum number of open queries."""
 PROGRAM_MAX = 960
 """Maximum number of open queries sent by the program. The rest is reserved for the agent, for example for key
 queries.
 """
-STRANGERS_MAX = 64
+UNKNOWN_SENDERS_MAX = 64
 """Maximum number of responses per query from unknown names: members that have just joined, or invented ones."""
 SEARCH_EFFORT_MAX = 30_000_000
 """Regular expression steps, about 0.1 s, for finding the members whose tags match a query. If they do not suffice,
 the query stays open until its deadline.
 """
 TIMEOUT_MAX = 24 * 3600.0
-TOO_MANY = "{} queries are open already; wait until some of them are over"
+TOO_MANY = "{} queries are open already; wait until some have finished"
 
 
 @dataclass(slots=True)
@@ -58,7 +58,7 @@ class OpenQuery:
     expected: set[tuple[str, bool]] | None
     """Replies that must arrive to end the query before its deadline; None if they are not known."""
     received: set[tuple[str, bool]] = field(default_factory=set)
-    stranger_count: int = 0
+    unknown_count: int = 0
 
 
 def key_report(operation: str, asked: int, answers: Mapping[str, KeyResponse], silent: Collection[str]) -> KeyReport:
@@ -123,7 +123,7 @@ class SentQueries:
             if payload is not None:
                 answer = decode_payload(payload)
                 answers[sender] = (
-                    answer if isinstance(answer, KeyResponse) else KeyResponse(False, "its answer cannot be read")
+                    answer if isinstance(answer, KeyResponse) else KeyResponse(False, "invalid response")
                 )
 
         def on_done(at: float) -> None:
@@ -135,13 +135,13 @@ class SentQueries:
         return ticket
 
     def abandon(self, ticket: Ticket) -> None:
-        """Close a query of the program without further events. Tickets of closed queries are ignored."""
+        """Close one of the program's queries without further events. Tickets of closed queries are ignored."""
         key = self._by_ticket.pop(ticket, None)
         if key is not None:
             self._context.timers.cancel(self._open.pop(key).timer)
 
     def on_response(self, now: float, response: QueryResponse) -> None:
-        """Process a response."""
+        """Pass an ack or response to its open query, unless it is a duplicate."""
         refused = self._context.counters.refused
         query = self._open.get((response.ltime, response.id))
         if query is None:
@@ -154,16 +154,16 @@ class SentQueries:
             # usually a relayed copy
             return
         if response.sender not in self._context.swim.members:
-            if query.stranger_count >= STRANGERS_MAX:
+            if query.unknown_count >= UNKNOWN_SENDERS_MAX:
                 refused["query-response"] += 1
                 return
-            query.stranger_count += 1
+            query.unknown_count += 1
         query.received.add(reply)
         query.on_reply(now, response.sender, None if is_ack else response.payload)
         self._stop_expecting(now, (response.ltime, response.id), reply)
 
     def on_gone(self, now: float, name: str) -> None:
-        """Stop waiting for replies of a member that failed or left."""
+        """Stop waiting for replies from a member that failed or left."""
         for key in list(self._open):
             self._stop_expecting(now, key, (name, True), (name, False))
 

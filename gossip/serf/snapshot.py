@@ -30,7 +30,7 @@ from dataclasses import dataclass, field
 
 from moot.gossip.pack import text_size
 from moot.gossip.record import Address
-from moot.gossip.serf.events import GivenUp, MemberChange, MemberEvent, QueryReceived, UserEventReceived
+from moot.gossip.serf.events import MemberChange, MemberEvent, QueryReceived, RejoinAbandoned, UserEventReceived
 from moot.gossip.serf.lamport import LTIME_MAX
 
 COMPACT_SIZE_MIN = 128 * 1024
@@ -43,7 +43,7 @@ LISTED_BYTES_MAX = 8 * 1024 * 1024
 """Maximum size of the members in bytes; the oldest are dropped. Serf's table accepts fewer."""
 LINE_COST = 64
 """Maximum size of a line without the name."""
-COMPLAINTS_MAX = 10
+WARNINGS_MAX = 10
 """Number of invalid lines to describe; others are only counted."""
 QUOTED_MAX = 60
 """Number of bytes to quote from an invalid line."""
@@ -68,7 +68,7 @@ class Restored:
     """The contents of a snapshot.
 
     The clocks are the last Lamport times received, 0 for none; events up to them must not be delivered again.
-    `complaints` are messages for the log.
+    `warnings` are messages for the log.
     """
 
     alive: Mapping[str, Address] = field(default_factory=dict)
@@ -78,10 +78,10 @@ class Restored:
     clock: int = 0
     event_clock: int = 0
     query_clock: int = 0
-    complaints: list[str] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
     torn_size: int = 0
     """Size in bytes of an incomplete last line, which was ignored. It must be removed before lines are appended."""
-    overruled_leave: bool = False
+    ignored_leave: bool = False
     """Whether a `leave` line was ignored because of `rejoin_after_leave`. It must be removed, or a later start may
     apply it.
     """
@@ -125,38 +125,38 @@ class _Parser:
         self.rejoins = rejoin_after_leave
         self.members = _AddressBook()
         self.clocks = dict.fromkeys((CLOCK, EVENT_CLOCK, QUERY_CLOCK), 0)
-        self.complaints: list[str] = []
-        self.overruled_leave = False
+        self.warnings: list[str] = []
+        self.ignored_leave = False
         self._line_count = 0
         self._invalid_count = 0
 
     def parse(self, line: bytes) -> None:
-        """Apply a line, or add a complaint if it is invalid."""
+        """Apply a line, or add a warning if it is invalid."""
         self._line_count += 1
         line = line.rpartition(b"\0")[2]
         try:
             self._apply(line)
         except ValueError as error:
             self._invalid_count += 1
-            if self._invalid_count <= COMPLAINTS_MAX:
+            if self._invalid_count <= WARNINGS_MAX:
                 quoted = repr(line[:QUOTED_MAX])[1:] + ("…" if len(line) > QUOTED_MAX else "")
-                self.complaints.append(f"line {self._line_count} is left out, {error}: {quoted}")
+                self.warnings.append(f"line {self._line_count} skipped, {error}: {quoted}")
 
     def end(self, torn_size: int) -> Restored:
         """The result. `torn_size` is the size of an incomplete last line."""
         if torn_size:
-            self.complaints.append("the last line has no end, as after a crash; it is left out")
-        if self._invalid_count > COMPLAINTS_MAX:
-            self.complaints.append(f"{self._invalid_count - COMPLAINTS_MAX} more lines are left out")
+            self.warnings.append("incomplete last line skipped, probably from a crash")
+        if self._invalid_count > WARNINGS_MAX:
+            self.warnings.append(f"{self._invalid_count - WARNINGS_MAX} more lines skipped")
         return Restored(
             alive=self.members.of(ALIVE),
             failed=self.members.of(FAILED),
             clock=self.clocks[CLOCK],
             event_clock=self.clocks[EVENT_CLOCK],
             query_clock=self.clocks[QUERY_CLOCK],
-            complaints=self.complaints,
+            warnings=self.warnings,
             torn_size=torn_size,
-            overruled_leave=self.overruled_leave,
+            ignored_leave=self.ignored_leave,
         )
 
     def _apply(self, line: bytes) -> None:
@@ -177,19 +177,19 @@ class _Parser:
             self.members.put(FAILED, *_member_of(line.removeprefix(FAILED)))
         elif line == LEAVE:
             if self.rejoins:
-                self.overruled_leave = True
+                self.ignored_leave = True
             else:
                 self.members = _AddressBook()
                 self.clocks = dict.fromkeys(self.clocks, 0)
         elif not line.startswith((COMMENT, COORDINATE)):
-            raise ValueError("not a line of a snapshot")
+            raise ValueError("unknown line type")
 
 
 def replay(chunks: Iterable[bytes], *, rejoin_after_leave: bool) -> Restored:
     """Parse a snapshot, given in chunks of any size. At most one line is buffered.
 
-    Does not raise exceptions for invalid contents: it skips invalid lines and reports them in `complaints`. A `leave`
-    line removes all members and resets the clocks, except with `rejoin_after_leave`.
+    Invalid lines are skipped and reported in `warnings`. A `leave` line removes all members and resets the clocks,
+    except with `rejoin_after_leave`.
     """
     parser, rest, torn_size = _Parser(rejoin_after_leave), b"", 0
     for chunk in chunks:
@@ -241,7 +241,7 @@ class SnapshotRecorder:
         return max(COMPACT_SIZE_MIN, COMPACT_BYTES_PER_MEMBER * len(self._members), 2 * self._members.size)
 
     def record(self, event: object, member_time: int) -> bytes:
-        """Record an event of Serf. `member_time` is the current time of the member clock."""
+        """Record a Serf event. `member_time` is the current time of the member clock."""
         if self.left:
             return b""
         match event:
@@ -251,7 +251,7 @@ class SnapshotRecorder:
                 return self._record_clock(EVENT_CLOCK, event.event.ltime)
             case QueryReceived():
                 return self._record_clock(QUERY_CLOCK, event.query.ltime)
-            case GivenUp():
+            case RejoinAbandoned():
                 return self._forget(event.name)
         return b""
 

@@ -81,7 +81,7 @@ class UserEvents:
         self.ignore_old &= not replay
 
     def end_join(self, now: float) -> None:
-        """All joins have ended."""
+        """Deliver the waiting events, now that all joins have ended."""
         self._joining = False
         self.ignore_old &= not self._merged
         self._process_waiting(now)
@@ -101,13 +101,13 @@ class UserEvents:
         recent.clock.witness(state.event_ltime - 1)
         if self.ignore_old:
             recent.ignore_before(state.event_ltime)
-        left = EVENTS_MAX
+        remaining = EVENTS_MAX
         for slot in state.events:
-            if slot is not None and left > 0:
+            if slot is not None and remaining > 0:
                 known = recent.keys_at(slot.ltime)
-                for name, payload in [event for event in slot.events[:left] if event not in known]:
+                for name, payload in [event for event in slot.events[:remaining] if event not in known]:
                     self._receive(UserEvent(slot.ltime, name, payload))
-                left -= len(slot.events)
+                remaining -= len(slot.events)
         if not alone:
             self._merged = True
             if state.event_ltime > 1 or not self._joining:
@@ -120,7 +120,7 @@ class UserEvents:
             self.on_message(now, user, event)
 
     def _receive(self, event: UserEvent) -> bool:
-        """Deliver an event if it is new. Returns whether it is."""
+        """Deliver an event if it is new. Returns whether it was delivered."""
         self._slots = None
         cost = COST_BYTES + text_size(event.name) + len(event.payload)
         is_new = self.recent.add(event.ltime, (event.name, event.payload), cost)

@@ -171,7 +171,7 @@ class SimCluster:
             rng=rng,
             name_index=members,
             keyring=host.keyring,
-            listed=listed,
+            serf_name_index=listed,
         )
 
     def crash(self, name: str, *, dark: bool = False) -> None:

@@ -9,14 +9,14 @@ and a higher *incarnation*, a number that only the member itself raises. Otherwi
 timeout. Lifeguard shortens the timeout as other members confirm the suspicion, and slows down our own probes while
 our network or CPU seems to be the problem.
 
-**Gossip** (`gossip`). Broadcasts travel in packets of their own and with pings, each a limited number of times.
+**Gossip** (`gossip`). Broadcasts travel in packets of their own and piggyback on pings, up to a retransmit limit.
 
 **Push/pull** (`push_pull`). Members exchange their whole tables over TCP, when they join and at intervals. This
 repairs what gossip missed.
 
-Start with `core`, the entry point. `effects` defines what the driver must do, and `delegate` what the layer above
-provides.
+Start with `core`, the entry point. `effects` defines what the driver must do, and `delegate` the callbacks into
+the layer above (Serf).
 
 Sources: SWIM (Das, Gupta, Motivala, DSN 2002), Lifeguard (Dadgar, Phillips, Currey, 2018), and memberlist, whose
-behaviour decides where they differ. Deliberate differences from it are marked "Deviation".
+behaviour takes precedence where they differ. Deliberate differences from it are marked "Deviation".
 """

@@ -38,7 +38,7 @@ class Swim(SwimState):
     """One member of a pool.
 
     Inputs are method calls whose first argument is `now`, in seconds of a monotonic clock. Outputs are calls of
-    `effects`, whose module lists the duties of the driver. Raises ConfigError if the messages about `member` would
+    `effects`, whose module gives the rules for drivers. Raises ConfigError if the messages about `member` would
     not fit into a packet.
     """
 
@@ -92,13 +92,13 @@ class Swim(SwimState):
 
     def on_timer(self, now: float, kind: Timer, token: int) -> None:
         """Handle a timer that was set with `Effects.set_timer`."""
-        if kind < Timer.REAP:
+        if kind < Timer.REAP:  # one of Swim's own timers
             self._detect_pause(now)
         if action := self.timers.pending.pop(token, None):
             action(now)
 
     def awaits(self, kind: Timer, token: int) -> bool:
-        """Whether the timer may still have an effect. A driver can drop it otherwise."""
+        """Whether the timer is still pending. A driver may drop cancelled timers."""
         return token in self.timers.pending
 
     def on_stream(self, now: float, source: Address, ticket: Ticket, message: StreamMessage) -> None:
@@ -157,21 +157,21 @@ class Swim(SwimState):
         self.member_states.apply_dead(now, message, on_sent)
 
     def set_meta(self, now: float, meta: bytes, timeout: float, done: OnBroadcastEnd) -> None:
-        """Broadcast new meta under a new incarnation. Ends like `leave`.
+        """Broadcast new meta under a new incarnation. Calls `done` as `leave` does.
 
-        Raises ConfigError if the meta is too long, and CommandError if no higher incarnation is left.
+        Raises ConfigError if the meta is too long, and CommandError if the incarnation is at its maximum.
         """
         before = self.me
         self._check_size(replace(before, meta=meta))
         if self.incarnation >= UINT32_MAX:
-            raise CommandError("our incarnation cannot be raised any more; restart to change the tags")
+            raise CommandError("the incarnation cannot be raised any further; restart to change the tags")
         on_sent = self._await_broadcast(timeout, done)
         self.member_states.announce_self(now, meta=meta, done=on_sent)
         if before.meta != meta:
             self.delegate.on_event(now, MemberUpdated(self.me, before))
 
     def send_user(self, now: float, to: Member, user: User) -> None:
-        """Send a message of the layer above to one member, in a packet of its own."""
+        """Send a user message to one member, in a packet of its own."""
         self.gossip.validation.send(now, to, user)
 
     def ping_member(self, member: Member, on_end: OnStreamEnd) -> None:
@@ -201,9 +201,9 @@ class Swim(SwimState):
         self.member_states.apply_remote(now, message)
 
     def _await_broadcast(self, timeout: float, done: OnBroadcastEnd, wait: bool = True) -> Action:
-        """Return the callback for a broadcast. It calls `done`, unless the timeout has done so before.
+        """Return the callback for a broadcast. It calls `done`, unless the timeout already has.
 
-        Without live peers `done` is called immediately, but by a timer, so that the command returns first.
+        Without live peers, a zero-delay timer calls `done`, so that the command returns first.
         """
         wait = wait and self.has_live_peers()
         timer = self.timers.set(timeout if wait else 0.0, lambda now: done(now, wait), Timer.BROADCAST_TIMEOUT)

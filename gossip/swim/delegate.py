@@ -19,11 +19,11 @@ class Delegate:
         self._effects = effects
 
     def on_event(self, now: float, event: ProtocolEvent, /) -> None:
-        """Handle an event."""
+        """Called for each event in `events`."""
         self._effects.notify(event)
 
     def on_user(self, now: float, user: User, /) -> None:
-        """Handle a user message."""
+        """Called for each user message, from a packet or a stream (memberlist NotifyMsg)."""
 
     def get_broadcasts(self, now: float, overhead: int, limit: int, /) -> list[User]:
         """User messages to gossip now. Each takes `overhead` bytes plus its size, all together at most `limit`."""

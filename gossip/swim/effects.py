@@ -26,7 +26,7 @@ from moot.gossip.swim.messages import PacketMessage, StreamMessage
 Action: TypeAlias = Callable[[float], None]
 """A callback that takes the current time."""
 STEP = 60.0
-"""Longer delays of Serf are split into timers of this many seconds, so that a cancelled one expires soon."""
+"""Serf's delays are split into driver timers of at most this many seconds, so that cancelled ones do not pile up."""
 
 
 class Timer(enum.IntEnum):
@@ -78,7 +78,7 @@ class Scheduler:
         self.pending: dict[int, Action] = {}
 
     def set(self, after: float, action: Action, kind: Timer = Timer.SERF_DELAY) -> int:
-        """Call `action(now)` after that many seconds. Returns a token for `cancel`."""
+        """Call `action(now)` in `after` seconds. Returns a token for `cancel`."""
         self._token += 1
         self._wait(self._token, after, action, kind)
         return self._token

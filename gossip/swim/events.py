@@ -65,7 +65,7 @@ class MemberForgotten(ProtocolEvent):
 
 @frozen
 class Refutation(ProtocolEvent):
-    """We received a wrong message about ourselves and refuted it with a new incarnation."""
+    """We received a false claim about ourselves and refuted it with a new incarnation."""
 
     incarnation: int
     source: str
@@ -89,21 +89,21 @@ class CrashProven(ProtocolEvent):
 
 @frozen
 class Paused(ProtocolEvent):
-    """This process was paused for that many seconds, so its probes were discarded and suspicions extended."""
+    """This process was paused for `seconds`, so its probes were discarded and suspicions extended."""
 
     seconds: float
 
 
 @frozen
 class StreamPingOnly(ProtocolEvent):
-    """A member answers TCP pings but no UDP: check its firewall."""
+    """A member answers TCP pings but not UDP pings: check its firewall."""
 
     member: Member
 
 
 @frozen
 class NameConflict(ProtocolEvent):
-    """A name was announced at a second address. The first member, `known`, stays."""
+    """A name was announced at a second address. The table keeps `known`."""
 
     known: Member
     received: Member

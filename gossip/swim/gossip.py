@@ -17,7 +17,7 @@ from moot.gossip.wire.codec import size_of
 COMPOUND_OVERHEAD = 2
 """Bytes that a compound message adds per part (its length), and once more for its header."""
 CRC_PROTOCOL_MIN = 5
-"""Peers understand the CRC header from this memberlist protocol on."""
+"""Lowest memberlist protocol version that supports the CRC header."""
 ROUNDS_PER_INTERVAL_MAX = 10
 """Rounds are at least a tenth of the interval apart, so that messages which arrive in between share a packet."""
 
@@ -25,15 +25,15 @@ M = TypeVar("M")
 
 
 def retransmit_limit(mult: int, n: int) -> int:
-    """How often a broadcast is sent: `mult * ceil(log10(n + 1))` (memberlist util.go retransmitLimit)."""
+    """How many times a broadcast is sent: `mult * ceil(log10(n + 1))` (memberlist util.go retransmitLimit)."""
     return mult * math.ceil(math.log10(n + 1))
 
 
 class Broadcast(NamedTuple, Generic[M]):
-    """A queued message. Broadcasts are ordered by the first three fields, which differ for each."""
+    """A queued message. The first three fields are its unique sort key."""
 
     sent: int
-    """How often it was sent."""
+    """Number of transmissions so far."""
     minus_size: int
     minus_number: int
     """Messages are numbered as they are queued, so the newest comes first."""
@@ -53,10 +53,10 @@ class BroadcastQueue(Generic[M]):
         self._count = count
         self._number = 0
         self._queue: list[Broadcast[M]] = []
-        """Sorted: messages that were sent less often come first, and of these the longer ones."""
+        """Sorted: fewest transmissions first, then longest first."""
         self._named: dict[str, Broadcast[M]] = {}
         self.fetched_bytes = 0
-        """Size of the last `get_broadcasts` in bytes, including their overhead."""
+        """Bytes that the last call of `get_broadcasts` returned, including overhead."""
 
     def __len__(self) -> int:
         return len(self._queue)
@@ -64,7 +64,7 @@ class BroadcastQueue(Generic[M]):
     def put(self, now: float, message: M, size: int, name: str | None = None, done: Action | None = None) -> None:
         """Queue a message of `size` bytes. It replaces the one queued under the same `name`, if any.
 
-        `done(now)` is called once, when the message was sent often enough, replaced or dropped.
+        `done(now)` is called once, when the message reaches its retransmit limit, or is replaced or dropped.
         """
         self._number += 1
         replaced = self._named.get(name) if name is not None else None
@@ -139,14 +139,13 @@ class BroadcastQueue(Generic[M]):
 class Gossip:
     """Gossips membership messages and the broadcasts of the layer above.
 
-    Rounds take place only while something is queued, so an idle member does not wake up for them. A new message is
-    sent at once. After that, gossip never uses more bytes per second than one round of full packets per interval, and
-    on average no more packets. So a few short messages go out at once, and a whole table as slowly as at fixed
-    intervals.
+    Rounds run only while something is queued, so an idle member does not wake up for them. The first round starts
+    immediately. Later ones are paced to memberlist's budget of one round of full packets per interval: always in
+    bytes, and on average in packets. A few short messages thus spread faster, and a whole table at the usual rate.
 
     Deviation: memberlist sends at fixed intervals and only to random peers, so that a message may miss some
     members. Here one peer of each round comes from a ring of all members: first the next member on it, then the
-    second next, and so on, for as many rounds as a message is sent. Without packet loss, a message that reaches one
+    one after, and so on, for as many rounds as a message is sent. Without packet loss, a message that reaches one
     member thus reaches all.
     """
 
@@ -169,9 +168,10 @@ class Gossip:
     def broadcast(self, now: float, message: StateMessage, about: str, done: Action | None = None) -> None:
         """Queue a message about the member `about`, in place of an older one.
 
-        `done(now)` is called when the message was sent often enough or replaced. Deviation: a message that is too
-        long for a packet is not queued, and travels by push/pull only. memberlist keeps it in the queue without
-        ever sending it.
+        `done(now)` is called when the message reaches its retransmit limit or is replaced.
+
+        Deviation: a message that is too long for a packet is not queued, and travels by push/pull only. memberlist
+        keeps it in the queue without ever sending it.
         """
         size = size_of(message)
         if COMPOUND_OVERHEAD + size <= self._room:

@@ -1,6 +1,6 @@
 """Applies alive, suspect and dead messages to the member table.
 
-The `decide_*` functions decide what a message does, without state or clock; `MemberStates` does it. At equal
+The `decide_*` functions decide what a message does, without state or clock; `MemberStates` acts. At equal
 incarnations dead overrides suspect, and suspect overrides alive. Only a higher incarnation revives a member, and only
 the member itself raises its incarnation, when it refutes.
 """
@@ -39,7 +39,7 @@ def suspicion_timeout(mult: int, n: int, interval: float) -> float:
     """Shortest time in seconds that a suspect gets to refute; it applies when enough members confirm.
 
     The time grows with the pool, since messages take longer to reach all members: `mult * max(1, log10(max(1, n))) *
-    interval`, where the logarithm is cut to three decimals as in memberlist util.go suspicionTimeout. `n` may be 0.
+    interval`, where the logarithm is truncated to 3 decimals as in memberlist util.go suspicionTimeout. `n` may be 0.
     """
     scale = max(1.0, math.log10(max(1.0, n)))
     return mult * (int(scale * 1000) / 1000) * interval
@@ -78,11 +78,11 @@ class Suspicion:
 
     @property
     def confirmed(self) -> int:
-        """Number of confirmations: members that suspect it, without the first."""
+        """Number of confirmations: members that suspect it, not counting the first."""
         return len(self.sources) - 1
 
     def confirm(self, now: float, source: str) -> bool:
-        """Count a confirmation. Returns False if that member is known already, or enough have confirmed."""
+        """Count a confirmation. Returns False if `source` was already counted, or enough have confirmed."""
         if self.confirmed >= self.wanted or source in self.sources:
             return False
         self.sources.append(source)
@@ -107,7 +107,7 @@ class Decision(enum.Enum):
 
 
 def decide_alive(known: Member | None, received: Member, me: str, reclaimable: bool) -> Decision:
-    """Decide about an alive message (memberlist aliveNode). `reclaimable`: the name of a dead member is free again.
+    """Classify an alive message (memberlist aliveNode). `reclaimable`: the name of a dead member is free again.
 
     A member that died or left may then return at another address with any incarnation above 0. Deviation: messages
     with incarnation 0, which no live member sends, are ignored. memberlist stores an invisible dead record for an
@@ -130,7 +130,7 @@ def decide_alive(known: Member | None, received: Member, me: str, reclaimable: b
 
 
 def decide_suspect(known: Member | None, received: Suspect, me: str) -> Decision:
-    """Decide about a suspect message (memberlist suspectNode). Only an alive member becomes suspect."""
+    """Classify a suspect message (memberlist suspectNode). Only an alive member becomes suspect."""
     if known is None or received.incarnation < known.incarnation or not known.is_live:
         return Decision.STALE
     if known.status is Status.SUSPECT:
@@ -139,7 +139,7 @@ def decide_suspect(known: Member | None, received: Suspect, me: str) -> Decision
 
 
 def decide_dead(known: Member | None, received: Dead, me: str, leaving: bool) -> Decision:
-    """Decide about a dead message (memberlist deadNode).
+    """Classify a dead message (memberlist deadNode).
 
     A dead member stays dead, even if the message says that it left.
     """
@@ -161,8 +161,7 @@ class MemberStates:
         self.on_new: Action = lambda now: None
         """Called when a member joins."""
         self.on_moved: Callable[[float, Member, Member], bool] = lambda now, known, received: False
-        """Called with a member and an alive message's record of it that has another address. Returns whether the old
-        address will be checked."""
+        """Called when an alive message gives a known member a new address. Returns whether the old one is checked."""
 
     def apply_alive(self, now: float, message: Alive, vacated: bool = False) -> None:
         """Apply an alive message. `vacated`: nothing listens at the member's old address any more."""
@@ -238,10 +237,9 @@ class MemberStates:
             state.delegate.on_event(now, MemberGone(member, message.source))
 
     def refute(self, now: float, incarnation: int, source: str) -> None:
-        """Refute a message about us that has this incarnation. Worsens the health score.
+        """Refute a claim about us by announcing a higher incarnation. Worsens the health score.
 
-        Deviation: at the end of uint32 our incarnation stays as it is. memberlist wraps to 0, which all members
-        ignore.
+        Deviation: the incarnation saturates at the uint32 maximum. memberlist wraps to 0, which all members ignore.
         """
         state = self._state
         state.change_health(+1)
@@ -262,7 +260,7 @@ class MemberStates:
         self._gossip.broadcast(now, Alive(me), me.name, done)
 
     def on_suspicion_timer(self, now: float, name: str, due: float) -> None:
-        """Declare the suspect dead if its time is over; otherwise set the next timer."""
+        """Declare the suspect dead if the suspicion has timed out; otherwise set the next timer."""
         reached = max(now, due)  # rounding can leave `now` just short of the time for which the timer was set
         if self._next_check.get(name, math.inf) <= reached:
             del self._next_check[name]

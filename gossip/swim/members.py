@@ -1,6 +1,7 @@
-"""MemberTable: the known members. NameIndex: the row of each name.
+"""Members and the member table.
 
-The table refers to immutable members, in pages that simulated members share until they change.
+Tables store immutable members in copy-on-write pages, and a NameIndex maps names to rows. This makes snapshots cheap,
+and lets thousands of simulated members share one copy of everything that they agree on.
 """
 
 import enum
@@ -54,7 +55,7 @@ class Member:
     def protocol_max(self) -> int:
         """Highest memberlist protocol that the member understands; 0 if it announced no versions.
 
-        Members understand TCP pings from 3 on, send nacks from 4 on, and understand checksums from 5 on.
+        TCP pings need version 3, nacks version 4, and checksums version 5.
         """
         return self.versions[1] if len(self.versions) > 1 else 0
 
@@ -119,7 +120,7 @@ Deviation: memberlist has no limit, so forged members fill its memory, and its p
 newer releases read. The rest of the 20 MiB is for the layer above. 80,000 ordinary members fit."""
 _ENTRY_BYTES = 72
 """Bytes of a member in a push/pull without its address, name and meta."""
-SPARSE = 4
+ROWS_PER_MEMBER_MAX = 4
 """A table is renumbered when it has more than this many rows per member."""
 
 
@@ -145,7 +146,7 @@ class NameIndex:
         """Names in ring order. Created on first use, since Serf's tables do not need it."""
 
     def acquire(self, name: str, times: int = 1) -> int:
-        """The row of a name, created if necessary. Call `release` once for each of the `times`."""
+        """The row of a name, created if necessary. Adds `times` references; `release` drops one."""
         row = self.rows.get(name)
         if row is None:
             if self._free:
@@ -160,7 +161,7 @@ class NameIndex:
         return row
 
     def release(self, name: str) -> None:
-        """A table no longer contains the name."""
+        """Drop a reference to a name, and free its row if that was the last."""
         row = self.rows[name]
         self._references[row] -= 1
         if not self._references[row]:
@@ -337,7 +338,7 @@ class MemberTable(PagedTable[Member]):
         Random choices and probes take time per row, so forged names would slow them down permanently. Shared indexes
         are left as they are.
         """
-        if self._name_index.shared or self.rows.length <= SPARSE * self._length + 64:
+        if self._name_index.shared or self.rows.length <= ROWS_PER_MEMBER_MAX * self._length + 64:
             return False
         members = list(self)
         super().__init__(NameIndex())
@@ -346,7 +347,6 @@ class MemberTable(PagedTable[Member]):
         return True
 
     def snapshot(self) -> TableSnapshot:
-        """A snapshot for a push/pull."""
         return TableSnapshot(self.rows.copy(), self._kinds)
 
     def differing(self, members: Collection[Member]) -> list[Member]:

@@ -22,7 +22,7 @@ class Ping:
 
 
 def short_ping(seq: int, node: str) -> Ping:
-    """A ping without our address. Its source port only makes it longer than an ack: agents ignore shorter pings."""
+    """A ping without our address. The dummy port is padding: agents ignore pings that are shorter than the ack."""
     return Ping(seq, node, Address(b"", 1))
 
 
@@ -86,9 +86,9 @@ class Dead:
 
 @frozen
 class User:
-    """A message of the layer above, opaque to Swim.
+    """A message from the layer above, opaque to Swim.
 
-    `raw` contains the received bytes of `body`, without the type byte of user messages, so that the message can be
+    `raw` contains the received bytes of `body`, without memberlist's type byte, so that the message can be
     forwarded unchanged. It is empty for messages that were created here.
     """
 

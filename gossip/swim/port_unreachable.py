@@ -8,9 +8,9 @@ another member, so that a firewall that rejects only us, or an attacker who can 
 remove a member.
 
 An alive message that moves a name to another address starts a check, too. It is accepted if nothing listens at the
-old address, or if the member left and does not answer there. An ack from the old address is not sufficient to reject
-it, since an agent that changed its address may still answer at the old one. But if the member is wrongly recorded as
-dead or left, it refutes that.
+old address, or if the member left and does not answer there. If the member is recorded as dead or left, an ack
+alone does not block the move, since an agent that changed its address may still answer at the old one. The member
+must also refute that record.
 
 Deviation: memberlist ignores these reports and waits for a failed probe and the suspicion, 10 s in a pool of a
 hundred. Other members learn of the crash by a normal dead message. In memberlist the name of a crashed member is
@@ -34,8 +34,8 @@ from moot.gossip.swim.state import SwimState
 
 PAUSE = 0.2
 """Minimum seconds between the two attempts, so that a process that restarts quickly listens again."""
-PAUSE_SHARE = 0.4
-"""The same pause as a share of the probe timeout, so that acks through other members arrive in time in a WAN."""
+PAUSE_FRACTION = 0.4
+"""The same pause as a fraction of the probe timeout, so that acks through other members arrive in time in a WAN."""
 CHECKS_MAX = 32
 """Maximum number of addresses that are checked at a time. Ordinary probes detect further crashes."""
 MOVES_MAX = 256
@@ -46,7 +46,7 @@ forged."""
 IGNORE_AFTER_RELAY = 60.0
 """Seconds for which reports about an address are ignored after other members reached it although it refused us."""
 REFUTE_TIME = 3.0
-"""Seconds that a member has to refute that it is dead or left, before its name may move."""
+"""Seconds that a member has to refute its recorded death or leave before its name may move."""
 IGNORE_AFTER_CRASH = 10.0
 """Seconds after a proven crash for which reports about the address are ignored, so that forged ones cannot make a
 member flap."""
@@ -69,7 +69,7 @@ class PortCheck:
         self.address = member.address.plain
         self.member = member
         self.moved: Member | None = None
-        """The member of the same name that was announced at another address."""
+        """The record with the new address, if the check is about a move."""
         self.seq = seq
         self.stage = Stage.FIRST
         self.refused: set[Transport] = set()
@@ -113,7 +113,7 @@ class UnreachablePorts:
             return
         if check.stage is Stage.FIRST:
             check.stage = Stage.PAUSE
-            self._set_timer(check, max(PAUSE, PAUSE_SHARE * self._state.config.probe_timeout))
+            self._set_timer(check, max(PAUSE, PAUSE_FRACTION * self._state.config.probe_timeout))
             self._prober.send_indirect_pings(now, check.member, check.seq, nacks=False)
         elif check.stage is Stage.SECOND:
             self._report_crash(now, check)
@@ -137,7 +137,7 @@ class UnreachablePorts:
         self.checks.clear()
 
     def _on_timer(self, check: PortCheck, now: float) -> None:
-        """Start the second attempt of a check, or end it because its time is over."""
+        """Start the second attempt of a check, or end a check that has timed out."""
         if check.stage is Stage.PAUSE:
             check.stage = Stage.SECOND
             check.refused.clear()

@@ -83,7 +83,7 @@ class Prober:
         """An input after this time shows that the process was paused. Infinite from then until the next tick."""
 
     def start(self, now: float) -> None:
-        """Start at a random time within the first interval, so that members do not probe in step."""
+        """Start at a random time within the first interval, so that members do not probe in lockstep."""
         state = self._state
         self._schedule(now, state.rng.random() * state.config.probe_interval)
 

@@ -1,7 +1,7 @@
 """Push/pull: the exchange of whole member tables over TCP, for joins and at intervals with a random member.
 
-It repairs what gossip missed. A remote entry that is dead only starts a suspicion here, so that a member can refute
-what a single peer wrongly is_plausible.
+It repairs what gossip missed. A remote entry that is dead only starts a suspicion here, so that the member can
+refute one peer's mistake.
 """
 
 import math
@@ -25,17 +25,18 @@ more than 8 members on average."""
 EXTRA_DELAY = 2
 """Average delay from the first new members to the first push/pull, in gossip intervals."""
 DOUBLINGS_MAX = 5
+"""Maximum number of times that this delay doubles."""
 
-JOIN_PATIENCE = 10.0
+JOIN_TIMEOUT_MIN = 10.0
 """Minimum seconds that a join waits for the response.
 
 Deviation: memberlist waits for the stream timeout, 1 s in its local profile. When a whole pool joins one member at
 once on a busy machine, responses take longer, and most agents would stay alone."""
 
 MERGE_MAX = 1024
-"""Maximum number of members that are merged without a break. That takes up to 0.1 s if all are new."""
+"""Maximum number of members merged in one batch. That takes up to 0.1 s if all are new."""
 MERGE_PAUSE = 0.01
-"""Length of the break in seconds, in which pings are answered."""
+"""Seconds between batches, so that pings are answered."""
 
 
 def push_pull_scale(interval: float, n: int) -> float:
@@ -49,29 +50,28 @@ class ExtraPushPulls:
     """Starts push/pulls with random members after our table grew, until one brings nothing new to either side.
 
     `begin()` starts a push/pull and returns False if there is no peer; call `ended` when it is over. The average
-    delay doubles each time. At most `catch_ups_max` are started per minute.
+    delay doubles each time. At most `extra_push_pulls_max` are started per minute.
     """
 
     def __init__(self, state: SwimState, begin: Callable[[], bool]) -> None:
         self._state = state
         self._begin = begin
-        per_minute = state.config.catch_ups_max
+        per_minute = state.config.extra_push_pulls_max
         self._limiter = RateLimiter(per_minute / 60, per_minute) if per_minute else None
         self._new_count = 0
         """Members that joined since the last push/pull began."""
-        self._in_row = 0
+        self._streak = 0
         """Consecutive push/pulls after which something was still missing."""
         self._busy = False
         """Whether the timer or a push/pull is running."""
 
     def on_new_member(self, now: float) -> None:
-        """A member joined."""
+        """Schedule a push/pull if enough of the live members are new."""
         self._new_count += 1
         if not self._busy and self._new_count * NEW_SHARE >= self._state.members.live_count:
             self._set_timer(now)
 
     def on_timer(self, now: float) -> None:
-        """Start a push/pull."""
         self._new_count = 0
         self._busy = self._limiter is not None and not self._state.leaving and self._begin()
         if self._busy and self._limiter is not None:
@@ -82,16 +82,16 @@ class ExtraPushPulls:
         self._busy = False
         peer_count = sum(member.is_live for member in reply.members) if isinstance(reply, PushPull) else math.inf
         if self._new_count or peer_count < self._state.members.live_count:
-            self._in_row += 1
+            self._streak += 1
             self._set_timer(now)
         else:
-            self._in_row = 0
+            self._streak = 0
 
     def _set_timer(self, now: float) -> None:
         if self._limiter is not None:
             self._busy = True
             state = self._state
-            delay = EXTRA_DELAY * state.config.gossip_interval * 2 ** min(self._in_row, DOUBLINGS_MAX)
+            delay = EXTRA_DELAY * state.config.gossip_interval * 2 ** min(self._streak, DOUBLINGS_MAX)
             due = max(now + delay * (0.5 + state.rng.random()), self._limiter.due(now))
             state.timers.set(due - now, self.on_timer, Timer.EXTRA_PUSH_PULL)
 
@@ -131,7 +131,7 @@ class PushPullSync:
         self._state.timers.set(self._interval(), self.on_tick, Timer.PUSH_PULL)
 
     def on_merge(self, now: float) -> None:
-        """Continue to merge a large push/pull."""
+        """Merge the next batch of a large push/pull."""
         members, self._unmerged = self._unmerged, ()
         self._merge_members(now, members)
 
@@ -149,7 +149,7 @@ class PushPullSync:
         return join.ticket
 
     def on_request(self, now: float, source: Address, ticket: Ticket, request: PushPull) -> None:
-        """A peer sent its table: reply with ours, then merge."""
+        """A peer sent its table: reply with the local one, then merge."""
         self._state.counters.push_pulls += 1
         self._state.effects.reply_stream(ticket, self._local_state(join=request.join))
         self._merge(now, source, request, request.join, None)
@@ -187,7 +187,7 @@ class PushPullSync:
         index = join.next_index
         if index < len(join.addresses):
             join.next_index += 1
-            timeout = max(self._state.config.stream_timeout, JOIN_PATIENCE)
+            timeout = max(self._state.config.stream_timeout, JOIN_TIMEOUT_MIN)
             on_end = partial(self._on_join_end, join, index)
             self._state.open_stream(join.addresses[index], self._local_state(join=True), timeout, on_end)
 
@@ -239,9 +239,9 @@ class PushPullSync:
         return known + [member for member in found if member.status is Status.ALIVE and member.name not in members]
 
     def _merge_members(self, now: float, members: Sequence[Member]) -> None:
-        """Merge one batch now, and the rest after a break.
+        """Merge one batch now, and the rest after a pause.
 
-        Only one push/pull can wait for that. The rest of any other is dropped; the next push/pull brings it again.
+        Only one remainder is kept at a time. Others are dropped, since the next push/pull repeats them.
         """
         for member in members[:MERGE_MAX]:
             if member.status is Status.ALIVE:

@@ -46,7 +46,7 @@ class Contacts:
     def record(
         self, now: float, name: str, transport: Transport, answered: bool, rtt: float | None = None, reason: str = ""
     ) -> None:
-        """Record an attempt."""
+        """Record an attempt. A failure keeps the time and RTT of the last success."""
         before = self._latest.get((name, transport))
         if answered:
             contact = Contact(now, True, now, rtt)
@@ -57,7 +57,6 @@ class Contacts:
         self._latest[name, transport] = contact
 
     def forget(self, name: str) -> None:
-        """Delete the contacts with a member."""
         self._latest.pop((name, "packet"), None)
         self._latest.pop((name, "stream"), None)
 
@@ -133,7 +132,7 @@ class SwimState:
     def open_stream(
         self, to: Address, first: StreamMessage, timeout: float, on_end: OnStreamEnd, name: str = ""
     ) -> None:
-        """Open a stream to a member, whose `name` may be unknown."""
+        """Send `first` over TCP and pass the reply to `on_end`. With `name`, also record the result in `contacts`."""
         ticket = self.new_ticket()
         self._streams[ticket] = on_end, name
         self.effects.open_stream(to, first, ticket, timeout)

@@ -54,7 +54,7 @@ class Validation:
         return False
 
     def send(self, now: float, to: Member, user: User) -> None:
-        """Send a message of the layer above, now or when the member's host has answered."""
+        """Send a user message, now or when the member's host has answered."""
         if self.check(now, to):
             self._state.send(to.address, user)
         else:

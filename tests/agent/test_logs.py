@@ -18,7 +18,7 @@ from moot.gossip.serf.events import (
     MemberEvent,
     MemberLeaving,
     QueryReceived,
-    QueueDeep,
+    QueueBacklog,
     UserEventReceived,
 )
 from moot.gossip.serf.members import MemberStatus, SerfMember, encode_tags
@@ -175,7 +175,7 @@ async def test_every_event_that_matters_is_one_line() -> None:
         *(StreamPingOnly(WEB), MergeRefused(HERE, "no"), PushPullFailed(HERE, "no"), StreamRefused(HERE, "no")),
         *(CommandDone(Ticket(1), "late"), UserEventReceived(UserEvent(3, "deploy")), EventsLost(4)),
         QueryReceived(Query(3, 1, HERE, "db", (), 0, 0, 1, "load"), 9.0),
-        QueueDeep("event", 130, 0),
+        QueueBacklog("event", 130, 0),
     ]
     for count, event in enumerate(events, start=1):
         event_log(event)

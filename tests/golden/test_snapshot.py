@@ -27,14 +27,14 @@ def test_the_snapshot_of_a_real_agent_is_replayed() -> None:
     restored = replay([CONTENT], rejoin_after_leave=True)
     assert restored.alive == {"n1": NODES["n1"], "n3": NODES["n3"]}
     assert (restored.clock, restored.event_clock, restored.query_clock) == (6, 3, 4)
-    assert restored.complaints == []
+    assert restored.warnings == []
 
 
 def test_after_a_leave_a_real_snapshot_restores_only_the_later_clock() -> None:
     restored = replay([CONTENT], rejoin_after_leave=False)
     assert restored.alive == {}
     assert (restored.clock, restored.event_clock, restored.query_clock) == (6, 0, 0)
-    assert restored.complaints == []
+    assert restored.warnings == []
 
 
 def test_the_same_events_produce_the_same_lines_except_for_failed_members() -> None:

@@ -19,7 +19,7 @@ from moot.gossip.net import snapshotter
 from moot.gossip.net.snapshotter import CLOCK_INTERVAL, COMPACT_INTERVAL, FLUSH_INTERVAL, Snapshotter
 from moot.gossip.record import Address
 from moot.gossip.serf import snapshot
-from moot.gossip.serf.events import GivenUp, MemberChange, MemberEvent
+from moot.gossip.serf.events import MemberChange, MemberEvent, RejoinAbandoned
 from moot.gossip.serf.members import MemberStatus, SerfMember
 from moot.gossip.serf.snapshot import Restored, replay
 from tests.support.pool import until
@@ -114,7 +114,7 @@ async def test_recorded_events_are_restored_after_a_restart(file: Snapshot, cloc
     async with again.running():
         expected = Restored(alive={"a": HERE}, failed={"b": HERE}, clock=4, event_clock=5, query_clock=6)
         assert again.writer.restored == expected
-        again.record(GivenUp("b"))
+        again.record(RejoinAbandoned("b"))
     assert again.lines[-1] == "not-alive: b"
     assert file.reports == again.reports == []
 
@@ -169,8 +169,8 @@ async def test_invalid_lines_are_reported_and_an_incomplete_one_is_removed(file:
         file.record(joined("c"))
     assert list(file.content().alive) == ["a", "c"]
     assert file.reports == [
-        "line 1 is left out, not a line of a snapshot: '\\xff\\x1b garbage'",
-        "the last line has no end, as after a crash; it is left out",
+        "line 1 skipped, unknown line type: '\\xff\\x1b garbage'",
+        "incomplete last line skipped, probably from a crash",
     ]
 
 

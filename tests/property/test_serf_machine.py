@@ -20,7 +20,7 @@ from moot.gossip.serf.events import (
     QueryReceived,
     UserEventReceived,
 )
-from moot.gossip.serf.lamport import LEAP, LTIME_MAX
+from moot.gossip.serf.lamport import JUMP_MAX, LTIME_MAX
 from moot.gossip.serf.members import MemberStatus, entry_size
 from moot.gossip.serf.messages import (
     EventSlot,
@@ -45,7 +45,7 @@ names = st.sampled_from(NAMES)
 ltimes = st.one_of(
     st.integers(0, 12),
     st.integers(0, 12),
-    st.sampled_from((600, 2**32, 2**63 - 1, 2**63 + LEAP, 2**63 + LEAP + 1, LTIME_MAX - 1, LTIME_MAX)),
+    st.sampled_from((600, 2**32, 2**63 - 1, 2**63 + JUMP_MAX, 2**63 + JUMP_MAX + 1, LTIME_MAX - 1, LTIME_MAX)),
 )
 incarnations = st.integers(0, 6)
 query_names = st.sampled_from(("load", "_serf_ping", "_serf_conflict", "_serf_list-keys", "_serf_unknown"))

@@ -4,7 +4,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from moot.gossip.record import Address
-from moot.gossip.serf.events import GivenUp, MemberChange, MemberEvent, UserEventReceived
+from moot.gossip.serf.events import MemberChange, MemberEvent, RejoinAbandoned, UserEventReceived
 from moot.gossip.serf.messages import UserEvent
 from moot.gossip.serf.snapshot import Restored, SnapshotRecorder, replay
 from tests.support.serf import member_event, query_event
@@ -22,7 +22,9 @@ member_events = st.builds(member_event, st.sampled_from(MemberChange), names, ad
 user_events = ltimes.map(lambda ltime: UserEventReceived(UserEvent(ltime, "deploy")))
 queries = ltimes.map(query_event)
 histories = st.lists(
-    st.tuples(member_events | user_events | queries | st.sampled_from(("tick", "leave", GivenUp("a"))), ltimes),
+    st.tuples(
+        member_events | user_events | queries | st.sampled_from(("tick", "leave", RejoinAbandoned("a"))), ltimes
+    ),
     max_size=30,
 )
 lines = st.sampled_from(
@@ -76,7 +78,7 @@ def test_compaction_at_any_point_restores_the_same_state(
     compacted = recorder.content()
     first = replay([appended], rejoin_after_leave=rejoins)
     assert state_of(replay([compacted], rejoin_after_leave=rejoins)) == state_of(first)
-    assert first.complaints == []
+    assert first.warnings == []
     more = play(recorder, after)
     whole = state_of(replay([appended, more], rejoin_after_leave=rejoins))
     assert state_of(replay([compacted, more], rejoin_after_leave=rejoins)) == whole
@@ -107,4 +109,4 @@ def test_no_name_forges_a_line(events: list[MemberEvent]) -> None:
     for text in (written, recorder.content()):
         restored = replay([text], rejoin_after_leave=False)
         assert {*restored.alive, *restored.failed} <= {event.member.name for event in events}
-        assert restored.complaints == []
+        assert restored.warnings == []

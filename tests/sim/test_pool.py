@@ -9,7 +9,7 @@ import pytest
 from moot.gossip.config import LAN, LOCAL, SerfConfig, SwimConfig
 from moot.gossip.faults.conditions import Fault
 from moot.gossip.serf.events import MemberChange, MemberEvent, UserEventReceived
-from moot.gossip.serf.lamport import LEAP
+from moot.gossip.serf.lamport import JUMP_MAX
 from moot.gossip.serf.messages import JoinIntent
 from moot.gossip.sim import SimCluster
 from moot.gossip.swim.events import CrashProven, MemberGone, MemberSuspected, Paused, ProbeFailed
@@ -54,12 +54,12 @@ def test_members_join_and_leave_a_pool_whose_lamport_clocks_were_advanced_by_an_
     cluster.crash("n5")
     for host in cluster.hosts.values():
         for leap in (1, 2):
-            forged = JoinIntent(2**63 + leap * LEAP, "nobody")
+            forged = JoinIntent(2**63 + leap * JUMP_MAX, "nobody")
             host.receive(host.core.on_packet, host.address, [User(forged, encode_serf(forged))])
     cluster.run_for(60.0)  # until the messages are gossiped no more, so that n5 does not receive them
     cluster.start("n5", ["n1"])
     cluster.run_until(cluster.converged, 60.0)
-    assert cluster.serf("n5").clocks[0] > 2**63 + 2 * LEAP
+    assert cluster.serf("n5").clocks[0] > 2**63 + 2 * JUMP_MAX
     cluster.run_for(5.0)
     for name in ("n3", "n5"):
         cluster.leave(name)

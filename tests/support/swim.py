@@ -17,7 +17,7 @@ from moot.gossip.swim.state import Contacts
 
 E = TypeVar("E")
 
-QUIET = replace(LAN, catch_ups_max=0)
+QUIET = replace(LAN, extra_push_pulls_max=0)
 """Without the extra push/pulls that follow when many members join."""
 PEER = Address(bytes((127, 9, 9, 9)), 7946)
 

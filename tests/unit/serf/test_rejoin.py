@@ -6,7 +6,7 @@ import pytest
 
 from moot.gossip.config import LAN, SerfConfig
 from moot.gossip.record import Address
-from moot.gossip.serf.events import GivenUp, NameInUse
+from moot.gossip.serf.events import NameInUse, RejoinAbandoned
 from moot.gossip.serf.lamport import LTIME_MAX
 from moot.gossip.serf.members import MemberStatus
 from moot.gossip.serf.messages import JoinIntent, Query, UserEvent
@@ -67,7 +67,7 @@ def test_the_local_address_is_not_tried(node: SerfDriver) -> None:
     node.serf.rejoin(0.0, {"me": address(1), "old name": address(1)}, {"older name": address(1)})
     assert tried(node) == []
     assert reconnect(node, 25 * 3600.0) == []
-    assert {event.name for event in node.take(GivenUp)} == {"old name", "older name"}
+    assert {event.name for event in node.take(RejoinAbandoned)} == {"old name", "older name"}
 
 
 def test_a_member_that_leaves_stops_trying(node: SerfDriver) -> None:
@@ -97,7 +97,7 @@ def test_a_missing_member_that_a_peer_lists_as_left_is_not_tried_any_more(node: 
     node.fail(*streams.values())
     state = push_pull({"b": 2, "c": 3}, left=["b", "c"])  # but `b` has appeared
     node.reply(through, PushPull(True, (member("b"),), state))
-    assert [event.name for event in node.take(GivenUp)] == ["c"]
+    assert [event.name for event in node.take(RejoinAbandoned)] == ["c"]
     assert [reconnect(node) for _ in range(5)] == [[member("d").address]] * 5
 
 

@@ -15,7 +15,7 @@ from moot.gossip.serf.messages import (
     Question,
     TagFilter,
 )
-from moot.gossip.serf.sent_queries import OPEN_MAX, PROGRAM_MAX, STRANGERS_MAX
+from moot.gossip.serf.sent_queries import OPEN_MAX, PROGRAM_MAX, UNKNOWN_SENDERS_MAX
 from moot.gossip.swim.effects import STEP, Timer
 from moot.gossip.swim.messages import Suspect
 from moot.gossip.wire.serf_codec import decode_filter, encode_serf
@@ -134,12 +134,12 @@ def test_a_query_ends_at_its_deadline_if_it_takes_long_to_find_the_matching_memb
 def test_unknown_names_send_a_limited_number_of_responses() -> None:
     node = SerfDriver("b")
     query = send(node, Question("load"))
-    for number in range(2 * STRANGERS_MAX):
+    for number in range(2 * UNKNOWN_SENDERS_MAX):
         reply(node, query, f"invented-{number}")
     reply(node, query, "b")
     senders = [event.sender for event in node.take(QueryAnswered)]
-    assert (len(senders), senders[-1]) == (STRANGERS_MAX + 1, "b")
-    assert node.serf.counters.refused["query-response"] == STRANGERS_MAX
+    assert (len(senders), senders[-1]) == (UNKNOWN_SENDERS_MAX + 1, "b")
+    assert node.serf.counters.refused["query-response"] == UNKNOWN_SENDERS_MAX
 
 
 @pytest.mark.parametrize(
@@ -261,4 +261,4 @@ def test_refusals_and_invalid_answers_are_failures() -> None:
     assert report is not None
     assert report.error == "3/4 nodes reported failure"
     assert report.answers["b"].text == "Removing the primary key is not allowed"
-    assert report.answers["c"].text == report.answers["d"].text == "its answer cannot be read"
+    assert report.answers["c"].text == report.answers["d"].text == "invalid response"

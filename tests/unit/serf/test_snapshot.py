@@ -5,14 +5,14 @@ import pytest
 from moot.gossip.record import Address
 from moot.gossip.serf import snapshot
 from moot.gossip.serf.events import (
-    GivenUp,
     MemberChange,
     MemberLeaving,
+    RejoinAbandoned,
     UserEventReceived,
 )
 from moot.gossip.serf.members import MemberStatus, SerfMember
 from moot.gossip.serf.messages import UserEvent
-from moot.gossip.serf.snapshot import COMPLAINTS_MAX, LINE_MAX, Restored, SnapshotRecorder, replay
+from moot.gossip.serf.snapshot import LINE_MAX, WARNINGS_MAX, Restored, SnapshotRecorder, replay
 from tests.support.serf import member_event, query_event
 from tests.support.swim import address, member
 
@@ -75,7 +75,7 @@ def test_a_leave_removes_all_members_unless_the_agent_rejoins() -> None:
         "clock: 8",
     )
     assert read(*lines) == Restored(clock=8)
-    assert read(*lines, rejoin=True) == Restored({"a": A}, {"b": B}, 8, 6, 7, overruled_leave=True)
+    assert read(*lines, rejoin=True) == Restored({"a": A}, {"b": B}, 8, 6, 7, ignored_leave=True)
 
 
 @pytest.mark.parametrize(
@@ -99,23 +99,23 @@ def test_a_leave_removes_all_members_unless_the_agent_rejoins() -> None:
         ("# moot failed: a", "no address"),
         *((f"clock: {number}", "not a 64-bit") for number in ("", "-1", "+1", "1_0", "\u0661", "1 ", str(2**64))),
         ("event-clock: " + "9" * 5000, "not a 64-bit"),
-        *((line, "not a line") for line in ("", "leave ", "alive:", " alive: a 127.0.0.1:7946")),
+        *((line, "unknown line type") for line in ("", "leave ", "alive:", " alive: a 127.0.0.1:7946")),
     ],
 )
 def test_an_invalid_line_is_skipped_and_reported(line: str, error: str) -> None:
     restored = read("alive: x 127.0.0.1:7946", "clock: 3", line, "alive: y 127.0.0.2:7946")
     assert (restored.alive, restored.clock) == ({"x": A, "y": B}, 3)
-    (complaint,) = restored.complaints
-    assert complaint.startswith(f"line 3 is left out, {error}")
+    (warning,) = restored.warnings
+    assert warning.startswith(f"line 3 skipped, {error}")
 
 
-def test_complaints_are_short_few_and_printable() -> None:
-    assert read(b"\x1b[31m\xff").complaints == ["line 1 is left out, not a line of a snapshot: '\\x1b[31m\\xff'"]
+def test_warnings_are_short_few_and_printable() -> None:
+    assert read(b"\x1b[31m\xff").warnings == ["line 1 skipped, unknown line type: '\\x1b[31m\\xff'"]
     restored = read(*["junk" * 100] * 1000, "clock: 4")
     assert restored.clock == 4
-    assert len(restored.complaints) == COMPLAINTS_MAX + 1
-    assert restored.complaints[-1] == "990 more lines are left out"
-    assert max(map(len, restored.complaints)) < 130
+    assert len(restored.warnings) == WARNINGS_MAX + 1
+    assert restored.warnings[-1] == "990 more lines skipped"
+    assert max(map(len, restored.warnings)) < 130
 
 
 @pytest.mark.parametrize("size", [1, 4096, 3 * LINE_MAX])
@@ -129,14 +129,14 @@ def test_a_line_after_nul_bytes_is_read(torn: bytes, size: int) -> None:
 def test_an_incomplete_last_line_is_ignored() -> None:
     restored = replay([b"alive: a 127.0.0.1:7946\nalive: b 127.0.0.2:79"], rejoin_after_leave=False)
     assert (restored.alive, restored.torn_size) == ({"a": A}, 21)
-    assert restored.complaints == ["the last line has no end, as after a crash; it is left out"]
+    assert restored.warnings == ["incomplete last line skipped, probably from a crash"]
 
 
 def test_long_lines_are_skipped() -> None:
     chunks = [b"clock: 3\n", *[b"x" * 65536] * 64, b"\nclock: 4\n", *[b"y" * 65536] * 64]
     restored = replay(chunks, rejoin_after_leave=False)
     assert (restored.clock, restored.torn_size) == (4, 64 * 65536)
-    assert restored.complaints[0].startswith(f"line 2 is left out, longer than {LINE_MAX} bytes: 'xxx")
+    assert restored.warnings[0].startswith(f"line 2 skipped, longer than {LINE_MAX} bytes: 'xxx")
 
 
 def test_the_oldest_of_too_many_members_are_dropped(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -194,14 +194,17 @@ def test_clocks_are_recorded_when_they_have_advanced() -> None:
 
 def test_a_compacted_file_has_the_members_the_clocks_and_a_leave() -> None:
     recorder = SnapshotRecorder(Restored({"a": A}, {"b": B, "c": B}, clock=3, event_clock=4))
-    assert recorder.record(GivenUp("c"), 1) == b"not-alive: c\n"
-    assert recorder.record(GivenUp("c"), 1) == b""
+    assert recorder.record(RejoinAbandoned("c"), 1) == b"not-alive: c\n"
+    assert recorder.record(RejoinAbandoned("c"), 1) == b""
     members = ["alive: a 127.0.0.1:7946", "# moot failed: b 127.0.0.2:7946"]
     clocks = ["clock: 3", "event-clock: 4", "query-clock: 0"]
     assert recorder.content().decode().splitlines() == [*members, *clocks]
     assert [recorder.leave(), recorder.leave()] == [b"leave\n", b""]
     assert (
-        recorded(member_event(JOIN, "d"), UserEventReceived(UserEvent(5, "x")), GivenUp("a"), recorder=recorder) == []
+        recorded(
+            member_event(JOIN, "d"), UserEventReceived(UserEvent(5, "x")), RejoinAbandoned("a"), recorder=recorder
+        )
+        == []
     )
     assert recorder.content().decode().splitlines() == [*members, *clocks, "leave"]
     assert recorder.advance(10, 11, 12) == b"clock: 9\n"

@@ -4,8 +4,8 @@ import pytest
 
 from moot.gossip.config import SerfConfig
 from moot.gossip.errors import CommandError
-from moot.gossip.serf.events import QueueDeep, UserEventReceived
-from moot.gossip.serf.lamport import LEAP, LTIME_MAX, LamportClock, RecentMessages
+from moot.gossip.serf.events import QueueBacklog, UserEventReceived
+from moot.gossip.serf.lamport import JUMP_MAX, LTIME_MAX, LamportClock, RecentMessages
 from moot.gossip.serf.messages import (
     ConflictResponse,
     EventSlot,
@@ -36,20 +36,24 @@ def events(node: SerfDriver) -> list[tuple[int, str, bytes]]:
 
 def test_a_clock_witnesses_newer_times_that_a_regular_pool_can_have_reached() -> None:
     clock = LamportClock()
-    for ltime, after in ((0, 1), (1, 2), (7, 8), (6, 8), (LTIME_MAX, 8), (2**63 + LEAP + 1, 8)):
+    for ltime, after in ((0, 1), (1, 2), (7, 8), (6, 8), (LTIME_MAX, 8), (2**63 + JUMP_MAX + 1, 8)):
         clock.witness(ltime)
         assert clock.time == after
-    clock.witness(2**63 + LEAP)
-    assert clock.time == 2**63 + LEAP + 1
+    clock.witness(2**63 + JUMP_MAX)
+    assert clock.time == 2**63 + JUMP_MAX + 1
     other = LamportClock()
-    other.witness(2**63 + LEAP)
+    other.witness(2**63 + JUMP_MAX)
     clock.increment()
     assert other.is_plausible(clock.time)
 
 
 def test_a_clock_catches_up_with_any_time_and_stops_at_the_end() -> None:
     clock = LamportClock()
-    for ltime, after in ((2**63 + 2 * LEAP, 2**63 + 2 * LEAP), (5, 2**63 + 2 * LEAP), (LTIME_MAX + 1, LTIME_MAX)):
+    for ltime, after in (
+        (2**63 + 2 * JUMP_MAX, 2**63 + 2 * JUMP_MAX),
+        (5, 2**63 + 2 * JUMP_MAX),
+        (LTIME_MAX + 1, LTIME_MAX),
+    ):
         clock.catch_up(ltime)
         assert clock.time == after
     clock.increment()
@@ -233,15 +237,15 @@ def test_long_queues_are_reported_and_cut(node: SerfDriver) -> None:
     for number in range(127):
         node.event(1 + number)
     node.run(31, Timer.QUEUE_CHECK)
-    assert node.take(QueueDeep) == []
+    assert node.take(QueueBacklog) == []
     node.event(200)
     node.run(31, Timer.QUEUE_CHECK)
-    assert node.take(QueueDeep) == [QueueDeep("event", 128, 0)]
+    assert node.take(QueueBacklog) == [QueueBacklog("event", 128, 0)]
     for number in range(9000):
         node.event(201 + number // 100, payload=number.to_bytes(4, "big"))
     assert 4096 < int(node.serf.stats()["event_queue"]) <= 2 * 4096
     node.run(31, Timer.QUEUE_CHECK)
-    (report,) = node.take(QueueDeep)
+    (report,) = node.take(QueueBacklog)
     assert (int(node.serf.stats()["event_queue"]), report.depth - report.dropped) == (4096, 4096)
 
 

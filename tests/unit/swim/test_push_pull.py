@@ -118,9 +118,9 @@ def test_a_periodic_push_pull_goes_to_an_alive_member_and_its_result_is_recorded
     assert node.take(PushPullFailed) == [PushPullFailed(first.to, "refused")]
 
 
-def after_joins(*peers: str, catch_ups_max: int = 6) -> SwimDriver:
+def after_joins(*peers: str, extra_push_pulls_max: int = 6) -> SwimDriver:
     """A member without probes and periodic push/pulls, one second after these peers have joined."""
-    node = SwimDriver(*peers, catch_ups_max=catch_ups_max, probe_interval=1e6, push_pull_interval=1e6)
+    node = SwimDriver(*peers, extra_push_pulls_max=extra_push_pulls_max, probe_interval=1e6, push_pull_interval=1e6)
     node.run(LAN.gossip_interval)
     assert node.streams == []  # gossip comes first
     node.run(1.0 - node.now)
@@ -148,8 +148,8 @@ def test_a_single_join_causes_no_extra_push_pull_in_a_large_pool() -> None:
 
 
 def test_extra_push_pulls_are_rate_limited() -> None:
-    assert after_joins("b", catch_ups_max=0).streams == []
-    node, minutes = after_joins("b", catch_ups_max=3), 5
+    assert after_joins("b", extra_push_pulls_max=0).streams == []
+    node, minutes = after_joins("b", extra_push_pulls_max=3), 5
     for second in range(60 * minutes):
         while node.streams:
             node.reply(node.streams.pop(), PushPull(False, [member(f"forged-{second}")]))
