@@ -31,6 +31,8 @@ REMINDERS = 50
 """About how many members of a large pool send a reminder to each leaving member per reap interval."""
 PRUNED_MAX = 8192
 """Maximum number of pruned names; the oldest are dropped first."""
+CHECKS_MAX = 128
+"""Maximum number of pruned members checked at a time, each with a connection. Push/pulls announce the rest again."""
 CHECKS_PER_SECOND = 1000
 """About how many members of a large pool ping the same pruned member per second."""
 
@@ -81,7 +83,8 @@ class PrunedMembers(dict[str, Pruned]):
             return False
         checking = self._checking.get(member.name)
         if checking is None:
-            self._check_soon(member)
+            if len(self._checking) < CHECKS_MAX:
+                self._check_soon(member)
         elif member.address != checking.address:
             self._next[member.name] = member
         return True

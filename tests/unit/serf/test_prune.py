@@ -249,3 +249,16 @@ def test_a_running_member_is_not_listed_again_without_room(monkeypatch: pytest.M
     monkeypatch.setattr(membership, "TABLE_BYTES_MAX", 18)
     node.join_intent("b", 10)
     assert node.status("b") is None
+
+
+def test_forged_prunes_open_a_limited_number_of_connections() -> None:
+    node = SerfDriver()
+    names = [f"n{number}" for number in range(300)]
+    for name in names:
+        node.alive(name)
+        node.dies(name)
+        node.leave_intent(name, 9, prune=True)
+    node.run(40.0)  # until Swim has forgotten them
+    node.alive(*names)
+    node.run(1.0)
+    assert len(node.opened(Ping)) == membership.CHECKS_MAX
