@@ -17,7 +17,13 @@ def test_a_member_joins_fails_and_is_forgotten(variant: Variant) -> None:
         pool.settle(pool.whole | {"visitor": "failed"})
         actor.output("force-leave", "visitor")
         pool.settle(pool.whole | {"visitor": "left"})
-        actor.output("force-leave", "-prune", "visitor")
+
+        def prune() -> bool:
+            actor.output("force-leave", "-prune", "visitor")
+            # serf sends a prune only twice, possibly to the dead member, and push/pulls do not repeat it
+            return variant.kind == "moot" or "visitor" not in observer.view()
+
+        until("the prune arrives", prune, logs=[observer])
         pool.settle({"actor": "alive", "observer": "alive"})
         visitor.start()
         visitor.join(observer)
