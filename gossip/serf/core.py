@@ -44,6 +44,12 @@ from moot.gossip.swim.members import VERSIONS, Member, NameIndex, Status
 from moot.gossip.swim.messages import PushPull, User
 from moot.gossip.swim.state import Contacts
 
+PRUNE_LEAD = 8
+"""Lamport ticks to skip before pruning a member that has left.
+
+Deviation: Serf agents raise such a member's time with every push/pull, and would ignore the prune as old.
+"""
+
 
 class Serf(Delegate):
     """A member of a Serf pool. Takes the same inputs as Swim, and implements its `Delegate`.
@@ -161,6 +167,8 @@ class Serf(Delegate):
         CommandError when the name is invalid.
         """
         check_text(name)
+        if prune and name in self.table.left:
+            self.membership.clock.witness(self.membership.clock.time + PRUNE_LEAD)
         ticket = self.swim.new_ticket()
         self._broadcast_leave(now, name, prune, partial(self._finish, ticket, "node removal"))
         return ticket

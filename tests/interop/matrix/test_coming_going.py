@@ -20,7 +20,7 @@ def test_a_member_joins_fails_and_is_forgotten(variant: Variant) -> None:
 
         def prune() -> bool:
             actor.output("force-leave", "-prune", "visitor")
-            # serf sends a prune only twice, possibly to the dead member, and push/pulls do not repeat it
+            # serf's prune counts as old if a push/pull has just raised the member's Lamport time
             return variant.kind == "moot" or "visitor" not in observer.view()
 
         until("the prune arrives", prune, logs=[observer])

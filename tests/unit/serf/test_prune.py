@@ -51,6 +51,13 @@ def test_members_that_failed_or_left_are_removed_at_once(node: SerfDriver, statu
     assert "b" in node.serf.membership.pruned
 
 
+def test_a_prune_is_newer_than_the_time_that_a_push_pull_gives_a_left_member_in_serf(node: SerfDriver) -> None:
+    node.in_status("b", FAILED)
+    node.leave_intent("b", 9)
+    node.serf.force_leave(node.now, "b", prune=True)
+    assert node.serf.membership.pruned["b"].ltime > 9 + 1
+
+
 def test_a_leaving_member_is_removed_when_it_has_had_time_to_refute(node: SerfDriver) -> None:
     for name in ("b", "goes"):
         node.in_status(name, LEAVING)
