@@ -396,7 +396,7 @@ def raise_descriptors() -> str | None:
     if soft not in range(DESCRIPTORS):
         return None
     return (
-        f"the process may open {soft} files and connections, so HTTP and RPC take {soft // 4} each;"
+        f"the process may open {soft} files, so HTTP and RPC are limited to {soft // 4} connections each;"
         f" raise the limit with `ulimit -Hn {DESCRIPTORS}`, or LimitNOFILE={DESCRIPTORS} for systemd"
     )
 

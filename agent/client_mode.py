@@ -176,7 +176,7 @@ class ClientMode:
         return errors
 
     def stats(self) -> dict[str, str]:
-        """The block `client` of /v1/agent/self."""
+        """The `client` block of /v1/agent/self."""
         responded_at = self._responded_at
         return {
             "heartbeat_ttl": duration_text(REFRESH_MAX),

@@ -432,7 +432,7 @@ class Handlers:
             try:
                 outcome = await run_script(script, variables, payload(event), self._timeout, on_slow)
             except* trio.Cancelled:
-                self._log.warn("event handler was ended with the agent", **fields)
+                self._log.warn("event handler was terminated at shutdown", **fields)
                 raise
         except OSError as error:
             self._log.error("event handler cannot be run", **fields, reason=error)
@@ -451,9 +451,9 @@ class Handlers:
         if outcome.written_count > OUTPUT_MAX:
             self._log.warn("event handler output was truncated", **fields, bytes=outcome.written_count)
         if outcome.timed_out:
-            self._log.error("event handler took too long and was ended", **fields, limit=f"{self._timeout:g}s")
+            self._log.error("event handler took too long and was terminated", **fields, limit=f"{self._timeout:g}s")
         elif outcome.code < 0:
-            self._log.error("event handler was ended by a signal", **fields, signal=-outcome.code)
+            self._log.error("event handler was terminated by a signal", **fields, signal=-outcome.code)
         elif outcome.code > 0:
             self._log.error("event handler failed", **fields, exit_status=outcome.code, output=text[-LOGGED_MAX:])
         self._log.debug("event handler output", **fields, output=text)

@@ -170,7 +170,7 @@ class PoolKeys:
     def returned(self, event: object) -> list[SerfMember]:
         """The failed members that this event shows to be running again with an old key.
 
-        They were away while the key changed. All their messages are refused, so nothing else shows that they run.
+        They were away while the key changed. All their messages are refused, so this is the only sign of life.
         """
         if not isinstance(event, PeerUnreadable | StreamRefused):
             return []
@@ -281,7 +281,7 @@ def check_change(listing: KeyListing, operation: KeyOperation, key: str) -> None
     if blockers:
         names = "; ".join(f"{blocker.name} {blocker.reason}" for blocker in blockers)
         done = {"use": "not used", "remove": "not removed"}[operation]
-        text = f"key {key} {done}, it could cut off {len(blockers)} of {len(listing.members)} members: {names}"
+        text = f"key {key} {done}, as it could cut off {len(blockers)} of {len(listing.members)} members: {names}"
         raise UnsafeKeyChange(text, blockers, _hints(blockers, needed))
 
 

@@ -259,7 +259,7 @@ class EventLog:
                 log.info("member has crashed, its port is closed", name=member.name, address=member.address)
             case Paused(seconds) if is_new("paused", ""):
                 log.warn(
-                    "this agent was paused, or got no processor time; it suspects no member for that time",
+                    "this agent was paused, or got no processor time; ignoring probes that timed out meanwhile",
                     seconds=f"{seconds:.1f}",
                 )
             case StreamPingOnly(member) if is_new("udp", member.name):
@@ -292,7 +292,7 @@ class EventLog:
             case SnapshotNote(text):
                 log.warn(text)
             case RejoinAbandoned(name):
-                log.info("member of the snapshot not found, giving up", name=name)
+                log.info("member listed in the snapshot not found, giving up", name=name)
             case NameInUse(address):
                 log.error("the pool has another member of this name; exiting", address=address)
 

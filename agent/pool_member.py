@@ -279,7 +279,7 @@ class EventRecorder:
 
     def _add(self, kind: str, facts: dict[str, object], accuser: str = "") -> None:
         name = str(facts["name"])
-        if self._node.member(name) is not None:  # or the entry would never be removed
+        if self._node.member(name) is not None:  # otherwise the entry would never be removed
             self.changes[name] = {"accuser": accuser, "kind": kind, "time": timestamp(time.time())}
         self._ring.add(kind, name, member=facts, accuser=accuser)
 

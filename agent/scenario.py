@@ -9,7 +9,7 @@ source = ["hashicorp/memberlist#222"]
 size = 5
 
 [[step]]
-at = "2s"                      # since the members agreed; or `after` the step before
+at = "2s"                      # from when the members first agree; `after` counts from the previous step
 do = "partition 1,2 3-5"       # an operation, or a list of operations
 for = "20s"                    # it is undone after that
 
@@ -189,7 +189,7 @@ class Step(_AnyStep, frozen=True, kw_only=True, tag=True):
 
 
 class Wait(_AnyStep, frozen=True, kw_only=True, tag=True):
-    """Wait until a goal is reached. If that takes longer than `within`, the checker `reached` is violated."""
+    """Wait until a goal is reached. If that takes longer than `within`, the `reached` checker is violated."""
 
     until: Goal
     within: Seconds = 60.0

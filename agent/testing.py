@@ -43,7 +43,7 @@ class BlockingCluster:
     """Real agents `moot-1`, `moot-2` and so on, which have all seen each other when the `with` block begins.
 
     The last `real_serf` of them are real serf agents, if serf is installed. `timing` has keys of the configuration's
-    block `moot.timing`, `engine` has fields of SwimConfig and SerfConfig. Entering the block raises GossipError.
+    `moot.timing` block, `engine` has fields of SwimConfig and SerfConfig. Entering the block raises GossipError.
     """
 
     def __init__(

@@ -143,7 +143,7 @@ def _gone(facts: Facts, explained: Collection[str]) -> Iterator[Problem]:
 
 
 def _identities(facts: Facts) -> Iterator[Problem]:
-    """Names and ids that two agents use."""
+    """Duplicate names and node ids."""
     ids = defaultdict(list)
     for name in (facts.observer, *facts.with_status("alive")):
         ids[(facts.members[name]["Tags"] or {}).get("id")].append(name)

@@ -118,11 +118,11 @@ class AnomalyResult:
     """The result of a run. A declaration is one member marking another as dead."""
 
     false_at_healthy: int
-    """Declarations of healthy members by healthy ones: the paper's FP-."""
+    """Times a healthy member declared a healthy one dead: the paper's FP-."""
     false_at_slow: int
-    """Declarations of healthy members by slow ones. The paper's FP is the sum of both."""
+    """Times a slow member declared a healthy one dead. The paper's FP is the sum of both."""
     of_slow: int
-    """Declarations of slow members by healthy ones, which are right in the paper's terms."""
+    """Times a healthy member declared a slow one dead: true positives in the paper."""
     first_s: tuple[float, ...]
     """For each slow member, the seconds until a healthy member declared it dead."""
     all_s: tuple[float, ...]

@@ -37,7 +37,7 @@ PAPER = {
     "Buddy System": (94.08, 44.57, 100.07, 99.01),
     "Lifeguard": (1.53, 1.89, 110.59, 97.97),
 }
-"""FP, FP-, messages and bytes in % of SWIM's, all experiments together."""
+"""False positives (FP, FP-), messages and bytes over all experiments, as percentages of plain SWIM."""
 
 
 @dataclass(frozen=True, slots=True)

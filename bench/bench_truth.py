@@ -143,7 +143,7 @@ def main() -> None:
     parser.add_argument("--jobs", type=int, default=2, help="real runs side by side")
     parser.add_argument("--only", nargs="+", default=[], metavar="NAME", help="run only these scenarios")
     options = parser.parse_args()
-    print("| scenario | what, s | processes | n | simulator | n | simulator / processes |")
+    print("| scenario | measurement (s) | processes | n | simulator | n | simulator / processes |")
     print("| --- | --- | ---: | ---: | ---: | ---: | ---: |")
     apart = 0
     for scenario in scenarios(options.only):

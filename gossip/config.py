@@ -135,7 +135,7 @@ class SerfConfig:
     """After this time a member that left is removed."""
     recent_intent_timeout: float = 300.0
     prune_memory: float = 24 * 3600.0
-    """For this long, push/pulls cannot bring back a pruned member unless it answers itself. Members that missed the
+    """For this long, push/pulls cannot bring back a pruned member unless it answers directly. Members that missed the
     prune may list it until then."""
     relist_timeout: float = 120.0
     """A pruned member that is still alive after this time is listed again."""

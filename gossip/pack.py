@@ -29,11 +29,11 @@ Slices: TypeAlias = Generator[None, None, T]
 """A long computation. It yields every few milliseconds, so that other tasks can run, and returns the result."""
 
 ARRAY_MAX: Final = 64
-"""Maximum length of an array within one object. Longer ones cost more to allocate than their bytes do to read."""
+"""Maximum length of an array within one object. Otherwise a few bytes could cause a large allocation."""
 FIELDS_MAX: Final = 64
 """Maximum number of fields in a structure that a cursor reads. Real structures have up to 11."""
 OBJECT_MAX: Final = 16 * 1024
-"""Maximum size in bytes of one decoded object of a stream. A member in a push/pull has less than 1 KiB."""
+"""Maximum size in bytes of one decoded object of a stream. A member in a push/pull is under 1 KiB."""
 PIECE: Final = 16 * 1024
 """Bytes that a cursor reads per slice."""
 SLICE_OBJECTS: Final = 1024

@@ -420,7 +420,7 @@ class HttpConnection:
             await self._write(memoryview(body)[JOINED_SIZE:])
 
     async def _write(self, data: bytes | memoryview) -> None:
-        if not self._secure:  # fast path, a sixth cheaper: the kernel usually accepts it all
+        if not self._secure:  # fast path, about 17% cheaper: the kernel usually accepts the whole write
             try:
                 with contextlib.suppress(BlockingIOError):
                     data = data[os.write(self._transport.socket.fileno(), data) :]

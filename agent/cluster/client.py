@@ -19,7 +19,7 @@ SERVER: Final = (sys.executable, "-P", "-m", "moot.agent.cluster.server")
 
 
 class Cluster:
-    """A running cluster. Leaving the `with` block ends it, unless it was detached or found."""
+    """A running cluster. Leaving the `with` block shuts it down, if this object started it and has not detached."""
 
     def __init__(self, name: str, supervisor: "subprocess.Popen[bytes] | None" = None) -> None:
         self.name = name

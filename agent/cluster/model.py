@@ -40,9 +40,9 @@ class ClusterConfig(Struct, kw_only=True, omit_defaults=True):
     label: str = ""
     tags: dict[str, str] = {}
     base_port: int = 0
-    """The first of three ports for each agent on 127.0.0.1; 0 gives each agent an address of its own."""
+    """Agents share 127.0.0.1 and take three ports each, starting here. 0 gives each agent its own address."""
     timing: dict[str, Any] | None = None
-    """The block `moot.timing` of the configuration; None selects values for many agents on one machine."""
+    """The `moot.timing` block of the configuration; None selects values for many agents on one machine."""
     engine: dict[str, Any] = {}
     """Fields of SwimConfig and SerfConfig that have no key in the configuration."""
     latency: Model | None = None

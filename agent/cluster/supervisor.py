@@ -53,7 +53,7 @@ POLL_INTERVAL: Final = 0.02
 
 
 class Supervisor:
-    """Owns the agents. Its tasks run in `nursery`, and `control` leads to the fork server. Raises ConfigError."""
+    """Owns the agents. Its tasks run in `nursery`, and `control` is the fork server's socket. Raises ConfigError."""
 
     def __init__(self, config: ClusterConfig, directory: Path, control: socket.socket, nursery: trio.Nursery) -> None:
         self.config = config

@@ -170,7 +170,7 @@ def info(client: ApiClient, as_json: bool) -> None:
 def rtt(start: str, end: str | None, client: ApiClient, as_json: bool) -> None:
     """Estimate the round-trip time between members A and B from their network coordinates.
 
-    Without B, it is the time between A and the agent that is asked. Estimates are good after a few dozen probes.
+    B defaults to the agent that this command connects to. Estimates are good after a few dozen probes.
     """
     names = full_names(client, filter(None, (start, end)))
     response = client.call("GET", "/v1/moot/rtt", list(zip(("from", "to"), names, strict=False)))

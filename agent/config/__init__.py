@@ -50,7 +50,7 @@ NOMAD_TAGS: Final = frozenset(
 class Ports(Struct):
     http: Annotated[Port, "port of the HTTP API; 0 is any free port"] = 4646
     rpc: Annotated[Port, "port of the RPC between agents; 0 is any free port"] = 4647
-    serf: Annotated[Port, "port of gossip, UDP and TCP; 0 is any free port"] = 4648
+    serf: Annotated[Port, "gossip port, UDP and TCP; 0 is any free port"] = 4648
 
 
 class AddressesBlock(Struct):
@@ -61,8 +61,8 @@ class AddressesBlock(Struct):
 
 class Advertise(Struct):
     http: Annotated[Endpoint, "address of the HTTP API for other machines"] = Endpoint()
-    rpc: Annotated[Endpoint, "address of RPC for other agents"] = Endpoint()
-    serf: Annotated[Endpoint, "address of gossip for other agents"] = Endpoint()
+    rpc: Annotated[Endpoint, "RPC address for other agents"] = Endpoint()
+    serf: Annotated[Endpoint, "gossip address for other agents"] = Endpoint()
 
 
 class ServerBlock(Struct):
@@ -75,7 +75,7 @@ class ServerBlock(Struct):
     retry_join: Annotated[list[str], "join these whenever the agent has no live peer"] = []
     retry_max: Annotated[Count, "failed retries without a peer before the agent exits; 0 is no limit"] = 0
     retry_interval: Annotated[Interval, "longest pause between retries; it grows from 1s"] = Interval("30s")
-    rejoin_after_leave: Annotated[bool, "rejoin the pool of the snapshot even after a leave"] = False
+    rejoin_after_leave: Annotated[bool, "rejoin from the snapshot even after a leave"] = False
 
 
 class ClientBlock(Struct):
@@ -137,12 +137,12 @@ class Moot(Struct):
     encrypt_file: Annotated[str, "file with the gossip key"] = ""
     encrypt_verify_incoming: Annotated[bool, "false accepts plain packets, while a pool becomes encrypted"] = True
     encrypt_verify_outgoing: Annotated[bool, "false sends plain packets despite a key"] = True
-    keyring_file: Annotated[str, "file for the keys of the pool; serf/local.keyring in data_dir"] = ""
-    snapshot: Annotated[str, "file for the members of the pool; serf/local.snapshot in data_dir"] = ""
+    keyring_file: Annotated[str, "the pool's keyring file; defaults to serf/local.keyring in data_dir"] = ""
+    snapshot: Annotated[str, "file of known members; defaults to serf/local.snapshot in data_dir"] = ""
     replay: Annotated[bool, "deliver the past user events of the pool at the first join"] = False
     conflict: Annotated[Conflict, "response to another member with the same name; warn in nomad pools"] = "exit"
     crash_evidence: Annotated[CrashEvidence, "response to a member whose ports are closed"] = "fail"
-    reclaim_after: Annotated[Duration, "when another address can take a failed member's name; 0s is never"] = (
+    reclaim_after: Annotated[Duration, "time until a failed member's name can change address; 0s is never"] = (
         Duration("0")
     )
     reconnect_timeout: Annotated[Interval, "when a failed member is forgotten; 72h in nomad pools"] = Interval("24h")
@@ -332,7 +332,7 @@ DEV: Final = {
     "telemetry": {"prometheus_metrics": True},
 }
 NOMAD: Final = {"profile": "wan", "conflict": "warn", "reconnect_timeout": "72h"}
-"""Defaults of the block `moot` in nomad pools."""
+"""Defaults of the `moot` block in nomad pools."""
 
 
 def warnings(config: Config) -> list[str]:

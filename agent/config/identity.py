@@ -53,7 +53,7 @@ def lock_directory(data_dir: Path | None) -> Iterator[None]:
         return
     directory = os.open(data_dir, os.O_RDONLY | os.O_DIRECTORY)
     try:
-        with contextlib.suppress(OSError):  # a file system without locks
+        with contextlib.suppress(OSError):  # the file system may not support locks
             try:
                 fcntl.flock(directory, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError:

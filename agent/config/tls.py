@@ -1,4 +1,4 @@
-"""TLS contexts from the block `tls` of the configuration, and warnings about certificates that peers will refuse.
+"""TLS contexts from the `tls` block of the configuration, and warnings about certificates that peers will refuse.
 
 Over HTTP the client verifies the agent, and with `verify_https_client` the agent verifies the client. Over RPC both
 sides always verify each other against `ca_file`; with `verify_server_hostname` the caller also requires the name
@@ -20,7 +20,7 @@ from moot.gossip.record import frozen
 
 VERSIONS: Final = {"tls12": ssl.TLSVersion.TLSv1_2, "tls13": ssl.TLSVersion.TLSv1_3}
 EXPIRY_WARNING: Final = timedelta(days=30)
-"""How long before a certificate expires the agent warns; at most a fifth of its lifetime."""
+"""Warn this long before a certificate expires; capped at a fifth of its lifetime."""
 PEM_MAX: Final = 1024 * 1024
 """Maximum size of a PEM file in bytes."""
 REQUIRES: Final = {
@@ -63,7 +63,7 @@ def build_contexts(settings: Tls, *, region: str = "global", is_server: bool = T
             if reason := _handshake_error(rpc_client, rpc_server, f"server.{region}.nomad"):
                 warnings.append(f"tls: other agents will refuse the certificate in {settings.cert_file}: {reason}")
             rpc_client.check_hostname = settings.verify_server_hostname
-    except OSError as error:  # each file is read more than once
+    except OSError as error:  # the files passed the checks above, but were read again
         reason = (error.strerror or str(error)).lower()
         raise ConfigError(f"tls: {reason}; the files may have changed while being read") from None
     return TlsContexts(http, rpc_server, rpc_client, tuple(warnings))
@@ -124,7 +124,7 @@ def _check_files(settings: Tls) -> Iterator[str]:
 
 def _check_certificates(key: str, path: str) -> Iterator[str]:
     """Yield a warning for each certificate in a file that is invalid now or soon. Raises ConfigError."""
-    from cryptography import x509  # it takes 9 MB and a tenth of an agent's start, and most agents have no TLS
+    from cryptography import x509  # costs 9 MB and 10% of the startup time, and most agents do not use TLS
 
     content, now = _read(key, path), datetime.now(UTC)
     try:

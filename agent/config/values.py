@@ -66,7 +66,7 @@ class Directory(str):
 
 
 class Ip(str):
-    """an IP address, or a host name that has one"""
+    """an IP address, or a resolvable host name"""
 
     def __new__(cls, text: str = "") -> Self:
         return super().__new__(cls, text and _resolve(text))
@@ -155,7 +155,7 @@ class HandlerSpec(str):
 
 
 class HostPattern(str):
-    """a host name such as nomad.example, *.example for all below it, or *"""
+    """a host name such as nomad.example, *.example for its subdomains, or *"""
 
     def __new__(cls, text: str) -> Self:
         return super().__new__(cls, host_pattern(text))
@@ -167,7 +167,7 @@ def _resolve(host: str) -> str:
     try:
         return socket.gethostbyname(host)
     except OSError as error:
-        raise ValueError(f"must be an IP address or a host name that has one: {host}: {error.strerror}") from None
+        raise ValueError(f"must be an IP address or a resolvable host name: {host}: {error.strerror}") from None
 
 
 def allowed(kind: inspect.Type) -> str:

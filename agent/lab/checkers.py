@@ -42,7 +42,7 @@ def detections(run: Timeline, gone: Lifetime, window: float) -> Iterator[tuple[s
 
 
 def completeness(run: Timeline, *, within: float = 30.0) -> Verdict:
-    """Each crashed member is failed, left or not listed in every view, `within` seconds after the crash.
+    """Every view lists a crashed member as failed or left, or not at all, `within` seconds after the crash.
 
     Until then others send it requests that get no response. Observers do not count if they were stopped or isolated.
     """
@@ -105,7 +105,7 @@ def quantile(ordered: Sequence[float], part: float) -> float:
 def accuracy(
     run: Timeline, *, most: float = 0.0, suspicions: float = inf, healthy_only: bool = False, grace: float = 30.0
 ) -> Verdict:
-    """Running members are declared failed at most `most` times without a cause, and suspected `suspicions` times.
+    """Running members are rarely falsely accused: `most` and `suspicions` limit failures and suspicions.
 
     Each false failure takes a working member out of use. These count as causes if they occurred in the last `grace`
     seconds: the member was down, stopped, or leaving; it was cut off from the observer or from half of the agents; an
@@ -288,7 +288,7 @@ def zombie(run: Timeline, *, within: float = 60.0) -> Verdict:
 
 
 def resurrection(run: Timeline) -> Verdict:
-    """A view that shows a member as failed or left does not show it as running before it starts again.
+    """Once a view shows a member as failed or left, it must not show it as running until the member restarts.
 
     Otherwise an old message has overridden the news that the member is gone.
     """
@@ -384,10 +384,10 @@ def never_falls(run: Timeline) -> Verdict:
                 text = f"the member clock of {sample.agent} fell from {earlier.ltime} to {sample.ltime}"
                 evidence.append(Evidence(sample.at, text, (sample.agent,)))
     if evidence:
-        return violated(f"{count(len(evidence), 'number')} fell", evidence, steps=len(evidence))
+        return violated(f"counters decreased {count(len(evidence), 'time')}", evidence, steps=len(evidence))
     if not judged:
-        return unknown("no number was seen twice")
-    return holds(f"no number fell in {count(judged, 'comparison')}", judged=judged)
+        return unknown("no incarnations or Lamport times to compare")
+    return holds(f"no counter decreased in {count(judged, 'comparison')}", judged=judged)
 
 
 def _is_outlived(run: Timeline, old: Seen, at: float) -> bool:

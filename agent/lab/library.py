@@ -96,7 +96,7 @@ def logs_beside(file: Path) -> dict[str, Path]:
 def judged(file: Path, by: str | None = None) -> Result:
     """Load a history file and judge the run. Raises ConfigError.
 
-    The scenario is `by`, a file next to the history, or the one that the history names.
+    `by` selects the scenario. It defaults to a file next to the history, or else the scenario named in the history.
     """
     recorded = history_of(file)
     beside = [file.with_suffix(SUFFIX), file.with_name(f"{file_name(recorded.scenario)}{SUFFIX}")]

@@ -94,7 +94,7 @@ class Player:
     def _wait(self, goal: Goal, within: float, text: str) -> bool:
         driver = self._driver
         began = driver.now
-        deadline = round(began + within, TIME_DIGITS)  # or the simulated clock may never reach it
+        deadline = round(began + within, TIME_DIGITS)  # otherwise the simulated clock may never reach it
         self._progress(f"waiting until {text}, {seconds_text(within)} at most")
         while not (reached := driver.is_reached(goal)) and driver.now < deadline:
             self._advance(min(driver.now + POLL_INTERVAL, deadline))
@@ -118,7 +118,7 @@ class Player:
         """End a fault. If that fails, retry for each member, because some may have started or ended meanwhile."""
         if self._do(undoing, strict=False) or undoing.verb not in PROCESS_VERBS:
             return
-        with suppress(ConfigError):  # a clone is a single member
+        with suppress(ConfigError):  # raised for a clone, which is one member and needs no retry
             names = select(undoing.parts["MEMBERS"], self._driver.names)
             for name in names if len(names) > 1 else ():
                 self._do(undoing.having(MEMBERS=name), strict=False)

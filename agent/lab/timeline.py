@@ -15,7 +15,7 @@ from moot.gossip.faults.operations import Operation, apply
 
 GONE: Final = ("failed", "left", "none")
 RUNNING: Final = ("alive", "suspect", "leaving")
-"""The statuses that an observer can give a member; `none` means not listed."""
+"""The statuses that a member can have in a view; `none` means not listed."""
 
 
 class Span(NamedTuple):
@@ -187,11 +187,11 @@ class Timeline:
         return views[place - 1] if known else Seen(at, observer, subject, "none", "none")
 
     def status(self, observer: str, subject: str, at: float) -> str:
-        """The status that an observer gives a subject."""
+        """A subject's status in an observer's view."""
         return self.view(observer, subject, at).status
 
     def when(self, observer: str, subject: str, statuses: Sequence[str], since: float, until: float = inf) -> float:
-        """The first time in a period at which an observer gives a subject one of these statuses; `inf` for never."""
+        """The first time in a period when an observer sees a subject with one of these statuses, or `inf`."""
         if self.status(observer, subject, since) in statuses:
             return since
         views = self.views.get((observer, subject), [])

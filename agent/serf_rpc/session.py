@@ -159,7 +159,7 @@ class Session:
             except* (trio.EndOfChannel, trio.BrokenResourceError, trio.ClosedResourceError):
                 log.debug("client disconnected", client=client)
             except* trio.TooSlowError:
-                log.warn("client does not read, connection closed", client=client)
+                log.warn("client stopped reading, connection closed", client=client)
         if self._handshake_scope.cancelled_caught:
             log.warn("no handshake or authentication in time, connection closed", client=client)
 

@@ -144,7 +144,7 @@ def _command_ms(command: Sequence[str], count: int) -> float:
     done = subprocess.run(command, capture_output=True, check=True)
     spent = time.perf_counter() - began
     if done.stdout.count(b"alive") < count:
-        raise RuntimeError(f"{command[0]} members does not list {count}")
+        raise RuntimeError(f"{command[0]} members lists fewer than {count} live members")
     return spent * 1000
 
 

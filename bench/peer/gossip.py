@@ -106,11 +106,11 @@ def vanish(plan: Plan) -> Iterator[Row]:
     with plan.pools(size + plan.repeats) as pools:
         first, last = _detection_times(plan, pools, silent=True)
     yield Row(f"first detection, {size}, s", first, AS_FAST_AS_SERF)
-    yield Row(f"from then until all know, {size}, s", list(map(time_between, first, last)), BenchGoal(0.1))
+    yield Row(f"first to last detection, {size}, s", list(map(time_between, first, last)), BenchGoal(0.1))
 
 
 def time_between(starts: Sequence[float], ends: Sequence[float]) -> list[float]:
-    """The difference of each pair. A timeout remains a timeout."""
+    """The seconds from each start to its end, or infinity if the end timed out."""
     return [end - start if end < math.inf else end for start, end in zip(starts, ends, strict=True)]
 
 

@@ -52,7 +52,7 @@ def share(text: str) -> float:
     match = _AMOUNT.fullmatch(text)
     amount = float(match[1]) / (100.0 if match[2] else 1.0) if match and match[2] in ("", "%") else -1.0
     if not 0.0 <= amount <= 1.0:
-        raise ConfigError(f"{text!r} is not a share; write it like 10% or 0.1")
+        raise ConfigError(f"{text!r} is not a fraction; write it like 10% or 0.1")
     return amount
 
 

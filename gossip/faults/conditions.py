@@ -26,7 +26,7 @@ RESENDS_MAX = 6
 RETRY_FIRST, RETRY_MAX = 0.2, 1.0
 """Seconds before a blocked stream is retried. The delay doubles until the caller times out."""
 BACKLOG_MAX = 1.0
-"""A packet that would wait longer for a link with limited bandwidth is lost."""
+"""Seconds that a packet may wait for a bandwidth-limited link before it is dropped."""
 LINKS_MAX = 4096
 """Maximum number of links whose queues are stored; idle ones are removed first."""
 
@@ -91,7 +91,7 @@ class SkewedClock:
     """The time on a member's clock, whose `Clock` may change.
 
     It never goes back: after a negative jump it stops until the time is reached again. With `TRUE_CLOCK` it runs at
-    the correct speed again, but keeps its time. Timers use this clock.
+    the correct speed again, but keeps its offset. Timers use this clock.
     """
 
     def __init__(self) -> None:
@@ -128,11 +128,11 @@ class Conditions(Struct, omit_defaults=True, forbid_unknown_fields=True, dict=Tr
 
     faults: dict[str, Fault] = {}
     sides: dict[str, int] = {}
-    """The group of each member in a partition, from 1. All others form one more group."""
+    """Each member's group in a partition, numbered from 1. Unlisted members form one more group."""
     paused: set[str] = set()
     slow: dict[str, Seconds] = {}
     clocks: dict[str, Clock] = {}
-    """Wrong clocks."""
+    """Clock faults, by member."""
     disk_full: set[str] = set()
     latency: Model | None = None
 

@@ -73,7 +73,7 @@ class FaultInjector:
         return self._names.get(address) or str(address)
 
     def is_passive(self, name: str) -> bool:
-        """Whether the receiver must apply the faults of this sender. True for unknown addresses."""
+        """Whether this sender cannot inject faults, so that the receiver must. True for unknown addresses."""
         return name in self.passive or name not in self._members
 
     @property

@@ -6,7 +6,7 @@ from moot.gossip.config import EVENT_SLOTS_MAX as EVENT_SLOTS_MAX
 from moot.gossip.config import META_MAX as META_MAX
 
 PACKET_MAX: Final = 16 * 1024
-"""Decompressed size of a packet. Senders fill 1,400 bytes; the largest user event has 9 KiB."""
+"""Decompressed size of a packet. Senders fill 1,400 bytes; the largest user event is 9 KiB."""
 DEPTH_MAX: Final = 4
 """Nested layers of compound and compress messages. Real senders use two."""
 COMPOUND_MAX: Final = 255
@@ -56,12 +56,12 @@ ERROR_TEXT_MAX: Final = 4096
 """Size of an error reply's text, which is logged. Longer texts are truncated."""
 
 EVENT_SLOT_MAX: Final = 512 * 1024
-"""Size of an encoded slot of the event buffer: all events with the same Lamport time. An event has less than 10 KiB,
+"""Size of an encoded slot of the event buffer: all events with the same Lamport time. An event is under 10 KiB,
 and few share a time."""
 SLOT_EVENTS_MAX: Final = 1024
 """Number of events in one slot of the event buffer."""
 EVENTS_MAX: Final = 80_000
-"""Number of events in all slots together. The local buffer has fewer."""
+"""Number of events in all slots together. This exceeds the capacity of the local buffer."""
 
 KEY_SIZES: Final = (16, 24, 32)
 """Keys for AES-128, AES-192 and AES-256."""

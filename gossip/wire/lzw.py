@@ -24,7 +24,7 @@ _FIRST: Final = 258
 _BATCH: Final = 256
 """Number of codes that are unpacked together, a power of two."""
 _FEW: Final = 36
-"""Up to this number it is faster to unpack codes one by one."""
+"""Up to this many codes are faster to unpack one by one than as a batch."""
 _SHORTS: Final = Struct(f"<{_BATCH}H")
 _CHUNK: Final = 8192
 """Number of codes per chunk of output."""

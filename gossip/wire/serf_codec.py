@@ -305,7 +305,7 @@ def decode_coordinate(payload: bytes) -> Coordinate | None:
 
 
 def read_state(cursor: Cursor, on_error: Callable[[WireError], None]) -> Slices[SerfPushPull]:
-    """Decode Serf's part of a push/pull, which starts with its type byte and may have 20 MiB. Raises WireError.
+    """Decode Serf's part of a push/pull, which starts with its type byte and can be 20 MiB. Raises WireError.
 
     Invalid event slots and overlong names, which Serf accepts, are left out and reported to `on_error`.
     """

@@ -261,8 +261,8 @@ async def test_events_that_a_script_ignores_or_the_system_refuses_stop_no_later_
         ("cat; echo 0.7; echo err >&2", [b"pay\n0.7\nerr\n"], r'on=query:load output="pay\n0.7\nerr"'),
         ("true", [], "[DEBUG] handlers: event handler output"),
         ("echo out; echo err >&2; exit 3", [], r'on=query:load exit_status=3 output="out\nerr"'),
-        ("echo no; kill -9 $$", [], "event handler was ended by a signal: "),
-        ("trap 'exit 0' TERM; echo half; while :; do sleep 0.05; done", [], "took too long and was ended"),
+        ("echo no; kill -9 $$", [], "event handler was terminated by a signal: "),
+        ("trap 'exit 0' TERM; echo half; while :; do sleep 0.05; done", [], "took too long and was terminated"),
         ("(sleep 0.02; echo late) & echo first", [b"first\nlate\n"], "event handler output"),
         ("head -c 3000000 /dev/zero; echo end", [bytes(OUTPUT_MAX - 4) + b"end\n"], "bytes=3000004"),
         ("echo refused", [b"error: it is too long"], 'query not answered: script="echo refused" on=query:load'),
@@ -354,7 +354,7 @@ async def test_running_scripts_finish_after_a_stop_unless_they_are_cancelled(
             (tmp_path / "go").touch()
     assert not any(map(running, harness.pids(RUNNING_MAX)))
     assert harness.read("out") == "y\n" * (0 if is_cancelled else RUNNING_MAX)
-    assert harness.logged("event handler was ended with the agent") is is_cancelled
+    assert harness.logged("event handler was terminated at shutdown") is is_cancelled
 
 
 def test_handlers_are_listed_as_in_serfs_statistics() -> None:

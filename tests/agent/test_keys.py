@@ -159,7 +159,7 @@ async def test_a_key_is_not_used_while_a_member_may_lack_it() -> None:
         "d": "says: disk full",
         "e": "failed, its keys are unknown",
     }
-    assert str(refusal).startswith(f"key {NEW_ID} not used, it could cut off 4 of 5 members: b lacks {NEW_ID}; ")
+    assert str(refusal).startswith(f"key {NEW_ID} not used, as it could cut off 4 of 5 members: b lacks {NEW_ID}; ")
     assert refusal.hints == [
         f"install it there first: moot keys install {NEW_ID}",
         "ask again in a moment; `moot members` shows whether they are still there",

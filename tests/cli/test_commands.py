@@ -58,7 +58,7 @@ def test_commands_that_ask_an_agent_load_neither_the_engine_nor_large_libraries(
         ("agent --zzz", "No such option '--zzz'"),
         ("keys install", "Missing argument 'KEY'"),
         ("chaos loss", "write it as: loss PERCENT"),
-        ("chaos loss 200%", "'200%' is not a share"),
+        ("chaos loss 200%", "'200%' is not a fraction"),
         ("chaos clock 1", "write it as: clock MEMBERS"),
         ("chaos smile", "No such command 'smile'"),
         ("chaos random --faults smile", "'smile' is not a random fault"),

@@ -127,7 +127,7 @@ def test_keys_of_a_mixed_pool_are_rotated_when_no_member_lacks_the_new_one(pool:
     pool.settle(pool.whole)
     assert f"s1 lacks {NEW_ID}" in ask(ours, "keys", "list")
     refused = ask(ours, "keys", "use", NEW_ID, code=1)
-    assert f"key {NEW_ID} not used, it could cut off 1 of 4 members: s1 lacks {NEW_ID}\n" in refused
+    assert f"key {NEW_ID} not used, as it could cut off 1 of 4 members: s1 lacks {NEW_ID}\n" in refused
     assert f"install it there first: moot keys install {NEW_ID}" in refused
     assert ask(ours, "keys", "rotate", "--new", "-", said=NEW).count("seen on 4 members") == 3
     keys = theirs.output("keys", "-list")

@@ -108,7 +108,7 @@ def test_a_scenario_is_read_and_written() -> None:
             "event_bufer = 64",
             "18: cluster.settings.event_bufer: unknown; did you mean event_buff",
         ),
-        ('"loss 10%"]', '"loss 110%"]', "22: step.1.do.2: '110%' is not a share"),
+        ('"loss 10%"]', '"loss 110%"]', "22: step.1.do.2: '110%' is not a fraction"),
         ('"loss 10%"]', '"loss 10% 9"]', "22: step.1.do: there is no member 9"),
         ('"loss 10%"]', '"start 2 via moot-7"]', "22: step.1.do: there is no member moot-7"),
         ('at = "2s"', 'at = "2s"\nafter = 1', "22: step.1.after: cannot be combined with at"),

@@ -65,7 +65,7 @@ def test_operations_on_links_are_faults(text: str, fault: Fault) -> None:
         ("", "no operation"),
         ("explode 3", "no operation 'explode'"),
         ("loss", "loss PERCENT"),
-        ("loss 110%", "not a share"),
+        ("loss 110%", "not a fraction"),
         ("delay soon", "not a duration"),
         ("delay 10ms±20ms", "negative"),
         ("bandwidth 0KB/s", "not a rate"),

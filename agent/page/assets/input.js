@@ -27,7 +27,7 @@ export function listen(page) {
   });
 }
 
-let digits = ""; // typed within a short time
+let digits = ""; // the member number typed so far
 let typedAt = 0;
 
 function selectByNumber(page, { code, key, shiftKey, timeStamp }) {

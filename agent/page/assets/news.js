@@ -4,7 +4,7 @@ import { ALIVE, NONE, RUNNING, lastBefore } from "./state.js";
 const OLD_NEWS = 30; // seconds after which the same news is a new item
 const FORMING = 3; // seconds in which agents that start together learn of each other
 const MERGE_WINDOW = 60; // seconds in which rows about the same change are merged
-const EFFECT_WINDOW = 0.25; // seconds in which a process or a fault changes because of an action
+const EFFECT_WINDOW = 0.25; // changes within this many seconds of an action count as its effects
 const CHANGES_PROCESSES = /^(add|clear|clone|cont|fresh|kill|leave|move|restart|start|stop)\b/;
 const EVENT = 6; // the colour index after the statuses
 
@@ -12,7 +12,7 @@ export class News {
   constructor(model) {
     this.model = model;
     this.items = [];
-    this.receipts = []; // of all items
+    this.receipts = []; // the receipts of all items
     this.open = new Map(); // the latest item for each key
   }
 

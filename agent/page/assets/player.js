@@ -1,6 +1,6 @@
 // Player: the displayed time, and the timeline's visible range.
 
-const REPLAY_SECONDS = 6; // for any piece of news
+const REPLAY_SECONDS = 6; // duration of a slow-motion replay
 const ZOOM_SECONDS = 0.35;
 const SPAN_MIN = 0.002;
 const SPAN_MAX = 3600;
@@ -11,7 +11,7 @@ export class Player {
   constructor(model, { live, now = 0 }) {
     this.model = model;
     this.live = live;
-    this.offset = Infinity; // of the supervisor's clock
+    this.offset = Infinity; // local clock minus the supervisor's clock, in seconds
     if (live) this.syncClock(now);
     this.cursor = Infinity; // Infinity is the newest time
     this.speed = 1;

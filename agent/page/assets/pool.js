@@ -12,7 +12,7 @@ export class PoolView {
   constructor(canvas) {
     this.canvas = canvas;
     this.spots = new Map(); // by agent: x, y, radius
-    this.areas = []; // of the sides of a partition
+    this.areas = []; // one for each side of a partition
     this.isMoving = false; // members, or rings
     this.drawn = "";
     this.drawnAt = 0;

@@ -7,7 +7,7 @@ const TOKEN = /^#[0-9a-f]{32}$/;
 export class Source {
   constructor() {
     this.embedded = document.getElementById("history")?.textContent;
-    this.logs = new Map(); // of a recorded run, by agent: times and lines
+    this.logs = new Map(); // each agent's log times and lines, in a recorded run
     // The next cluster has the same address with another token, and browsers do not reload for that.
     window.addEventListener("hashchange", () => TOKEN.test(location.hash) && location.reload());
     if (!TOKEN.test(location.hash)) return;

@@ -22,7 +22,7 @@ function hash(subject, code) {
 export class PoolState {
   constructor() {
     this.at = -Infinity;
-    this.applied = 0; // records
+    this.applied = 0; // number of records applied
     this.size = 0; // members
     this.capacity = 16; // rows and columns of `cells`
     this.cells = new Uint8Array(this.capacity ** 2); // status codes, by observer and subject

@@ -50,14 +50,14 @@ export function someNames(model, members) {
   return join(names.length > 3 ? [...names.slice(0, 2), `${names.length - 2} more`] : names);
 }
 
-// All members: up to four by name, more as the numbers of the command line.
+// List up to four members by name, and larger groups by number.
 export function allNames(model, members) {
   return members.length > 4
     ? `members ${ranges(model, members).replaceAll(",", ", ")}`
     : join(members.map((member) => model.label(member)));
 }
 
-// 1-4,7
+// Format members as ranges of numbers, such as 1-4,7.
 export function ranges(model, members) {
   const runs = [];
   for (const number of members.map((member) => model.agents.indexOf(member) + 1).sort((one, other) => one - other)) {
