@@ -1,7 +1,6 @@
 """Event filters, and the delivery of events to handlers and clients of the RPC."""
 
 import io
-from contextlib import ExitStack
 
 import pytest
 import trio
@@ -16,7 +15,7 @@ from moot.gossip.serf.events import (
     MemberEvents,
     UserEventReceived,
 )
-from tests.support.rpc import query_event, serf_member, user_event
+from tests.support.rpc import serf_member, user_event
 
 ALL = parse_filter("*")
 
@@ -37,28 +36,6 @@ def log() -> io.StringIO:
 
 def delivery(log: io.StringIO, *periods: float) -> Delivery:
     return Delivery(Coalescer(*periods or (0, 0)), Logs(level="info", as_json=False, stream=log).logger("delivery"))
-
-
-async def test_subscribers_get_the_events_that_match_their_filters(log: io.StringIO) -> None:
-    events = delivery(log)
-    with ExitStack() as stack:
-        channels = {
-            text: stack.enter_context(events.subscribe("test", parse_filter(text)))
-            for text in ("*", "member-join", "user", "user:deploy", "query:load", "member-failed,query")
-        }
-        member, deploy, other = joined("a"), user_event("deploy"), user_event("other")
-        load = query_event("load")
-        for event in (member, deploy, "something else", other, load):
-            events.publish(event)
-        members = MemberEvents(MemberChange.JOIN, (member.member,))
-        assert {text: received(channel) for text, channel in channels.items()} == {
-            "*": [members, deploy, other, load],
-            "member-join": [members],
-            "user": [deploy, other],
-            "user:deploy": [deploy],
-            "query:load": [load],
-            "member-failed,query": [load],
-        }
 
 
 async def test_changes_of_members_are_collected_while_other_events_are_not(

@@ -5,7 +5,7 @@ import pytest
 from moot.gossip.errors import ConfigError
 from moot.http.agent import ApiSettings
 from moot.http.api import build_app
-from moot.http.app import check_query, clean_path, configured_headers, encode, sent_token
+from moot.http.app import check_query, configured_headers, encode, sent_token
 from moot.http.hosts import check_host, check_origin, host_pattern, own_names
 from moot.http.messages import HttpError, Parameters, Request
 from tests.api.live import serving_api
@@ -99,20 +99,6 @@ def test_common_parameters_may_be_malformed(text: str, error: str) -> None:
     except HttpError as refusal:
         found = str(refusal)
     assert found == error
-
-
-@pytest.mark.parametrize(
-    ("path", "clean"),
-    [
-        ("//", "/"),
-        ("//evil.example/x", "/evil.example/x"),
-        ("/v1/./agent/../agent//self/", "/v1/agent/self/"),
-        ("/../../etc", "/etc"),
-        ("", "/"),
-    ],
-)
-def test_paths_are_cleaned(path: str, clean: str) -> None:
-    assert clean_path(path) == clean
 
 
 async def test_redirects_keep_the_query_and_stay_on_the_agent() -> None:

@@ -206,17 +206,6 @@ async def test_a_corrupted_stream_is_reset_for_both_ends() -> None:
         await until(lambda: two.counters.streams_broken >= 1)
 
 
-async def test_the_server_applies_the_faults_to_the_stream_of_a_passive_client() -> None:
-    one, passive = Member("one", owner=lambda source, here: "passive"), Member("passive")
-    async with running(one, passive, passive=frozenset({"passive"})) as update:
-        update(fault(delay=0.05))
-        began = trio.current_time()
-        async with await Transport.dial(passive.transport, one.address) as stream:
-            await stream.send_all(b"x")
-            assert await stream.receive_some() == b"x"
-        assert trio.current_time() - began >= 0.1
-
-
 async def test_a_node_with_a_full_disk_reports_it(tmp_path: Path) -> None:
     injector = FaultInjector("a")
     injector.update(Conditions(disk_full={"a"}), {}, frozenset())

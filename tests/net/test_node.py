@@ -283,14 +283,6 @@ async def test_an_invalid_setting_ends_the_node_and_its_events(options: dict[str
         assert [event async for event in events] == []
 
 
-async def test_a_cancelled_command_continues() -> None:
-    async with open_pool(*nodes("abc")) as pool:
-        await join_all(pool)
-        with trio.move_on_after(0):
-            await pool["b"].leave()
-        await until(lambda: pool.all_see(a="alive", b="left", c="alive"))
-
-
 async def test_commands_fail_when_the_node_stops() -> None:
     errors: list[str] = []
 

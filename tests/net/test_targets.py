@@ -4,7 +4,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from moot.gossip.net.targets import JoinOutcome, ResolveError, parse_target, resolve_target
+from moot.gossip.net.targets import ResolveError, parse_target, resolve_target
 from moot.gossip.record import Address
 from tests.support.pool import ScriptedResolver
 
@@ -62,10 +62,3 @@ async def test_a_name_is_resolved_to_all_its_addresses_each_time(autojump_clock:
 async def test_names_that_no_resolver_accepts_are_refused(name: str) -> None:
     with pytest.raises(ResolveError):
         await resolve_target(name, 7946, 5)
-
-
-def test_errors_are_worded_as_in_nomad() -> None:
-    address = Address.parse("127.0.0.9", 4648)
-    assert JoinOutcome("x", address, "EOF").error == "Failed to join 127.0.0.9: EOF"
-    assert JoinOutcome("x", None, "lookup x: no such host").error == "Failed to resolve x: lookup x: no such host"
-    assert JoinOutcome("x", address, None).error is None

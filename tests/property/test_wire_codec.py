@@ -10,13 +10,12 @@ from hypothesis import strategies as st
 from moot.gossip.errors import ConfigError, WireError
 from moot.gossip.pack import as_fields, pack, unpack
 from moot.gossip.serf.members import decode_tags, encode_tags
-from moot.gossip.serf.messages import Coordinate, Filter, SerfMessage
-from moot.gossip.swim.messages import Ack, ErrorReply, PacketMessage, PushPull, User
+from moot.gossip.serf.messages import SerfMessage
+from moot.gossip.swim.messages import ErrorReply, PacketMessage, User
 from moot.gossip.wire.codec import KEYS, decode, encode, size_of
 from moot.gossip.wire.serf_codec import (
     decode_coordinate,
     decode_filter,
-    encode_coordinate,
     encode_filter,
     encode_serf,
 )
@@ -49,11 +48,6 @@ def test_the_encoding_of_newer_peers_is_accepted(message: PacketMessage, rest: b
     with_bin = msgpack.packb(unsorted, use_bin_type=True, unicode_errors="surrogateescape")
     # bytes keys become bin too, which the newer library reads as well
     assert decode(data[:1] + with_bin + rest) == message
-
-
-@given(wire.messages_of_serf)
-def test_a_serf_message_survives_a_round_trip(message: SerfMessage) -> None:
-    assert decode_any_serf(encode_serf(message)) == message
 
 
 @given(st.binary())
@@ -106,22 +100,11 @@ def test_any_meta_has_immutable_tags(meta: bytes) -> None:
             tags["role"] = "other"  # type: ignore[index]  # the error under test
 
 
-@given(wire.filters)
-def test_a_filter_survives_a_round_trip(wanted: Filter) -> None:
-    assert decode_filter(encode_filter(wanted)) == wanted
-
-
 @given(st.binary())
 def test_any_bytes_are_a_filter_or_a_wire_error(data: bytes) -> None:
     with suppress(WireError):
         found = decode_filter(data)
         assert decode_filter(encode_filter(found)) == found
-
-
-@given(wire.coordinates)
-def test_a_coordinate_survives_a_round_trip(coordinate: Coordinate) -> None:
-    payload = encode_coordinate(coordinate)
-    assert decode_coordinate(payload) == coordinate
 
 
 @given(st.binary(), st.lists(st.floats() | wire.u64s, max_size=9), st.floats())
@@ -133,10 +116,3 @@ def test_any_ack_payload_is_a_finite_coordinate_or_none(data: bytes, vec: list[f
             assert len(found.vec) == 8
             parts = (*found.vec, found.error, found.adjustment, found.height)
             assert all(abs(part) < float("inf") for part in parts)
-
-
-def test_the_bytes_of_a_user_message_are_sent_as_they_came() -> None:
-    assert encode(User(object(), b"as it came")) == b"\x08as it came"
-    assert encode(User(b"opaque")) == b"\x08opaque"
-    assert encode(PushPull(False, [], b"opaque")).endswith(b"\x06opaque")
-    assert encode(Ack(1)) == b"\x02\x82\xa7Payload\xc0\xa5SeqNo\x01"

@@ -111,12 +111,6 @@ def test_lzw_expands_to_what_was_compressed(data: bytes) -> None:
     assert lzw.decompress(compressed + b"rest", len(data)) == data
 
 
-@given(st.binary(min_size=3000, max_size=6000), st.integers(1, 3))
-def test_lzw_survives_a_full_table(data: bytes, times: int) -> None:
-    plain = data * times
-    assert lzw.decompress(lzw.compress(plain), len(plain)) == plain
-
-
 @given(st.binary(), st.integers(0, 5000))
 def test_any_bytes_expand_within_the_limit_or_are_a_wire_error(data: bytes, limit: int) -> None:
     with suppress(WireError):

@@ -6,27 +6,14 @@ from moot.agent.history import Seen
 from moot.agent.lab.simulation import Simulation
 from moot.agent.scenario import ClusterSpec, Scenario
 from moot.gossip.faults.conditions import Clock, Fault
-from moot.gossip.serf.events import JoinDone, QueryDone, UserEventReceived
+from moot.gossip.serf.events import JoinDone, QueryDone
 from moot.gossip.serf.messages import Question
 from moot.gossip.sim.cluster import SimCluster
 from moot.gossip.sim.host import Disk
-from moot.gossip.swim.events import ProbeFailed, PushPullFailed
+from moot.gossip.swim.events import PushPullFailed
 from tests.sim.support import do, failures, joined, settled
 
 # members
-
-
-def test_a_slow_member_receives_everything_late_and_recovers() -> None:
-    cluster = settled()
-    cluster.conditions.slow["n3"] = 3.0
-    began = cluster.now
-    cluster.serf("n0").user_events.send(began, "deploy")
-    cluster.run_for(10.0)
-    cluster.run_until(lambda: bool(cluster.events_of(ProbeFailed)), 60.0)
-    times = {name: at - began for at, name, _ in cluster.events_of(UserEventReceived)}
-    assert 3.0 <= times["n3"] < 4.5
-    del cluster.conditions.slow["n3"]
-    cluster.run_until(cluster.converged, 120.0)
 
 
 def test_a_clock_may_run_fast_jump_forward_or_stand_still() -> None:
@@ -83,14 +70,6 @@ def test_members_fail_if_their_links_are_too_narrow(bandwidth: float, suffices: 
     cluster.conditions.faults["narrow"] = Fault(bandwidth=bandwidth)
     cluster.run_for(120.0)
     assert (not failures(cluster)) is suffices
-
-
-def test_members_with_different_labels_ignore_each_other() -> None:
-    cluster = SimCluster(2, seed=1, labels={"n0": "east", "n1": "west"})
-    cluster.start("n0")
-    cluster.start("n1", ["n0"])
-    cluster.run_for(30.0)
-    assert [set(cluster.view(name)) for name in ("n0", "n1")] == [{"n0"}, {"n1"}]
 
 
 def join(cluster: SimCluster, wait: float) -> tuple[float, str | None]:

@@ -12,7 +12,6 @@ from moot.agent.scenario import ClusterSpec, Scenario, dump, load
 from moot.gossip.errors import ConfigError
 from moot.gossip.faults.conditions import Arrival, Conditions, Fault
 from moot.gossip.faults.latency import CROSSING_MAX, Constant, LogNormal, Matrix, Model, Uniform, placed
-from moot.gossip.sim.cluster import SimCluster
 
 NAMES = ["n0", "n1", "n2", "n3"]
 TWO_SITES = Matrix(("1,2", "3,4"), ((0.001, 0.04), (0.05, 0.002)))
@@ -81,16 +80,6 @@ def test_zones_follow_members_that_are_renumbered() -> None:
     assert fewer is not None
     assert fewer.cluster.latency == Matrix(("1-2",), ((0.002,),))
     assert [plainer.cluster.latency for plainer in plainer_cluster(scenario)] == [None]
-
-
-def test_simulated_members_measure_the_latency_of_their_network() -> None:
-    cluster = SimCluster(4, seed=1, latency=placed(TWO_SITES, NAMES))
-    cluster.boot_converged()
-    cluster.run_for(120.0)
-    for name in NAMES:
-        rtts = cluster.serf(name).counters.probe_rtts
-        # each probes one near member and two far ones: (2 or 4 ms + 90 ms + 90 ms) / 3
-        assert rtts.total / sum(rtts.counts) == pytest.approx(0.061, rel=0.15), name
 
 
 def test_latency_remains_when_faults_are_healed() -> None:

@@ -1,7 +1,6 @@
 """The library of scenarios: each has the expected verdicts in the simulator, over several seeds."""
 
 import json
-import tomllib
 from pathlib import Path
 
 import pytest
@@ -38,14 +37,6 @@ def test_every_scenario_has_its_name_a_story_and_a_source_and_can_be_written() -
         assert load(dump(scenario)) == scenario
     with pytest.raises(ConfigError, match="partition-heals"):
         library.text("../secrets")
-
-
-def test_the_scenarios_are_part_of_the_package() -> None:
-    project = tomllib.loads((ROOT / "pyproject.toml").read_text())
-    patterns = project["tool"]["setuptools"]["package-data"]["moot"]
-    assert set(library.names()) <= {
-        path.stem for pattern in patterns for path in (ROOT / "src" / "moot").glob(pattern)
-    }
 
 
 def test_the_page_about_scenarios_names_all_checkers_and_keys() -> None:

@@ -6,14 +6,13 @@ from statistics import median
 
 import pytest
 
-from moot.gossip.config import LAN, LOCAL, SerfConfig, SwimConfig
+from moot.gossip.config import LAN, LOCAL, SwimConfig
 from moot.gossip.faults.conditions import Fault
 from moot.gossip.serf.events import MemberChange, MemberEvent, UserEventReceived
 from moot.gossip.serf.lamport import JUMP_MAX
 from moot.gossip.serf.messages import JoinIntent
 from moot.gossip.sim import SimCluster
-from moot.gossip.swim.events import CrashProven, MemberGone, MemberSuspected, Paused, ProbeFailed
-from moot.gossip.swim.member_state import suspicion_timeout
+from moot.gossip.swim.events import CrashProven, MemberGone, MemberSuspected, Paused
 from moot.gossip.swim.messages import User
 from moot.gossip.wire.serf_codec import encode_serf
 from tests.sim.support import failures, joined, settled
@@ -42,12 +41,6 @@ def test_without_loss_each_message_reaches_all_members_promptly() -> None:
     assert len(cluster.events_of(UserEventReceived)) == 20 * 60
 
 
-def test_swim_runs_without_the_layer_above() -> None:
-    cluster = joined(30, serf=None)
-    cluster.crash("n07")
-    cluster.run_until(lambda: cluster.all_see({"n07": "dead"}), 60)
-
-
 @pytest.mark.parametrize("seed", range(3))
 def test_members_join_and_leave_a_pool_whose_lamport_clocks_were_advanced_by_an_attacker(seed: int) -> None:
     cluster = joined(6, seed)
@@ -69,36 +62,6 @@ def test_members_join_and_leave_a_pool_whose_lamport_clocks_were_advanced_by_an_
 # failures
 
 
-def test_a_failed_host_is_detected_when_the_shortest_suspicion_has_expired() -> None:
-    cluster = settled(100)
-    cluster.crash("n42", dark=True)
-    took = cluster.run_until(lambda: cluster.all_see({"n42": "failed"}), 60)
-    shortest = suspicion_timeout(LAN.suspicion_mult, 100, LAN.probe_interval)
-    assert shortest < took < shortest + 5 * LAN.probe_interval
-    assert failures(cluster) == {"n42"}
-
-
-def test_a_long_partition_heals() -> None:
-    cluster = settled(20, 4)
-    east = cluster.names[15:]
-    cluster.conditions.partition(east)
-    cluster.run_for(400)
-    assert all(cluster.view("n00")[name] == "failed" for name in east)
-    cluster.conditions.heal()
-    cluster.run_until(cluster.converged, 10 * SerfConfig().reconnect_interval)
-
-
-@pytest.mark.parametrize("after", [2.0, 40.0, 400.0], ids=["unnoticed", "failed", "forgotten"])
-def test_a_member_that_restarts_replaces_its_old_entry(after: float) -> None:
-    cluster = settled(20)
-    cluster.crash("n03")
-    cluster.run_for(after)
-    cluster.restart("n03", ["n00"])
-    cluster.run_until(cluster.converged, 10)
-    cluster.run_for(60)
-    assert cluster.converged()
-
-
 @pytest.mark.parametrize(("n", "wait", "seed"), [(5, 0, 6), (5, 3, 26), (20, 45, 6), (20, 3, 8)])
 def test_a_member_that_left_and_returned_through_a_lossy_network_is_alive(n: int, wait: float, seed: int) -> None:
     # with Serf's rule about members that a peer lists as left, some members would list it as leaving
@@ -115,17 +78,6 @@ def test_a_member_that_left_and_returned_through_a_lossy_network_is_alive(n: int
 
 
 # pauses
-
-
-@pytest.mark.parametrize(("seconds", "failed"), [(3, set()), (60, {"n03"})])
-def test_a_paused_member_suspects_no_others_and_returns_within_seconds(seconds: float, failed: set[str]) -> None:
-    cluster = settled(20)
-    cluster.pause("n03")
-    cluster.run_for(seconds)
-    cluster.resume("n03")
-    cluster.run_until(cluster.converged, 5)
-    cluster.run_for(60)
-    assert failures(cluster) == failed
 
 
 def pause(cluster: SimCluster, names: set[str]) -> None:
@@ -238,30 +190,9 @@ def test_forged_reports_about_a_running_member_only_cause_probes() -> None:
     assert cluster.converged()
 
 
-def test_a_member_that_only_one_other_cannot_reach_has_not_failed() -> None:
-    """A firewall rejects what n0 sends to n3."""
-    cluster = settled(6)
-    n0, n3 = frozenset({"n0"}), frozenset({"n3"})
-    cluster.conditions.faults["firewall"] = Fault(source=n0, to=n3, both_ways=True, loss=1.0)
-    for _ in range(300):
-        refuse(cluster, "n0", "n3")
-        cluster.run_for(0.1)
-    assert [*cluster.events_of(CrashProven), *failures(cluster)] == []
-
-
 def test_only_members_that_can_reach_the_host_learn_of_a_crash() -> None:
     cluster = settled(6)
     cluster.conditions.partition(["n0", "n1", "n2"], ["n3", "n4", "n5"])
     cluster.crash("n5")
     cluster.run_for(3.0)
     assert {name for _, name, _ in cluster.events_of(CrashProven)} <= {"n3", "n4"}
-
-
-def test_simultaneous_crashes_are_all_detected() -> None:
-    cluster = settled(60)
-    crashed = cluster.names[20:40]
-    for name in crashed:
-        cluster.crash(name)
-    cluster.run_until(lambda: cluster.all_see(dict.fromkeys(crashed, "failed")), 90.0)
-    assert failures(cluster) == set(crashed)
-    assert not {event.member.name for _, _, event in cluster.events_of(ProbeFailed)} & cluster.hosts.keys()

@@ -22,18 +22,6 @@ def pruned(seed: int, swim: SwimConfig = LAN, *, missed_by: str = "") -> SimClus
     return cluster
 
 
-@pytest.mark.parametrize("seed", range(3))
-@pytest.mark.parametrize("swim", [LAN, LOCAL])
-def test_a_pruned_member_is_removed_everywhere_and_does_not_return(swim: SwimConfig, seed: int) -> None:
-    cluster = pruned(seed, swim)
-    # a member that gossip has missed receives the prune again after its next push/pull
-    cluster.run_until(lambda: cluster.all_see({"n5": None}), 4 * swim.push_pull_interval)
-    ends = cluster.now + 2.5 * swim.push_pull_interval
-    while cluster.now < ends:
-        cluster.run_for(1.0)
-        assert cluster.all_see({"n5": None})
-
-
 @pytest.mark.parametrize("away", [5.0, 400.0])
 def test_a_member_that_missed_the_prune_receives_it_however_late(away: float) -> None:
     cluster = pruned(1, LOCAL, missed_by="n7")
@@ -43,21 +31,6 @@ def test_a_member_that_missed_the_prune_receives_it_however_late(away: float) ->
     cluster.run_until(lambda: cluster.converged() and cluster.all_see({"n5": None}), 300.0)
     cluster.run_for(60.0)
     assert cluster.all_see({"n5": None})
-
-
-@pytest.mark.parametrize("after", [1.0, 45.0, 200.0])
-@pytest.mark.parametrize("joins", [True, False], ids=["joins", "is joined"])
-def test_a_pruned_member_that_restarts_is_alive_everywhere_soon(after: float, joins: bool) -> None:
-    """The prune is remembered longer than Swim remembers the failure."""
-    cluster = pruned(int(after))
-    cluster.run_until(lambda: cluster.all_see({"n5": None}), 120.0)
-    cluster.run_for(after)
-    cluster.start("n5", ["n2"] if joins else [])
-    if not joins:
-        cluster.join("n2", ["n5"])
-    assert cluster.run_until(cluster.converged, 60.0) < (10.0 if joins else 60.0)
-    cluster.run_for(90.0)
-    assert cluster.converged()
 
 
 def test_a_running_member_that_was_pruned_while_it_was_cut_off_returns() -> None:

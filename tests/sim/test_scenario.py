@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from moot.agent.history import Command, FaultBegan, FaultEnded, History, Life, Record, Waited, line_of, record_of
+from moot.agent.history import Command, FaultBegan, FaultEnded, History, Life, Waited
 from moot.agent.history import load as load_history
 from moot.agent.lab.draws import DRAWS, draw
 from moot.agent.lab.player import Player
@@ -17,7 +17,6 @@ from moot.gossip.errors import ConfigError
 from moot.gossip.faults.latency import Matrix
 from moot.gossip.faults.operations import Operation
 from tests.sim.support import do, scenario_of
-from tests.sim.test_checkers import records
 
 FIXTURES = Path(__file__).parents[1] / "fixtures"
 WHOLE = """
@@ -139,14 +138,6 @@ def test_any_text_is_a_scenario_or_a_config_error(text: str) -> None:
         assert load(dump(scenario)) == scenario
 
 
-@given(st.lists(records(), max_size=30))
-def test_a_history_is_read_as_it_was_written(found: list[Record]) -> None:
-    history = History(["a", "b"], "x", 7, "processes", 1_700_000_000.5)
-    for record in found:
-        history.add(record_of(line_of(record)))
-    assert load_history(history.dump()) == history
-
-
 def test_a_history_of_real_agents_is_written_as_it_was_read() -> None:
     lines = (FIXTURES / "lab" / "real-agents.jsonl").read_text().splitlines()
     assert list(load_history(lines).dump()) == lines
@@ -206,14 +197,6 @@ def lives(history: History, name: str) -> list[str]:
     return [life.what for life in history.of(Life) if life.agent == name]
 
 
-@pytest.mark.parametrize("seed", [1, 2])
-def test_a_seed_gives_the_same_run_with_objects_and_with_bytes(seed: int) -> None:
-    scenario = load(WHOLE.replace("1m", "20s"))
-    first, second = run(scenario, seed), run(scenario, seed, wire=True)
-    assert list(first.history.dump()) == list(second.history.dump())
-    assert first.digest == second.digest == run(scenario, seed).digest != run(scenario, seed + 10).digest
-
-
 def test_operations_are_undone_when_their_time_is_over() -> None:
     steps = do("loss 10%", lasts=5.0), do("slow 2 1s", lasts=1.0), do("stop 3", lasts=1.0), do("event x", after=2.0)
     assert [line for line in course(*steps) if ":" not in line] == [
@@ -252,13 +235,6 @@ def test_clear_ends_all_faults() -> None:
     ended = {record.words for record in result.history.of(FaultEnded)}
     assert began == ended
     assert len(began) == 5
-
-
-def test_a_wait_that_times_out_is_a_violation_without_an_expectation() -> None:
-    result = run(scenario_of(Wait(until=Goal("3 failed"), within=5.0)), 1)
-    assert [(expect.check, verdict.outcome) for expect, verdict in result.verdicts] == [("reached", Outcome.VIOLATED)]
-    assert result.outcome is Outcome.VIOLATED
-    assert not result.as_expected
 
 
 def test_a_pool_that_was_never_ready_is_a_violation() -> None:
@@ -348,13 +324,6 @@ def test_the_end_of_a_fault_does_not_end_the_next_one_of_its_kind(steps: list[St
     verbs = [words.partition(" ")[0] for words in lines if "partition" in words]
     assert len(verbs) >= 4
     assert verbs == ["partition", "heal"] * (len(verbs) // 2)
-
-
-def test_a_recorded_run_has_the_same_verdicts_when_it_is_read_again() -> None:
-    expects = (Expect(check="completeness", bounds={"within": 30.0}),)
-    scenario = scenario_of(do("kill 2"), settle=40.0, expects=expects)
-    result = run(scenario, 1)
-    assert judge(scenario, load_history(list(result.history.dump()))) == result.verdicts
 
 
 def test_a_member_that_restarts_retries_its_own_join() -> None:

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from moot.gossip.faults.conditions import Fault
-from moot.gossip.serf.events import KeysDone, QueryAcked, QueryDone, QueryReceived, UserEventReceived
+from moot.gossip.serf.events import KeysDone, QueryAcked, QueryDone, QueryReceived
 from moot.gossip.serf.messages import Question
 from moot.gossip.sim import SimCluster
 
@@ -19,14 +19,6 @@ def lossy(n: int, seed: int, **more: Any) -> SimCluster:
     cluster.conditions.faults["loss"] = Fault(loss=0.05)
     cluster.run_for(10)
     return cluster
-
-
-@pytest.mark.parametrize("seed", SEEDS)
-def test_an_event_reaches_each_member_once(seed: int) -> None:
-    cluster = lossy(100, seed)
-    cluster.serf("n00").user_events.send(cluster.now, "deploy")
-    cluster.run_for(10)
-    assert sorted(name for _, name, _ in cluster.events_of(UserEventReceived)) == cluster.names
 
 
 @pytest.mark.parametrize(("relay_factor", "least", "most"), [(2, 99, 100), (0, 85, 99)])

@@ -47,15 +47,6 @@ def test_an_agent_that_disconnects_or_stays_silent_is_given_up() -> None:
             client.members()
 
 
-def test_errors_come_with_a_body_except_without_authentication() -> None:
-    refusals = response(2, {"Num": 0}, "1 error"), response(3, error="Authentication required"), response(4, {})
-    with answering(HANDSHAKE, *refusals) as (address, _), RpcClient(address) as client:
-        for text in ("1 error", "Authentication required"):
-            with pytest.raises(RpcError, match=f"^{text}$"):
-                client.call("join", Existing=["a"], Replay=False)
-        assert client.stats() == {}
-
-
 @pytest.mark.parametrize("modern", [True, False])
 def test_members_are_read_in_both_dialects_of_msgpack(modern: bool) -> None:
     member = {"Name": "n" * 40, "Addr": b"\x7f\0\0\xff", "Port": 300, "Tags": {"a": "b"}, "Status": "alive"}

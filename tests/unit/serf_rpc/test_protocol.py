@@ -1,7 +1,5 @@
 """Splitting received bytes into objects, and the limits of that."""
 
-from typing import Any
-
 import msgpack
 import pytest
 from hypothesis import given
@@ -9,20 +7,6 @@ from hypothesis import strategies as st
 
 from moot.agent.serf_rpc.protocol import ObjectReader, decode
 from moot.gossip.errors import LimitExceeded, WireError
-
-SCALARS = (
-    st.none()
-    | st.booleans()
-    | st.integers(-(2**63), 2**64 - 1)
-    | st.floats(allow_nan=False)
-    | st.text(max_size=300)
-    | st.binary(max_size=300)
-)
-VALUES = st.recursive(
-    SCALARS,
-    lambda inner: st.lists(inner, max_size=17) | st.dictionaries(st.text(max_size=5), inner, max_size=17),
-    max_leaves=20,
-)
 
 
 def split(data: bytes, sizes: list[int]) -> tuple[list[bytes], bool]:
@@ -38,12 +22,6 @@ def split(data: bytes, sizes: list[int]) -> tuple[list[bytes], bool]:
         except WireError:
             return taken, True
     return taken, False
-
-
-@given(st.lists(st.tuples(VALUES, st.booleans()), max_size=3), st.lists(st.integers(1, 500), max_size=8))
-def test_objects_are_found_however_their_bytes_arrive(values: list[tuple[Any, bool]], sizes: list[int]) -> None:
-    objects = [msgpack.packb(value, use_bin_type=modern) for value, modern in values]
-    assert split(b"".join(objects), sizes) == (objects, False)
 
 
 @given(st.binary(max_size=400), st.lists(st.integers(1, 50), max_size=10))

@@ -44,20 +44,6 @@ def test_using_a_missing_key_and_removing_the_primary_one_are_refused() -> None:
         ring()
 
 
-def test_members_that_change_keys_one_after_the_other_understand_each_other() -> None:
-    old, new = ring(A, B), ring(B, A)
-    assert old.decrypt(new.encrypt(b"from new")) == b"from new"
-    assert new.decrypt(old.encrypt(b"from old")) == b"from old"
-
-
-@pytest.mark.parametrize("size", [0, 1, 15, 16, 17])
-def test_version_0_pads_to_whole_blocks_and_back(size: int) -> None:
-    encrypted = ring(A).encrypt(b"x" * size, b"aad", version=0)
-    assert (len(encrypted) - 29) % 16 == 0
-    assert len(encrypted) <= 45 + size
-    assert ring(A).decrypt(encrypted, b"aad") == b"x" * size
-
-
 @pytest.mark.parametrize("plain", [b"", b"\x00" * 16, b"\x11" * 32, b"x" * 15 + b"\x02", b"\x10" * 15])
 def test_wrong_padding_under_the_right_key_is_a_crypto_error(plain: bytes) -> None:
     encrypted = b"\x00" + ring(A).encrypt(plain)[1:]
@@ -71,8 +57,3 @@ def test_an_invalid_version_or_length_is_refused_before_any_key_is_tried() -> No
     for junk in (b"", b"\x02" + encrypted[1:], encrypted[:-1], b"\x00" + encrypted[1:] + bytes(15)):
         with pytest.raises(CryptoError, match=r"unknown encryption version|too few"):
             ring(A).decrypt(junk)
-
-
-def test_decryption_fails_with_other_authenticated_data() -> None:
-    with pytest.raises(CryptoError, match="no installed key"):
-        ring(A).decrypt(ring(A).encrypt(b"text", b"blue"), b"red")

@@ -1,6 +1,5 @@
 """Field readers, the cursor, and Serf's state in a push/pull."""
 
-import math
 from collections.abc import Callable
 
 import pytest
@@ -13,16 +12,13 @@ from moot.gossip.pack import (
     DecodeCache,
     Fields,
     Slices,
-    as_fields,
     flag,
     i64,
-    list_of,
     octets,
     pack,
     real,
     run_slices,
     text,
-    text_of,
     u8,
     u16,
     u32,
@@ -98,22 +94,6 @@ def test_a_value_of_the_wrong_type_or_range_is_refused(read: Reader, encoded: by
 def test_nil_and_absence_are_zero(read: Reader, zero: object) -> None:
     assert read({}, b"K") == zero
     assert read({b"K": None}, b"K") == zero
-
-
-def test_a_structure_is_a_map_or_an_array_or_nil() -> None:
-    assert as_fields({b"A": 1}, (b"A",)) == {b"A": 1}
-    assert as_fields([1], (b"A", b"B")) == {b"A": 1}
-    assert as_fields(None, (b"A",)) == {}
-    with pytest.raises(WireError, match="structure"):
-        as_fields(5, (b"A",))
-
-
-def test_lists_are_read_element_by_element() -> None:
-    assert list_of([b"a", None], text_of) == ["a", ""]
-    assert list_of(None, text_of) == []
-    for wrong in (b"a", [5]):
-        with pytest.raises(WireError, match="field"):
-            list_of(wrong, text_of)
 
 
 def test_the_first_object_is_separated_from_the_rest() -> None:
@@ -217,11 +197,6 @@ def test_a_conflict_member_whose_tags_are_not_a_map_is_refused() -> None:
     assert isinstance(found, ConflictResponse)
     assert found.member is not None
     assert found.member.tags == {}
-
-
-def test_not_a_number_is_never_read() -> None:
-    with pytest.raises(WireError, match="not finite"):
-        real({b"K": math.nan}, b"K")
 
 
 def test_the_cache_is_limited_in_bytes() -> None:

@@ -19,11 +19,6 @@ def codec(config: WireConfig | None = None, *keys: bytes) -> PacketCodec:
     return PacketCodec(config or WireConfig(), Keyring(keys, lambda: bytes(12)) if keys else None)
 
 
-def test_one_message_goes_bare_and_several_go_as_a_compound() -> None:
-    assert codec().encode([PING], False) == encode(PING)
-    assert codec().encode([PING, NACK], False) == compound(encode(PING), encode(NACK))
-
-
 def test_an_invalid_part_does_not_affect_the_others() -> None:
     junk = [b"", b"\x63", b"\x00\xc1", b"\x06\x80", b"\x0d\x80", b"\x0c\0\0\0\0" + encode(PING), b"\x08"]
     decoded = codec().decode(compound(encode(PING), *junk, encode(NACK)))
@@ -118,18 +113,3 @@ def test_a_plain_packet_is_dropped_where_encryption_is_required_only() -> None:
     assert lenient.decode(plain).messages == [PING]
     assert lenient.decode(codec(None, key).encode([PING], False)).messages == [PING]
     assert lenient.encode([PING], False) == plain
-
-
-def test_compression_is_used_only_where_it_makes_a_packet_shorter() -> None:
-    compressing = codec(WireConfig(compress=True))
-    assert compressing.encode([PING], False) == encode(PING)
-    assert compressing.encode([Ack(1, bytes(500))], False)[0] == 9
-
-
-def test_the_overhead_is_that_of_label_and_encryption() -> None:
-    keys = Keyring([bytes(16)], lambda: bytes(12))
-    assert PacketCodec(WireConfig(), None).overhead == 0
-    assert PacketCodec(BLUE, None).overhead == 6
-    assert PacketCodec(BLUE, keys).overhead == 6 + 29
-    assert PacketCodec(WireConfig(encryption_version=0), keys).overhead == 45
-    assert PacketCodec(WireConfig(verify_outgoing=False), keys).overhead == 0

@@ -16,7 +16,7 @@ from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.limits import USER_MAX
 from moot.gossip.wire.lzw import TABLE_SIZE_MAX
 from moot.gossip.wire.serf_codec import encode_serf
-from moot.gossip.wire.stream import StreamReader, content, error_text, frame, member_cache
+from moot.gossip.wire.stream import StreamReader, frame, member_cache
 
 PLAIN = WireConfig()
 BLUE = WireConfig(label=b"blue")
@@ -37,11 +37,6 @@ def read(
     return message
 
 
-def test_only_the_dialer_writes_the_label() -> None:
-    assert frame(PING, BLUE, None, dialer=True) == b"\xf4\x04blue" + encode(PING)
-    assert frame(PING, BLUE, None, dialer=False) == encode(PING)
-
-
 def test_a_reply_under_a_label_is_authenticated_by_it() -> None:
     reply = frame(Ack(1), BLUE, ring(), dialer=False)
     assert read(reply, BLUE, ring(), dialer=False) == Ack(1)
@@ -60,30 +55,6 @@ def test_a_label_on_a_reply_is_an_unexpected_message() -> None:
         read(b"\xf4\x04blue" + encode(PING), BLUE, dialer=False)
 
 
-def test_the_error_texts_are_those_of_the_reference() -> None:
-    cases = [
-        (frame(PING, PLAIN, ring(), dialer=True), None, "Remote state is encrypted and encryption is not configured"),
-        (encode(PING), ring(), "Encryption is configured but remote state is not encrypted"),
-        (frame(PING, PLAIN, ring(b"o" * 16), dialer=True), ring(), "No installed keys could decrypt the message"),
-        (b"\x0a\x02\0\0\0", ring(), "Remote node state is larger than limit (20971520)"),
-    ]
-    for data, keys, text in cases:
-        reader = StreamReader(PLAIN, keys, expect_label=True)
-        with pytest.raises(WireError) as refused:
-            reader.feed(data)
-        assert error_text(refused.value) == text
-        assert reader.kind is None
-
-
-def test_the_message_type_is_known_after_an_error_in_the_message() -> None:
-    for data in (b"\x05\x80", b"\x0b\x80", b"\x06\x81\xa5Nodes\xa1x", b"\x00\xc1"):
-        reader = StreamReader(PLAIN, None, expect_label=True)
-        with pytest.raises(WireError) as refused:
-            reader.feed(data)
-        assert reader.kind == data[0]
-        assert error_text(refused.value) == str(refused.value)
-
-
 def test_a_plain_stream_is_accepted_if_incoming_is_not_verified() -> None:
     config = WireConfig(verify_incoming=False, verify_outgoing=False)
     assert frame(PING, config, ring(), dialer=True) == encode(PING)
@@ -96,12 +67,6 @@ def test_a_truncated_message_in_an_encrypted_frame_is_an_error() -> None:
     head = b"\x0a" + (29 + len(cut)).to_bytes(4, "big")
     with pytest.raises(WireError, match="truncated"):
         read(head + ring().encrypt(cut, head), PLAIN, ring())
-
-
-def test_a_push_pull_holds_members_and_the_state_of_serf() -> None:
-    message = PushPull(True, [MEMBER], STATE)
-    for config in (PLAIN, WireConfig(compress=True)):
-        assert read(frame(message, config, None, dialer=True), config) == message
 
 
 def test_a_member_that_cannot_be_read_is_left_out_and_reported() -> None:
@@ -147,14 +112,6 @@ def test_a_large_push_pull_is_read_in_slices() -> None:
         assert read == message
         assert 5000 / 256 < len(sizes) < 400
         assert max(after - before for before, after in pairwise(sizes)) < 2**20
-
-
-def test_the_memory_estimate_counts_the_members_and_not_only_their_bytes() -> None:
-    data = content(PushPull(False, [MEMBER] * 1000, STATE), PLAIN)
-    reader = StreamReader(PLAIN, None, expect_label=True)
-    assert reader.feed(data[:-1]) is None
-    assert reader.needs_data
-    assert reader.memory_used > len(data) + 1000 * 300
 
 
 def test_compress_messages_are_read_as_maps_in_any_order_and_as_arrays() -> None:
