@@ -133,7 +133,7 @@ async def test_a_client_that_does_not_read_loses_events_and_later_the_connection
             await flood()
         await trio.sleep(SEND_TIMEOUT + 5)
         assert agent.feeds == []
-        assert "does not read" in agent.log.lines[-1]
+        assert "stopped reading" in agent.log.lines[-1]
 
 
 async def test_streams_and_queries_of_a_session_are_limited() -> None:

@@ -53,8 +53,12 @@ def test_http_lists_real_agents_and_explains_why_a_member_stays_or_fails(pool: P
     until("all answer", lambda: moot("why", "--address", ours.api.url).returncode == 0, logs=[ours])
     (result,) = ours.api.call("PUT", "/v1/moot/force-leave", {"name": ["s0"]})["results"]
     assert (result["before"], result["after"], result["done"]) == ("alive", "alive", False)
-    theirs.output("force-leave", "m1")
-    until("m1 refutes", lambda: "member is no longer leaving: name=m1" in ours.log_text(), logs=[ours])
+
+    def sees_refutation() -> bool:
+        theirs.output("force-leave", "m1")  # repeated, because a refutation that overtakes the intent is not logged
+        return "member is no longer leaving: name=m1" in ours.log_text()
+
+    until("m1 refutes", sees_refutation, logs=[ours])
     lost.kill()
     pool.settle(pool.whole | {"s1": "failed"})
     for address in (ours.api.url, theirs.rpc):
