@@ -18,6 +18,7 @@ from moot.agent.config.tls import TlsContexts, build_contexts
 DAY = datetime.timedelta(days=1)
 NOW = datetime.datetime.now(datetime.UTC).replace(microsecond=0)
 BOTH = (ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH)
+SIGNS_CERTIFICATES = x509.KeyUsage(False, False, False, False, False, True, True, False, False)
 
 
 @dataclass(frozen=True)
@@ -41,6 +42,8 @@ class Authority:
         self.certificate = (
             builder.add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
             .add_extension(ids, critical=False)
+            .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(by._key.public_key()), critical=False)
+            .add_extension(SIGNS_CERTIFICATES, critical=True)
             .sign(by._key, hashes.SHA256())
         )
         path = folder / f"{name}.pem"
@@ -74,6 +77,8 @@ class Authority:
         subjects: list[x509.GeneralName] = [x509.IPAddress(ipaddress.ip_address(ip)) for ip in ips]
         subjects += [x509.DNSName(dns) for dns in names]
         builder = _builder(_name(name), self._subject, key, life)
+        issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key())
+        builder = builder.add_extension(issuer, critical=False)  # Python 3.13 requires it
         if subjects:
             builder = builder.add_extension(x509.SubjectAlternativeName(subjects), critical=False)
         if usages:
