@@ -103,6 +103,11 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
         return [*islands, *([rest] if rest else [])]
 
     @property
+    def member_labels(self) -> dict[str, str]:
+        """The label of each member that has one."""
+        return {name: label for island, label in zip(self.groups, self.labels, strict=False) for name in island}
+
+    @property
     def formed(self) -> "Goal":
         """The goal that is reached once each initial pool has formed."""
         return Goal(f"groups {len(self.groups)}") if len(self.groups) > 1 else Goal("agreed")
@@ -256,20 +261,14 @@ class Scenario(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
 def load(text: str, path: str = "scenario") -> Scenario:
     """Parse a scenario file. Raises ConfigError naming the file, the line and the key."""
-    return _scenario(_File(text, path))
-
-
-def load_cluster(text: str, path: str = "cluster") -> ClusterSpec:
-    """Parse only the cluster from a scenario file. Raises ConfigError if it is invalid or has islands."""
     file = _File(text, path)
-    if "cluster" not in file.tables:
-        raise file.error("has no [cluster]; add one that sets at least size")
-    file.tables.setdefault("name", "cluster")
-    spec = _scenario(file).cluster
-    if spec.islands:
-        text = "applies only to scenarios; `moot chaos partition` divides a running cluster"
-        raise file.error(text, "cluster", "islands")
-    return spec
+    file.tables["cluster"] = _cluster(file)
+    for key, read in (("step", _step), ("expect", _expect)):
+        tables = file.read(list[dict[str, Any]], file.tables.get(key, []), key)
+        file.tables[key] = [read(file, table, number) for number, table in enumerate(tables)]
+    scenario = file.read(Scenario, file.tables)
+    _check_members(file, scenario)
+    return scenario
 
 
 class _File:
@@ -341,17 +340,6 @@ def _suggestion(wrong: str, choices: Sequence[Any]) -> str:
     if near := get_close_matches(wrong, choices, n=1):
         return f"; did you mean {near[0]}?"
     return f"; choose {', '.join(choices[:-1])} or {choices[-1]}" if choices else ""
-
-
-def _scenario(file: _File) -> Scenario:
-    tables = file.tables
-    tables["cluster"] = _cluster(file)
-    for key, read in (("step", _step), ("expect", _expect)):
-        found = file.read(list[dict[str, Any]], tables.get(key, []), key)
-        tables[key] = [read(file, table, number) for number, table in enumerate(found)]
-    scenario = file.read(Scenario, tables)
-    _check_members(file, scenario)
-    return scenario
 
 
 def _cluster(file: _File) -> ClusterSpec:

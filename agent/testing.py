@@ -7,8 +7,7 @@ never outlive the test process.
 import base64
 import secrets
 import time
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Mapping, Sequence
-from contextlib import aclosing, asynccontextmanager, contextmanager
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, Literal, Self, TypeAlias
 
@@ -20,7 +19,6 @@ except ModuleNotFoundError as error:
 
 from moot.agent.cluster.client import Cluster
 from moot.agent.cluster.model import ClusterAgent, ClusterConfig, ClusterError, OperationResult, Views
-from moot.agent.history import Record, Sample, record_of
 from moot.agent.scenario import Goal
 from moot.gossip.errors import ConfigError
 from moot.gossip.faults.selectors import select
@@ -146,19 +144,6 @@ class BlockingCluster:
             raise NotReached("\n".join([f"not within {within:g} s: {label}", *views, faults]))
         return time.monotonic() - began
 
-    @contextmanager
-    def events(self, by: str | int = 1) -> Iterator[Iterator[Record]]:
-        """The records of one agent: first the members that it knows, then all changes."""
-        name = self.agent(by).name
-        with self.cluster.history(follow=True) as lines:
-            next(lines)  # skip the header
-            yield (record for record in map(record_of, lines) if _is_by(name, record))
-
-
-def _is_by(name: str, record: Record) -> bool:
-    """Whether an agent reported a record, other than a sample."""
-    return not isinstance(record, Sample) and name in (getattr(record, "observer", ""), getattr(record, "agent", ""))
-
 
 class LocalCluster:
     """A BlockingCluster for async tests: `async with LocalCluster(5) as c: await c.do("kill 3")`.
@@ -197,15 +182,3 @@ class LocalCluster:
         """Async, cancellable version of `BlockingCluster.until`."""
         __tracebackhide__ = True
         return await to_thread.run_sync(self.blocking.until, condition, within, abandon_on_cancel=True)
-
-    @asynccontextmanager
-    async def events(self, by: str | int = 1) -> AsyncIterator[AsyncIterator[Record]]:
-        """Async version of `BlockingCluster.events`."""
-        with self.blocking.events(by) as records:
-
-            async def follow() -> AsyncGenerator[Record, None]:
-                while (record := await to_thread.run_sync(next, records, None, abandon_on_cancel=True)) is not None:
-                    yield record
-
-            async with aclosing(follow()) as found:
-                yield found

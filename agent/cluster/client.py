@@ -3,9 +3,8 @@
 import socket
 import subprocess
 import sys
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
-from typing import Any, BinaryIO, Final, Self
+from contextlib import suppress
+from typing import Any, Final, Self
 
 from msgspec import convert
 from msgspec.json import decode, encode
@@ -55,96 +54,71 @@ class Cluster:
 
     def start_agents(self) -> None:
         """Start all agents. Returns when they are listening. Raises ClusterError."""
-        self._ask("start")
+        self._request("start")
 
     def status(self) -> ClusterStatus:
-        return convert(self._ask("status"), ClusterStatus)
+        return convert(self._request("status"), ClusterStatus)
 
     def do(self, operation: str) -> OperationResult:
         """Run an operation such as `kill 3` or `loss 10%`, and return once it has taken effect."""
-        return convert(self._ask("do", operation=str(operation)), OperationResult)
+        return convert(self._request("do", operation=str(operation)), OperationResult)
 
     def begin(self, operation: str) -> None:
         """Run an operation in the background. The cluster's status is `busy` until it finishes."""
-        self._ask("begin", operation=str(operation))
+        self._request("begin", operation=str(operation))
 
     def wait(self, goal: str, within: float, *, starting: bool = False) -> float | None:
         """Wait until a goal such as `agreed` is reached; returns the seconds it took.
 
         Returns None after `within` seconds. While the cluster is `starting`, an agent that ends raises ClusterError.
         """
-        took: float | None = self._ask("wait", until=str(goal), within=within, starting=starting)
+        took: float | None = self._request("wait", until=str(goal), within=within, starting=starting)
         return took
 
     def scenario(self) -> str:
         """All operations so far, as the text of a scenario file."""
-        text: str = self._ask("scenario")
-        return text
+        return str(self._request("scenario"))
 
     def page(self, port: int = 0) -> str:
         """The URL of the live page, including its token. Port 0 selects the first free port from 4640."""
-        address: str = self._ask("page", port=port)
-        return address
+        return str(self._request("page", port=port))
 
-    @contextmanager
-    def history(self, *, follow: bool = False) -> Iterator[Iterator[str]]:
-        """Yield the history's header, then one line per record. With `follow`, keep yielding new records."""
-        with self._request("history", follow=follow) as lines:
-            yield _until_result(lines)
+    def history(self) -> str:
+        """All records so far, as the text of a history file."""
+        return str(self._request("history"))
 
     def detach(self) -> None:
         """Keep the cluster running after this process ends."""
-        self._ask("detach")
+        self._request("detach")
         if self._supervisor is not None:
-            self._close(self._supervisor)
+            for pipe in filter(None, (self._supervisor.stdin, self._supervisor.stdout)):
+                pipe.close()
             self._supervisor = None
 
     def end(self) -> None:
         """Shut down the cluster, and wait for its processes to exit. Safe to call more than once."""
         with suppress(ClusterError):
-            self._ask("down")
+            self._request("down")
         if self._supervisor is not None:
-            self._close(self._supervisor)
-            self._supervisor.wait()
+            self._supervisor.communicate()
             self._supervisor = None
 
-    @staticmethod
-    def _close(supervisor: "subprocess.Popen[bytes]") -> None:
-        for pipe in (supervisor.stdin, supervisor.stdout):
-            if pipe is not None:
-                pipe.close()
-
-    def _ask(self, call: str, **arguments: object) -> Any:  # noqa: ANN401  # each request has a result of its own
+    def _request(self, call: str, **arguments: object) -> Any:  # noqa: ANN401  # the type depends on the call
         """Send a request and return its result. Raises ClusterError."""
-        response = {}
-        with suppress(ConnectionError), self._request(call, **arguments) as lines:
+        response, path = {}, directory.clusters_directory() / self.name
+        with suppress(OSError), socket.socket(socket.AF_UNIX) as connection, connection.makefile("rb") as lines:
+            with directory.socket_path(path) as address:
+                connection.connect(address)
+            connection.sendall(encode({"call": call, **arguments}) + b"\n")
             response = decode(lines.readline() or b"{}")
         if not response:
             message = f"cluster {self.name} has ended"
             with suppress(FileNotFoundError):  # only a supervisor that failed leaves its log
-                message += "\n" + (directory.clusters_directory() / self.name / directory.LOG).read_text()
+                message += "\n" + (path / directory.LOG).read_text()
             raise ClusterError(message.strip())
         if "error" in response:
             raise ClusterError(response["error"])
         return response["result"]
-
-    @contextmanager
-    def _request(self, call: str, **arguments: object) -> Iterator[BinaryIO]:
-        """Send a request, and yield the file from which to read the response."""
-        with socket.socket(socket.AF_UNIX) as connection, connection.makefile("rb") as lines:
-            try:
-                with directory.socket_path(directory.clusters_directory() / self.name) as path:
-                    connection.connect(path)
-            except OSError:
-                raise ClusterError(f"cluster {self.name} is not running") from None
-            connection.sendall(encode({"call": call, **arguments}) + b"\n")
-            yield lines
-
-
-def _until_result(lines: BinaryIO) -> Iterator[str]:
-    """Yield the lines of a streamed response, except the final result."""
-    while (line := lines.readline()) and not line.startswith(b'{"result"'):
-        yield line.decode().rstrip("\n")
 
 
 def find(name: str | None = None) -> Cluster:

@@ -38,10 +38,11 @@ def clusters_directory() -> Path:
     return path
 
 
-def check_name(name: str) -> None:
-    """Raises ConfigError for an invalid cluster name."""
+def check_name(name: str) -> str:
+    """Return a cluster name unchanged, or raise ConfigError if it is invalid."""
     if not NAME.fullmatch(name):
         raise ConfigError(f"{name!r} is not a valid cluster name; use up to 40 letters, digits, - and _")
+    return name
 
 
 def running_clusters() -> list[str]:

@@ -2,7 +2,6 @@
 
 import contextlib
 import itertools
-import json
 import shutil
 import socket
 from base64 import b64decode
@@ -22,8 +21,7 @@ RETRY_INTERVAL: Final = "1s"
 NETWORKS: Final = [f"127.{77 + number // 250}.{number % 250}" for number in range(500)]
 PORTS: Final = ((4646, 4647, 4648), (24646, 24647, 24648))
 """Ports for HTTP, RPC and gossip. The second set is a fallback if a port in the first is taken."""
-LAST_HOST: Final = 252
-STRANGER_HOST: Final = 253
+ATTACKER_HOST: Final = 253
 """The host number from which `flood` sends."""
 CLAIM_HOST: Final = 254
 """A socket bound to this host number keeps other clusters out of the network."""
@@ -73,22 +71,19 @@ def agent_settings(
 
 def serf_command(directory: Path, agent: ClusterAgent, config: ClusterConfig, join: Sequence[str]) -> list[str]:
     """The command line of a real serf agent, which advertises the address of its proxy. Raises ConfigError."""
-    settings = directory / f"{agent.name}.json"
-    settings.write_text(json.dumps({"tags": config.tags} if config.tags else {}))
     options = {
         "node": agent.name.partition(CLONE)[0],
         "bind": agent.own_gossip,
         "advertise": agent.gossip,
         "rpc-addr": agent.rpc,
         "profile": config.profile,
-        "config-file": settings,
         "snapshot": snapshot_of(directory, agent),
         "retry-interval": RETRY_INTERVAL,
     }
     if config.keys:
         options["keyring-file"] = keyring_of(directory, agent)
-    joins = [f"-retry-join={address}" for address in join]
-    return [serf_program(), "agent", *(f"-{name}={value}" for name, value in options.items()), *joins]
+    repeated = [("retry-join", address) for address in join] + [("tag", "=".join(tag)) for tag in config.tags.items()]
+    return [serf_program(), "agent", *(f"-{name}={value}" for name, value in [*options.items(), *repeated])]
 
 
 def serf_program() -> str:
@@ -100,39 +95,23 @@ def serf_program() -> str:
 
 
 class AddressAllocator:
-    """Allocates a host of a 127.x.y.0/24 network for each agent, or three ports of 127.0.0.1."""
+    """Reserves an unused 127.x.y.0/24 network, and gives each agent an address in it. Raises ConfigError."""
 
-    def __init__(self, config: ClusterConfig) -> None:
-        self._config = config
-        self._next = 1
-        if not config.base_port:
-            self._network, self._ports, self._claim = _claim_network()
+    def __init__(self) -> None:
+        network, self._ports, self._claim = _claim_network()
+        self._hosts = (f"{network}.{number}" for number in range(1, ATTACKER_HOST))
+        self.attacker = f"{network}.{ATTACKER_HOST}"
 
-    @property
-    def stranger(self) -> str:
-        """An address that belongs to no agent."""
-        return "127.0.0.1" if self._config.base_port else f"{self._network}.{STRANGER_HOST}"
-
-    def next(self, name: str, member: str, kind: Kind, label: str = "") -> ClusterAgent:
+    def next(self, name: str, member: str, kind: Kind, label: str) -> ClusterAgent:
         """Create an agent with the next free address. Raises ConfigError."""
-        while True:
-            number, self._next = self._next, self._next + 1
-            if self._config.base_port:
-                host, first = "127.0.0.1", self._config.base_port + 3 * (number - 1)
-                ports = (first, first + 1, first + 2)
-                if ports[-1] > 65535:
-                    break
-            else:
-                host, ports = f"{self._network}.{number}", self._ports
-                if number > LAST_HOST:
-                    break
-            if all(is_free(host, port) for port in ports):
-                return ClusterAgent(name, member, kind, host, *ports, label)
+        for host in self._hosts:
+            if all(is_free(host, port) for port in self._ports):
+                return ClusterAgent(name, member, kind, host, *self._ports, label)
         raise ConfigError("this cluster has no free address left")
 
 
 def _claim_network() -> tuple[str, tuple[int, int, int], socket.socket]:
-    """Reserve an unused network. Returns it, its free ports and the reserving socket. Raises ConfigError."""
+    """Return an unused network, its free ports, and the socket that reserves it. Raises ConfigError."""
     for ports, network in itertools.product(PORTS, NETWORKS):
         claim = socket.socket()
         with contextlib.suppress(OSError):
@@ -140,7 +119,7 @@ def _claim_network() -> tuple[str, tuple[int, int, int], socket.socket]:
             if all(is_free(f"{network}.1", port) for port in ports):
                 return network, ports, claim
         claim.close()
-    raise ConfigError("no free addresses in 127.0.0.0/8; try --base-port 24000, which needs only 127.0.0.1")
+    raise ConfigError("no free addresses in 127.0.0.0/8")
 
 
 def is_free(host: str, port: int) -> bool:

@@ -4,11 +4,10 @@ from typing import Any, Literal
 
 from msgspec import Struct
 
-from moot.gossip.errors import GossipError
+from moot.gossip.errors import ConfigError, GossipError
 from moot.gossip.faults.latency import Model
 
 AGENTS_MAX = 200
-SERF_AGENTS_MAX = 50
 CLIENTS_MAX = 50
 Kind = Literal["moot", "serf", "client"]
 """A moot agent, a real serf agent, or a moot agent that is only a client."""
@@ -39,8 +38,6 @@ class ClusterConfig(Struct, kw_only=True, omit_defaults=True):
     """Gossip keys in base64, the primary one first."""
     label: str = ""
     tags: dict[str, str] = {}
-    base_port: int = 0
-    """Agents share 127.0.0.1 and take three ports each, starting here. 0 gives each agent its own address."""
     timing: dict[str, Any] | None = None
     """The `moot.timing` block of the configuration; None selects values for many agents on one machine."""
     engine: dict[str, Any] = {}
@@ -48,12 +45,20 @@ class ClusterConfig(Struct, kw_only=True, omit_defaults=True):
     latency: Model | None = None
     islands: list[list[str]] = []
     """Groups of agents that start as separate pools. The remaining agents form another pool."""
-    labels: list[str] = []
-    """The label of each island."""
+    labels: dict[str, str] = {}
+    """Overrides `label` for individual agents."""
     restart_with: Literal["snapshot", "peers", "both"] = "both"
     """How a restarted agent finds its pool."""
     measure_http: bool = False
     """Record the HTTP response time of each agent every second."""
+
+    def __post_init__(self) -> None:
+        if self.size > AGENTS_MAX:
+            raise ConfigError(f"a cluster has at most {AGENTS_MAX} members; use the simulator for larger pools")
+        if self.serf and (self.pool != "serf" or self.label or self.labels):
+            raise ConfigError("real serf agents need a serf pool without labels")
+        if self.clients and self.pool != "nomad":
+            raise ConfigError("only nomad pools have clients")
 
 
 class ClusterAgent(Struct):

@@ -24,18 +24,18 @@ HTTP_START_TIME: Final = 15.0
 """Seconds that a newly started agent has to send its first response."""
 
 
-def carry_out(agent: ClusterAgent, operation: Operation) -> str:
+def run_command(agent: ClusterAgent, operation: Operation) -> str:
     """Run an operation on an agent, and block until it returns a result.
 
     MEMBER must be a name in the pool, and TARGETS must be addresses. Raises CommandError with the agent's message.
     """
     try:
-        return _by_serf(agent, operation) if agent.kind == "serf" else _by_http(agent, operation)
+        return _over_rpc(agent, operation) if agent.kind == "serf" else _over_http(agent, operation)
     except (ApiError, GossipError, OSError) as error:
         raise CommandError(str(error)) from error
 
 
-def _by_http(agent: ClusterAgent, operation: Operation) -> str:
+def _over_http(agent: ClusterAgent, operation: Operation) -> str:
     api, parts = ApiClient(agent.url, timeout=TIMEOUT), operation.parts
     match operation.verb:
         case "leave":
@@ -61,7 +61,7 @@ def _by_http(agent: ClusterAgent, operation: Operation) -> str:
     return ""
 
 
-def _by_serf(agent: ClusterAgent, operation: Operation) -> str:
+def _over_rpc(agent: ClusterAgent, operation: Operation) -> str:
     parts = operation.parts
     with RpcClient(agent.rpc, timeout=TIMEOUT) as client:
         match operation.verb:

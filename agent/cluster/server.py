@@ -29,7 +29,7 @@ from moot.agent.cluster.member import read_lines
 from moot.agent.cluster.model import ClusterConfig
 from moot.agent.cluster.records import scenario_of
 from moot.agent.cluster.supervisor import Supervisor
-from moot.agent.history import Life, line_of
+from moot.agent.history import Life
 from moot.agent.page.live import LivePage
 from moot.agent.page.server import Page, listen
 from moot.agent.scenario import Goal
@@ -56,12 +56,12 @@ class ControlServer:
                 async for lines in read_lines(stream):
                     for line in lines:
                         try:
-                            response = {"result": await self._respond(decode(line, type=dict[str, Any]), stream)}
+                            response = {"result": await self._respond(decode(line, type=dict[str, Any]))}
                         except (GossipError, MsgspecError, OSError) as error:
                             response = {"error": str(error)}
                         await stream.send_all(encode(response) + b"\n")
 
-    async def _respond(self, request: Mapping[str, Any], stream: trio.SocketStream) -> object:
+    async def _respond(self, request: Mapping[str, Any]) -> object:
         """Handle a request and return its result. Raises GossipError."""
         supervisor = self._supervisor
         match request:
@@ -75,8 +75,8 @@ class ControlServer:
                 supervisor.begin(operation)
             case {"call": "wait", "until": str(goal), "within": within, "starting": bool(starting)}:
                 return await supervisor.wait(Goal(goal), within, starting=starting)
-            case {"call": "history", "follow": bool(follow)}:
-                await self._send_history(stream, follow=follow)
+            case {"call": "history"}:
+                return self._history()
             case {"call": "scenario"}:
                 return scenario_of(supervisor.status(), supervisor.records.records)
             case {"call": "page", "port": int(port)}:
@@ -99,20 +99,13 @@ class ControlServer:
             self._page = f"http://{address}/#{page.token}"
         return self._page
 
-    async def _send_history(self, stream: trio.SocketStream, *, follow: bool) -> None:
-        """Send the header, then one line per record. With `follow`, keep sending new records."""
-        records = self._supervisor.records
-        history = records.history([agent.name for agent in self._supervisor.members])
-        # checkers would mistake clients for members missing from every view
+    def _history(self) -> str:
+        """The text of a history file. It omits clients, because checkers would mistake them for missing members."""
+        history = self._supervisor.records.history([agent.name for agent in self._supervisor.members])
         history.records = [
             record for record in history.records if not isinstance(record, Life) or record.agent in history.names
         ]
-        position = records.position
-        await stream.send_all("".join(f"{line}\n" for line in history.dump()).encode())
-        while follow:
-            await records.wait(position)
-            fresh, position = records.since(position), records.position
-            await stream.send_all("".join(f"{line_of(record)}\n" for record in fresh).encode())
+        return "".join(f"{line}\n" for line in history.dump())
 
     async def end_with_input(self) -> None:
         """Shut down the cluster when standard input closes, which means that the parent process has exited."""

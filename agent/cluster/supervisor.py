@@ -6,13 +6,12 @@ import signal
 import socket
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing, suppress
-from functools import partial
 from pathlib import Path
 from typing import Final, TypeVar
 
 import trio
 from msgspec.json import encode
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
 from moot.agent.cluster import launch
 from moot.agent.cluster.flood import flood
@@ -28,7 +27,7 @@ from moot.agent.cluster.model import (
     OperationResult,
 )
 from moot.agent.cluster.records import Records
-from moot.agent.cluster.requests import carry_out, measure_http
+from moot.agent.cluster.requests import measure_http, run_command
 from moot.agent.cluster.serf_proxy import SerfProxy, observe_events, observe_members
 from moot.agent.history import Command, EventSent, Life, Record, Recorder, record_of
 from moot.agent.scenario import Goal
@@ -63,7 +62,7 @@ class Supervisor:
         self.processes = Processes(control, self.agents, self.records)
         self._recorder = Recorder(self.records.add)
         self._nursery = nursery
-        self._addresses = launch.AddressAllocator(config)
+        self._addresses = launch.AddressAllocator()
         self._prefix = config.prefix or directory.name
         self._conditions = Conditions()
         self._faults_version = 0
@@ -123,7 +122,7 @@ class Supervisor:
             undo = f"leave {','.join(agents)}"
         else:
             operation = Operation(text)
-            agents, result = await self._carry_out(operation)
+            agents, result = await self._run_operation(operation)
             undo = str(operation.undoing or "")
         now = self.records.now()
         self.records.add(Command(now, text, "", now - began, "", result))
@@ -174,14 +173,10 @@ class Supervisor:
 
     def _create_agents(self) -> None:
         config = self.config
-        labels = {
-            name: label for island, label in zip(config.islands, config.labels, strict=False) for name in island
-        }
         for number in range(1, config.size + 1):
             name = f"{self._prefix}-{number}"
-            self._create(
-                name, "serf" if number > config.size - config.serf else "moot", labels.get(name, config.label)
-            )
+            kind: Kind = "serf" if number > config.size - config.serf else "moot"
+            self._create(name, kind, config.labels.get(name, config.label))
         for number in range(1, config.clients + 1):
             self._create(f"{self._prefix}-client-{number}", "client", config.label)
         if config.latency is not None:
@@ -190,8 +185,6 @@ class Supervisor:
     def _create(self, name: str, kind: Kind, label: str) -> ClusterAgent:
         """Give an agent a name and addresses."""
         if kind == "serf":
-            if self.config.pool != "serf" or label:
-                raise ConfigError("real serf agents need --pool serf and no label")
             launch.serf_program()  # fail before the agent is listed
         node = name.partition(CLONE)[0]
         member = f"{node}.global" if self.config.pool == "nomad" else node
@@ -256,15 +249,15 @@ class Supervisor:
             trio.from_thread.run_sync(self.records.add_observed, record)
 
         keyring = launch.keyring_of(self.directory, agent)
-        self._nursery.start_soon(self._run_in_thread, partial(observe_members, agent, keyring, report))
-        self._nursery.start_soon(self._run_in_thread, partial(observe_events, agent, report))
+        self._nursery.start_soon(self._run_in_thread, observe_members, agent, keyring, report)
+        self._nursery.start_soon(self._run_in_thread, observe_events, agent, report)
 
     def _record_start(self, agent: ClusterAgent) -> None:
         self.records.views.pop(agent.name, None)
         self._recorder.life(self.records.now(), agent.name, "started", agent.gossip)
 
-    async def _run_in_thread(self, work: Callable[[], T]) -> T:
-        return await trio.to_thread.run_sync(work, abandon_on_cancel=True, limiter=self._threads)
+    async def _run_in_thread(self, work: Callable[..., T], *arguments: object) -> T:
+        return await trio.to_thread.run_sync(work, *arguments, abandon_on_cancel=True, limiter=self._threads)
 
     async def _run_proxy(self, agent: ClusterAgent, transport: FaultyTransport) -> None:
         own = Address.parse(agent.host, agent.http_port)
@@ -326,7 +319,7 @@ class Supervisor:
 
     # operations
 
-    async def _carry_out(self, operation: Operation) -> tuple[list[str], str]:
+    async def _run_operation(self, operation: Operation) -> tuple[list[str], str]:
         """Run an operation. Returns the affected agents and any command output. Raises GossipError."""
         parts = operation.parts
         match operation.verb:
@@ -345,15 +338,12 @@ class Supervisor:
                     operation = operation.having(MEMBER=self.agents[name].member if name in self.agents else name)
                 if operation.verb == "event":
                     self.records.add(EventSent(self.records.now(), by, parts["NAME"], parts["PAYLOAD"]))
-                return [], await self._ask(self.agents[by], operation)
+                return [], await self._run_in_thread(run_command, self.agents[by], operation)
             case "flood":
                 await self._flood(select(parts["MEMBERS"], self._member_names), on=not parts["off"])
             case _:
                 await self._change_conditions(operation)
         return [], ""
-
-    async def _ask(self, agent: ClusterAgent, operation: Operation) -> str:
-        return await self._run_in_thread(partial(carry_out, agent, operation))
 
     async def _join(self, operation: Operation) -> str:
         names, results = self._member_names, []
@@ -365,7 +355,7 @@ class Supervisor:
             except ConfigError:  # it is an address outside of this cluster
                 targets = [operation.parts["TARGETS"]]
             single = operation.having(MEMBERS=name, TARGETS=",".join(targets))
-            results.append(await self._ask(self.agents[name], single))
+            results.append(await self._run_in_thread(run_command, self.agents[name], single))
         return "; ".join(results)
 
     async def _change_conditions(self, operation: Operation) -> None:
@@ -395,7 +385,7 @@ class Supervisor:
         self._recorder.conditions(self.records.now(), self._conditions, self._floods())
         if idle and self._flooded:
             members = [agent.member for agent in self.members]
-            self._nursery.start_soon(flood, self._addresses.stranger, members, self._victims)
+            self._nursery.start_soon(flood, self._addresses.attacker, members, self._victims)
 
     def _victims(self) -> list[tuple[str, int]]:
         return [(self.agents[name].host, self.agents[name].gossip_port) for name in self._flooded]
@@ -426,7 +416,7 @@ class Supervisor:
             raise ClusterError(f"{agent.name} is not running")
         self.records.add(Life(self.records.now(), agent.name, "leaving"))
         self.processes.expect([agent], "left")
-        await self._ask(agent, Operation(f"leave {agent.name}"))
+        await self._run_in_thread(run_command, agent, Operation(f"leave {agent.name}"))
         await self.processes.until(lambda: agent.state == "ended")
 
     async def _restart(self, operation: Operation, agents: Sequence[ClusterAgent]) -> list[str]:
@@ -472,8 +462,8 @@ class Supervisor:
         return [other.gossip for other in others if other.state == "running"][:PEERS_MAX]
 
     async def _add(self, count: int, kind: Kind, *, alone: bool) -> list[str]:
-        if len(self.members) + count > AGENTS_MAX:
-            raise ConfigError(f"a cluster has at most {AGENTS_MAX} members")
+        grown = {"size": len(self.members) + count, "serf": count if kind == "serf" else 0}
+        ClusterConfig(**asdict(self.config) | grown)  # raises ConfigError if the larger cluster would be invalid
         first = 1 + sum(CLONE not in agent.name for agent in self.members)
         added = [self._create(f"{self._prefix}-{first + number}", kind, self.config.label) for number in range(count)]
         await self._start({agent.name: [] if alone else self._peers(agent) for agent in added})

@@ -2,15 +2,13 @@
 
 import shlex
 import time
-from collections.abc import Sequence
 from typing import Any
 
 import click
-import msgspec
 
 from moot.agent.cluster.client import Cluster, find
 from moot.agent.commands.cluster import complete_agent, name_option
-from moot.agent.commands.console import echo, exit_on_signal, json_option, parsed_by, print_json, usage_errors
+from moot.agent.commands.console import echo, exit_on_signal, parsed_by, usage_errors
 from moot.gossip.faults.amounts import seconds
 from moot.gossip.faults.operations import FORMS, Operation
 
@@ -75,19 +73,14 @@ def _add_verb(verb: str, help_text: str) -> None:
     @chaos.command(verb, help=help_text, short_help=help_text, context_settings=settings)
     @click.argument("arguments", nargs=-1, metavar=FORMS[verb], type=click.UNPROCESSED, shell_complete=complete_agent)
     @name_option
-    @json_option
-    def run(arguments: tuple[str, ...], name: str | None, as_json: bool) -> None:
+    def run(arguments: tuple[str, ...], name: str | None) -> None:
         with usage_errors():
             operation = Operation(" ".join([verb, *arguments]))
-        cluster = find(name)
-        outcome = cluster.do(operation)
-        if as_json:
-            print_json({"cluster": cluster.name, **msgspec.to_builtins(outcome)})
-            return
+        outcome = find(name).do(operation)
         if verb in DONE:
             click.echo(DONE[verb].format(", ".join(outcome.agents)))
         elif outcome.undo or verb in ("heal", "clear"):
-            _print_faults(outcome.faults)
+            echo(f"faults: {'; '.join(outcome.faults)}" if outcome.faults else "no faults")
         else:
             echo(f"{operation}: {outcome.result or 'done'}")
         if outcome.undo not in ("", operation):
@@ -97,10 +90,6 @@ def _add_verb(verb: str, help_text: str) -> None:
 
 for _verb, _help in VERBS.items():
     _add_verb(_verb, _help)
-
-
-def _print_faults(faults: Sequence[str]) -> None:
-    echo(f"faults: {'; '.join(faults)}" if faults else "no faults")
 
 
 @chaos.command("random", context_settings={"show_default": True})
@@ -125,7 +114,7 @@ def random_faults(seed: int, lasts: float, every: float, faults: str, members: s
     from moot.agent.lab.processes import ProcessDriver
     from moot.agent.scenario import RandomFaults, Scenario
 
-    kinds = tuple(kind.strip() for kind in faults.split(",") if kind.strip())
+    kinds = tuple(kind.strip() for kind in faults.split(","))
     with usage_errors():
         chance = RandomFaults(faults=kinds, lasts=lasts, every=every, members=members)
     cluster, began = find(name), time.monotonic()
@@ -145,16 +134,3 @@ def random_faults(seed: int, lasts: float, every: float, faults: str, members: s
 
 def _dead(cluster: Cluster) -> set[str]:
     return {agent.name for agent in cluster.status().agents if agent.state == "ended"}
-
-
-@chaos.command("show")
-@name_option
-@json_option
-def show(name: str | None, as_json: bool) -> None:
-    """Show the active faults."""
-    cluster = find(name)
-    faults = cluster.status().faults
-    if as_json:
-        print_json({"cluster": cluster.name, "faults": faults})
-    else:
-        _print_faults(faults)

@@ -19,7 +19,6 @@ from moot.agent.cluster.directory import check_name, running_clusters
 from moot.agent.cluster.model import (
     AGENTS_MAX,
     CLIENTS_MAX,
-    SERF_AGENTS_MAX,
     ClusterAgent,
     ClusterConfig,
     ClusterError,
@@ -48,12 +47,6 @@ POLL_INTERVAL = 1.0
 """Seconds between status requests while a command watches a cluster."""
 
 
-@parsed_by
-def _cluster_name(value: str) -> str:
-    check_name(value)
-    return value
-
-
 def _complete_cluster(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
     return [name for name in running_clusters() if name.startswith(incomplete)]
 
@@ -61,7 +54,7 @@ def _complete_cluster(_ctx: click.Context, _param: click.Parameter, incomplete: 
 name_option = click.option(
     "--name",
     metavar="NAME",
-    type=_cluster_name,
+    type=parsed_by(check_name),
     shell_complete=_complete_cluster,
     help="The cluster, if several are running.",
 )
@@ -75,60 +68,26 @@ def complete_agent(ctx: click.Context, _param: click.Parameter, incomplete: str)
     return []
 
 
-def _size_or_file(_ctx: click.Context, _param: click.Parameter, value: str) -> int | Path:
-    if value.removeprefix("-").isdecimal():
-        if not 1 <= int(value) <= AGENTS_MAX:
-            raise click.BadParameter(f"choose between 1 and {AGENTS_MAX} agents, not {value}")
-        return int(value)
-    if not Path(value).is_file():
-        raise click.BadParameter(f"{value} is neither a number of agents nor a file")
-    return Path(value)
-
-
 @click.group("cluster")
 def cluster() -> None:
     """Run N real agents on this machine, each with its own loopback address."""
 
 
-@cluster.command("up")
-@click.argument(
-    "size",
-    metavar="N|FILE",
-    callback=_size_or_file,
-    shell_complete=lambda ctx, param, incomplete: [CompletionItem(incomplete, type="file")],
-)
-@click.option(
-    "--name", default="moot", show_default=True, metavar="NAME", type=_cluster_name, help="The cluster's name."
-)
-@click.option("--profile", type=click.Choice(["lan", "wan", "local"]), help="Protocol timing.  [default: local]")
+@cluster.command("up", context_settings={"show_default": True})
+@click.argument("size", metavar="N", type=click.IntRange(1, AGENTS_MAX))
+@click.option("--name", default="moot", metavar="NAME", type=parsed_by(check_name), help="The cluster's name.")
+@click.option("--profile", type=click.Choice(["lan", "wan", "local"]), default="local", help="Protocol timing.")
 @click.option(
     "--pool",
     type=click.Choice(["nomad", "serf"]),
     help="Nomad's names and endpoints, or a pool that serf agents can join.  [default: nomad, unless --with-serf]",
 )
-@click.option(
-    "--with-serf",
-    type=click.IntRange(0, SERF_AGENTS_MAX),
-    default=0,
-    metavar="K",
-    help="Add K real serf agents.",
-)
-@click.option(
-    "--clients",
-    type=click.IntRange(0, CLIENTS_MAX),
-    default=0,
-    metavar="K",
-    help="Add K client agents.",
-)
+@click.option("--with-serf", type=click.IntRange(min=0), default=0, metavar="K", help="Add K real serf agents.")
+@click.option("--clients", type=click.IntRange(0, CLIENTS_MAX), default=0, metavar="K", help="Add K client agents.")
 @click.option("--encrypt", is_flag=True, help="Create a key, and encrypt all gossip with it.")
-@click.option("--label", default="", help="Add this label to all messages.")
+@click.option("--label", default="", show_default=False, help="Add this label to all messages.")
 @click.option(
     "--tag", "tags", metavar="K=V", multiple=True, callback=pairs_of, help="A tag for every agent; repeatable."
-)
-@click.option(
-    "--base-port",
-    type=click.IntRange(1024, 65000),
-    help="Use only 127.0.0.1, with ports from this one up.",
 )
 @click.option(
     "--timeout",
@@ -141,8 +100,6 @@ def cluster() -> None:
 @json_option
 def up(timeout: float | None, in_browser: bool, detach: bool, as_json: bool, **options: Any) -> None:
     """Start N agents, and report changes until Ctrl-C ends them.
-
-    FILE is a scenario, or any TOML file with a [cluster] table in the same format (docs/lab.md).
 
     The exit code is 1 if the cluster does not become ready, or 128 + the signal number if the start is interrupted.
     """
@@ -215,47 +172,13 @@ def exit_code_of(command: tuple[str, ...], variables: Mapping[str, str]) -> int:
 
 
 def _config(
-    size: int | Path,
-    name: str,
-    profile: Literal["lan", "wan", "local"] | None,
-    pool: Literal["nomad", "serf"] | None,
-    with_serf: int,
-    encrypt: bool,
-    base_port: int | None,
-    clients: int,
-    label: str,
-    tags: dict[str, str],
+    size: int, pool: Literal["nomad", "serf"] | None, with_serf: int, encrypt: bool, **fields: Any
 ) -> ClusterConfig:
-    """Build a cluster configuration from the options. Raises BadParameter."""
-    if isinstance(size, Path):
-        config = _config_of_file(size, name)
-        given = {"--profile": profile, "--pool": pool, "--with-serf": with_serf, "--encrypt": encrypt}
-        for option in [option for option, value in given.items() if value]:
-            raise click.BadParameter(f"the file {size} already sets this", param_hint=f"'{option}'")
-    else:
-        keys = [new_key()] if encrypt else []
-        pool = pool or ("serf" if with_serf else "nomad")
-        config = ClusterConfig(
-            size=size + with_serf, serf=with_serf, name=name, profile=profile or "local", pool=pool, keys=keys
-        )
-    config.clients, config.label, config.tags, config.base_port = clients, label, tags, base_port or 0
-    if config.serf and (config.pool == "nomad" or label):
-        raise click.BadParameter("real serf agents need --pool serf and no --label", param_hint="'--with-serf'")
-    if clients and config.pool != "nomad":
-        raise click.BadParameter("only nomad pools have clients", param_hint="'--clients'")
-    return config
-
-
-def _config_of_file(file: Path, name: str) -> ClusterConfig:
-    from moot.agent.lab import library  # slow to import
-    from moot.agent.lab.processes import config_of
-    from moot.agent.scenario import load_cluster
-
+    """Build a cluster configuration from the options. Raises UsageError."""
+    pool = pool or ("serf" if with_serf else "nomad")
+    keys = [new_key()] if encrypt else []
     with usage_errors():
-        config = config_of(load_cluster(library.text(str(file)), str(file)), name)
-    if config.size > AGENTS_MAX:
-        raise click.BadParameter(f"{file}: cluster.size: must be at most {AGENTS_MAX}")
-    return config
+        return ClusterConfig(size=size + with_serf, serf=with_serf, pool=pool, keys=keys, **fields)
 
 
 def _await_ready(cluster: Cluster, timeout: float | None, *, quiet: bool) -> float:
@@ -316,43 +239,25 @@ def _print_faults(status: ClusterStatus) -> None:
 
 @cluster.command("views")
 @name_option
-@click.option("--watch", is_flag=True, help="Print the views again whenever they change, until Ctrl-C.")
-@json_option
-def views(name: str | None, watch: bool, as_json: bool) -> None:
-    """Show each agent's view of each member. A row is an agent, a column a member.
+def views(name: str | None) -> None:
+    """Show each agent's view of each member. Rows are agents, and columns are members.
 
     Agents with the same view form a group. If there is more than one group, the pool disagrees.
     """
-    cluster, before = find(name), ""
-    while True:
-        status = cluster.status()
-        now = "\n".join(matrix(status))
-        if as_json:
-            print_json(status_json(status))
-        elif now != before:
-            click.echo(f"{time.strftime('%T')}\n{now}" if watch else now)
-            _print_faults(status)
-        if not watch:
-            return
-        before = now
-        time.sleep(POLL_INTERVAL)
+    status = find(name).status()
+    click.echo("\n".join(matrix(status)))
+    _print_faults(status)
 
 
 @cluster.command("add")
 @click.argument("count", type=click.IntRange(1, 100), metavar="[N]", default=1)
 @click.option("--serf", is_flag=True, help="Add real serf agents.")
 @name_option
-@json_option
-def add(count: int, serf: bool, name: str | None, as_json: bool) -> None:
+def add(count: int, serf: bool, name: str | None) -> None:
     """Start N more agents, which join the others."""
     cluster = find(name)
     names = cluster.do(f"add {count}{' serf' if serf else ''}").agents
-    added = [agent for agent in cluster.status().agents if agent.name in names]
-    if as_json:
-        print_json([{"name": agent.name, "gossip": agent.gossip, "pid": agent.pid} for agent in added])
-        return
-    for agent in added:
-        click.echo(f"cluster {cluster.name}: added {agent.name}, {agent.gossip}")
+    click.echo(f"cluster {cluster.name}: added {', '.join(names)}")
 
 
 @cluster.command("logs")
@@ -391,8 +296,7 @@ def save(file: Path, name: str | None) -> None:
     if file.suffix == ".toml":
         file.write_text(cluster.scenario())
     elif file.suffix == ".jsonl":
-        with cluster.history() as lines, file.open("w") as history:
-            history.writelines(f"{line}\n" for line in lines)
+        file.write_text(cluster.history())
     else:
         raise click.BadParameter("must end with .toml for a scenario, or with .jsonl for a history")
     click.echo(f"cluster {cluster.name}: saved {file}")
@@ -419,16 +323,10 @@ def env(name: str | None) -> None:
 
 @cluster.command("down")
 @name_option
-@click.option("--all", "everything", is_flag=True, help="End all clusters.")
-@json_option
-def down(name: str | None, everything: bool, as_json: bool) -> None:
-    """End a cluster and all its agents."""
-    ended = []
+@click.option("--all", "everything", is_flag=True, help="Shut down all clusters.")
+def down(name: str | None, everything: bool) -> None:
+    """Shut down a cluster and all its agents."""
     for cluster in map(find, running_clusters()) if everything else [find(name)]:
-        running = sum(agent.state != "ended" for agent in cluster.status().agents)
+        running = sum(not agent.has_ended for agent in cluster.status().agents)
         cluster.end()
-        ended.append({"cluster": cluster.name, "agents_ended": running})
-        if not as_json:
-            click.echo(f"cluster {cluster.name}: {text.count(running, 'agent')} ended")
-    if as_json:
-        print_json(ended)
+        click.echo(f"cluster {cluster.name}: {text.count(running, 'agent')} ended")

@@ -15,7 +15,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from moot.agent.cluster.client import Cluster
-from moot.agent.cluster.model import AGENTS_MAX, ClusterConfig, ClusterError
+from moot.agent.cluster.model import ClusterConfig, ClusterError
 from moot.agent.history import Ended, History, load
 from moot.agent.lab import simulation
 from moot.agent.lab.finding import BUGS
@@ -24,7 +24,7 @@ from moot.agent.lab.player import Player
 from moot.agent.lab.search import workers
 from moot.agent.lab.simulation import Result, judge
 from moot.agent.scenario import ClusterSpec, Goal, Scenario
-from moot.gossip.errors import ConfigError, GossipError
+from moot.gossip.errors import GossipError
 from moot.gossip.faults.operations import Operation, key_of
 from moot.gossip.record import frozen
 
@@ -68,28 +68,24 @@ class TaskResult:
         return self.result.exit_code
 
 
-def check(scenario: Scenario) -> None:
-    """Raises ConfigError for a scenario that only simulated members can play."""
-    spec = scenario.cluster
-    if spec.size > AGENTS_MAX:
-        raise ConfigError(f"{scenario.name}: at most {AGENTS_MAX} members can be processes; `--sim` allows more")
-    if spec.serf and (spec.pool != "serf" or spec.labels):
-        raise ConfigError(f'{scenario.name}: real serf agents need pool = "serf" and no labels')
-
-
-def config_of(spec: ClusterSpec, name: str) -> ClusterConfig:
-    """Convert a scenario's cluster to a ClusterConfig."""
+def config_of(spec: ClusterSpec) -> ClusterConfig:
+    """Convert a scenario's cluster to a ClusterConfig. Raises ConfigError if it can only be simulated."""
     return ClusterConfig(
         size=spec.size,
         serf=spec.serf,
-        name=name,
+        name="lab",
+        numbered=True,
+        prefix="moot",
         profile=spec.profile,
         pool=spec.pool,
         keys=[b64encode(key_of(word)).decode() for word in spec.keys],
         engine=dict(spec.settings or {}),
         latency=spec.latency,
         islands=spec.groups[: len(spec.islands)],
-        labels=list(spec.labels),
+        labels=spec.member_labels,
+        timing={},  # use the profile's timing, as the simulator does
+        restart_with="snapshot" if spec.snapshots else "peers",
+        measure_http=True,
     )
 
 
@@ -98,12 +94,7 @@ def _play(
 ) -> TaskResult:
     """Play a task on a new cluster, and judge it. Raises GossipError."""
     scenario, seed = task.scenario, task.seed
-    check(scenario)
-    config = config_of(scenario.cluster, "lab")
-    config.numbered, config.prefix, config.measure_http = True, "moot", True
-    config.restart_with = "snapshot" if scenario.cluster.snapshots else "peers"
-    config.timing = {}  # use the profile's timing, as the simulator does
-    with Cluster.start(config) as cluster:
+    with Cluster.start(config_of(scenario.cluster)) as cluster:
         driver = ProcessDriver(cluster, History(scenario.cluster.names, scenario.name, seed), timeout, stop)
         progress(f"starting {scenario.cluster.size} agents; `moot ui --name {cluster.name}` shows them")
         cluster.start_agents()
@@ -174,8 +165,7 @@ class ProcessDriver:
         """The player's and the agents' records so far, in chronological order."""
         end = self.now
         time.sleep(DRAIN)
-        with self._cluster.history() as lines:
-            observed = load(lines)
+        observed = load(self._cluster.history().splitlines())
         records = [record for record in (*self.history.records, *observed.records, Ended(end)) if record.at <= end]
         records.sort(key=lambda record: record.at)
         return replace(self.history, source="processes", began=observed.began, records=records)

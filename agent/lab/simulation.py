@@ -115,8 +115,7 @@ class Simulation:
         self.scenario = scenario
         self.seed = seed
         self.history = History(spec.names, scenario.name, seed, "simulator")
-        islands = zip(spec.groups, spec.labels, strict=False)
-        self._labels = {name: label for island, label in islands for name in island}
+        self._labels = spec.member_labels
         self.cluster = SimCluster(
             spec.size,
             seed=seed,

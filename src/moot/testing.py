@@ -1,7 +1,6 @@
 """Clusters of real agents for other people's tests; docs/testing.md has examples. Needs the extra `testing`."""
 
 from moot.agent.cluster.model import ClusterError, Views
-from moot.agent.history import EventDelivered, KeyState, Record, Refuted, Seen
 from moot.agent.testing import BlockingCluster, LocalCluster, NotReached
 from moot.gossip.errors import ConfigError, GossipError
 from moot.http.client import ApiClient, ApiError
@@ -12,13 +11,8 @@ __all__ = [
     "BlockingCluster",
     "ClusterError",
     "ConfigError",
-    "EventDelivered",
     "GossipError",
-    "KeyState",
     "LocalCluster",
     "NotReached",
-    "Record",
-    "Refuted",
-    "Seen",
     "Views",
 ]
