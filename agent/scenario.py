@@ -40,7 +40,7 @@ import msgspec
 from msgspec import Meta, Struct, field
 
 from moot.agent.lab.checkers import CHECKERS, Bound, bounds_of
-from moot.agent.lab.draws import DRAWS
+from moot.agent.lab.nemesis import DRAWS
 from moot.gossip.config import PROFILES, SerfConfig, SwimConfig
 from moot.gossip.errors import ConfigError
 from moot.gossip.faults.amounts import Seconds, from_text

@@ -110,8 +110,8 @@ def random_faults(seed: int, lasts: float, every: float, faults: str, members: s
     At the end, even after Ctrl-C, all faults are cleared, and agents that were killed start again.
     """
     from moot.agent.history import History  # slow to import
-    from moot.agent.lab.player import Player
     from moot.agent.lab.processes import ProcessDriver
+    from moot.agent.lab.runner import ScenarioRunner
     from moot.agent.scenario import RandomFaults, Scenario
 
     kinds = tuple(kind.strip() for kind in faults.split(","))
@@ -125,7 +125,9 @@ def random_faults(seed: int, lasts: float, every: float, faults: str, members: s
 
     with exit_on_signal("all faults are cleared"):
         try:
-            Player(Scenario(name="random", steps=(chance,)), seed, ProcessDriver(cluster, History()), report).play()
+            ScenarioRunner(
+                Scenario(name="random", steps=(chance,)), seed, ProcessDriver(cluster, History()), report
+            ).play()
         finally:
             cluster.do("clear")
             if killed := _dead(cluster) - dead:

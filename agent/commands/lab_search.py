@@ -13,8 +13,8 @@ from msgspec.structs import replace
 
 from moot.agent.commands.console import echo, json_option, parsed_by, print_json, print_table, usage_errors
 from moot.agent.lab import library
-from moot.agent.lab.draws import DRAWS
 from moot.agent.lab.finding import Finding, findings
+from moot.agent.lab.nemesis import DRAWS
 from moot.agent.lab.search import axis, measure, results_of, summarize, with_settings, workers
 from moot.agent.lab.shrink import Trial, smaller_trials
 from moot.agent.lab.variations import drawn, varied

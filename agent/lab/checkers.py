@@ -12,7 +12,7 @@ from statistics import median as median_of
 from typing import Final, TypeAlias
 
 from moot.agent.history import Command, Sample, Seen
-from moot.agent.lab.checkers_service import answered, commands, delivery, key_coverage, reached
+from moot.agent.lab.service_checkers import answered, commands, delivery, key_coverage, reached
 from moot.agent.lab.timeline import GONE, RUNNING, Lifetime, Timeline
 from moot.agent.lab.verdicts import Evidence, Verdict, holds, took, unknown, violated
 from moot.gossip.faults.operations import Operation

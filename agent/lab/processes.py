@@ -20,7 +20,7 @@ from moot.agent.history import Ended, History, load
 from moot.agent.lab import simulation
 from moot.agent.lab.finding import BUGS
 from moot.agent.lab.library import run_names
-from moot.agent.lab.player import Player
+from moot.agent.lab.runner import ScenarioRunner
 from moot.agent.lab.search import workers
 from moot.agent.lab.simulation import Result, judge
 from moot.agent.scenario import ClusterSpec, Goal, Scenario
@@ -98,10 +98,10 @@ def _play(
         driver = ProcessDriver(cluster, History(scenario.cluster.names, scenario.name, seed), timeout, stop)
         progress(f"starting {scenario.cluster.size} agents; `moot ui --name {cluster.name}` shows them")
         cluster.start_agents()
-        player = Player(scenario, seed, driver, lambda line: progress(f"{driver.now:6.1f}s  {line}"))
-        if not player.await_ready():
+        runner = ScenarioRunner(scenario, seed, driver, lambda line: progress(f"{driver.now:6.1f}s  {line}"))
+        if not runner.await_ready():
             raise ClusterError(f"the agents of {scenario.name} did not find each other")
-        player.play()
+        runner.play()
         history = driver.whole_history()
         copied = _copy_logs(cluster, logs) if logs is not None else {}
         if keep:
@@ -117,7 +117,7 @@ def _copy_logs(cluster: Cluster, folder: Path) -> dict[str, Path]:
 
 
 class ProcessDriver:
-    """Drives a real cluster for a Player. `history` contains only the player's own records."""
+    """Drives a real cluster for a ScenarioRunner. `history` contains only the runner's own records."""
 
     def __init__(
         self,
@@ -162,7 +162,7 @@ class ProcessDriver:
         return self._cluster.wait(goal, 0.0) is not None
 
     def whole_history(self) -> History:
-        """The player's and the agents' records so far, in chronological order."""
+        """The runner's and the agents' records so far, in chronological order."""
         end = self.now
         time.sleep(DRAIN)
         observed = load(self._cluster.history().splitlines())

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 from moot.agent.history import Command, Ended, EventSent, History, Recorder, Sample, Waited
 from moot.agent.lab.checkers import CHECKERS
-from moot.agent.lab.player import POLL_INTERVAL, Player
+from moot.agent.lab.runner import POLL_INTERVAL, ScenarioRunner
 from moot.agent.lab.timeline import Timeline
 from moot.agent.lab.verdicts import Outcome, Verdict
 from moot.agent.scenario import Expect, Goal, Scenario, Wait
@@ -107,7 +107,7 @@ class _Command(NamedTuple):
 
 
 class Simulation:
-    """Drives a simulated cluster for a Player."""
+    """Drives a simulated cluster for a ScenarioRunner."""
 
     def __init__(self, scenario: Scenario, seed: int = 0, *, wire: bool = False) -> None:
         spec = scenario.cluster
@@ -144,10 +144,10 @@ class Simulation:
 
     def play(self) -> History:
         """Start the members, play the scenario, and return the history."""
-        player = Player(self.scenario, self.seed, self)
+        runner = ScenarioRunner(self.scenario, self.seed, self)
         self.boot()
-        player.await_ready()
-        player.play()
+        runner.await_ready()
+        runner.play()
         return self.end()
 
     def boot(self) -> None:

@@ -7,7 +7,7 @@ from typing import Final, TypeAlias
 
 from msgspec.structs import replace
 
-from moot.agent.lab.draws import draw
+from moot.agent.lab.nemesis import draw
 from moot.agent.scenario import AnyStep, Goal, RandomFaults, Scenario, Step, Wait
 from moot.gossip.errors import ConfigError
 from moot.gossip.faults.latency import Matrix

@@ -11,7 +11,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, ru
 from msgspec.structs import replace
 
 from moot.agent.history import Life
-from moot.agent.lab.player import READY_WITHIN, Player
+from moot.agent.lab.runner import READY_WITHIN, ScenarioRunner
 from moot.agent.lab.simulation import Simulation, judge
 from moot.agent.lab.verdicts import Outcome
 from moot.agent.scenario import AnyStep, ClusterSpec, Expect, Goal, Scenario, Step, Wait, dump
@@ -54,9 +54,9 @@ class PoolMachine(RuleBasedStateMachine):
         self.steps: list[AnyStep] = []
         self.pause = self.skipped = 0.0
         self.lab = Simulation(self.scenario, seed)
-        self.player = Player(self.scenario, seed, self.lab)
+        self.runner = ScenarioRunner(self.scenario, seed, self.lab)
         self.lab.boot()
-        self.begun = self.player.await_ready()
+        self.begun = self.runner.await_ready()
         assert self.begun
 
     # operations
@@ -157,7 +157,7 @@ class PoolMachine(RuleBasedStateMachine):
                     self.do(f"join {number} 1")
             self.pause += RECHECK_AFTER
             self.do("clear")
-        self.player.await_ready()
+        self.runner.await_ready()
         self.lab.pass_time(self.lab.now + SETTLE)
         verdicts = judge(self.scenario, self.lab.end())
         self.steps.append(Wait(until=Goal("agreed"), within=READY_WITHIN))

@@ -8,8 +8,8 @@ from hypothesis import strategies as st
 
 from moot.agent.history import Command, FaultBegan, FaultEnded, History, Life, Waited
 from moot.agent.history import load as load_history
-from moot.agent.lab.draws import DRAWS, draw
-from moot.agent.lab.player import Player
+from moot.agent.lab.nemesis import DRAWS, draw
+from moot.agent.lab.runner import ScenarioRunner
 from moot.agent.lab.simulation import Result, Simulation, judge, run
 from moot.agent.lab.verdicts import Outcome
 from moot.agent.scenario import ClusterSpec, Expect, Goal, RandomFaults, Scenario, Step, Wait, dump, load
@@ -320,7 +320,7 @@ class SlowDriver:
 )
 def test_the_end_of_a_fault_does_not_end_the_next_one_of_its_kind(steps: list[Step | RandomFaults]) -> None:
     lines: list[str] = []
-    Player(scenario_of(*steps), 1, SlowDriver(), lines.append).play()
+    ScenarioRunner(scenario_of(*steps), 1, SlowDriver(), lines.append).play()
     verbs = [words.partition(" ")[0] for words in lines if "partition" in words]
     assert len(verbs) >= 4
     assert verbs == ["partition", "heal"] * (len(verbs) // 2)

@@ -48,7 +48,7 @@ class Driver(Protocol):
         """Whether all running members see that a goal is reached."""
 
 
-class Player:
+class ScenarioRunner:
     """Plays a scenario once. `progress` receives a line of text for each action."""
 
     def __init__(
