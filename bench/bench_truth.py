@@ -16,7 +16,8 @@ from statistics import median, quantiles
 from typing import Final, TypeAlias
 
 from moot.agent.history import FaultBegan, FaultEnded, History, Life, Record, Seen, Waited
-from moot.agent.lab.processes import Task, run_on_agents
+from moot.agent.lab.processes import run_on_agents
+from moot.agent.lab.results import Trial
 from moot.agent.lab.simulation import run
 from moot.agent.scenario import Scenario, load
 
@@ -121,12 +122,12 @@ def merged(all_figures: list[Figures]) -> Figures:
 def real(scenario: Scenario, runs: int, jobs: int) -> Figures:
     """Measure on real processes, `jobs` runs at a time. Exits if a run fails."""
     found = []
-    tasks = [Task(scenario, seed) for seed in range(1, runs + 1)]
-    for ran in run_on_agents(tasks, jobs, lambda task, words: None, timeout=120.0):
-        if ran.result is None:
-            raise SystemExit(f"{ran.task}: {ran.error}")
-        found.append(measure(ran.result.history))
-        print(f"{ran.task}: {json.dumps(found[-1])}", file=sys.stderr, flush=True)
+    trials = [Trial(scenario, seed) for seed in range(1, runs + 1)]
+    for result in run_on_agents(trials, jobs, lambda line: None, timeout=120.0):
+        if result.error:
+            raise SystemExit(f"{result}: {result.error}")
+        found.append(measure(result.history))
+        print(f"{result}: {json.dumps(found[-1])}", file=sys.stderr, flush=True)
     return merged(found)
 
 

@@ -1,12 +1,12 @@
 """`moot lab`: run scenarios on real or simulated agents, judge the runs, and trace their messages."""
 
-import shlex
 import shutil
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
 from math import inf
 from pathlib import Path
-from typing import Any, Final, NoReturn
+from typing import Any, Final
 
 import click
 import msgspec
@@ -29,17 +29,19 @@ from moot.agent.commands.lab_search import (
 )
 from moot.agent.history import FaultBegan, FaultEnded, Life, Record, Refuted, Seen, Waited
 from moot.agent.lab import library
-from moot.agent.lab.processes import Task, TaskResult, run_on_agents, simulate
-from moot.agent.lab.simulation import Result, Simulation
+from moot.agent.lab.processes import run_on_agents
+from moot.agent.lab.results import Result, Trial
+from moot.agent.lab.search import workers
+from moot.agent.lab.simulation import Simulation, run_trial
 from moot.agent.lab.verdicts import Outcome
 from moot.agent.page.report import write_report
-from moot.agent.scenario import Expect, Scenario, load
+from moot.agent.scenario import Expect, Scenario
 from moot.gossip import text
 from moot.gossip.errors import ConfigError
 from moot.gossip.faults.amounts import seconds, seconds_text
 from moot.gossip.faults.selectors import select
 from moot.gossip.record import frozen
-from moot.gossip.sim.trace import Sent, words
+from moot.gossip.sim.trace import Sent
 
 EVIDENCE_MAX = 5
 COLOURS = {Outcome.HOLDS: "green", Outcome.VIOLATED: "red", Outcome.UNKNOWN: "yellow"}
@@ -96,7 +98,7 @@ def run(
     keep: bool,
     timeout: float,
     as_json: bool,
-) -> None:
+) -> int:
     """Run scenarios, and judge what happened. Progress goes to stderr, verdicts to stdout.
 
     Each run has its own agents and addresses. The agents end with the run, even after Ctrl-C (exit code 130).
@@ -106,28 +108,14 @@ def run(
         raise click.UsageError("--serf and --keep need real agents; leave out --sim")
     if keep and len(scenarios) * repeat > 1:
         raise click.UsageError("only a single run can be kept")
-    driver = "simulator" if simulated else "processes"
-    tasks = []
-    for name, scenario in scenarios.items():
-        for number in range(seed, seed + repeat):
-            command = ["moot", "lab", "run", name, "--sim", "--seed", str(number), *(["--quick"] if quick else [])]
-            replay = shlex.join(command) if simulated else ""
-            tasks.append(Task(_adapt(scenario, serf, quick=quick), number, driver, replay))
-
-    def progress(task: Task, line: str) -> None:
-        click.echo(f"{task}: {line}" if len(tasks) > 1 else line, err=True)
-
+    seeds = range(seed, seed + repeat)
+    trials = [Trial(_adapt(scenario, serf, quick=quick), seed) for scenario in scenarios.values() for seed in seeds]
     if simulated:
-        runs = simulate(tasks, jobs or CORES)
-    else:
-        logs = report and report / "logs"
-        runs = run_on_agents(tasks, jobs or 4 * CORES, progress, keep=keep, logs=logs, timeout=timeout)
-    finished = []
-    for ran in runs:
-        finished.append(ran)
-        if not as_json:
-            _show(ran)
-    _conclude(finished, report, as_json=as_json)
+        with workers(min(jobs or CORES, len(trials))) as executor:
+            return _report(executor.map(run_trial, trials), report, as_json=as_json)
+    progress, logs = partial(echo, err=True), report and report / "logs"
+    results = run_on_agents(trials, jobs or 4 * CORES, progress, keep=keep, logs=logs, timeout=timeout)
+    return _report(results, report, as_json=as_json)
 
 
 def _adapt(scenario: Scenario, serf: int | None, *, quick: bool) -> Scenario:
@@ -148,23 +136,15 @@ def _adapt(scenario: Scenario, serf: int | None, *, quick: bool) -> Scenario:
     return replace(scenario, cluster=cluster, expects=expects)
 
 
-def _show(ran: TaskResult) -> None:
-    if ran.result is None:
-        label, outcome = ("crash", Outcome.VIOLATED) if ran.crashed else ("could not be run", Outcome.UNKNOWN)
-        _show_line(label, outcome, f"{ran.task}: {ran.error.splitlines()[-1]}")
-    else:
-        _show_verdicts(str(ran.task), ran.result)
-        if ran.result.digest:
-            click.echo(f"     digest  {ran.result.digest}")
-    if ran.exit_code and ran.task.replay:
-        echo(f"     replay  {ran.task.replay}")
-
-
-def _show_verdicts(title: str, result: Result) -> None:
+def _print_result(result: Result) -> None:
     """Print a line for each verdict, and evidence for those that are not as expected."""
+    if result.error:
+        label, severity = ("crash", Outcome.VIOLATED) if result.crashed else ("could not be run", Outcome.UNKNOWN)
+        _print_line(label, severity, f"{result}: {result.error.splitlines()[0]}")
+        return
     as_expected = "as expected" if result.as_expected else f"not as expected ({result.outcome.value})"
     outcome = as_expected if result.verdicts else "no expectations"
-    echo(f"{title}, {result.history.source}: {outcome}")
+    echo(f"{result}, {result.history.source}: {outcome}")
     for expect, verdict in result.verdicts:
         expected, actual = result.expected(expect), verdict.outcome.value
         if not expected:
@@ -173,35 +153,41 @@ def _show_verdicts(title: str, result: Result) -> None:
             note = f" (expected: {expected})"
         else:
             note = " (as expected)" if actual == "violated" else ""
-        _show_line(f"{actual}{note}", verdict.outcome, f"{expect.check}: {verdict.summary}")
+        _print_line(f"{actual}{note}", verdict.outcome, f"{expect.check}: {verdict.summary}")
         if actual != expected:
             for evidence in verdict.evidence[:EVIDENCE_MAX]:
                 echo(f"             at {evidence.at:.1f}s: {evidence.text}")
             if verdict.evidence_count > EVIDENCE_MAX:
                 click.echo(f"             and {verdict.evidence_count - EVIDENCE_MAX} more")
+    if digest := result.digest:
+        click.echo(f"     digest  {digest}")
 
 
-def _show_line(label: str, outcome: Outcome, detail: str) -> None:
+def _print_line(label: str, outcome: Outcome, detail: str) -> None:
     click.echo(f"  {click.style(f'{label:>9}', fg=COLOURS[outcome])}  {text.printable(detail)}")
 
 
-def _conclude(runs: Sequence[TaskResult], report: Path | None, *, as_json: bool) -> NoReturn:
-    """Print the JSON or a summary, write the report, and exit."""
-    good = sum(ran.exit_code == 0 for ran in runs)
+def _report(results: Iterable[Result], folder: Path | None, *, as_json: bool) -> int:
+    """Print results as they arrive, write a report if a folder is given, and return the exit code."""
+    finished = []
+    for result in results:
+        finished.append(result)
+        if not as_json:
+            _print_result(result)
+    codes = [result.exit_code for result in finished]
     if as_json:
-        print_json({"as_expected": good == len(runs), "runs": [_run_json(ran) for ran in runs]})
-    elif len(runs) > 1:
-        click.echo(f"{good} of {text.count(len(runs), 'run')} as expected")
-    if report is not None:
-        click.echo(f"report: {write_report(runs, report)}", err=True)
-    raise click.exceptions.Exit(max((ran.exit_code for ran in runs), key=(0, 2, 1).index))
+        print_json({"as_expected": not any(codes), "runs": [_run_json(result) for result in finished]})
+    elif len(codes) > 1:
+        click.echo(f"{codes.count(0)} of {len(codes)} runs as expected")
+    if folder is not None:
+        click.echo(f"report: {write_report(finished, folder)}", err=True)
+    return 1 if 1 in codes else max(codes)
 
 
-def _run_json(ran: TaskResult) -> dict[str, Any]:
-    head = {"scenario": ran.task.scenario.name, "seed": ran.task.seed}
-    result = ran.result
-    if result is None:
-        return head | {"error": ran.error}
+def _run_json(result: Result) -> dict[str, Any]:
+    head = {"scenario": result.scenario.name, "seed": result.history.seed}
+    if result.error:
+        return head | {"error": result.error}
     return head | {
         "driver": result.history.source,
         "digest": result.digest,
@@ -224,94 +210,49 @@ def _run_json(ran: TaskResult) -> dict[str, Any]:
 
 
 @lab.command("judge")
-@click.argument(
-    "files",
-    nargs=-1,
-    required=True,
-    type=click.Path(exists=True, dir_okay=False, path_type=Path),
-    metavar="HISTORY...",
-)
+@click.argument("files", nargs=-1, required=True, type=click.Path(path_type=Path), metavar="HISTORY...")
 @click.option("--scenario", metavar="NAME|FILE", help="The expectations to check.  [default: the history's scenario]")
 @report_option
 @json_option
-def judge(files: tuple[Path, ...], scenario: str | None, report: Path | None, as_json: bool) -> None:
+def judge(files: tuple[Path, ...], scenario: str | None, report: Path | None, as_json: bool) -> int:
     """Judge saved histories, such as those in a report. Exit codes are the same as for `moot lab run`."""
-    runs = []
-    for file in files:
-        with usage_errors():
-            result = library.judged(file, scenario)
-        history = result.history
-        runs.append(
-            TaskResult(Task(result.scenario, history.seed, history.source), result, logs=library.logs_beside(file))
-        )
-        if not as_json:
-            _show(runs[-1])
-    _conclude(runs, report, as_json=as_json)
+    with usage_errors():
+        results = [library.judged(file, scenario) for file in files]
+    return _report(results, report, as_json=as_json)
 
 
 @lab.command("list")
-@json_option
-def list_(as_json: bool) -> None:
+def list_() -> None:
     """List the built-in scenarios. Some have different outcomes with real serf agents."""
-    entries = [_scenario_json(library.scenario(name)) for name in library.names()]
-    if as_json:
-        print_json(entries)
-    else:
-        rows = [
-            [entry["name"], str(entry["members"]), "yes" if entry["serf_differs"] else "", entry["line"]]
-            for entry in entries
-        ]
-        print_table(["Name", "Members", "Serf differs", "Story"], rows)
-
-
-def _scenario_json(scenario: Scenario) -> dict[str, Any]:
-    first, _, _ = " ".join(scenario.story.split()).partition(". ")
-    return {
-        "name": scenario.name,
-        "line": first.rstrip("."),
-        "members": scenario.cluster.size,
-        "serf": scenario.cluster.serf,
-        "serf_differs": any(expect.serf not in ("", expect.verdict) for expect in scenario.expects),
-        "source": list(scenario.source),
-    }
+    rows = []
+    for scenario in map(library.scenario, library.names()):
+        first_sentence = " ".join(scenario.story.split()).partition(". ")[0].rstrip(".")
+        differs = any(expect.serf not in ("", expect.verdict) for expect in scenario.expects)
+        rows.append([scenario.name, str(scenario.cluster.size), "yes" if differs else "", first_sentence])
+    print_table(["Name", "Members", "Serf differs", "Story"], rows)
 
 
 @lab.command("show")
 @scenario_argument
-@json_option
-def show(name: str, as_json: bool) -> None:
+def show(name: str) -> None:
     """Show a scenario file: its story, its source and its steps."""
-    source = library.text(name)
-    if as_json:
-        scenario = load(source, name)
-        print_json(_scenario_json(scenario) | {"story": scenario.story, "text": source})
-    else:
-        click.echo(source, nl=not source.endswith("\n"))
+    click.echo(library.text(name).removesuffix("\n"))
 
 
 @lab.command("check")
 @click.argument("files", nargs=-1, required=True, metavar="FILE...")
-@json_option
-def check(files: tuple[str, ...], as_json: bool) -> None:
-    """Check scenario files. Errors name the line and the key; exit code 1 if there are any."""
-    entries = []
+def check(files: tuple[str, ...]) -> int:
+    """Check scenario files. The exit code is 1 if a file is invalid."""
+    exit_code = 0
     for name in files:
-        error = ""
         try:
             scenario = library.scenario(name)
-        except ConfigError as problem:
-            error = str(problem)
-            for line in error.splitlines():
-                echo(f"moot: {line}", err=True)
+        except ConfigError as error:
+            echo(f"moot: {error}", err=True)
+            exit_code = 1
         else:
-            if not as_json:
-                expects = text.count(len(scenario.expects), "expectation")
-                echo(f"{name}: {scenario.name}, {size_of(scenario)}, {expects}")
-        entries.append({"file": name, "error": error})
-    if as_json:
-        print_json(entries)
-    if any(entry["error"] for entry in entries):
-        raise click.exceptions.Exit(1)
+            echo(f"{name}: {scenario.name}, {size_of(scenario)}, {text.count(len(scenario.expects), 'expectation')}")
+    return exit_code
 
 
 @frozen
@@ -329,20 +270,15 @@ class TraceEvent:
 @click.option("--from", "since", type=parsed_by(seconds), metavar="TIME", help="[default: the beginning]")
 @click.option("--to", "until", type=parsed_by(seconds), metavar="TIME", help="[default: the end]")
 @click.option("--member", "selector", metavar="MEMBERS", help="Only messages from or to these, such as 3 or 1-2.")
-@json_option
-def trace(
-    name: str, seed: int, since: float | None, until: float | None, selector: str | None, as_json: bool
-) -> None:
+def trace(name: str, seed: int, since: float | None, until: float | None, selector: str | None) -> None:
     """Show the messages of a simulated run.
 
     Each column is a member, and time runs downwards. The text on the right shows each message and whether it
     arrived. As in verdicts, times are seconds since the run began, such as 12.5s.
     """
     scenario = scenario_of(name)
-    try:
+    with usage_errors():
         members = frozenset(select(selector, scenario.cluster.names)) if selector else frozenset[str]()
-    except ConfigError as error:
-        raise click.BadParameter(str(error), param_hint="'--member'") from None
     first, last = since or 0.0, inf if until is None else until
     if last <= first:
         raise click.BadParameter("it must be later than --from", param_hint="'--to'")
@@ -355,9 +291,6 @@ def trace(
     simulation.cluster.network.trace = keep
     records = [record for record in simulation.play().records if first <= record.at <= last]
     events = [event for event in _events(records) if not members or event.member in {"", *members}]
-    if as_json:
-        print_json(_trace_json(sent, events))
-        return
     rows: list[Sent | TraceEvent] = sorted([*sent, *events], key=lambda row: row.at)
     if not rows:
         click.echo("nothing happened in that period", err=True)
@@ -421,21 +354,3 @@ def _diagram(rows: Sequence[Sent | TraceEvent], agents: Sequence[str]) -> Iterat
             caption = str(row)
         line = f"{row.at:9.4f}s {''.join(cells)}  {caption}".rstrip()
         yield f"{line[: width - 1]}…" if sys.stdout.isatty() and len(line) > width else line
-
-
-def _trace_json(sent: Sequence[Sent], events: Sequence[TraceEvent]) -> dict[str, Any]:
-    return {
-        "messages": [
-            {
-                "at": round(packet.at, 6),
-                "from": packet.source,
-                "to": packet.to,
-                "protocol": packet.protocol,
-                "messages": [words(message) for message in packet.messages],
-                "delays": [round(delay, 6) for delay in packet.delays],
-                "fate": packet.fate or "arrives",
-            }
-            for packet in sent
-        ],
-        "events": [{"at": event.at, "member": event.member, "text": event.text} for event in events],
-    }

@@ -13,10 +13,9 @@ from msgspec.structs import replace
 
 from moot.agent.commands.console import echo, json_option, parsed_by, print_json, print_table, usage_errors
 from moot.agent.lab import library
-from moot.agent.lab.finding import Finding, findings
-from moot.agent.lab.nemesis import DRAWS
+from moot.agent.lab.results import Trial
 from moot.agent.lab.search import axis, measure, results_of, summarize, with_settings, workers
-from moot.agent.lab.shrink import Trial, smaller_trials
+from moot.agent.lab.shrink import Finding, findings, smaller_trials
 from moot.agent.lab.variations import drawn, varied
 from moot.agent.scenario import Scenario, Setting, Step, dump
 from moot.gossip import text
@@ -54,19 +53,11 @@ def scenario_of(name: str) -> Scenario:
         return library.scenario(name)
 
 
-def _faults(_ctx: click.Context, _param: click.Parameter, value: str) -> tuple[str, ...]:
-    kinds = tuple(filter(None, value.split(",")))
-    if unknown := set(kinds) - set(DRAWS):
-        raise click.BadParameter(f"{unknown.pop()} is not a random fault; choose from {', '.join(DRAWS)}")
-    return kinds
-
-
 @click.command("explore")
 @scenarios_argument
 @all_option
 @click.option("--seeds", type=click.IntRange(min=1), default=1000, show_default=True, help="Number of seeds to try.")
 @click.option("--from", "first", type=int, default=1, show_default=True, metavar="SEED", help="The first seed.")
-@click.option("--faults", default="", callback=_faults, metavar="KIND,KIND", help="Begin with random faults.")
 @click.option("--keep-going", is_flag=True, help="Try all seeds, even after a violation.")
 @click.option(
     "--out",
@@ -77,18 +68,15 @@ def _faults(_ctx: click.Context, _param: click.Parameter, value: str) -> tuple[s
 )
 @jobs_option
 @dask_option
-@json_option
 def explore(
     names: tuple[str, ...],
     everything: bool,
     seeds: int,
     first: int,
-    faults: tuple[str, ...],
     keep_going: bool,
     out: Path,
     jobs: int,
     dask: str | None,
-    as_json: bool,
 ) -> int:
     """Simulate scenarios with many seeds, and find failing runs.
 
@@ -99,53 +87,41 @@ def explore(
     scenarios = scenarios_of(names, everything)
     out.mkdir(parents=True, exist_ok=True)
     tried = range(first, first + seeds)
-    reports = []
+    exit_code = 0
     with workers(jobs, dask) as executor:
         for name, scenario in scenarios.items():
             runs = 0
             violations: dict[str, list[tuple[int, Finding]]] = {}
-            results = results_of(executor, partial(_explore, scenario, faults), tried, text.printable(name))
+            results = results_of(executor, partial(_explore, scenario), tried, text.printable(name))
             for seed, failures in zip(tried, results, strict=True):
                 runs += 1
                 for finding in failures:
                     violations.setdefault(finding.check, []).append((seed, finding))
                 if failures and not keep_going:
                     break
-            failing = [_save_failure(scenario, seen, faults, out) for seen in violations.values()]
-            reports.append({"scenario": name, "runs": runs, "violations": failing})
-            if not as_json:
-                _print_violations(name, runs, failing)
-            if failing and not keep_going:
+            echo(f"{name}: {text.count(runs, 'run')}, {'violations' if violations else 'no violation'}")
+            for failing in violations.values():
+                _report_violation(scenario, failing, out)
+                exit_code = 1
+            if violations and not keep_going:
                 break
-    if as_json:
-        print_json(reports)
-    return int(any(report["violations"] for report in reports))
+    return exit_code
 
 
-def _explore(scenario: Scenario, faults: tuple[str, ...], seed: int) -> tuple[Finding, ...]:
-    return findings(varied(scenario, seed, faults), seed)
+def _explore(scenario: Scenario, seed: int) -> tuple[Finding, ...]:
+    return findings(varied(scenario, seed), seed)
 
 
-def _save_failure(
-    scenario: Scenario, failures: Sequence[tuple[int, Finding]], faults: tuple[str, ...], folder: Path
-) -> dict[str, Any]:
-    """Write the first run in which a checker failed to a scenario file, and describe it."""
-    seed, finding = failures[0]
+def _report_violation(scenario: Scenario, failures: Sequence[tuple[int, Finding]], folder: Path) -> None:
+    """Write the first run in which a checker failed to a scenario file, and print how to reproduce it."""
+    (seed, finding), *others = failures
     file = folder / f"{library.file_name(scenario.name)}-{seed}.toml"
-    file.write_text(dump(varied(scenario, seed, faults)), encoding="utf-8")
-    details = {"check": finding.check, "summary": finding.summary, "evidence": finding.evidence}
-    return {**details, "seeds": [seed for seed, _ in failures], "file": str(file)}
-
-
-def _print_violations(name: str, runs: int, failing: Sequence[dict[str, Any]]) -> None:
-    echo(f"{name}: {text.count(runs, 'run')}, {'violations' if failing else 'no violation'}")
-    for violation in failing:
-        seed, *others = violation["seeds"]
-        more = f" and {text.count(len(others), 'other')}" if others else ""
-        echo(f"   violated  {violation['check']}: {violation['summary']} (seed {seed}{more})")
-        echo(f"             {violation['evidence']}")
-        click.echo(f"  reproduce  {_command('run', '--sim', violation['file'], seed=seed)}")
-        click.echo(f"     shrink  {_command('shrink', violation['file'], '--check', violation['check'], seed=seed)}")
+    file.write_text(dump(varied(scenario, seed)), encoding="utf-8")
+    more = f" and {text.count(len(others), 'other')}" if others else ""
+    echo(f"   violated  {finding.check}: {finding.summary} (seed {seed}{more})")
+    echo(f"             {finding.evidence}")
+    click.echo(f"  reproduce  {_command('run', '--sim', str(file), seed=seed)}")
+    click.echo(f"     shrink  {_command('shrink', str(file), '--check', finding.check, seed=seed)}")
 
 
 def _command(*arguments: str, seed: int) -> str:
@@ -161,10 +137,7 @@ def _command(*arguments: str, seed: int) -> str:
 )
 @jobs_option
 @dask_option
-@json_option
-def shrink(
-    name: str, seed: int, check: str | None, out: Path | None, jobs: int, dask: str | None, as_json: bool
-) -> None:
+def shrink(name: str, seed: int, check: str | None, out: Path | None, jobs: int, dask: str | None) -> None:
     """Make a failing simulated run as small as possible.
 
     Removes steps, members, operations, settings and time, as long as the same expectation is violated in the same
@@ -187,11 +160,8 @@ def shrink(
 
         for smallest in chain([start], smaller_trials(start, first_failing)):
             file.write_text(dump(smallest.scenario), encoding="utf-8")
-    if as_json:
-        print_json({"check": finding.check, "summary": finding.summary, "file": str(file), "seed": smallest.seed})
-    else:
-        click.echo(f"{file}: {size_of(smallest.scenario)}")
-        click.echo(f"reproduce  {_command('run', '--sim', str(file), seed=smallest.seed)}")
+    click.echo(f"{file}: {size_of(smallest.scenario)}")
+    click.echo(f"reproduce  {_command('run', '--sim', str(file), seed=smallest.seed)}")
 
 
 def _fails_alike(finding: Finding, trial: Trial) -> bool:
@@ -242,9 +212,9 @@ def sweep(
     points = [dict(zip(axes, values, strict=True)) for values in product(*axes.values())]
     with usage_errors():
         scenarios = [with_settings(scenario, point) for point in points]
-    tasks = [(changed, seed) for changed in scenarios for seed in range(1, seeds + 1)]
+    trials = [Trial(changed, seed) for changed in scenarios for seed in range(1, seeds + 1)]
     with workers(jobs, dask) as executor:
-        runs = list(results_of(executor, measure, tasks, text.printable(name)))
+        runs = list(results_of(executor, measure, trials, text.printable(name)))
     reports: list[dict[str, Any]] = []
     for number, point in enumerate(points):
         of_point = runs[number * seeds : (number + 1) * seeds]

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from moot.agent import history
 from moot.agent.history import History
-from moot.agent.lab.simulation import Result, judge
+from moot.agent.lab.results import Result, judge
 from moot.agent.scenario import RandomFaults, Scenario, load
 from moot.gossip.errors import ConfigError
 
@@ -106,6 +106,6 @@ def judged(file: Path, by: str | None = None) -> Result:
     except ConfigError as error:
         raise ConfigError(f"{error}. Name the scenario of {file} with --scenario") from None
     try:
-        return Result(judge_by, recorded, judge(judge_by, recorded))
+        return Result(judge_by, recorded, judge(judge_by, recorded), logs=logs_beside(file))
     except ConfigError as error:
         raise ConfigError(f"{file}: {error}") from None

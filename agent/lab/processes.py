@@ -3,69 +3,26 @@
 import shutil
 import threading
 import time
-import traceback
 from base64 import b64encode
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import field
-from functools import partial
 from pathlib import Path
 from typing import Final
-
-from msgspec.structs import replace
 
 from moot.agent.cluster.client import Cluster
 from moot.agent.cluster.model import ClusterConfig, ClusterError
 from moot.agent.history import Ended, History, load
-from moot.agent.lab import simulation
-from moot.agent.lab.finding import BUGS
 from moot.agent.lab.library import run_names
+from moot.agent.lab.results import Result, Trial, judge
 from moot.agent.lab.runner import ScenarioRunner
-from moot.agent.lab.search import workers
-from moot.agent.lab.simulation import Result, judge
 from moot.agent.scenario import ClusterSpec, Goal, Scenario
 from moot.gossip.errors import GossipError
 from moot.gossip.faults.operations import Operation, key_of
-from moot.gossip.record import frozen
 
 LONG_VERBS: Final = ("leave", "join", "force-leave", "prune", "event", "query", "key")
 """Operations that run in the background while the scenario continues."""
 DRAIN: Final = 0.5
 """Seconds to wait for the last records of the agents."""
-
-
-@frozen
-class Task:
-    """A scenario to play with a seed, in the `simulator` or on `processes`. The command `replay` repeats the run."""
-
-    scenario: Scenario
-    seed: int
-    driver: str = "processes"
-    replay: str = ""
-
-    def __str__(self) -> str:
-        return f"{self.scenario.name} (seed {self.seed})"
-
-
-@frozen
-class TaskResult:
-    """The result of a task, or the error that stopped it. An engine crash (`crashed`) counts as a violation.
-
-    `logs` has the log file of each real agent.
-    """
-
-    task: Task
-    result: Result | None = None
-    error: str = ""
-    crashed: bool = False
-    logs: Mapping[str, Path] = field(default_factory=dict)
-
-    @property
-    def exit_code(self) -> int:
-        """The exit code of `moot lab run`."""
-        if self.result is None:
-            return 1 if self.crashed else 2
-        return self.result.exit_code
 
 
 def config_of(spec: ClusterSpec) -> ClusterConfig:
@@ -89,27 +46,6 @@ def config_of(spec: ClusterSpec) -> ClusterConfig:
     )
 
 
-def _play(
-    task: Task, progress: Callable[[str], None], keep: bool, logs: Path | None, timeout: float, stop: threading.Event
-) -> TaskResult:
-    """Play a task on a new cluster, and judge it. Raises GossipError."""
-    scenario, seed = task.scenario, task.seed
-    with Cluster.start(config_of(scenario.cluster)) as cluster:
-        driver = ProcessDriver(cluster, History(scenario.cluster.names, scenario.name, seed), timeout, stop)
-        progress(f"starting {scenario.cluster.size} agents; `moot ui --name {cluster.name}` shows them")
-        cluster.start_agents()
-        runner = ScenarioRunner(scenario, seed, driver, lambda line: progress(f"{driver.now:6.1f}s  {line}"))
-        if not runner.await_ready():
-            raise ClusterError(f"the agents of {scenario.name} did not find each other")
-        runner.play()
-        history = driver.whole_history()
-        copied = _copy_logs(cluster, logs) if logs is not None else {}
-        if keep:
-            cluster.detach()
-            progress(f"the cluster keeps running; `moot cluster down --name {cluster.name}` ends it")
-    return TaskResult(task, Result(scenario, history, judge(scenario, history)), logs=copied)
-
-
 def _copy_logs(cluster: Cluster, folder: Path) -> dict[str, Path]:
     folder.mkdir(parents=True, exist_ok=True)
     logs = sorted(Path(cluster.status().directory).glob("*.log"))
@@ -117,7 +53,7 @@ def _copy_logs(cluster: Cluster, folder: Path) -> dict[str, Path]:
 
 
 class ProcessDriver:
-    """Drives a real cluster for a ScenarioRunner. `history` contains only the runner's own records."""
+    """Drives a real cluster for a ScenarioRunner. Setting the `stop` event aborts the run."""
 
     def __init__(
         self,
@@ -161,54 +97,57 @@ class ProcessDriver:
     def is_reached(self, goal: Goal) -> bool:
         return self._cluster.wait(goal, 0.0) is not None
 
-    def whole_history(self) -> History:
-        """The runner's and the agents' records so far, in chronological order."""
+    def run(self, scenario: Scenario, progress: Callable[[str], None]) -> None:
+        """Start the agents, run a scenario, and add the agents' records to the history. Raises GossipError."""
+        progress(f"starting {scenario.cluster.size} agents; `moot ui --name {self._cluster.name}` shows them")
+        self._cluster.start_agents()
+        runner = ScenarioRunner(scenario, self.history.seed, self, progress)
+        if not runner.await_ready():
+            raise ClusterError(f"the agents of {scenario.name} did not find each other")
+        runner.play()
         end = self.now
         time.sleep(DRAIN)
         observed = load(self._cluster.history().splitlines())
         records = [record for record in (*self.history.records, *observed.records, Ended(end)) if record.at <= end]
-        records.sort(key=lambda record: record.at)
-        return replace(self.history, source="processes", began=observed.began, records=records)
-
-
-def simulate(tasks: Sequence[Task], jobs: int) -> Iterator[TaskResult]:
-    """Play tasks in the simulator, with `jobs` processes."""
-    with workers(min(jobs, len(tasks))) as executor:
-        yield from executor.map(_simulate, tasks)
-
-
-def _simulate(task: Task) -> TaskResult:
-    try:
-        return TaskResult(task, simulation.run(task.scenario, task.seed))
-    except BUGS:
-        return TaskResult(task, error=traceback.format_exc(), crashed=True)
+        self.history.records = sorted(records, key=lambda record: record.at)
+        self.history.began = observed.began
 
 
 def run_on_agents(
-    tasks: Sequence[Task],
+    trials: Sequence[Trial],
     jobs: int,
-    progress: Callable[[Task, str], None],
+    progress: Callable[[str], None],
     *,
     keep: bool = False,
     logs: Path | None = None,
     timeout: float = 600.0,
-) -> Iterator[TaskResult]:
-    """Play tasks on real agents, `jobs` at a time. `progress` receives a line for each step.
+) -> Iterator[Result]:
+    """Run trials on real agents, `jobs` at a time. `progress` receives a line for each step.
 
-    With `keep` their clusters keep running. `logs` gets a folder for each run, named like its page in a report.
+    If `keep` is true, the clusters are left running. The agents' logs are copied to one folder per run below `logs`.
     A run fails after `timeout` seconds.
     """
     stop = threading.Event()
-    names = run_names((task.scenario.name, task.driver, task.seed) for task in tasks)
 
-    def play(task: Task, name: str) -> TaskResult:
+    def run(trial: Trial, name: str) -> Result:
+        scenario, seed = trial
+        history = History(scenario.cluster.names, scenario.name, seed, "processes")
+        prefix = f"{scenario.name} (seed {seed}): " if len(trials) > 1 else ""
         try:
-            return _play(task, partial(progress, task), keep, logs and logs / name, timeout, stop)
+            with Cluster.start(config_of(scenario.cluster)) as cluster:
+                driver = ProcessDriver(cluster, history, timeout, stop)
+                driver.run(scenario, lambda line: progress(f"{prefix}{driver.now:6.1f}s  {line}"))
+                copied = _copy_logs(cluster, logs / name) if logs else {}
+                if keep:
+                    cluster.detach()
+                    progress(f"the cluster keeps running; `moot cluster down --name {cluster.name}` ends it")
+            return Result(scenario, history, judge(scenario, history), logs=copied)
         except GossipError as error:
-            return TaskResult(task, error=str(error))
+            return Result(scenario, history, error=str(error))
 
+    names = run_names((scenario.name, "processes", seed) for scenario, seed in trials)
     with ThreadPoolExecutor(jobs) as threads:
         try:
-            yield from threads.map(play, tasks, names)
+            yield from threads.map(run, trials, names)
         finally:
             stop.set()

@@ -17,6 +17,7 @@ import click
 import msgspec
 from msgspec.structs import replace
 
+from moot.agent.lab.results import Trial
 from moot.agent.lab.simulation import run
 from moot.agent.scenario import SETTING_TYPES, Scenario, Setting, Step, dump, load
 from moot.gossip.errors import ConfigError, GossipError
@@ -158,9 +159,9 @@ def with_settings(scenario: Scenario, settings: Mapping[str, Any]) -> Scenario:
     return load(dump(replace(scenario, cluster=replace(scenario.cluster, settings=engine))), scenario.name)
 
 
-def measure(task: tuple[Scenario, int]) -> Measurement:
-    """Simulate a scenario with a seed."""
-    result = run(*task)
+def measure(trial: Trial) -> Measurement:
+    """Simulate a trial and return its figures, which are cheaper to send between processes than its history."""
+    result = run(trial.scenario, trial.seed)
     figures = {
         f"{expect.check}.{name}": value
         for expect, verdict in result.verdicts
@@ -170,7 +171,7 @@ def measure(task: tuple[Scenario, int]) -> Measurement:
 
 
 def summarize(runs: Sequence[Measurement]) -> dict[str, dict[str, float | None]]:
-    """The minimum, median and maximum of each figure; None for an infinite value."""
+    """The minimum, median and maximum of each figure. Infinite values become None."""
     summaries = {}
     for name in dict.fromkeys(name for measurement in runs for name in measurement.figures):
         values = [measurement.figures[name] for measurement in runs if name in measurement.figures]

@@ -6,22 +6,94 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from moot.agent.lab.variations import renamed, renamed_operation
-from moot.agent.scenario import AnyStep, Scenario, Step
+from moot.agent.history import Command, History
+from moot.agent.lab.results import Trial
+from moot.agent.lab.simulation import run_trial
+from moot.agent.lab.timeline import Timeline
+from moot.agent.lab.variations import renamed
+from moot.agent.lab.verdicts import Evidence, Outcome
+from moot.agent.scenario import AnyStep, Expect, Goal, Scenario, Step
 from moot.gossip.errors import ConfigError
-from moot.gossip.faults.operations import Operation
+from moot.gossip.faults.operations import PROCESS_VERBS, Operation
+from moot.gossip.faults.selectors import select
 from moot.gossip.record import frozen
 
 SEEDS: Final = 3
 """Shrinking changes how a run unfolds, so each candidate is tried with this many seeds."""
+CRASH: Final = "crash"
+"""Replaces a checker's name when the engine raised an exception."""
 
 
 @frozen
-class Trial:
-    """A scenario to be played with a seed."""
+class Finding:
+    """A violated expectation, or an exception of the engine."""
 
-    scenario: Scenario
-    seed: int
+    check: str
+    summary: str
+    evidence: str
+    expect: Expect | None = None
+    faults: frozenset[str] = frozenset()
+    """The kinds of faults active at the violation. `down` and `stop` stand for exited and paused agents."""
+    cause: tuple[str, ...] = ()
+    """The operations that a wait depends on: without a `kill`, waiting for `3 failed` proves nothing."""
+
+    def is_like(self, other: "Finding") -> bool:
+        """Whether another run went wrong in the same way, and not just because more faults were active."""
+        if self.check == CRASH:
+            return other.check == CRASH and self.summary == other.summary
+        return (self.expect, self.cause) == (other.expect, other.cause) and other.faults <= self.faults
+
+
+def findings(scenario: Scenario, seed: int) -> tuple[Finding, ...]:
+    """Simulate a scenario and return its violations."""
+    result = run_trial(Trial(scenario, seed))
+    if result.crashed:
+        summary, _, message = result.error.splitlines()[0].partition(": ")
+        return (Finding(CRASH, summary, message),)
+    results = []
+    for expect, verdict in result.verdicts:
+        if verdict.outcome is Outcome.VIOLATED and expect.verdict == "holds":
+            first = verdict.evidence[0] if verdict.evidence else Evidence(0.0, "")
+            faults = _active_faults(Timeline(result.history), first.at)
+            cause = _cause(result.history, first, faults) if expect.check == "reached" else ()
+            results.append(Finding(expect.check, verdict.summary, first.text, expect, faults, cause))
+    return tuple(results)
+
+
+def _active_faults(run: Timeline, at: float) -> frozenset[str]:
+    kinds = {fault.split()[0] for span, fault in run.faults if span.began <= at < span.ended}
+    if any(span.began <= at < span.ended for stops in run.stops.values() for span in stops):
+        kinds.add("stop")
+    if any(life.ended <= at and not run.life_at(life.agent, at) for life in run.lifetimes):
+        kinds.add("down")
+    return frozenset(kinds)
+
+
+def _cause(history: History, failed_wait: Evidence, faults: frozenset[str]) -> tuple[str, ...]:
+    """The operations on the members that a wait names, or all joins if it concerns the whole pool."""
+    text = failed_wait.text.partition(":")[0]
+    if text == "ready":
+        return ()
+    goal = Goal(text)
+    verbs = [goal.kind, *(sorted(faults) if goal.kind == "groups" else ())]
+    for command in history.of(Command):
+        if command.at > failed_wait.at:
+            break
+        operation = Operation(command.words)
+        if not goal.members:
+            verbs += ["join"] * (operation.verb == "join")
+        elif operation.verb in (*PROCESS_VERBS, "force-leave", "prune"):
+            members = operation.parts.get("MEMBER") or operation.parts["MEMBERS"]
+            if _overlap(members, goal.members, history.names):
+                verbs.append(operation.verb)
+    return tuple(verbs)
+
+
+def _overlap(first: str, second: str, names: list[str]) -> bool:
+    try:
+        return not set(select(first, names)).isdisjoint(select(second, names))
+    except ConfigError:
+        return first == second
 
 
 def smaller_trials(trial: Trial, first_failing: Callable[[Sequence[Trial]], Trial | None]) -> Iterator[Trial]:
@@ -29,7 +101,7 @@ def smaller_trials(trial: Trial, first_failing: Callable[[Sequence[Trial]], Tria
     changed = True
     while changed:
         changed = False
-        for reduction in (fewer_steps, fewer_members, fewer_operations, fewer_targets, plainer_cluster, shorter):
+        for reduction in (fewer_steps, fewer_members, fewer_operations, plainer_cluster, shorter):
             while found := first_failing(_trials(reduction(trial.scenario), trial.seed)):
                 trial, changed = found, True
                 yield trial
@@ -76,16 +148,6 @@ def fewer_operations(scenario: Scenario) -> Iterator[Scenario]:
                 yield _with_step(scenario, index, replace(step, do=(*step.do[:number], *step.do[number + 1 :])))
 
 
-def fewer_targets(scenario: Scenario) -> Iterator[Scenario]:
-    """Remove one member from an operation's targets, but keep it in the pool."""
-    for index, step in enumerate(scenario.steps):
-        if isinstance(step, Step):
-            for number, operation in enumerate(step.do):
-                for less in _narrowed(operation, scenario.cluster.names):
-                    do = (*step.do[:number], less, *step.do[number + 1 :])
-                    yield _with_step(scenario, index, replace(step, do=do))
-
-
 def plainer_cluster(scenario: Scenario) -> Iterator[Scenario]:
     """Reset one cluster option to its default."""
     cluster = scenario.cluster
@@ -127,19 +189,6 @@ def _chunks(count: int) -> Iterator[tuple[int, int]]:
             if last - first < count:
                 yield first, last
         size //= 2
-
-
-def _narrowed(operation: Operation, names: Sequence[str]) -> Iterator[Operation]:
-    groups = operation.parts.get("GROUPS", "").split()
-    for group in groups if len(groups) > 1 else ():
-        yield operation.having(GROUPS=" ".join(other for other in groups if other != group))
-    unchanged = {number: number for number in range(1, len(names) + 1)}
-    with suppress(ConfigError):  # it names members that the pool does not have
-        plain = renamed_operation(operation, names, unchanged)
-        for gone in unchanged:
-            less = renamed_operation(operation, names, {number: number for number in unchanged if number != gone})
-            if less is not None and less != plain:
-                yield less
 
 
 def _shorter_times(time: float) -> Iterator[float]:

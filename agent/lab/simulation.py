@@ -1,5 +1,6 @@
-"""Runs scenarios on simulated members in virtual time, and judges runs. The same seed gives the same history."""
+"""Runs scenarios on simulated members in virtual time. The same seed gives the same history."""
 
+import traceback
 from collections import defaultdict
 from collections.abc import Sequence
 from contextlib import suppress
@@ -7,16 +8,14 @@ from math import inf
 from random import Random
 from typing import Final, NamedTuple
 
-from moot.agent.history import Command, Ended, EventSent, History, Recorder, Sample, Waited
-from moot.agent.lab.checkers import CHECKERS
+from moot.agent.history import Command, Ended, EventSent, History, Recorder, Sample
+from moot.agent.lab.results import Result, Trial, judge
 from moot.agent.lab.runner import POLL_INTERVAL, ScenarioRunner
-from moot.agent.lab.timeline import Timeline
-from moot.agent.lab.verdicts import Outcome, Verdict
-from moot.agent.scenario import Expect, Goal, Scenario, Wait
+from moot.agent.scenario import Goal, Scenario
 from moot.gossip.errors import CommandError
 from moot.gossip.faults.operations import PROCESS_VERBS, Operation, apply, key_of
 from moot.gossip.faults.selectors import CLONE, select, select_one
-from moot.gossip.record import Address, Ticket, frozen
+from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.events import CommandDone, JoinDone, KeysDone, NameInUse, QueryAnswered
 from moot.gossip.serf.messages import Question
 from moot.gossip.sim.cluster import SimCluster
@@ -33,67 +32,24 @@ PEERS_MAX: Final = 3
 """How many peers a starting member joins, unless the operation names them."""
 STRANGER: Final = Address(bytes((10, 255, 255, 254)), 7946)
 """The source of a flood."""
-
-
-@frozen
-class Result:
-    """A run and its verdicts, in the order of the scenario's expectations."""
-
-    scenario: Scenario
-    history: History
-    verdicts: tuple[tuple[Expect, Verdict], ...]
-    digest: str = ""
-
-    @property
-    def outcome(self) -> Outcome:
-        """The worst outcome of all verdicts."""
-        outcomes = {verdict.outcome for _, verdict in self.verdicts}
-        return next((worst for worst in (Outcome.VIOLATED, Outcome.UNKNOWN) if worst in outcomes), Outcome.HOLDS)
-
-    @property
-    def as_expected(self) -> bool:
-        """Whether every outcome is the expected one."""
-        return all(self.expected(expect) in ("", verdict.outcome.value) for expect, verdict in self.verdicts)
-
-    @property
-    def exit_code(self) -> int:
-        """0 if all verdicts are as expected; 2 if there are none, or all unexpected ones are unknown; else 1."""
-        unexpected = {
-            verdict.outcome
-            for expect, verdict in self.verdicts
-            if self.expected(expect) not in ("", verdict.outcome.value)
-        }
-        if not self.verdicts or unexpected == {Outcome.UNKNOWN}:
-            return 2
-        return 1 if unexpected else 0
-
-    def expected(self, expect: Expect) -> str:
-        """The expected outcome, which may differ for real serf agents. Empty if any outcome is acceptable."""
-        mostly_serf = self.history.source == "processes" and self.scenario.cluster.mostly_serf
-        outcome = expect.serf if mostly_serf and expect.serf else expect.verdict
-        return "" if outcome == "any" else outcome
-
-
-def judge(scenario: Scenario, history: History) -> tuple[tuple[Expect, Verdict], ...]:
-    """Run the scenario's checkers. Add `reached` if a step waited for a goal, or the members never agreed."""
-    timeline = Timeline(history)
-    expects = [expect for expect in scenario.expects if expect.on in ("", history.source)]
-    recorded = history.of(Waited)  # none in the history of a cluster that was operated by hand
-    waits = bool(recorded) and any(isinstance(step, Wait) for step in scenario.steps)
-    failed = any(not waited.reached for waited in recorded)
-    if (waits or failed) and all(expect.check != "reached" for expect in expects):
-        expects.append(Expect(check="reached", bounds={}))
-    return tuple((expect, _check(timeline, expect)) for expect in expects)
-
-
-def _check(timeline: Timeline, expect: Expect) -> Verdict:
-    return CHECKERS[expect.check](timeline, **{key.replace("-", "_"): bound for key, bound in expect.bounds.items()})
+BUGS: Final = (AssertionError, ArithmeticError, AttributeError, LookupError, TypeError, ValueError)
+"""Exceptions that indicate a bug in the engine."""
 
 
 def run(scenario: Scenario, seed: int = 0, *, wire: bool = False) -> Result:
     """Simulate a scenario and judge the run. With `wire`, messages travel as bytes; the history is the same."""
     history = Simulation(scenario, seed, wire=wire).play()
-    return Result(scenario, history, judge(scenario, history), history.digest())
+    return Result(scenario, history, judge(scenario, history))
+
+
+def run_trial(trial: Trial) -> Result:
+    """Like `run`, but return an exception in the engine as a result."""
+    try:
+        return run(trial.scenario, trial.seed)
+    except BUGS as error:
+        function = traceback.extract_tb(error.__traceback__)[-1].name
+        text = f"{type(error).__name__} in {function}: {error}\n{traceback.format_exc()}"
+        return Result(trial.scenario, History(seed=trial.seed), error=text, crashed=True)
 
 
 class _Command(NamedTuple):

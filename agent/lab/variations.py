@@ -18,24 +18,16 @@ JITTER: Final = 0.25
 """A pause becomes longer or shorter by up to this fraction."""
 SHIFT: Final = 0.2
 """Seconds by which a step may shift even without a pause: one gossip round in most profiles."""
-STORM: Final = 30.0
-"""Seconds of random faults before the first step."""
-STORM_EVERY: Final = 5.0
 Places: TypeAlias = Mapping[int, int]
 """Maps old member numbers to new ones, counting from 1. Members that are not listed are removed."""
 
 
-def varied(scenario: Scenario, seed: int, faults: tuple[str, ...] = ()) -> Scenario:
-    """Vary a scenario by seed: shuffle the members, shift the steps, and expand random faults into steps.
-
-    With `faults`, faults of these kinds are added before the first step, and the pool must recover from them.
-    """
+def varied(scenario: Scenario, seed: int) -> Scenario:
+    """Vary a scenario by seed: shuffle the members, shift the steps, and expand random faults into steps."""
     rng = Random(f"{seed}/schedule")
     numbers = range(1, scenario.cluster.size + 1)
     shuffled = renamed(scenario, dict(zip(numbers, rng.sample(numbers, len(numbers)), strict=True))) or scenario
     steps: list[AnyStep] = [_shifted(step, rng) for step in shuffled.steps]
-    if faults:
-        steps = _after_storm(shuffled, steps, faults)
     return drawn(replace(shuffled, steps=tuple(steps)), seed)
 
 
@@ -54,15 +46,6 @@ def _shifted(step: AnyStep, rng: Random) -> AnyStep:
     pause = step.after if step.at is None else step.at
     moved = round(pause * (1 + JITTER * (2 * rng.random() - 1)) + SHIFT * rng.random(), 3)
     return replace(step, after=moved) if step.at is None else replace(step, at=moved)
-
-
-def _after_storm(scenario: Scenario, steps: list[AnyStep], faults: tuple[str, ...]) -> list[AnyStep]:
-    later = STORM + 2 * STORM_EVERY
-    return [
-        RandomFaults(faults=faults, lasts=STORM, every=STORM_EVERY, after=1.0),
-        Wait(until=scenario.cluster.formed, within=120.0),
-        *(step if step.at is None else replace(step, at=step.at + later) for step in steps),
-    ]
 
 
 def _drawn(spec: RandomFaults, seed: int, names: Sequence[str]) -> list[AnyStep]:

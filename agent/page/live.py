@@ -11,8 +11,7 @@ from msgspec.json import decode, encode
 from moot.agent.cluster.model import ClusterAgent
 from moot.agent.cluster.records import scenario_of
 from moot.agent.cluster.supervisor import Supervisor
-from moot.agent.page.server import Handler
-from moot.agent.page.stream import number_of, records_handlers
+from moot.agent.page.server import Handler, number_of, records_handlers
 from moot.gossip.errors import ConfigError, GossipError
 from moot.gossip.faults.operations import Operation
 from moot.http.client import ApiClient, ApiError

@@ -9,7 +9,7 @@ import trio
 
 from moot.agent.cluster.records import Records
 from moot.agent.history import Life, Record, Seen
-from moot.agent.page.stream import records_handlers
+from moot.agent.page.server import records_handlers
 from moot.http.client import ApiClient, EventFollower, Unreachable
 
 RECONNECT_AFTER: Final = 1.0

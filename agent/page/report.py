@@ -1,19 +1,19 @@
 """Lab reports: a page for each run, an index, and JUnit XML for CI."""
 
 import inspect
+import re
 import shlex
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from html import escape
 from pathlib import Path
 from typing import Final
+from xml.etree import ElementTree as Xml
 
 from moot.agent.lab.checkers import CHECKERS
 from moot.agent.lab.library import run_names
-from moot.agent.lab.processes import TaskResult
-from moot.agent.lab.simulation import Result
-from moot.agent.lab.verdicts import Verdict, took
+from moot.agent.lab.results import Result
+from moot.agent.lab.verdicts import Outcome, Verdict, took
 from moot.agent.page.bundle import one_file
-from moot.agent.page.junit import junit
 from moot.agent.page.recorded import log_lines
 from moot.agent.scenario import Expect, dump
 from moot.gossip.errors import ConfigError
@@ -32,24 +32,25 @@ TABLE: Final = """<!doctype html>
 {rows}
 </table>
 """
+NOT_XML: Final = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
 
 
-def write_report(runs: Sequence[TaskResult], directory: Path) -> Path:
+def write_report(runs: Sequence[Result], directory: Path) -> Path:
     """Write a report into a folder, which is created if missing; returns the page to open. Raises ConfigError."""
-    names = run_names((ran.task.scenario.name, ran.task.driver, ran.task.seed) for ran in runs)
-    replays = [_replay(ran, directory / f"{name}.toml") for ran, name in zip(runs, names, strict=True)]
+    names = run_names((result.scenario.name, result.history.source, result.history.seed) for result in runs)
+    replays = [_replay(result, directory / f"{name}.toml") for result, name in zip(runs, names, strict=True)]
     try:
         directory.mkdir(parents=True, exist_ok=True)
-        (directory / "junit.xml").write_bytes(junit(runs, replays))
-        for ran, name, replay in zip(runs, names, replays, strict=True):
-            _write(directory / f"{name}.toml", dump(ran.task.scenario))
-            if ran.result is not None:
-                lines = list(ran.result.history.dump())
+        (directory / "junit.xml").write_bytes(_junit(runs, replays))
+        for result, name, replay in zip(runs, names, replays, strict=True):
+            _write(directory / f"{name}.toml", dump(result.scenario))
+            if not result.error:
+                lines = list(result.history.dump())
                 _write(directory / f"{name}.jsonl", "".join(f"{line}\n" for line in lines))
-                logs = log_lines(ran.result.history.began, ran.logs)
-                title = printable(ran.task.scenario.name)
-                _write(directory / f"{name}.html", one_file([*lines, *logs], title, _verdicts(ran.result, replay)))
-        if len(runs) == 1 and runs[0].result is not None:
+                logs = log_lines(result.history.began, result.logs)
+                title = printable(result.scenario.name)
+                _write(directory / f"{name}.html", one_file([*lines, *logs], title, _verdicts(result, replay)))
+        if len(runs) == 1 and not runs[0].error:
             return directory / f"{names[0]}.html"
         _write(directory / "index.html", _table(runs, names))
     except OSError as error:
@@ -61,19 +62,19 @@ def _write(path: Path, text: str) -> None:
     path.write_text(text, encoding="utf-8", errors="backslashreplace")
 
 
-def _replay(ran: TaskResult, scenario: Path) -> str:
+def _replay(result: Result, scenario: Path) -> str:
     """The command that plays a run again."""
-    words = ["moot", "lab", "run", str(scenario), "--seed", str(ran.task.seed)]
-    return shlex.join([*words, "--sim"] if ran.task.driver == "simulator" else words)
+    words = ["moot", "lab", "run", str(scenario), "--seed", str(result.history.seed)]
+    return shlex.join([*words, "--sim"] if result.history.source == "simulator" else words)
 
 
 def _verdicts(result: Result, replay: str) -> str:
     """The verdicts of a run as HTML. Each piece of evidence links to its moment in the timeline."""
-    judged = sorted(result.verdicts, key=lambda each: _as_expected(result, *each))
+    judged = sorted(result.verdicts, key=lambda pair: result.is_expected(*pair))
     return f"""<section id="verdicts" aria-labelledby="verdicts-title">
 <h1 id="verdicts-title">{"As expected" if result.as_expected else "Not as expected"}</h1>
 <p>{_text(result.scenario.story)}</p>
-<ul>{"".join(_verdict(result, *each) for each in judged)}</ul>
+<ul>{"".join(_verdict(result, *pair) for pair in judged)}</ul>
 <p><small>To play it again: <code>{_text(replay)}</code></small></p>
 </section>"""
 
@@ -84,10 +85,10 @@ def _verdict(result: Result, expect: Expect, verdict: Verdict) -> str:
     summary = _text(verdict.summary)
     expected = result.expected(expect)
     note = "" if expected == "holds" else f" Expected: {expected or 'anything'}."
-    mark = "" if _as_expected(result, expect, verdict) else ' class="wrong"'
+    mark = "" if result.is_expected(expect, verdict) else ' class="wrong"'
     evidence = [
-        f'<li><a href="#t={each.at:.3f}">{took(each.at)}</a> {_text(each.text)}</li>'
-        for each in verdict.evidence[:EVIDENCE_MAX]
+        f'<li><a href="#t={piece.at:.3f}">{took(piece.at)}</a> {_text(piece.text)}</li>'
+        for piece in verdict.evidence[:EVIDENCE_MAX]
     ]
     more = max(verdict.evidence_count, len(verdict.evidence)) - len(evidence)
     if more > 0:
@@ -98,26 +99,83 @@ def _verdict(result: Result, expect: Expect, verdict: Verdict) -> str:
     )
 
 
-def _as_expected(result: Result, expect: Expect, verdict: Verdict) -> bool:
-    return result.expected(expect) in ("", verdict.outcome.value)
-
-
-def _table(runs: Sequence[TaskResult], names: Sequence[str]) -> str:
+def _table(runs: Sequence[Result], names: Sequence[str]) -> str:
     rows = []
-    for ran, name in zip(runs, names, strict=True):
-        if ran.result is None:
-            rows.append(f"<tr><td>{_text(str(ran.task))}<td>could not be run<td>{_text(ran.error)}")
+    for result, name in zip(runs, names, strict=True):
+        if result.error:
+            rows.append(f"<tr><td>{_text(str(result))}<td>could not be run<td>{_text(result.error)}")
             continue
         wrong = [
             f"{expect.check}: {verdict.outcome.value}"
-            for expect, verdict in ran.result.verdicts
-            if not _as_expected(ran.result, expect, verdict)
+            for expect, verdict in result.verdicts
+            if not result.is_expected(expect, verdict)
         ]
-        result = "as expected" if ran.result.as_expected else "not as expected"
-        rows.append(f'<tr><td><a href="{name}.html">{_text(str(ran.task))}</a><td>{result}<td>{", ".join(wrong)}')
-    good = sum(ran.exit_code == 0 for ran in runs)
+        summary = "as expected" if result.as_expected else "not as expected"
+        rows.append(f'<tr><td><a href="{name}.html">{_text(str(result))}</a><td>{summary}<td>{", ".join(wrong)}')
+    good = sum(result.exit_code == 0 for result in runs)
     return TABLE.format(title=f"{good} of {len(runs)} runs as expected", rows="\n".join(rows))
 
 
 def _text(words: str) -> str:
     return escape(printable(" ".join(words.split())))
+
+
+# JUnit XML
+
+
+def _junit(runs: Sequence[Result], replays: Sequence[str]) -> bytes:
+    """A document with a suite per run and a case per checker. An unknown outcome counts as an error."""
+    root = Xml.Element("testsuites", name="moot")
+    for result, replay in zip(runs, replays, strict=True):
+        title = f"{result.scenario.name} ({result.history.source}, seed {result.history.seed})"
+        suite = Xml.SubElement(root, "testsuite", name=_clean(title))
+        for case in _cases(result, replay):
+            case.set("classname", _clean(f"moot.{result.history.source}.{result.scenario.name}".replace(" ", "-")))
+            suite.append(case)
+        _count(suite)
+    _count(root)
+    Xml.indent(root)
+    return f'<?xml version="1.0" encoding="utf-8"?>\n{Xml.tostring(root, encoding="unicode")}\n'.encode()
+
+
+def _cases(result: Result, replay: str) -> Iterator[Xml.Element]:
+    if result.error:
+        yield _case(
+            "run", "failure" if result.crashed else "error", result.error.splitlines()[0], [result.error, replay]
+        )
+        return
+    names: list[str] = []
+    for expect, verdict in result.verdicts:
+        name = " ".join([expect.check, *(f"{key}={value}" for key, value in expect.bounds.items())])
+        names.append(name)
+        if names.count(name) > 1:  # a scenario may repeat an expectation
+            name += f" #{names.count(name)}"
+        if result.is_expected(expect, verdict):
+            yield _case(name, "system-out", "", [verdict.summary, *_evidence(verdict)])
+        else:
+            kind = "error" if verdict.outcome is Outcome.UNKNOWN else "failure"
+            lines = [f"expected: {result.expected(expect)}", *_evidence(verdict), f"replay: {replay}"]
+            yield _case(name, kind, verdict.summary, lines)
+
+
+def _case(name: str, kind: str, message: str, lines: Sequence[str]) -> Xml.Element:
+    case = Xml.Element("testcase", name=_clean(name), time="0")
+    child = Xml.SubElement(case, kind, {"message": _clean(message)} if message else {})
+    child.text = _clean("\n".join(lines))
+    return case
+
+
+def _evidence(verdict: Verdict) -> list[str]:
+    lines = [f"{took(piece.at)}: {piece.text}" for piece in verdict.evidence]
+    more = verdict.evidence_count - len(lines)
+    return [*lines, f"and {more} more"] if more > 0 else lines
+
+
+def _count(element: Xml.Element) -> None:
+    """Add the numbers of cases, failures and errors."""
+    for name, tag in {"tests": "testcase", "failures": "failure", "errors": "error"}.items():
+        element.set(name, str(sum(1 for _ in element.iter(tag))))
+
+
+def _clean(text: str) -> str:
+    return NOT_XML.sub("\ufffd", text)

@@ -3,15 +3,31 @@
 import hashlib
 import secrets
 import sys
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
+import trio
+from msgspec.json import decode, encode
+
+from moot.agent.cluster.records import Records
+from moot.agent.history import Record, line_of
 from moot.agent.page.bundle import ASSETS, VERDICTS
 from moot.gossip.errors import GossipError
 from moot.gossip.record import Address
 from moot.http.hosts import check_host, check_origin
-from moot.http.messages import HTML, Headers, HttpError, Parameters, Request, Response, text_response
+from moot.http.messages import (
+    HTML,
+    LINES,
+    Headers,
+    HttpError,
+    Parameters,
+    Request,
+    Response,
+    Send,
+    Stream,
+    text_response,
+)
 from moot.http.server import HttpServer
 
 PORT: Final = 4640
@@ -31,6 +47,9 @@ FOREVER: Final = (*HEADERS, ("Cache-Control", "max-age=31536000, immutable"))
 NOT_STORED: Final = (*HEADERS, ("Cache-Control", "no-store"))
 
 Handler = Callable[[Request, Parameters], Awaitable[Response]]
+GATHER: Final = 0.02
+"""Seconds to batch records for, because agents report the same change milliseconds apart, in any order."""
+CLOCK_INTERVAL: Final = 1.0
 
 
 class Page:
@@ -92,3 +111,47 @@ async def listen(page: Page, host: str = "127.0.0.1", port: int = 0) -> tuple[Ht
             wanted += 1
         else:
             return server, address
+
+
+# serving a history while it grows
+
+
+def records_handlers(records: Records, header: Callable[[], dict[str, object]]) -> dict[tuple[str, str], Handler]:
+    """The handlers of a Page that serve records. `header` returns extra fields for the first line."""
+
+    async def history(_request: Request, _query: Parameters) -> Response:
+        """All records so far, after a header with the position at which the stream continues."""
+        first, *lines = records.history([]).dump()
+        live = {"live": True, "now": records.now(), "position": records.position}
+        return Response("\n".join([encode(decode(first) | header() | live).decode(), *lines]).encode(), LINES)
+
+    async def stream(_request: Request, query: Parameters) -> Response:
+        """Stream arrays of new records as Server-Sent Events, and the current time once a second."""
+        position = number_of(query, "after")
+
+        async def write(send: Send) -> None:
+            sent = position
+            while True:
+                with trio.move_on_after(CLOCK_INTERVAL):
+                    await records.wait(sent)
+                    await trio.sleep(GATHER)
+                fresh, sent = records.since(sent), records.position
+                if fresh:
+                    await send(_event(fresh, sent))
+                await send(b"event: now\ndata: %f\n\n" % records.now())
+
+        return Response(content_type="text/event-stream", stream=Stream(write))
+
+    return {("GET", "history"): history, ("GET", "stream"): stream}
+
+
+def _event(records: Sequence[Record], position: int) -> bytes:
+    lines = [line_of(record) for record in sorted(records, key=lambda record: record.at)]
+    return f"id: {position}\ndata: [{','.join(lines)}]\n\n".encode()
+
+
+def number_of(query: Parameters, name: str) -> int:
+    text = query.first(name) or "0"
+    if not (text.isascii() and text.isdecimal()):
+        raise HttpError(400, f"{name} must be a number")
+    return int(text)

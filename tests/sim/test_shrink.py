@@ -6,8 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from moot.agent.lab import library
-from moot.agent.lab.finding import findings
-from moot.agent.lab.shrink import Trial, plainer_cluster, smaller_trials
+from moot.agent.lab.shrink import Trial, findings, plainer_cluster, smaller_trials
 from moot.agent.lab.simulation import run
 from moot.agent.lab.variations import drawn, moved, renamed, varied
 from moot.agent.scenario import ClusterSpec, Expect, Goal, RandomFaults, Scenario, Step, Wait, dump, load

@@ -1,0 +1,87 @@
+"""Judges the history of a run by the expectations of its scenario."""
+
+from collections.abc import Mapping
+from dataclasses import field
+from pathlib import Path
+from typing import NamedTuple
+
+from moot.agent.history import History, Waited
+from moot.agent.lab.checkers import CHECKERS
+from moot.agent.lab.timeline import Timeline
+from moot.agent.lab.verdicts import Outcome, Verdict
+from moot.agent.scenario import Expect, Scenario, Wait
+from moot.gossip.record import frozen
+
+
+class Trial(NamedTuple):
+    """A scenario, and the seed to run it with."""
+
+    scenario: Scenario
+    seed: int
+
+
+@frozen
+class Result:
+    """A run and its verdicts, in the order of the scenario's expectations."""
+
+    scenario: Scenario
+    history: History
+    verdicts: tuple[tuple[Expect, Verdict], ...] = ()
+    error: str = ""
+    """Why the run did not finish. The first line is a summary."""
+    crashed: bool = False
+    """Whether the error is an exception in the engine, which counts as a violation."""
+    logs: Mapping[str, Path] = field(default_factory=dict)
+    """The log file of each real agent."""
+
+    def __str__(self) -> str:
+        return f"{self.scenario.name} (seed {self.history.seed})"
+
+    @property
+    def digest(self) -> str:
+        """The digest of a simulated run. Runs on real agents are not reproducible, so they have none."""
+        return self.history.digest() if self.history.source == "simulator" else ""
+
+    @property
+    def outcome(self) -> Outcome:
+        """The worst outcome of all verdicts."""
+        outcomes = {verdict.outcome for _, verdict in self.verdicts}
+        return next((worst for worst in (Outcome.VIOLATED, Outcome.UNKNOWN) if worst in outcomes), Outcome.HOLDS)
+
+    @property
+    def as_expected(self) -> bool:
+        """Whether every outcome is the expected one."""
+        return not self.error and all(self.is_expected(expect, verdict) for expect, verdict in self.verdicts)
+
+    @property
+    def exit_code(self) -> int:
+        """The exit code of `moot lab run`: 0 for an expected result, 1 for an unexpected one, 2 if it is unknown."""
+        unexpected = {verdict.outcome for expect, verdict in self.verdicts if not self.is_expected(expect, verdict)}
+        if self.crashed or unexpected - {Outcome.UNKNOWN}:
+            return 1
+        return 2 if unexpected or not self.verdicts else 0
+
+    def is_expected(self, expect: Expect, verdict: Verdict) -> bool:
+        return self.expected(expect) in ("", verdict.outcome.value)
+
+    def expected(self, expect: Expect) -> str:
+        """The expected outcome, which may differ for real serf agents. Empty if any outcome is acceptable."""
+        mostly_serf = self.history.source == "processes" and self.scenario.cluster.mostly_serf
+        outcome = expect.serf if mostly_serf and expect.serf else expect.verdict
+        return "" if outcome == "any" else outcome
+
+
+def judge(scenario: Scenario, history: History) -> tuple[tuple[Expect, Verdict], ...]:
+    """Run the scenario's checkers. Add `reached` if a step waited for a goal, or the members never agreed."""
+    timeline = Timeline(history)
+    expects = [expect for expect in scenario.expects if expect.on in ("", history.source)]
+    recorded = history.of(Waited)  # a cluster that was operated by hand records no waits
+    waits = bool(recorded) and any(isinstance(step, Wait) for step in scenario.steps)
+    failed = any(not waited.reached for waited in recorded)
+    if (waits or failed) and all(expect.check != "reached" for expect in expects):
+        expects.append(Expect(check="reached", bounds={}))
+    return tuple((expect, _check(timeline, expect)) for expect in expects)
+
+
+def _check(timeline: Timeline, expect: Expect) -> Verdict:
+    return CHECKERS[expect.check](timeline, **{key.replace("-", "_"): bound for key, bound in expect.bounds.items()})
