@@ -141,14 +141,12 @@ def test_the_table_of_keys_is_made_from_their_types(request: pytest.FixtureReque
 
 def test_every_sample_file_loads(tmp_path: Path) -> None:
     samples = list(blocks("hcl", "toml", "json"))
-    assert {page for page, _, _ in samples} >= {CONFIGURATION, LAB, CLUSTER}
+    assert {page for page, _, _ in samples} >= {CONFIGURATION, LAB}
     secret = tmp_path / "secret"
     secret.write_text("cGVlbGVkIG9yYW5nZXMhIQ==")
     for page, language, content in samples:
         if page == LAB:
             assert scenario.load(content).name
-        elif page == CLUSTER:
-            assert scenario.load_cluster(content).size
         else:
             file = tmp_path / f"{page.stem}.{language}"
             file.write_text(re.sub(r'"(/etc/moot/[^"]+|gossip\.key)"', f'"{secret}"', content))

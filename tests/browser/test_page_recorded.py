@@ -7,7 +7,6 @@ import pytest
 
 from moot.agent.history import Command, FaultBegan, Life, Record, Refuted, Seen
 from moot.agent.lab import library, simulation
-from moot.agent.lab.processes import Task, TaskResult
 from moot.agent.page.report import write_report
 from moot.agent.why import ANSWERS, Facts, findings
 from moot.http.situations import situations
@@ -21,7 +20,7 @@ HOSTILE = ("</script><script>alert(1)</script>", '"><img src=x onerror=alert(1)>
 
 async def test_a_report_is_one_file_and_keys_move_through_time(browser: Chromium, tmp_path: Path) -> None:
     scenario = library.scenario("partition-heals")
-    file = write_report([TaskResult(Task(scenario, 1, "simulator"), simulation.run(scenario, 1))], tmp_path)
+    file = write_report([simulation.run(scenario, 1)], tmp_path)
     await browser.size(400, 800)
     await browser.open(file.as_uri())
     await until(browser, "document.querySelector('.verdict')")

@@ -1,6 +1,5 @@
 """`moot chaos` and `moot cluster` with a cluster of moot agents and real serf agents."""
 
-import json
 import signal
 import subprocess
 from collections.abc import Iterator
@@ -38,8 +37,7 @@ def test_every_operation_is_a_command() -> None:
 
 
 def test_a_partition_is_noticed_by_both_kinds_of_agents_and_healed(mixed: Cluster) -> None:
-    done = moot("chaos", "partition", "3", "--json")
-    assert json.loads(done.stdout)["faults"] == ["partition moot-3"]
+    assert moot("chaos", "partition", "3").stdout.startswith("faults: partition moot-3\n")
     assert "faults: partition moot-3" in moot("cluster", "status").stdout
 
     def seen(observer: str) -> str:

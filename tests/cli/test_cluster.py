@@ -11,6 +11,7 @@ import sys
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
+from socket import inet_aton
 from typing import Any, TypeAlias
 
 import click
@@ -19,7 +20,6 @@ from msgspec import convert
 
 from moot.agent.cluster.client import Cluster, find
 from moot.agent.cluster.directory import claim, clusters_directory, running_clusters
-from moot.agent.cluster.launch import is_free
 from moot.agent.cluster.model import ClusterAgent, ClusterConfig, ClusterStatus, Kind, State
 from moot.agent.commands.cluster_tables import majority, matrix, status_json, table
 from moot.agent.scenario import Step, load
@@ -27,30 +27,16 @@ from moot.gossip.errors import ConfigError
 from moot.http.client import ApiClient
 from tests.cli.running import MOOT, PATIENCE, moot, running, until
 
-pytestmark = pytest.mark.usefixtures("own_runtime_dir", "files")
-STEPS = ["form", "join", "crash", "force-leave"]
-POOL = """
-[cluster]
-size = 3
-serf = 1
-profile = "lan"
-keys = ["second", "first"]
-
-[cluster.settings]
-probe_interval = "500ms"
-"""
-FAR_APART = """
-cluster = {size = 3, pool = "nomad"}
-network = {latency = {model = "constant", time = "60s"}}
-"""
-"""A cluster whose agents receive nothing from each other for a minute."""
+pytestmark = pytest.mark.usefixtures("own_runtime_dir")
 
 
 @pytest.fixture
-def files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.chdir(tmp_path)
-    for name, text in {"pool": POOL, "far": FAR_APART, "wrong": "[cluster]\nsize = 3\nprofile = 'fast'"}.items():
-        Path(f"{name}.toml").write_text(text)
+def hanging_serf(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Replace `serf` with a program that hangs, so that a cluster with a serf agent never becomes ready."""
+    program = tmp_path / "serf"
+    program.write_text("#!/bin/sh\nexec sleep 600\n")
+    program.chmod(0o700)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
 
 
 # the directory
@@ -129,13 +115,10 @@ def test_the_table_has_a_row_for_each_member_clone_and_client() -> None:
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        ("up 0", "choose between 1 and 200 agents, not 0"),
-        ("up many", "many is neither a number of agents nor a file"),
-        ("up 2 --base-port 4", "'--base-port': 4 is not in the range"),
-        ("up 2 --clients 1 --pool serf", "'--clients': only nomad pools have clients"),
-        ("up 2 --with-serf 1 --label x", "real serf agents need --pool serf and no --label"),
-        ("up pool.toml --encrypt", "'--encrypt': the file"),
-        ("up wrong.toml", "wrong.toml:3: cluster.profile: invalid value 'fast'; choose"),
+        ("up 0", "0 is not in the range"),
+        ("up 200 --with-serf 1", "at most 200 members"),
+        ("up 2 --clients 1 --pool serf", "only nomad pools have clients"),
+        ("up 2 --with-serf 1 --label x", "real serf agents need a serf pool without labels"),
         ("up 2 --name ../x", "'../x' is not a valid cluster name"),
         ("down --name ../x", "'../x' is not a valid cluster name"),
     ],
@@ -195,17 +178,17 @@ def test_a_detached_cluster_serves_the_documented_endpoints_at_every_address() -
 
 @pytest.mark.live
 def test_of_two_clusters_a_command_needs_the_name_of_one(serf_binary: str) -> None:
-    first = detached("pool.toml", "--name", "x")
+    first = detached("2", "--with-serf", "1", "--profile", "lan", "--encrypt", "--tag", "a=b=c", "--name", "x")
     assert (first["pool"], first["profile"], first["encrypted"]) == ("serf", "lan", True)
     assert [agent["kind"] for agent in first["agents"]] == ["moot", "moot", "serf"]
     keys = json.loads(moot("keys", "list", "--json", "--address", first["agents"][0]["http"]).stdout)
-    assert [key["lacking"] for key in keys["keys"]] == [[], []]
-    second = detached("2", "--name", "y", "--base-port", "23500")
-    assert second["agents"][1]["http"] == "http://127.0.0.1:23503"
+    assert [key["lacking"] for key in keys["keys"]] == [[]]
+    assert all(member["Tags"]["a"] == "b=c" for member in ApiClient(first["agents"][0]["http"]).members()["Members"])
+    detached("2", "--name", "y")
+    assert "need a serf pool" in moot("cluster", "add", "--serf", "--name", "y").stderr
     assert "2 clusters are running; choose one with --name: x, y" in moot("chaos", "kill", "1").stderr
     assert moot("chaos", "kill", "1", "--name", "y").stdout == "killed y-1\nundo: moot chaos start 1 --name y\n"
-    ended = json.loads(moot("cluster", "down", "--all", "--json").stdout)
-    assert ended == [{"cluster": "x", "agents_ended": 3}, {"cluster": "y", "agents_ended": 1}]
+    assert moot("cluster", "down", "--all").stdout == "cluster x: 3 agents ended\ncluster y: 1 agent ended\n"
 
 
 @pytest.fixture
@@ -256,25 +239,31 @@ def test_a_saved_cluster_has_its_added_members_and_keys_but_no_clients() -> None
     assert scenario.story.endswith("Omitted: add. Omitted: restart force-client-1.")
     operations = [step.do[0] for step in scenario.steps if isinstance(step, Step)]
     assert operations == ["restart 3", "kill moot-2", "force-leave moot-2"]
-    with cluster.history() as lines:
-        assert '"agent":"force-client-1"' not in "".join(lines)
+    assert '"agent":"force-client-1"' not in cluster.history()
+
+
+def sockets_of(agents: list[ClusterAgent]) -> set[str]:
+    """The inodes of the sockets on the agents' hosts. Unlike addresses, the next cluster does not reuse them."""
+    hosts = tuple(f"{int.from_bytes(inet_aton(agent.host), sys.byteorder):08X}" for agent in agents)
+    rows = [line.split() for kind in ("tcp", "udp") for line in Path("/proc/net", kind).read_text().splitlines()]
+    return {row[9] for row in rows if row[1].startswith(hosts)} - {"0"}
 
 
 @pytest.mark.live
 @pytest.mark.parametrize("victim", ["supervisor", "fork server"])
 def test_no_process_and_no_port_remains_after_kill_9(victim: str, serf_binary: str) -> None:
-    # ports of its own, because another cluster would soon take a network that has become free
-    with Cluster.start(ClusterConfig(size=3, serf=1, pool="serf", base_port=23600)) as cluster:
+    with Cluster.start(ClusterConfig(size=3, serf=1, pool="serf")) as cluster:
         cluster.start_agents()
         assert cluster.wait("agreed", PATIENCE) is not None
         cluster.do("stop 1")
         status = cluster.status()
         fork_server = int(Path(f"/proc/{status.pid}/task/{status.pid}/children").read_text())
         pids = [status.pid, fork_server, *(agent.pid for agent in status.agents)]
-        ports = [port for agent in status.agents for port in (agent.http_port, agent.rpc_port, agent.gossip_port)]
+        sockets = sockets_of(status.agents)
+        assert sockets
         os.kill(status.pid if victim == "supervisor" else fork_server, signal.SIGKILL)
         until(lambda: not any(map(running, pids)), "the end of all processes")
-        until(lambda: all(is_free("127.0.0.1", port) for port in ports), "free ports")
+        until(lambda: sockets.isdisjoint(sockets_of(status.agents)), "free ports")
         with pytest.raises(ConfigError, match="no cluster is running"):
             find()
         assert not Path(status.directory).exists()
@@ -289,8 +278,8 @@ def test_a_real_serf_agent_restarts_at_the_same_address(serf_binary: str) -> Non
 
 
 @pytest.mark.live
-def test_a_signal_during_the_start_is_the_exit_code() -> None:
-    with subprocess.Popen([*MOOT, "cluster", "up", "far.toml"], stderr=subprocess.PIPE, text=True) as up:
+def test_a_signal_during_the_start_is_the_exit_code(hanging_serf: None) -> None:
+    with subprocess.Popen([*MOOT, "cluster", "up", "1", "--with-serf", "1"], stderr=subprocess.PIPE, text=True) as up:
         until(lambda: len(running_clusters()) == 1, "a supervisor")
         up.send_signal(signal.SIGTERM)
         _, errors = up.communicate(timeout=PATIENCE)
@@ -299,10 +288,10 @@ def test_a_signal_during_the_start_is_the_exit_code() -> None:
 
 
 @pytest.mark.live
-def test_a_cluster_that_does_not_become_ready_ends_and_says_why() -> None:
-    done = moot("cluster", "up", "far.toml", "--timeout", "1")
+def test_a_cluster_that_does_not_become_ready_ends_and_says_why(hanging_serf: None) -> None:
+    done = moot("cluster", "up", "1", "--with-serf", "1", "--timeout", "1")
     assert (done.returncode, running_clusters()) == (1, [])
-    assert "the agents do not agree after 1 s; they see [1, 1, 1] members alive" in done.stderr
+    assert "the agents do not agree after 1 s; they see [1, 0] members alive" in done.stderr
     tags = [part for number in range(30) for part in ("--tag", f"long-{number}={'x' * 30}")]
     done = moot("cluster", "up", "2", *tags)
     assert (done.returncode, running_clusters()) == (1, [])
@@ -357,10 +346,10 @@ def test_the_demo_holds_without_serf(own_runtime_dir: Path) -> None:
     done = moot("demo", PATH=os.path.dirname(sys.executable))
     assert (done.returncode, done.stderr) == (0, "")
     for line in (
-        "all 5 alive in the answers of all 5 agents",
-        "demo-6 alive in the answers of all 6 agents",
-        "demo-3 failed in the answers of all 5 agents",
-        "demo-3 left in the answers of all 5 agents",
+        "all 5 agents see each other as alive",
+        "all 6 agents see demo-6 as alive",
+        "all 5 agents see demo-3 as failed",
+        "all 5 agents see demo-3 as left",
         "all steps passed",
     ):
         assert line in done.stdout
@@ -370,6 +359,6 @@ def test_the_demo_holds_without_serf(own_runtime_dir: Path) -> None:
 @pytest.mark.live
 @pytest.mark.peer
 def test_the_demo_holds_with_a_real_serf_agent(serf_binary: str) -> None:
-    found = json.loads(moot("demo", "--json").stdout)
-    assert (found["ok"], [step["step"] for step in found["steps"]]) == (True, STEPS)
-    assert found["steps"][2]["what"] == "demo-3 failed in the answers of all 6 agents"
+    done = moot("demo")
+    assert done.returncode == 0
+    assert "all 6 agents see demo-3 as failed" in done.stdout

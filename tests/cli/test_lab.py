@@ -72,11 +72,10 @@ def lab_prints(code: int, *arguments: str) -> str:
 
 
 def test_the_library_is_listed_and_shown() -> None:
-    rows = json.loads(lab_prints(0, "list", "--json"))
-    assert [row["name"] for row in rows] == library.names()
-    assert next(row for row in rows if row["name"] == "prune-live-ghost")["serf_differs"]
+    _, *rows = (line.split()[:3] for line in lab_prints(0, "list").splitlines())
+    assert [row[0] for row in rows] == library.names()
+    assert ["prune-live-ghost", "5", "yes"] in rows
     assert lab_prints(0, "show", "tcp-cut") == library.text("tcp-cut")
-    assert json.loads(lab_prints(0, "show", "tcp-cut", "--json"))["members"] == 6
 
 
 def test_a_check_reports_mistakes_with_line_and_key() -> None:
@@ -85,7 +84,6 @@ def test_a_check_reports_mistakes_with_line_and_key() -> None:
     assert done.stdout == "sound.toml: sound, 3 members, 1 step, 0 operations, 1 expectation\n"
     assert "bad.toml:6: step.1.until: " in done.stderr
     assert "missing.toml: No such file" in done.stderr
-    assert [bool(entry["error"]) for entry in json.loads(lab_prints(1, "check", "bad.toml", "--json"))] == [True]
 
 
 def test_runs_as_expected_end_with_0() -> None:
@@ -112,7 +110,6 @@ def test_runs_as_expected_end_with_0() -> None:
 def test_other_results_end_with_1_and_missing_ones_with_2(name: str, code: int, expected: str) -> None:
     printed = lab_prints(code, "run", f"{name}.toml", "--sim")
     assert expected in printed
-    assert f"replay  moot lab run {name}.toml --sim --seed 1\n" in printed
 
 
 def test_an_exception_in_the_engine_is_a_violation(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -120,7 +117,8 @@ def test_an_exception_in_the_engine_is_a_violation(monkeypatch: pytest.MonkeyPat
         raise AssertionError("planted")
 
     monkeypatch.setattr(Swim, "on_packet", broken)
-    assert "crash  dead-seed (seed 1): AssertionError: planted" in lab_prints(1, "run", "dead-seed", "--sim")
+    assert "(seed 1): AssertionError in broken: planted" in lab_prints(1, "run", "dead-seed", "--sim")
+    assert "crash: AssertionError in broken (seed 1)" in lab_prints(1, "explore", "dead-seed", "--jobs", "1")
 
 
 def test_a_run_that_could_not_start_is_in_its_report(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -159,7 +157,6 @@ def test_a_saved_history_is_judged_again() -> None:
         ("run tcp-cut --keep --repeat 2", "only a single run"),
         ("run tcp-cut --sim --serf 2", "--serf and --keep need real agents"),
         ("run tcp-cut --all", "a scenario's name or file, or --all"),
-        ("explore dead-seed --faults earthquake", "earthquake"),
         ("trace dead-seed --from soon", "soon"),
         ("trace dead-seed --from 3s --to 2s", "--to"),
         ("trace dead-seed --member 99", "99"),
@@ -180,12 +177,12 @@ def test_wrong_usage_is_exit_code_2(arguments: str, expected: str) -> None:
 )
 def test_clusters_that_cannot_have_real_agents_are_refused_before_the_start(cluster: str) -> None:
     with pytest.raises(ConfigError):
-        lab.check(load(f'name = "x"\n[cluster]\n{cluster}\n'))
+        lab.config_of(load(f'name = "x"\n[cluster]\n{cluster}\n').cluster)
 
 
 def test_each_library_scenario_can_run_on_real_agents() -> None:
     for name in library.names():
-        lab.check(library.scenario(name))
+        lab.config_of(library.scenario(name).cluster)
 
 
 def test_the_quick_form_takes_the_same_steps_in_less_time() -> None:
@@ -222,14 +219,15 @@ def test_a_violation_is_found_reproduced_and_shrunk_with_any_number_of_processes
 
 def test_an_exploration_that_keeps_going_finds_all_seeds(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Membership, "choose_failed", lambda self: None)
-    options = ["--seeds", "3", "--jobs", "1", "--keep-going", "--out", str(tmp_path), "--json"]
-    (found,) = json.loads(lab_prints(1, "explore", "partition-heals", *options))
-    seeds = {entry["check"]: entry["seeds"] for entry in found["violations"]}
-    assert (found["runs"], seeds) == (3, {"convergence": [1, 2, 3], "reached": [1, 2, 3]})
+    options = ["--seeds", "3", "--jobs", "1", "--keep-going", "--out", str(tmp_path)]
+    printed = lab_prints(1, "explore", "partition-heals", *options)
+    assert printed.startswith("partition-heals: 3 runs, violations")
+    checks = [line.split()[1] for line in printed.splitlines() if line.endswith("(seed 1 and 2 others)")]
+    assert checks == ["convergence:", "reached:"]
 
 
 def test_sound_scenarios_and_expected_violations_are_not_findings() -> None:
-    printed = lab_prints(0, "explore", "dead-seed", "--seeds", "4", "--jobs", "1", "--faults", "kill,loss")
+    printed = lab_prints(0, "explore", "dead-seed", "--seeds", "4", "--jobs", "1")
     assert printed == "dead-seed: 4 runs, no violation\n"
     lab_prints(0, "explore", "force-left-by-both", "--seeds", "2", "--jobs", "1")
 
@@ -344,9 +342,10 @@ def test_a_trace_shows_messages_between_members() -> None:
     for marks in (("●", "▶", "Ping"), ("✗", "lost"), ("◆", "→")):
         assert any(all(mark in row for mark in marks) for row in rows)
     assert "waited for ready, " in lab_prints(0, "trace", "zombie-after-prune", "--to", "6s", "--member", "2")
-    messages = json.loads(lab_prints(0, *window, "--member", "2", "--json"))["messages"]
-    assert messages
-    assert all("moot-2" in (entry["from"], entry["to"]) and 14.0 <= entry["at"] <= 14.8 for entry in messages)
+    head, *fewer = lab_prints(0, *window, "--member", "2").splitlines()
+    assert 0 < len(fewer) < len(rows)
+    lane = head.index("moot-2") + 3
+    assert all(row[lane] in "●▶◀✗◆" and 14.0 <= float(row.partition("s")[0]) <= 14.8 for row in fewer)
     assert moot("lab", "trace", "dead-seed", "--from", "900s").stderr == "nothing happened in that period\n"
     whole = moot("lab", "trace", "random-faults")
     assert len(whole.stdout.splitlines()) == 401

@@ -13,6 +13,7 @@ from moot.agent.cluster.directory import running_clusters
 from moot.agent.history import EventDelivered, History, KeyState, Life, Sample, Seen
 from moot.agent.lab import processes as lab
 from moot.agent.lab.library import history_of
+from moot.agent.lab.results import Trial
 from moot.agent.scenario import load
 from tests.cli.running import MOOT, PATIENCE, moot, running, until
 
@@ -93,11 +94,11 @@ until = "3 left"
 
 def play(text: str, logs: Path) -> History:
     """Play a scenario on real agents. Its verdicts must be as expected, and each agent must have a log."""
-    (run,) = lab.run_on_agents([lab.Task(load(text), 3)], 1, print, logs=logs)
-    assert run.result is not None, run.error
-    assert run.exit_code == 0, run.result.verdicts
-    assert [name for name, path in run.logs.items() if path.read_text()] == run.result.history.names
-    return run.result.history
+    (run,) = lab.run_on_agents([Trial(load(text), 3)], 1, print, logs=logs)
+    assert run.error == ""
+    assert run.exit_code == 0, run.verdicts
+    assert [name for name, path in run.logs.items() if path.read_text()] == run.history.names
+    return run.history
 
 
 def test_all_operations_are_done_to_real_agents_and_recorded(tmp_path: Path) -> None:

@@ -12,7 +12,7 @@ import pytest
 import trio
 import yaml
 
-from moot.testing import BlockingCluster, ClusterError, LocalCluster, NotReached, Seen
+from moot.testing import BlockingCluster, ClusterError, LocalCluster, NotReached
 
 pytestmark = pytest.mark.live
 PAGE = Path(__file__).parents[2] / "docs" / "testing.md"
@@ -39,7 +39,7 @@ def test_the_examples_of_the_page_run_as_they_stand(tmp_path: Path) -> None:
         job["steps"][-1]["run"], shell=True, cwd=tmp_path, env=variables, capture_output=True, text=True, check=False
     )
     assert done.returncode == 0, done.stdout
-    assert "6 passed" in done.stdout  # the one for anyio runs on trio, and on asyncio
+    assert "5 passed" in done.stdout  # the one for anyio runs on trio, and on asyncio
 
 
 def test_the_plugin_is_found_and_costs_nothing_until_it_is_used() -> None:
@@ -85,14 +85,8 @@ def test_an_invalid_operation_raises(three: BlockingCluster, operation: str) -> 
         three.do(operation)
 
 
-async def test_an_async_test_sees_events_and_may_be_cancelled(three: BlockingCluster) -> None:
+async def test_an_async_test_may_be_cancelled(three: BlockingCluster) -> None:
     cluster = LocalCluster.of(three)
-    async with cluster.events(by=1) as events:
-        await cluster.do("stop 2")
-        async for event in events:
-            if isinstance(event, Seen) and (event.subject, event.status) == ("moot-2", "failed"):
-                break
-    await cluster.do("cont 2")
     with trio.move_on_after(0.3) as scope:
         await cluster.until("2 left")
     assert scope.cancelled_caught

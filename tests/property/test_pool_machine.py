@@ -11,8 +11,9 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, ru
 from msgspec.structs import replace
 
 from moot.agent.history import Life
+from moot.agent.lab.results import judge
 from moot.agent.lab.runner import READY_WITHIN, ScenarioRunner
-from moot.agent.lab.simulation import Simulation, judge
+from moot.agent.lab.simulation import Simulation
 from moot.agent.lab.verdicts import Outcome
 from moot.agent.scenario import AnyStep, ClusterSpec, Expect, Goal, Scenario, Step, Wait, dump
 from moot.gossip.errors import GossipError

@@ -9,8 +9,9 @@ from hypothesis import strategies as st
 from moot.agent.history import Command, FaultBegan, FaultEnded, History, Life, Waited
 from moot.agent.history import load as load_history
 from moot.agent.lab.nemesis import DRAWS, draw
+from moot.agent.lab.results import Result, judge
 from moot.agent.lab.runner import ScenarioRunner
-from moot.agent.lab.simulation import Result, Simulation, judge, run
+from moot.agent.lab.simulation import Simulation, run
 from moot.agent.lab.verdicts import Outcome
 from moot.agent.scenario import ClusterSpec, Expect, Goal, RandomFaults, Scenario, Step, Wait, dump, load
 from moot.gossip.errors import ConfigError

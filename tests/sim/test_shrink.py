@@ -6,12 +6,12 @@ import pytest
 from msgspec.structs import replace
 
 from moot.agent.lab import library
-from moot.agent.lab.shrink import Trial, findings, plainer_cluster, smaller_trials
+from moot.agent.lab.results import Trial
+from moot.agent.lab.shrink import findings, plainer_cluster, smaller_trials
 from moot.agent.lab.simulation import run
 from moot.agent.lab.variations import drawn, moved, renamed, varied
 from moot.agent.scenario import ClusterSpec, Expect, Goal, RandomFaults, Scenario, Step, Wait, dump, load
-from moot.gossip.faults.operations import Operation
-from moot.gossip.faults.selectors import numbered, select
+from moot.gossip.faults.selectors import numbered
 from moot.gossip.serf.membership import Membership
 from tests.sim.support import do, scenario_of
 
@@ -41,17 +41,6 @@ def test_only_the_operations_that_are_needed_remain() -> None:
     assert operations_of(found) == ["loss 10%", "heal"]
     assert (found.cluster.size, found.settle) == (2, 0.0)
     assert [step.after for step in found.steps] == [0.0, 0.0]
-
-
-def test_operations_lose_the_members_that_are_not_needed() -> None:
-    def fails(trial: Trial) -> bool:
-        groups = [
-            group for text in operations_of(trial.scenario) for group in Operation(text).parts["GROUPS"].split()
-        ]
-        return trial.scenario.cluster.size == 5 and any("moot-2" in select(group, NAMES) for group in groups)
-
-    found = smallest(Trial(Scenario(name="groups", steps=steps("partition 1-3 4-5")), 1), fails)
-    assert operations_of(found) == ["partition 2"]
 
 
 def test_settings_that_need_each_other_are_removed_together() -> None:
@@ -117,7 +106,7 @@ def test_a_drawn_scenario_can_be_written_and_gives_the_same_run() -> None:
 
 def test_a_seed_always_gives_the_same_variation() -> None:
     scenario = library.scenario("zombie-after-prune")
-    found = [varied(scenario, seed, ("loss", "kill")) for seed in (1, 1, 2)]
+    found = [varied(scenario, seed) for seed in (1, 1, 2)]
     assert found[0] == found[1] != found[2]
     for variant in found:
         assert load(dump(variant)) == variant

@@ -8,8 +8,7 @@ from click.testing import CliRunner
 
 from moot.agent.history import EventSent, History
 from moot.agent.lab import library
-from moot.agent.lab.processes import Task, TaskResult
-from moot.agent.lab.simulation import Result, judge
+from moot.agent.lab.results import Result, judge
 from moot.agent.main import cli
 from moot.agent.page.report import write_report
 from moot.agent.scenario import ClusterSpec, Expect, Scenario
@@ -18,15 +17,15 @@ from tests.support.runs import crash, history, prune, saw
 HOSTILE = "</script><img src=x onerror=alert(1)>\x1b[31m"
 
 
-def ran(run: History, *expects: Expect, name: str = "by hand") -> TaskResult:
+def ran(run: History, *expects: Expect, name: str = "by hand") -> Result:
     scenario = Scenario(
         name=name, story="Two lines,\nand <b>no</b> more.", cluster=ClusterSpec(size=3), expects=expects
     )
-    run.scenario = name
-    return TaskResult(Task(scenario, 1), Result(scenario, run, judge(scenario, run)))
+    run.scenario, run.seed, run.source = name, 1, "processes"
+    return Result(scenario, run, judge(scenario, run))
 
 
-def violated() -> TaskResult:
+def violated() -> Result:
     """`c` crashes at 10, `a` sees it at 15, and `b` never."""
     run = history(crash(10, "c"), saw(15, "a", "c", "failed"), prune(40, "c"), EventSent(41, "a", "deploy"))
     return ran(
@@ -58,9 +57,9 @@ def test_names_do_no_harm(tmp_path: Path) -> None:
 
 
 def test_junit_tells_violated_and_unknown_and_expected_apart(tmp_path: Path) -> None:
-    failed = Task(library.scenario("tcp-cut"), 7)
+    failed = library.scenario("tcp-cut"), History(seed=7)
     page = write_report(
-        [violated(), TaskResult(failed, error="not ready\n  <moot-2>"), TaskResult(failed, error="!", crashed=True)],
+        [violated(), Result(*failed, error="not ready\n  <moot-2>"), Result(*failed, error="!", crashed=True)],
         tmp_path,
     )
     root = Xml.parse(tmp_path / "junit.xml").getroot()
