@@ -84,6 +84,8 @@ def test_junit_tells_violated_and_unknown_and_expected_apart(tmp_path: Path) -> 
 
 def test_the_history_in_a_report_is_judged_the_same(tmp_path: Path) -> None:
     write_report([violated()], tmp_path)
-    done = CliRunner().invoke(cli, ["lab", "judge", str(tmp_path / "by-hand-processes-1.jsonl")])
-    assert done.exit_code == 1
+    done = CliRunner().invoke(
+        cli, ["lab", "judge", str(tmp_path / "by-hand-processes-1.jsonl")], standalone_mode=False
+    )
+    assert done.return_value == 1
     assert "completeness: " in done.output
