@@ -13,9 +13,8 @@ import sys
 import time
 from collections import Counter
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from math import inf
-from types import FrameType, MappingProxyType
+from types import MappingProxyType
 from typing import Final, TextIO
 
 import trio
@@ -74,9 +73,6 @@ class Log:
         self._logs = logs
         self._module = module
 
-    def trace(self, text: str, /, **fields: object) -> None:
-        self._logs.add("trace", self._module, text, fields)
-
     def debug(self, text: str, /, **fields: object) -> None:
         self._logs.add("debug", self._module, text, fields)
 
@@ -88,14 +84,6 @@ class Log:
 
     def error(self, text: str, /, **fields: object) -> None:
         self._logs.add("error", self._module, text, fields)
-
-
-@dataclass(eq=False, slots=True)
-class _Follower:
-    sink: Callable[[str], None]
-    rank: int
-    as_json: bool
-    located: bool
 
 
 class RepeatLimiter:
@@ -138,7 +126,7 @@ class Logs:
         self._stream = stream or sys.stdout
         self._clock = clock
         self._repeats = RepeatLimiter(REPEATS_MAX)
-        self._followers: list[_Follower] = []
+        self._followers: list[tuple[Callable[[str], None], int, bool]] = []
 
     def set_level(self, level: str, levels: Mapping[str, str] = MappingProxyType({})) -> None:
         """Set the minimum level, and the per-module overrides."""
@@ -148,21 +136,14 @@ class Logs:
     def logger(self, module: str) -> Log:
         return Log(self, module)
 
-    def follow(self, sink: Callable[[str], None], *, level: str, as_json: bool, located: bool) -> Callable[[], None]:
+    def follow(self, sink: Callable[[str], None], *, level: str, as_json: bool) -> Callable[[], None]:
         """Call `sink` with all lines at `level` or above, until the returned function is called.
 
-        The log's own level is ignored. With `located`, each line includes its source location. The level `off` means
-        no lines.
+        The log's own level is ignored. The level `off` selects no lines.
         """
-        rank = LEVELS.index(level) if level in LEVELS else len(LEVELS)
-        follower = _Follower(sink, rank, as_json, located)
+        follower = (sink, (*LEVELS, "off").index(level), as_json)
         self._followers.append(follower)
-
-        def unfollow() -> None:
-            if follower in self._followers:
-                self._followers.remove(follower)
-
-        return unfollow
+        return lambda: self._followers.remove(follower)
 
     def write(self, text: str) -> None:
         """Write lines that are not part of the log.
@@ -174,48 +155,33 @@ class Logs:
             self._stream.flush()
 
     def add(self, level: str, module: str, text: str, fields: Mapping[str, object]) -> None:
-        """Add a line. Call this only from `Log` methods, because their caller is logged as the source location."""
+        """Pass a line to the followers, and write it if its level is high enough."""
         rank = LEVELS.index(level)
-        is_written = rank >= self._ranks.get(module, self._ranks.get(module.partition(".")[0], self._rank))
-        if not (is_written or self._followers):
-            return
-        stamp = timestamp(time.time())
-        lines: dict[tuple[bool, bool], str] = {}
-        for follower in self._followers:
-            if rank >= follower.rank:
-                form = (follower.as_json, follower.located)
-                if form not in lines:
-                    place = _place(sys._getframe(2)) if follower.located else ""
-                    lines[form] = _format(follower.as_json, stamp, level, module, text, fields, place)
-                follower.sink(lines[form])
-        if not is_written:
+        lines: dict[bool, str] = {}
+        for sink, lowest, as_json in self._followers:
+            if rank >= lowest:
+                lines[as_json] = lines.get(as_json) or _format(as_json, level, module, text, fields)
+                sink(lines[as_json])
+        if rank < self._ranks.get(module, self._ranks.get(module.partition(".")[0], self._rank)):
             return
         if level in ("warn", "error"):
-            held_back = self._repeats.count(self._clock(), (module, text))
-            if held_back is None:
+            suppressed = self._repeats.count(self._clock(), (module, text))
+            if suppressed is None:
                 return
-            if held_back:
-                fields = {**fields, "held_back": held_back}
+            if suppressed:
+                fields = {**fields, "suppressed": suppressed}
         self.written[level] += 1
-        self.write(_format(self.as_json, stamp, level, module, text, fields))
+        self.write(_format(self.as_json, level, module, text, fields))
 
 
-def _place(caller: FrameType) -> str:
-    """The caller's file and line, relative to the package."""
-    _, _, path = caller.f_code.co_filename.rpartition("/moot/")
-    return f"{path}:{caller.f_lineno}"
-
-
-def _format(
-    as_json: bool, stamp: str, level: str, module: str, text: str, fields: Mapping[str, object], place: str = ""
-) -> str:
+def _format(as_json: bool, level: str, module: str, text: str, fields: Mapping[str, object]) -> str:
+    stamp = timestamp(time.time())
     if as_json:
         head = {"@level": level, "@message": text, "@module": module, "@timestamp": stamp}
         plain = {key: value if isinstance(value, Scalar) else str(value) for key, value in fields.items()}
-        return json.dumps({**head, **plain, **({"@caller": place} if place else {})})
+        return json.dumps(head | plain)
     pairs = "".join(f" {key}={_quoted(str(value))}" for key, value in fields.items())
-    where = f"{place}: " if place else ""
-    return f"{stamp} {f'[{level.upper()}]':<7} {where}{module}: {printable(text)}{':' if fields else ''}{pairs}"
+    return f"{stamp} {f'[{level.upper()}]':<7} {module}: {printable(text)}{':' if fields else ''}{pairs}"
 
 
 def _quoted(text: str) -> str:

@@ -21,7 +21,6 @@ COMMON: Final = "stale wait index per_page"
 def build_app(agent: ApiAgent, log: Callable[..., None] | None = None, leader_timeout: float = LEADER_TIMEOUT) -> App:
     """Build the API. Nomad's read endpoints accept cross-origin requests if the operator enables them."""
     nomad, moot, streams = AgentApi(agent, Regions(agent, leader_timeout)), MootApi(agent), StreamApi(agent)
-    log_options = "log_level log_json plain log_include_location"
     public = partial(Route, GET, needs_token=False, is_shared=True)
     status = partial(public, checks_query=True)
     read, write = (partial(Route, methods, role="server") for methods in (GET, PUT))
@@ -33,7 +32,7 @@ def build_app(agent: ApiAgent, log: Callable[..., None] | None = None, leader_ti
         write("/v1/agent/force-leave", nomad.force_leave, parameters="node prune"),
         both("/v1/agent/servers", nomad.servers, role="client", parameters="address", needs_token=False),
         status("/v1/agent/health", nomad.health, parameters="type"),
-        Route(GET, "/v1/agent/monitor", streams.monitor, parameters=log_options, needs_token=False),
+        Route(GET, "/v1/agent/monitor", streams.monitor, parameters="log_level log_json plain", needs_token=False),
         status("/v1/status/leader", nomad.leader, parameters="region"),
         status("/v1/status/peers", nomad.peers, parameters="region"),
         status("/v1/regions", nomad.regions),

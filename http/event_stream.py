@@ -154,7 +154,7 @@ class StreamApi:
             raise HttpError(400, f"Unknown log level: {level}")
         is_json = read_option(query, "log_json", "log json")
         is_plain = read_option(query, "plain", "plain")
-        is_located = read_option(query, "log_include_location", "log_include_location")
+        read_option(query, "log_include_location", "log_include_location")  # validated as in Nomad, then ignored
         server, node = query.first("server_id"), query.first("node_id")
         if server and node:
             raise HttpError(400, "Cannot target node and server simultaneously")
@@ -167,7 +167,7 @@ class StreamApi:
         if node not in ("", agent.node_id):
             raise HttpError(404, f'Unknown node "{node}"')
         tail = LogTail(is_json=is_json)
-        close = agent.follow_log(tail.add, level=level.strip().lower(), as_json=is_json, located=is_located)
+        close = agent.follow_log(tail.add, level=level.strip().lower(), as_json=is_json)
         stream = Stream(partial(write_log, tail, is_plain), close)
         return Response(content_type="text/plain" if is_plain else JSON, stream=stream)
 

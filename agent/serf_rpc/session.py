@@ -72,7 +72,7 @@ class LogHistory:
     def __init__(self, logs: Logs) -> None:
         self.lines: deque[str] = deque(maxlen=LINES_MAX)
         self._logs = logs
-        logs.follow(self.lines.append, level="trace", as_json=False, located=False)
+        logs.follow(self.lines.append, level="trace", as_json=False)
 
     @contextmanager
     def follow(self, level: str) -> Iterator[trio.MemoryReceiveChannel[str]]:
@@ -94,7 +94,7 @@ class LogHistory:
             except trio.WouldBlock:
                 lost += 1
 
-        unfollow = self._logs.follow(offer, level=LEVELS[level], as_json=False, located=False)
+        unfollow = self._logs.follow(offer, level=LEVELS[level], as_json=False)
         try:
             yield receive
         finally:

@@ -50,10 +50,10 @@ def open_logs(level: str = "info", *, as_json: bool = False) -> tuple[Logs, io.S
 def test_lines_have_nomads_form_with_levels_in_a_column() -> None:
     logs, stream = open_logs("trace")
     log = logs.logger("serf")
-    for write in (log.trace, log.debug, log.info, log.warn, log.error):
+    for write in (log.debug, log.info, log.warn, log.error):
         write("member joined", name="web", note="two words")
     lines = [re.fullmatch(rf"{STAMP} (.{{7}}) (.*)", line) for line in stream.getvalue().splitlines()]
-    assert [line and line[1] for line in lines] == ["[TRACE]", "[DEBUG]", "[INFO] ", "[WARN] ", "[ERROR]"]
+    assert [line and line[1] for line in lines] == ["[DEBUG]", "[INFO] ", "[WARN] ", "[ERROR]"]
     assert {line and line[2] for line in lines} == {'serf: member joined: name=web note="two words"'}
 
 
@@ -87,7 +87,7 @@ def test_every_module_can_be_given_a_level() -> None:
     assert {module for module in MODULES if "." not in module} >= {module.partition(".")[0] for module in used}
 
 
-def test_many_warnings_with_one_text_are_held_back_and_counted_later() -> None:
+def test_many_warnings_with_one_text_are_suppressed_and_counted_later() -> None:
     stream, now = io.StringIO(), [100.0]
     logs = Logs(level="info", as_json=False, stream=stream, clock=lambda: now[0])
     log = logs.logger("http")
@@ -101,7 +101,7 @@ def test_many_warnings_with_one_text_are_held_back_and_counted_later() -> None:
     now[0] += REPEAT_AFTER
     for client in ("x", "y"):
         log.warn("TLS handshake failed", client=client)
-    assert [line.partition("client=")[2] for line in stream.getvalue().splitlines()[-2:]] == ["x held_back=500", "y"]
+    assert [line.partition("client=")[2] for line in stream.getvalue().splitlines()[-2:]] == ["x suppressed=500", "y"]
     assert logs.written["warn"] == REPEATS_MAX + 2
     for number in range(2 * SUBJECTS_MAX):
         log.warn(f"text {number}")
@@ -135,31 +135,18 @@ def test_a_value_is_one_word_or_quoted_as_in_json(value: object, written: str) -
 
 def test_each_follower_has_its_own_level_and_form() -> None:
     logs, stream = open_logs("error")
-    plain, as_json, located, none = list[str](), list[str](), list[str](), list[str]()
-    logs.follow(plain.append, level="debug", as_json=False, located=False)
-    logs.follow(as_json.append, level="info", as_json=True, located=True)
-    logs.follow(located.append, level="warn", as_json=False, located=True)
-    logs.follow(none.append, level="off", as_json=False, located=False)
-    unfollow = logs.follow(none.append, level="trace", as_json=False, located=False)
-    unfollow()
+    plain, as_json, none = list[str](), list[str](), list[str]()
+    logs.follow(plain.append, level="debug", as_json=False)
+    logs.follow(as_json.append, level="info", as_json=True)
+    logs.follow(none.append, level="off", as_json=False)
+    unfollow = logs.follow(none.append, level="trace", as_json=False)
     unfollow()
     log = logs.logger("m")
-    for write in (log.trace, log.debug, log.info, log.warn):
+    for write in (log.debug, log.info, log.warn):
         write("text", n=1)
     assert [line[25:] for line in plain] == [f"{level:7} m: text: n=1" for level in ("[DEBUG]", "[INFO]", "[WARN]")]
     assert [json.loads(line)["@level"] for line in as_json] == ["info", "warn"]
-    assert re.fullmatch(r"\S*test_logs\.py:\d+", json.loads(as_json[0])["@caller"])
-    (line,) = located
-    assert re.fullmatch(STAMP + r" \[WARN\]  \S*test_logs\.py:\d+: m: text: n=1", line)
     assert (none, stream.getvalue()) == ([], "")
-
-
-def test_places_in_the_agents_own_code_begin_at_the_package() -> None:
-    logs, lines = open_logs()[0], list[str]()
-    logs.follow(lines.append, level="trace", as_json=True, located=True)
-    code = compile("log.info('x')", "/opt/lib/moot/agent/event_log.py", "exec")
-    exec(code, {"log": logs.logger("m")})
-    assert json.loads(lines[0])["@caller"] == "agent/event_log.py:1"
 
 
 def member(status: MemberStatus = MemberStatus.ALIVE) -> SerfMember:

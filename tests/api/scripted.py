@@ -153,12 +153,10 @@ class ScriptedAgent:
             "ipc": RpcCounters(),
         }
         self.log_lines = {"info": 3}
-        self.followers: list[tuple[Callable[[str], None], str, bool, bool]] = []
+        self.followers: list[tuple[Callable[[str], None], str, bool]] = []
 
-    def follow_log(
-        self, sink: Callable[[str], None], *, level: str, as_json: bool, located: bool
-    ) -> Callable[[], None]:
-        follower = (sink, level, as_json, located)
+    def follow_log(self, sink: Callable[[str], None], *, level: str, as_json: bool) -> Callable[[], None]:
+        follower = (sink, level, as_json)
         self.followers.append(follower)
         return lambda: self.followers.remove(follower)
 

@@ -188,9 +188,9 @@ async def test_the_request_selects_level_and_form() -> None:
     agent = three()
     async with serving_api(agent) as live:
         for query, wanted in (
-            ("", ("info", False, False)),
-            ("log_level=%20wArn&log_json=1", ("warn", True, False)),
-            (f"log_level=off&log_include_location=true&node_id={NODE_ID}", ("off", False, True)),
+            ("", ("info", False)),
+            ("log_level=%20wArn&log_json=1", ("warn", True)),
+            (f"log_level=off&log_include_location=true&node_id={NODE_ID}", ("off", False)),
         ):
             async with live.asking("GET", f"{MONITOR}?{query}"):
                 await until(lambda: bool(agent.followers))

@@ -58,7 +58,7 @@ class RecordingLog(Log):
     def _write(self, text: str, /, **fields: object) -> None:
         self.lines.append(" ".join([text, *(f"{key}={value}" for key, value in fields.items())]))
 
-    trace = debug = info = warn = error = _write
+    debug = info = warn = error = _write
 
 
 class FakeAgent:
