@@ -34,8 +34,6 @@ BUFFER: Final = 512
 """Maximum number of events queued for one subscriber, as in Serf."""
 TIMEOUT: Final = 60.0
 """Seconds that a script may run. Deviation: Serf has no limit."""
-RUNNING_MAX: Final = 8
-"""Maximum number of scripts running concurrently, across all handlers."""
 LOGGED_MAX: Final = 400
 """How many characters of a failed script's output are logged."""
 OUTPUT_MAX: Final = 8 * 1024
@@ -104,12 +102,6 @@ def parse_handler(spec: str) -> Handler:
     script = script if equals else spec
     if not script.strip():
         raise ConfigError(f"event handler {spec!r} names no script")
-    try:
-        os.fsencode(script)
-    except UnicodeEncodeError:
-        raise ConfigError(f"event handler {spec!r} cannot be encoded") from None
-    if "\0" in script:
-        raise ConfigError(f"event handler {spec!r} contains a NUL byte")
     return Handler(wanted, script)
 
 
@@ -345,14 +337,12 @@ class _Worker:
 
     def __init__(self, handler: Handler, delivery: Delivery) -> None:
         self.handler = handler
-        self.is_retired = False
         self._subscription = contextlib.ExitStack()
         name = f"event handler {handler.script}"
         self.events = self._subscription.enter_context(delivery.subscribe(name, handler.wanted))
 
     def retire(self) -> None:
         """Drop the queued events and accept no more. A running script may finish."""
-        self.is_retired = True
         self._subscription.close()
 
 
@@ -368,7 +358,6 @@ class Handlers:
         self._delivery = delivery
         self._log = log
         self._timeout = timeout or math.inf
-        self._slots = trio.Semaphore(RUNNING_MAX)
         self._workers: list[_Worker] = []
         self._nursery: trio.Nursery | None = None
         self._stopped = trio.Event()
@@ -418,10 +407,7 @@ class Handlers:
     async def _work(self, worker: _Worker) -> None:
         with contextlib.suppress(trio.ClosedResourceError):  # the worker is retired
             async for event in worker.events:
-                must_wait = self._slots.value == 0
-                async with self._slots:
-                    if not (must_wait and worker.is_retired):
-                        await self._handle(worker.handler.script, event)
+                await self._handle(worker.handler.script, event)
 
     async def _handle(self, script: str, event: Event) -> None:
         kind, name = kind_and_name(event)
@@ -434,7 +420,7 @@ class Handlers:
             except* trio.Cancelled:
                 self._log.warn("event handler was terminated at shutdown", **fields)
                 raise
-        except OSError as error:
+        except (OSError, UnicodeEncodeError) as error:
             self._log.error("event handler cannot be run", **fields, reason=error)
             return
         self._report(outcome, fields)

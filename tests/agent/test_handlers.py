@@ -16,7 +16,6 @@ from trio.testing import wait_all_tasks_blocked
 
 from moot.agent.event_handlers import (
     OUTPUT_MAX,
-    RUNNING_MAX,
     Delivery,
     Event,
     Handlers,
@@ -78,8 +77,6 @@ def test_a_handler_is_a_filter_and_a_script(spec: str, script: str, kind: str, n
         ("A=1 ./run", r"'A' is not an event filter; write \*=A=1 ./run"),
         ("member-join, user=./run", "' user' is not an event filter"),
         ("user:deploy=", "names no script"),
-        ("a\0b", "contains a NUL byte"),
-        ("\ud800", "cannot be encoded"),
     ],
 )
 def test_a_handler_that_cannot_work_is_refused(spec: str, fault: str) -> None:
@@ -239,15 +236,6 @@ async def test_a_slow_handler_delays_no_other_and_is_reported(harness: Harness) 
     await until(lambda: harness.logged('[WARN]  handlers: event handler is slow: script="sleep 600" on=user:a'))
 
 
-async def test_the_number_of_running_scripts_is_limited(harness: Harness) -> None:
-    await harness.start(*(f"*=echo x >>$D/out; {WAIT} #{number}" for number in range(RUNNING_MAX + 2)))
-    harness.publish(user_event("a"))
-    await until(lambda: harness.read("out") == "x\n" * RUNNING_MAX)
-    (harness.folder / "go").touch()
-    await harness.settle()
-    assert harness.read("out") == "x\n" * (RUNNING_MAX + 2)
-
-
 async def test_events_that_a_script_ignores_or_the_system_refuses_stop_no_later_one(harness: Harness) -> None:
     await harness.start('echo "${#SERF_USER_EVENT}" >>$D/out')
     await harness.handle(user_event("a", b"x" * 10_000_000), user_event("x" * 1_000_000), user_event("y"))
@@ -343,17 +331,17 @@ async def test_running_scripts_finish_after_a_stop_unless_they_are_cancelled(
     async with trio.open_nursery() as nursery:
         harness = Harness(nursery, tmp_path)
         script = f"echo $$ >>$D/pids; {WAIT}; echo y >>$D/out"
-        await harness.start(*(f"{script} #{number}" for number in range(RUNNING_MAX + 1)))
+        await harness.start(*(f"{script} #{number}" for number in range(2)))
         harness.publish(user_event("a"), user_event("b"))
-        await until(lambda: bool(harness.pids(RUNNING_MAX)))
+        await until(lambda: bool(harness.pids(2)))
         if is_cancelled:
             nursery.cancel_scope.cancel()
         else:
             harness.handlers.stop()
             harness.delivery.close()
             (tmp_path / "go").touch()
-    assert not any(map(running, harness.pids(RUNNING_MAX)))
-    assert harness.read("out") == "y\n" * (0 if is_cancelled else RUNNING_MAX)
+    assert not any(map(running, harness.pids(2)))
+    assert harness.read("out") == "y\n" * (0 if is_cancelled else 2)
     assert harness.logged("event handler was terminated at shutdown") is is_cancelled
 
 
