@@ -10,17 +10,17 @@ import signal
 import socket
 import time
 import traceback
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
-from functools import partial
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from math import inf
 from operator import attrgetter
+from pathlib import Path
 from typing import Final
 
 import trio
 
 from moot.agent import config
 from moot.agent.client_mode import ClientMode
-from moot.agent.config import ClientBlock, Config, ServerBlock
+from moot.agent.config import Config
 from moot.agent.config.description import nomad_config, start_facts, statistics, summary
 from moot.agent.config.identity import advertised_address, http_names, listen_error, lock_directory, node_id
 from moot.agent.config.tls import TlsContexts, build_contexts
@@ -74,7 +74,8 @@ class Agent:
         self._gate = gate
         self._tls = self._read_tls(settings)
         self._descriptors_warning = raise_descriptors()
-        self.node_id = node_id(settings.identity_dir)
+        self._data_dir = Path(settings.data_dir) if settings.data_dir else None
+        self.node_id = node_id(self._data_dir)
         self.identity = Identity(
             node_name=settings.name,
             gossip_name=settings.gossip_name if settings.server.enabled else settings.name,
@@ -121,7 +122,7 @@ class Agent:
     async def run(self) -> int:
         """Run until a signal, a leave or a failure. Returns the exit code. Raises GossipError if the start fails."""
         with contextlib.ExitStack() as lock, trio.open_signal_receiver(*SIGNALS) as signals:
-            lock.enter_context(lock_directory(self.settings.identity_dir))
+            lock.enter_context(lock_directory(self._data_dir))
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._handle_signals, signals, nursery)
                 async with trio.open_nursery() as scripts:
@@ -184,11 +185,11 @@ class Agent:
             self._end_because(failure)
             return
         self._print_started()
-        server, client = self.settings.server, self.settings.client
+        server = self.settings.server
         if member is not None and server.retry_join:
-            nursery.start_soon(self._retry_join, partial(member.joining.keep, server.retry_join), server)
-        if self.client is not None and client.retry_join:
-            nursery.start_soon(self._retry_join, self.client.find_servers, client)
+            with contextlib.suppress(CommandError):  # the agent is leaving or stopping
+                await member.joining.keep(server.retry_join, server.retry_max, server.retry_interval)
+                self.end(1)
 
     async def _listen_http(self) -> None:
         wanted = self.settings.listen("http")
@@ -206,12 +207,6 @@ class Agent:
         with trio.move_on_after(CLUSTER_TIMEOUT):
             await trio.lowlevel.wait_readable(reading)
         os.close(reading)
-
-    async def _retry_join(self, join: Callable[..., Awaitable[bool]], role: ServerBlock | ClientBlock) -> None:
-        """Stop the agent if `join` exhausts the retries that the role allows."""
-        with contextlib.suppress(CommandError):  # the agent is leaving or stopping
-            if not await join(retry_max=role.retry_max, retry_interval=role.retry_interval):
-                self.end(1)
 
     # ---- signals and reload
 

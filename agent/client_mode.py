@@ -7,7 +7,6 @@ from typing import Final
 
 import trio
 
-from moot.agent.joining import RETRY_FIRST
 from moot.agent.logs import Log
 from moot.agent.nomad_rpc.client import NomadRpcClient, NomadRpcError, NoResponse
 from moot.gossip.net.node import Node
@@ -67,22 +66,6 @@ class ClientMode:
             await self.refresh()
             pause = min(2 * pause, REFRESH_MAX) if self.servers is before else REFRESH_MIN
             self._next_refresh = max(self._next_refresh, trio.current_time() + pause)
-
-    async def find_servers(self, *, retry_max: int, retry_interval: float) -> bool:
-        """Retry until a server responds. Returns False after `retry_max` retries; 0 means no limit.
-
-        The pause grows from a second to `retry_interval` seconds.
-        """
-        attempts, pause = 0, min(RETRY_FIRST, retry_interval)
-        while not await self.refresh():
-            attempts += 1
-            if retry_max and attempts > retry_max:
-                self._log.error("max join retry exhausted, exiting", attempts=attempts)
-                return False
-            self._log.warn("join failed, trying again", attempt=attempts, retry_in=f"{pause:g}s")
-            await trio.sleep(pause)
-            pause = min(2 * pause, retry_interval)
-        return True
 
     async def refresh(self) -> bool:
         """Fetch the list of live servers from a known server. Returns False if none responds.

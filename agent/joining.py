@@ -36,10 +36,10 @@ class Joining:
             advice = f". Hint: {found}" if (found := join_hint(reasons)) else ""
             raise ConfigError(f"could not join any address: {reasons}{advice}")
 
-    async def keep(self, targets: Sequence[str], *, retry_max: int, retry_interval: float) -> bool:
+    async def keep(self, targets: Sequence[str], retry_max: int, retry_interval: float) -> None:
         """Join `targets` whenever the agent has no live peer. Once a minute, join any that are not live members.
 
-        Returns False after `retry_max` retries in a row without a live peer; 0 means no limit. If the agent itself
+        Returns only after `retry_max` retries in a row without a live peer; 0 means no limit. If the agent itself
         is among the targets, others can find it, and there is no limit either. Raises CommandError when the agent
         leaves or ends.
         """
@@ -58,7 +58,7 @@ class Joining:
                     attempts += 1
                     if retry_max and attempts > retry_max and all(outcome.error for outcome in outcomes):
                         self._log.error("max join retry exhausted, exiting", attempts=attempts)
-                        return False
+                        return
                     if any(outcome.error for outcome in outcomes):
                         self._log.warn("join failed, trying again", attempt=attempts, retry_in=f"{pause:g}s")
             await trio.sleep(pause)

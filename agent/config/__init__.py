@@ -81,10 +81,7 @@ class ServerBlock(Struct):
 class ClientBlock(Struct):
     enabled: Annotated[bool, "be a client, which keeps a list of servers"] = False
     servers: Annotated[list[str], "HOST or HOST:PORT of servers; the default port is 4647"] = []
-    retry_join: Annotated[list[str], "more servers; the agent retries until one responds"] = []
-    retry_max: Annotated[Count, "failed retries before the agent exits; 0 is no limit"] = 0
-    retry_interval: Annotated[Interval, "longest pause between retries"] = Interval("30s")
-    state_dir: Annotated[Directory, "directory for the node id of a client without data_dir"] = Directory()
+    retry_join: Annotated[list[str], "same as client.servers"] = []
 
 
 class Acl(Struct):
@@ -202,12 +199,6 @@ class Config(Struct, kw_only=True):
         return self.server.enabled and self.in_nomad_pool
 
     @property
-    def identity_dir(self) -> Path | None:
-        """Where the agent keeps its node id."""
-        path = self.data_dir or (self.client.enabled and self.client.state_dir)
-        return Path(path) if path else None
-
-    @property
     def gossip_keys(self) -> tuple[bytes, ...]:
         return (b64decode(self.server.encrypt),) if self.server.encrypt else ()
 
@@ -292,7 +283,6 @@ OPTIONS: Final = {
     "--server": "server.enabled",
     "--client": "client.enabled",
     "--servers": "client.servers",
-    "--state-dir": "client.state_dir",
     "--join": "server.start_join",
     "--retry-join": "server.retry_join",
     "--retry-interval": "server.retry_interval",

@@ -113,7 +113,7 @@ def nomad_config(agent: "Agent") -> dict[str, object]:
 def _client(settings: Config) -> dict[str, object]:
     disk_usage = (99, 99) if settings.dev else (80, 70)
     return {
-        **dict.fromkeys(("AllocDir", "NetworkInterface", "NodeClass"), ""),
+        **dict.fromkeys(("AllocDir", "NetworkInterface", "NodeClass", "StateDir"), ""),
         "ChrootEnv": {},
         "Meta": {},
         "Options": {},
@@ -131,7 +131,6 @@ def _client(settings: Config) -> dict[str, object]:
             "ReservedPorts": "",
         },
         "Servers": list(settings.client.servers) or None,
-        "StateDir": settings.client.state_dir,
     }
 
 
