@@ -20,10 +20,9 @@ import msgspec
 import trio
 
 from moot.gossip.errors import ConfigError
-from moot.gossip.net.event_feed import PeerUnreadable, StreamRefused
 from moot.gossip.net.node import Node
 from moot.gossip.serf.events import KeyReport
-from moot.gossip.serf.members import MemberStatus, SerfMember
+from moot.gossip.serf.members import MemberStatus
 from moot.gossip.serf.messages import KeyResponse
 from moot.gossip.serf.sent_queries import key_report
 from moot.http.agent import KeyOperation
@@ -31,8 +30,6 @@ from moot.http.messages import HttpError
 
 ATTEMPTS: Final = 3
 """Maximum number of attempts at an operation while a live member has not answered."""
-RECENT: Final = 300.0
-"""Seconds that a failed member counts as running after it sends a message. Reports arrive once a minute."""
 UNENCRYPTED: Final = (
     "this agent accepts messages without encryption, so it neither shows nor changes keys; to encrypt a running"
     " pool, see docs/security.md"
@@ -68,8 +65,6 @@ class KeyHolder(msgspec.Struct, kw_only=True):
     primary: str = ""
     text: str = ""
     """The member's reason for refusing, or a note that its key list was truncated."""
-    locked_out: bool = False
-    """Whether this failed member is running again, but its messages cannot be decrypted."""
 
     def lacks(self, key: str) -> bool:
         """Whether the member is known to lack a key."""
@@ -108,20 +103,11 @@ class KeyChange(msgspec.Struct, kw_only=True):
     unreachable: list[str]
 
 
-class KeyBlocker(msgspec.Struct):
-    """A member that would be cut off."""
-
-    name: str
-    status: str
-    reason: str
-
-
 class UnsafeKeyChange(HttpError):
-    """A key operation would cut members off, and was not sent. `hints` say what to do."""
+    """A key operation was not sent, because it could cut members off. The hints suggest how to proceed."""
 
-    def __init__(self, text: str, blockers: list[KeyBlocker], hints: list[str]) -> None:
-        super().__init__(409, text, {"error": text, "blockers": blockers, "hints": hints})
-        self.blockers = blockers
+    def __init__(self, text: str, hints: list[str]) -> None:
+        super().__init__(409, text, {"error": text, "hints": hints})
         self.hints = hints
 
 
@@ -134,8 +120,6 @@ class PoolKeys:
     def __init__(self, node: Node) -> None:
         self._node = node
         self._lock = trio.Lock()
-        self._unreadable_at: dict[str, float] = {}
-        """Time of the last message that could not be decrypted, by the name of the failed member that sent it."""
 
     async def listing(self, *, show: bool = False) -> KeyListing:
         """List all keys by id. With `show`, include the keys themselves."""
@@ -148,11 +132,12 @@ class PoolKeys:
     async def change(self, operation: KeyOperation, given: str, *, force: bool) -> KeyChange:
         """Apply an operation to a key (base64 or id). Raises ConfigError, or UnsafeKeyChange unless `force`."""
         key = b"" if re.fullmatch("[0-9a-f]{8}", given) else _decode(given)
+        must_check = operation != "install" and not force
         async with self._lock:
-            if not key or not (force or operation == "install"):
+            if must_check or not key:
                 listing = await self._list()
                 key = key or _find(listing, given)
-                if not force:
+                if must_check:
                     check_change(listing, operation, key_id(key))
             report = await self.ask(operation, key)
         answers = report.answers
@@ -167,27 +152,6 @@ class PoolKeys:
             unreachable=sorted(name for name in failed if name not in answers),
         )
 
-    def returned(self, event: object) -> list[SerfMember]:
-        """The failed members that this event shows to be running again with an old key.
-
-        They were away while the key changed. All their messages are refused, so this is the only sign of life.
-        """
-        if not isinstance(event, PeerUnreadable | StreamRefused):
-            return []
-        peer = event.peer
-        found = [
-            member
-            for member in self._node.members()
-            if member.status is MemberStatus.FAILED
-            and member.address.host == peer.host
-            # a connection's source port does not identify the member
-            and (isinstance(event, StreamRefused) or member.address.port == peer.port)
-        ]
-        now = trio.current_time()
-        self._unreadable_at = {name: at for name, at in self._unreadable_at.items() if now - at < RECENT}
-        self._unreadable_at |= {member.name: now for member in found}
-        return found
-
     async def _list(self) -> KeyListing:
         """Ask all members, and compare their answers with the member list."""
         report = await self.ask("list")
@@ -201,8 +165,7 @@ class PoolKeys:
             if name in report.answers:
                 holders.append(_holder(name, status.value, report.answers[name], texts))
             elif status is MemberStatus.FAILED:
-                is_back = trio.current_time() - self._unreadable_at.get(name, -RECENT) < RECENT
-                holders.append(KeyHolder(name=name, status="failed", state="unreachable", locked_out=is_back))
+                holders.append(KeyHolder(name=name, status="failed", state="unreachable"))
             else:
                 holders.append(KeyHolder(name=name, status=status.value, state="silent"))
         order = sorted(texts, key=lambda key: (-sum(member.primary == key for member in holders), key))
@@ -263,51 +226,29 @@ def _holder(name: str, status: str, answer: KeyResponse, texts: dict[str, str]) 
 
 
 def check_change(listing: KeyListing, operation: KeyOperation, key: str) -> None:
-    """Raises UnsafeKeyChange if the operation would cut a member off; see the module docstring."""
-    if operation == "install":
-        return
+    """Raises UnsafeKeyChange if `use` or `remove` could cut a member off; see the module docstring."""
+    needed = [key]
     if operation == "remove":
-        users = [member for member in listing.members if member.primary == key]
-        if users:
-            raise UnsafeKeyChange(
-                f"key {key} not removed: it is the primary key of {', '.join(member.name for member in users)}",
-                [KeyBlocker(member.name, member.status, "encrypts with it") for member in users],
-                ["make another key the primary one first: moot keys use ID (`moot keys list` shows the ids)"],
-            )
+        if users := ", ".join(member.name for member in listing.members if member.primary == key):
+            hint = "switch to another key first: moot keys use ID (`moot keys list` shows the ids)"
+            raise UnsafeKeyChange(f"key {key} not removed: it is the primary key of {users}", [hint])
         needed = sorted({member.primary for member in listing.members if member.primary})
-    else:
-        needed = [key]
-    blockers = [blocker for member in listing.members if (blocker := _blocker(member, needed))]
-    if blockers:
-        names = "; ".join(f"{blocker.name} {blocker.reason}" for blocker in blockers)
-        done = {"use": "not used", "remove": "not removed"}[operation]
-        text = f"key {key} {done}, as it could cut off {len(blockers)} of {len(listing.members)} members: {names}"
-        raise UnsafeKeyChange(text, blockers, _hints(blockers, needed))
-
-
-def _blocker(holder: KeyHolder, needed: Sequence[str]) -> KeyBlocker | None:
-    """Why a member may lack one of the keys; None if it has them all."""
-    missing = [key for key in needed if key not in holder.keys]
-    if not missing:
-        return None
-    lacking = [key for key in missing if holder.lacks(key)]
-    reasons = {
-        "answered": f"lacks {', '.join(lacking)}" if lacking else "did not list all its keys",
-        "refused": f"says: {holder.text}",
-        "silent": "did not answer",
-        "unreachable": "is back with an unknown key" if holder.locked_out else "failed, its keys are unknown",
-    }
-    return KeyBlocker(holder.name, holder.status, reasons[holder.state])
-
-
-def _hints(blockers: Sequence[KeyBlocker], needed: Sequence[str]) -> list[str]:
-    """Advice for the operator, the most useful first."""
-    hints = []
-    if any(blocker.reason.startswith("lacks") for blocker in blockers):
-        hints += [f"install it there first: moot keys install {key}" for key in needed]
-    if any(blocker.reason.startswith("did not answer") for blocker in blockers):
-        hints.append("ask again in a moment; `moot members` shows whether they are still there")
-    failed = [blocker.name for blocker in blockers if blocker.status == "failed"]
-    hints += [f"bring {name} back first, or mark it as left: moot force-leave {name}" for name in failed]
-    hints.append("or continue without them with --force; members that lack the key will be cut off")
-    return hints
+    at_risk = [member for member in listing.members if not set(needed) <= set(member.keys)]
+    reasons, hints = [], []
+    for member in at_risk:
+        if lacking := [key for key in needed if member.lacks(key)]:
+            reason = f"lacks {', '.join(lacking)}"
+            hints += [f"install it there first: moot keys install {key}" for key in lacking]
+        elif member.state == "silent":
+            reason = "did not answer"
+            hints.append("try again in a moment; `moot members` shows whether they are still alive")
+        elif member.state == "unreachable":
+            reason = "has failed, so its keys are unknown"
+            hints.append(f"bring {member.name} back first, or mark it as left: moot force-leave {member.name}")
+        else:
+            reason = f"says: {member.text}" if member.state == "refused" else "did not list all its keys"
+        reasons.append(f"{member.name} {reason}")
+    if at_risk:
+        hints.append("or continue without them with --force; members that lack the key will be cut off")
+        text = f"key {key} not {operation}d, as it could cut off {len(at_risk)} of {len(listing.members)} members"
+        raise UnsafeKeyChange(f"{text}: {'; '.join(reasons)}", list(dict.fromkeys(hints)))

@@ -131,8 +131,7 @@ class PoolMember:
         self._may_log.set()
 
     async def _write_events(self, task_status: trio.TaskStatus[None]) -> None:
-        log = self._logs.logger("serf")
-        event_log = EventLog(log, own_name=self._settings.gossip_name)
+        event_log = EventLog(self._logs.logger("serf"), own_name=self._settings.gossip_name)
         with self.node.subscribe() as events:
             task_status.started()
             await self._may_log.wait()
@@ -140,13 +139,6 @@ class PoolMember:
                 nursery.start_soon(event_log.report_refused, self.node.counters)
                 async for event in events:
                     event_log(event)
-                    for member in self.keys.returned(event):
-                        log.warn(
-                            "a failed member is back with an unknown key or label",
-                            name=member.name,
-                            address=member.address,
-                            hint="give it the current key, which `moot keys list --show` prints, and restart it",
-                        )
                 nursery.cancel_scope.cancel()
         self._logged.set()
 

@@ -64,7 +64,7 @@ class Unreachable(ApiError):
 
 
 class KeyChangeRefused(ApiError):
-    """A key operation would cut members off. `details` has `error`, `blockers` (name, status, reason) and `hints`."""
+    """A key operation would cut members off. `details` has `error` and `hints`."""
 
     def __init__(self, details: Mapping[str, Any]) -> None:
         super().__init__(409, json.dumps(details), str(details.get("error", "refused")))

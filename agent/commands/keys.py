@@ -93,8 +93,6 @@ def _problems(listing: Mapping[str, Any]) -> Iterator[str]:
         name, status = member["name"], member["status"]
         if member["state"] == "silent":
             yield f"{name} is {status} and did not answer"
-        elif member["locked_out"]:
-            yield f"{name} is back, but encrypts with an unknown key: configure the current key, and restart it"
         elif member["state"] == "unreachable":
             yield f"{name} {status}, so its keys are unknown"
         elif member["text"]:

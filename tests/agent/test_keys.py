@@ -9,15 +9,12 @@ from typing import Any, cast
 import msgspec
 import pytest
 import trio
-from trio.testing import MockClock
 
 from moot.agent import keyring
 from moot.agent.commands.keys import TRIES, KeyChangeFailed, Rotation
-from moot.agent.keyring import ATTEMPTS, RECENT, KeyHolder, PoolKeys, key_id
+from moot.agent.keyring import ATTEMPTS, KeyHolder, PoolKeys, key_id
 from moot.gossip.errors import ConfigError
-from moot.gossip.net.event_feed import PeerUnreadable, StreamRefused
 from moot.gossip.net.node import Node
-from moot.gossip.record import Address
 from moot.gossip.serf.events import KeyReport
 from moot.gossip.serf.members import MemberStatus
 from moot.gossip.serf.messages import KeyResponse
@@ -67,7 +64,7 @@ async def test_members_are_listed_with_their_keys_unless_they_left() -> None:
     node.broken = {"d": "Keyring is empty (encryption not enabled)"}
     a, b, d = (await holders(node)).values()
     assert (a.name, a.state, a.primary, list(a.keys)) == ("a", "answered", OLD_ID, [OLD_ID])
-    assert (b.name, b.state, b.locked_out) == ("b", "unreachable", False)
+    assert (b.name, b.state) == ("b", "unreachable")
     assert (d.name, d.state, d.text) == ("d", "refused", "Keyring is empty (encryption not enabled)")
 
 
@@ -110,31 +107,6 @@ async def test_answers_may_lack_a_primary_key_or_have_wrong_ones(
             await keys_of(node).change("use", text_of(NEW), force=False)
 
 
-async def test_failed_members_that_send_unreadable_messages_are_back_with_an_old_key(
-    autojump_clock: MockClock,
-) -> None:
-    node = pool(OLD, statuses="afa")
-    node.table.append(fake_member("neighbour", "127.0.0.2", {}, FAILED, port=9))
-    keys = keys_of(node)
-    failed, alive = node.table[1].address, node.table[2].address
-
-    async def locked_out() -> list[str]:
-        return [member.name for member in (await keys.listing()).members if member.locked_out]
-
-    assert await locked_out() == []
-    for event, names in (
-        (PeerUnreadable(Address(b"\0" * 10 + b"\xff\xff" + failed.ip, 4648)), ["b"]),
-        (PeerUnreadable(alive), []),
-        (PeerUnreadable(Address.parse("127.0.0.9", 4648)), []),
-        (StreamRefused(Address.parse("127.0.0.2", 50_000), "no key"), ["b", "neighbour"]),
-        ("another event", []),
-    ):
-        assert [member.name for member in keys.returned(event)] == names
-    for wait, names in ((RECENT - 1, ["b", "neighbour"]), (1, [])):
-        await trio.sleep(wait)
-        assert await locked_out() == names
-
-
 # ---- changes
 
 
@@ -153,16 +125,13 @@ async def test_a_key_is_not_used_while_a_member_may_lack_it() -> None:
     node.lost = {"c": 9}
     node.broken = {"d": "disk full"}
     refusal = await refused(node, "use", NEW)
-    assert {blocker.name: blocker.reason for blocker in refusal.blockers} == {
-        "b": f"lacks {NEW_ID}",
-        "c": "did not answer",
-        "d": "says: disk full",
-        "e": "failed, its keys are unknown",
-    }
-    assert str(refusal).startswith(f"key {NEW_ID} not used, as it could cut off 4 of 5 members: b lacks {NEW_ID}; ")
+    assert str(refusal) == (
+        f"key {NEW_ID} not used, as it could cut off 4 of 5 members: b lacks {NEW_ID}; c did not answer;"
+        " d says: disk full; e has failed, so its keys are unknown"
+    )
     assert refusal.hints == [
         f"install it there first: moot keys install {NEW_ID}",
-        "ask again in a moment; `moot members` shows whether they are still there",
+        "try again in a moment; `moot members` shows whether they are still alive",
         "bring e back first, or mark it as left: moot force-leave e",
         "or continue without them with --force; members that lack the key will be cut off",
     ]
@@ -179,11 +148,8 @@ async def test_a_key_is_not_removed_while_a_member_may_need_it() -> None:
     node = pool(NEW, OLD, OTHER, statuses="aaaf")
     node.rings["b"].use(OTHER)
     node.rings["c"].remove(OTHER)
-    blockers = (await refused(node, "remove", OLD)).blockers
-    assert [(blocker.name, blocker.reason) for blocker in blockers] == [
-        ("c", f"lacks {OTHER_ID}"),
-        ("d", "failed, its keys are unknown"),
-    ]
+    refusal = await refused(node, "remove", OLD)
+    assert str(refusal).endswith(f"members: c lacks {OTHER_ID}; d has failed, so its keys are unknown")
 
 
 async def test_an_installation_names_the_members_that_it_did_not_reach() -> None:
@@ -236,7 +202,7 @@ def rotate(
         try:
             return msgspec.to_builtins(trio.run(partial(pool_keys.change, operation, key, force=force)))
         except keyring.UnsafeKeyChange as refusal:
-            raise KeyChangeRefused({"error": str(refusal), "blockers": [], "hints": refusal.hints}) from None
+            raise KeyChangeRefused({"error": str(refusal), "hints": refusal.hints}) from None
 
     client: Any = SimpleNamespace(keys=keys, change_keys=change_keys)
     rotation = Rotation(client, force=force, keep_old=keep_old)
@@ -313,7 +279,7 @@ def test_members_that_change_during_a_rotation_stop_it_or_get_the_key() -> None:
     assert f"b lacks {NEW_ID}" in str(stop)
     node = pool(OLD)
     stop = stopped(node, lambda operation: node.set_status("c", FAILED) if operation == "remove" else None)
-    assert "c failed" in str(stop)
+    assert "c has failed" in str(stop)
     assert rings(node) == [[NEW, OLD]] * 3
     node = pool(OLD)
 

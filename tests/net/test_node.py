@@ -183,8 +183,8 @@ async def test_keys_are_not_sent_while_unencrypted_messages_are_accepted() -> No
 async def test_a_member_that_returns_with_an_old_key_is_noticed(how: str) -> None:
     async with open_pool(*nodes("ab", keys=(KEY,))) as pool:
         await join_all(pool)
-        keys, found = PoolKeys(pool["a"]), list[str]()
-        pool["a"].listen(lambda event: found.extend(member.name for member in keys.returned(event)))
+        keys, events = PoolKeys(pool["a"]), list[object]()
+        pool["a"].listen(events.append)
         address = pool["b"].address
         pool.kill("b")
         await until(lambda: pool.view("a")["b"] == "failed")
@@ -196,9 +196,8 @@ async def test_a_member_that_returns_with_an_old_key_is_noticed(how: str) -> Non
         if how == "packets":
             assert back._transport is not None
             back._transport.send_packet(b"\1" + bytes(100), pool["a"].address)
-        await until(lambda: "b" in found)
-        (holder,) = [entry for entry in (await keys.listing()).members if entry.name == "b"]
-        assert (holder.state, holder.locked_out) == ("unreachable", True)
+        refused = PeerUnreadable | StreamRefused
+        await until(lambda: any(isinstance(event, refused) and event.peer.host == address.host for event in events))
 
 
 # snapshots
