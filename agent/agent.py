@@ -12,7 +12,6 @@ import time
 import traceback
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from math import inf
-from operator import attrgetter
 from pathlib import Path
 from typing import Final
 
@@ -46,12 +45,6 @@ CLUSTER_TIMEOUT: Final = 10.0
 RPC_BACKLOG: Final = 256
 DESCRIPTORS: Final = 4 * max(Limits().connections_max, RpcLimits().connections_max)
 """File descriptors that the agent needs: HTTP and RPC use at most a quarter of them each."""
-POOL_KEYS: Final = (
-    *("server.encrypt", "server.rejoin_after_leave", "server.start_join", "server.retry_join"),
-    *("moot.tags", "moot.label", "moot.ipc_addr", "moot.snapshot", "moot.keyring_file", "moot.event_handlers"),
-    "moot.replay",
-)
-"""Settings that have no effect without the server role."""
 SIGNALS: Final = {signal.SIGINT: "interrupt", signal.SIGTERM: "terminated", signal.SIGHUP: "hangup"}
 
 
@@ -336,12 +329,7 @@ class Agent:
             width = max(map(len, facts)) + 4
             lines = [f"{title:>{width}}: {value}" for title, value in facts.items()]
             self.logs.write("\n".join(["==> moot agent configuration:", "", *lines, ""]))
-        if member is not None:
-            node = member.node.settings
-            for title, path in ("snapshot", node.snapshot), ("keyring", node.keyring_file):
-                if path is not None:
-                    self._log.info(f"{title} is kept", path=path)
-        warnings = [*config.warnings(settings), *(member.warnings() if member else _without_effect(settings))]
+        warnings = [*config.warnings(settings), *(member.warnings() if member else ())]
         for warning in (*warnings, *filter(None, [self._descriptors_warning]), *self._tls.warnings):
             self._log.warn(warning)
 
@@ -394,12 +382,6 @@ def raise_descriptors() -> str | None:
         f"the process may open {soft} files, so HTTP and RPC are limited to {soft // 4} connections each;"
         f" raise the limit with `ulimit -Hn {DESCRIPTORS}`, or LimitNOFILE={DESCRIPTORS} for systemd"
     )
-
-
-def _without_effect(settings: Config) -> list[str]:
-    """A warning if a client-only agent has pool settings, which it ignores."""
-    ignored = [key for key in POOL_KEYS if attrgetter(key)(settings) not in ([], {}, "", False)]
-    return [f"a client-only agent ignores these pool settings: {', '.join(ignored)}"] if ignored else []
 
 
 def _listen_rpc(settings: Config) -> tuple[socket.socket | None, Address]:

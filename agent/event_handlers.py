@@ -123,8 +123,6 @@ class Delivery:
     """
 
     def __init__(self, coalescer: Coalescer, log: Log) -> None:
-        self.dropped_count = 0
-        """Events that subscribers have lost."""
         self._coalescer = coalescer
         self._log = log
         self._subscribers: list[_Subscriber] = []
@@ -185,7 +183,6 @@ class Delivery:
         try:
             subscriber.channel.send_nowait(event)
         except trio.WouldBlock:
-            self.dropped_count += 1
             subscriber.lost_count += 1
             if subscriber.lost_count % BUFFER == 1:
                 self._log.warn("too slow, events are dropped", reader=subscriber.name, dropped=subscriber.lost_count)

@@ -179,26 +179,6 @@ class PoolMember:
         self._delivery.close()
         self._handlers.stop()
 
-    # ---- descriptions
-
-    def stats(self) -> dict[str, dict[str, str]]:
-        """Blocks of /v1/agent/self: Serf's statistics and moot's own. Disabled features have empty values."""
-        node, settings = self.node, self._settings
-        coordinate = node.coordinate()
-        own = {
-            "conflict": settings.moot.conflict,
-            "coordinate_error": f"{coordinate.error:.3f}" if coordinate else "",
-            "event_handlers": str(len(self._handlers.handlers)),
-            "events_not_delivered": str(self._delivery.dropped_count),
-            "flaps": str(sum(node.flaps(member.name) for member in node.members())),
-            "ipc_addr": str(self.ipc_address or ""),
-            "ipc_auth": str(bool(settings.moot.ipc_auth)).lower(),
-            "keyring_file": str(node.settings.keyring_file or ""),
-            "rejoin_after_leave": str(settings.server.rejoin_after_leave).lower(),
-            "snapshot": str(node.settings.snapshot or ""),
-        }
-        return {"serf": node.stats(), "moot": own}
-
     def warnings(self) -> Sequence[str]:
         """Settings that are valid but probably a mistake."""
         found = [self._overruled_key] if self._overruled_key else []

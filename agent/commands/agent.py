@@ -95,8 +95,7 @@ def check_command(paths: tuple[Path, ...], dev: bool) -> None:
     for warning in (*warnings(settings), *certificates.warnings, overruled_key(settings)):
         if warning:
             echo(f"warning: {warning}")
-    roles = [name for name, block in (("server", settings.server), ("client", settings.client)) if block.enabled]
-    echo(f"{settings.name} would start as a {' and '.join(roles)}")
+    echo(f"{settings.name} would start as a {settings.roles}")
 
 
 @config.command("show")

@@ -195,6 +195,10 @@ class Config(Struct, kw_only=True):
         return f"{self.name}.{self.region}" if self.in_nomad_pool else self.name
 
     @property
+    def roles(self) -> str:
+        return " and ".join(role for role in ("server", "client") if getattr(self, role).enabled)
+
+    @property
     def serves_rpc(self) -> bool:
         return self.server.enabled and self.in_nomad_pool
 
@@ -315,6 +319,12 @@ RELOADABLE: Final = (
     *("moot.tags", "moot.http_hosts", "moot.token", "moot.event_handlers"),
 )
 """Prefixes of the keys that can change while the agent runs."""
+POOL_KEYS: Final = (
+    *("server.encrypt", "server.rejoin_after_leave", "server.start_join", "server.retry_join"),
+    *("moot.tags", "moot.label", "moot.ipc_addr", "moot.snapshot", "moot.keyring_file", "moot.event_handlers"),
+    "moot.replay",
+)
+"""Settings that have no effect without the server role."""
 DEV: Final = {
     "log_level": "debug",
     "server": {"enabled": True, "bootstrap_expect": 1},
@@ -341,7 +351,10 @@ def warnings(config: Config) -> list[str]:
         ),
         (client.servers and not client.enabled, "client.servers has no effect without client.enabled"),
     ]
-    if server.enabled:
+    if not server.enabled:
+        ignored = ", ".join(key for key in POOL_KEYS if attrgetter(key)(config))
+        checks.append((ignored, f"a client-only agent ignores these pool settings: {ignored}"))
+    else:
         (gossip,) = config.listen("serf")
         checks += [
             (

@@ -8,7 +8,6 @@ import os
 import platform
 import time
 from collections import Counter
-from collections.abc import Mapping
 from dataclasses import fields
 from typing import TYPE_CHECKING, Final
 
@@ -153,40 +152,26 @@ def _server(settings: Config) -> dict[str, object]:
 
 def start_facts(agent: "Agent") -> dict[str, str]:
     """The table that the agent prints at start."""
-    settings, member, rpc = agent.settings, agent.member, agent.rpc_server
-    bound: dict[str, object] = {"HTTP": ", ".join(map(str, agent.http)), "RPC": rpc.address if rpc else "none"}
-    advertised: dict[str, object] = {
-        "HTTP": advertised_address(settings, "http", agent.http[0].port),
-        "RPC": agent.rpc_address if rpc else "none",
+    settings, member = agent.settings, agent.member
+    facts: dict[str, object] = {
+        "Name": agent.identity.gossip_name,
+        "Version": __version__,
+        "Region (DC)": f"{settings.region} ({settings.datacenter})",
+        "Role": settings.roles,
+        "HTTP": ", ".join(map(str, agent.http)),
+        "RPC": agent.rpc_server and f"{agent.rpc_server.address}, advertised as {agent.rpc_address}",
+        "Servers": ", ".join(settings.client.servers),
     }
-    facts: dict[str, object] = {"Gossip": "none, a client is in no pool"}
     if member is not None:
-        node, ipc, key = member.node, member.ipc_address, "with" if settings.moot.ipc_auth else "without"
-        bound["Serf"], advertised["Serf"] = node.bind_address, node.address
-        encrypted = "encrypted" if node.encrypted else "not encrypted"
-        facts = {
-            "Client RPC": ipc and f"{ipc}, {key} a key",
-            "Event Handlers": len(settings.moot.event_handlers),
-            "Gossip": f"{settings.moot.pool} pool, {settings.moot.profile} profile, {encrypted}",
+        node, encrypted = member.node, "encrypted" if member.node.encrypted else "not encrypted"
+        facts |= {
+            "Gossip": f"{node.bind_address}, advertised as {node.address}",
+            "Pool": f"{settings.moot.pool}, {settings.moot.profile} profile, {encrypted}",
+            "Client RPC": member.ipc_address,
             "Keyring": node.settings.keyring_file,
             "Snapshot": node.settings.snapshot,
         }
-    facts |= {
-        "Advertise Addrs": _listed(advertised),
-        "Bind Addrs": _listed(bound),
-        "Client": str(settings.client.enabled).lower(),
-        "Log Level": settings.log_level.upper(),
-        "Name": agent.identity.gossip_name,
-        "Region (DC)": f"{settings.region} ({settings.datacenter})",
-        "Server": str(settings.server.enabled).lower(),
-        "Servers": ", ".join(settings.client.servers),
-        "Version": __version__,
-    }
-    return {title: str(value) for title, value in sorted(facts.items()) if value}
-
-
-def _listed(addresses: Mapping[str, object]) -> str:
-    return "; ".join(f"{service}: {address}" for service, address in addresses.items())
+    return {title: str(value) for title, value in facts.items() if value}
 
 
 def runtime() -> dict[str, str]:
@@ -204,7 +189,8 @@ def statistics(agent: "Agent") -> dict[str, dict[str, str]]:
     """`stats` in /v1/agent/self. `version` is Python's."""
     client = {} if agent.client is None else {"client": agent.client.stats()}
     process = {**runtime(), "kernel.name": platform.system().lower(), "version": platform.python_version()}
-    return {**(agent.member.stats() if agent.member else {}), **client, "runtime": process}
+    serf = {} if agent.member is None else {"serf": agent.node.stats()}
+    return {**serf, **client, "runtime": process}
 
 
 def summary(agent: "Agent") -> dict[str, object]:

@@ -40,9 +40,9 @@ def test_an_agent_prints_its_addresses_and_outlives_the_reader_of_its_output() -
     try:
         block = "".join(iter(process.stdout.readline, "==> moot agent started! Log data will stream in below:\n"))
         process.stdout.close()
-        for title in ("Bind Addrs: ", "Region (DC): global (dc1)", "Name: a"):
+        for title in ("Gossip: 127.0.0.1:", "Region (DC): global (dc1)", "Name: a"):
             assert title in block
-        found = re.search(r"Advertise Addrs: HTTP: (\S+);", block)
+        found = re.search(r"HTTP: (\S+)", block)
         assert found is not None
         client = ApiClient(found[1])
         client.join(["127.0.0.1:9"])  # is logged

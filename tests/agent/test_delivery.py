@@ -66,7 +66,6 @@ async def test_a_slow_subscriber_loses_events_and_the_log_has_a_few_warnings(log
             events.publish(user_event(f"{number}"))
             assert received(quick) == [user_event(f"{number}")]
         assert received(slow) == [user_event("0")]
-    assert events.dropped_count == BUFFER + 4
     assert [line.split("delivery: ", 1)[1] for line in log.getvalue().splitlines()] == [
         f'too slow, events are dropped: reader="the slow one" dropped={count}' for count in (1, BUFFER + 1)
     ]
