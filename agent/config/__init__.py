@@ -5,7 +5,6 @@ from base64 import b64decode
 from collections.abc import Iterator
 from dataclasses import replace
 from operator import attrgetter
-from pathlib import Path
 from typing import Annotated, Any, Final, Literal, TypeAlias, get_origin
 
 import msgspec

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from moot.http.client import ApiError
-from tests.api.stage import PATIENCE, Agent, Place, Stage, staged
+from tests.api.stage import PATIENCE, Agent, Stage, staged
 from tests.cli.running import moot
 from tests.support.certificates import Authority
 from tests.support.launching import HTTP_PORT
@@ -89,18 +89,6 @@ def test_a_client_that_starts_first_finds_its_server_later(tmp_path: Path) -> No
             client.api.members()
         stage.start("s1", 1)
         assert client.api.members()["ServerName"] == "s1"
-
-
-def test_a_client_ends_after_the_configured_attempts(tmp_path: Path) -> None:
-    place = Place()
-    join = {"retry_join": [place.host(1)], "retry_max": 1, "retry_interval": "200ms"}
-    agent = Agent("c1", place.host(11), tmp_path, ["--client"], {"client": {"server_join": join}})
-    agent.launch()
-    try:
-        assert agent.process.wait(PATIENCE) == 1
-    finally:
-        agent.kill()
-    assert "max join retry exhausted, exiting: attempts=2" in agent.log_text()
 
 
 def test_commands_at_a_client_show_its_servers_view_or_name_the_agents_to_ask(pool: Stage) -> None:

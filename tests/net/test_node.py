@@ -19,6 +19,7 @@ from moot.agent.keyring import PoolKeys
 from moot.gossip.config import WireConfig
 from moot.gossip.errors import CommandError, ConfigError, NameTaken
 from moot.gossip.net import Node
+from moot.gossip.net.event_feed import PeerUnreadable, StreamRefused
 from moot.gossip.net.settings import NodeSettings, advertised, interface_addresses
 from moot.gossip.record import Address
 from moot.gossip.serf.context import SerfState
