@@ -47,7 +47,7 @@ the pipe, so a daemon blocks every handler."""
 PAUSE: Final = 0.001
 """Seconds to pause between reads of excess output, so that endless output cannot keep the agent busy."""
 OWN_VARIABLES: Final = ("SERF_EVENT", "SERF_SELF_", "SERF_TAG_", "SERF_USER_", "SERF_QUERY_")
-"""Not inherited: an agent that was started by an event handler would pass on old values."""
+"""Prefixes of variables that scripts do not inherit. They would be stale if a handler had started this agent."""
 
 Event: TypeAlias = MemberEvents | UserEventReceived | QueryReceived
 
@@ -185,7 +185,9 @@ class Delivery:
         except trio.WouldBlock:
             subscriber.lost_count += 1
             if subscriber.lost_count % BUFFER == 1:
-                self._log.warn("too slow, events are dropped", reader=subscriber.name, dropped=subscriber.lost_count)
+                self._log.warn(
+                    "dropping events for a slow reader", reader=subscriber.name, dropped=subscriber.lost_count
+                )
         except trio.BrokenResourceError:
             return  # the reader has closed the channel, and will end the subscription
 

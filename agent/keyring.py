@@ -6,8 +6,8 @@ The checks cover every member that has not left, including failed ones:
 - **remove** requires that no member has it as its primary key, and that every member has all the primary keys.
 - Members that do not answer count as lacking the key.
 
-All operations are idempotent. They are retried until every live member has answered, because members answer once, by
-UDP.
+All operations are idempotent. They are retried until every live member has answered, because answers travel
+over UDP and can be lost.
 """
 
 import hashlib

@@ -45,7 +45,9 @@ KINDS: Final = {
 
 
 class PoolMember:
-    """Call `start`, `serve_ipc` and `log_events` in that order. To shut down, call `stop` and `finish_log`.
+    """The server role of an agent.
+
+    Call `start`, `serve_ipc` and `log_events` in that order. To shut down, call `stop` and `finish_log`.
 
     `rpc` is the announced RPC address, and `node_id` the agent's UUID. `end` stops the agent; its argument is the
     reason, or None after a request by Serf's client RPC.
@@ -100,7 +102,7 @@ class PoolMember:
         settings = self._settings
         if not settings.moot.ipc_addr:
             return
-        # most agents need none of these modules
+        # imported on demand to speed up startup
         from moot.agent.serf_rpc.server import RpcServer
         from moot.agent.serf_rpc.session import LogHistory, ServedAgent
 

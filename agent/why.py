@@ -11,7 +11,7 @@ from moot.gossip.text import address_of, join_hint
 from moot.http.situations import situations
 
 Row = Mapping[str, Any]
-ANSWERS: Final = "answers"
+PORT_ANSWERS: Final = "answers"
 REFUTED_OFTEN: Final = 3
 """The number of recent refutations by one member that counts as a problem."""
 LISTED_MAX: Final = 3
@@ -130,7 +130,7 @@ def _gone(facts: Facts, explained: Collection[str]) -> Iterator[Problem]:
     """Members that failed or left, and whether they still run."""
     addresses = {name: address_of(member) for name, member in facts.members.items()}
     in_use = {addresses[name] for name in facts.with_status("alive")}
-    running = {name for name, state in facts.ports.items() if state == ANSWERS and addresses[name] not in in_use}
+    running = {name for name, state in facts.ports.items() if state == PORT_ANSWERS and addresses[name] not in in_use}
     failed = set(facts.with_status("failed")).difference(explained)
     groups = {
         "split": running.intersection(facts.with_status("left")),
@@ -166,7 +166,7 @@ def _accusations(facts: Facts) -> Iterator[Problem]:
             accusers[event["member"]["name"]].update(filter(None, [event.get("accuser")]))
     refuted = [name for name in alive if "refuted" in kinds[name]]
     explained = set()
-    for accuser in (*alive, *(name for name, state in facts.ports.items() if state == ANSWERS)):
+    for accuser in (*alive, *(name for name, state in facts.ports.items() if state == PORT_ANSWERS)):
         accused = [name for name in refuted if accusers[name] == {accuser}]  # and by no one else
         if len(accused) > 1:
             yield Problem("accusing", [accuser], f"refuted by {abridge(accused)}", accused)

@@ -1,4 +1,4 @@
-"""App: finds the route of a request, checks it, calls the handler, and turns results and errors into responses.
+"""Finds the route of a request, checks it, calls the handler, and turns results and errors into responses.
 
 The checks come in Nomad's order, which decides what a client sees when several fail: method (405), role of the agent
 (501), origin (403), common query parameters (400), access token (403), then the handler's own parameters.
@@ -177,7 +177,7 @@ def json_response(content: object, request: Request, status: int = 200) -> Respo
     return Response(encode(content, pretty=request.query.flag("pretty")), JSON, status)
 
 
-_ENCODER: Final = msgspec.json.Encoder(order="sorted", enc_hook=dict)  # read-only mappings have no type of their own
+_ENCODER: Final = msgspec.json.Encoder(order="sorted", enc_hook=dict)  # the hook converts read-only mappings
 
 
 def encode(content: object, *, pretty: bool = False) -> bytes:
@@ -203,7 +203,7 @@ def redirect(request: Request) -> Response | None:
     location += f"?{request.query.text}" if request.query.text else ""
     if request.method not in ("GET", "HEAD"):
         return Response(status=status, headers=(("Location", location),))
-    from html import escape  # its table of entities takes 0.4 MB
+    from html import escape  # imported on demand, because it takes 0.4 MB
 
     body = f'<a href="{escape(location)}">{reason}</a>.\n\n'.encode()
     return Response(body, HTML, status, (("Location", location),))

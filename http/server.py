@@ -45,7 +45,7 @@ DISCONNECTED: Final = (trio.BrokenResourceError, trio.ClosedResourceError)
 """Errors that mean that the client has disconnected."""
 
 Phase = Literal["idle", "receiving", "serving", "sending"]
-"""What a connection is waiting for: a new request, the rest of one, the application, or the client to read."""
+"""The state of a connection, which determines its timeout."""
 
 
 @frozen(kw_only=True)
@@ -288,7 +288,7 @@ class HttpConnection:
     # ---- receiving
 
     def _enter(self, phase: Phase, timeout: float = math.inf) -> None:
-        """Start a phase and its timeout. All waits share one scope, since a new one costs a fifth of a request."""
+        """Start a phase and its timeout. The cancel scope is reused, which saves a fifth of the CPU time."""
         self.phase, self.since = phase, trio.current_time()
         self.scope.deadline = self.since + timeout
 
@@ -407,7 +407,7 @@ class HttpConnection:
         return keep_alive
 
     async def _send(self, response: Response, request: Request | None = None, *, close: bool = False) -> None:
-        """Send a whole response, for HEAD without its body."""
+        """Send a complete response. The body is omitted for HEAD requests."""
         accepted = "" if request is None else request.headers.get("accept-encoding", "")
         is_compressed = bool(response.body) and accepts_gzip(accepted)
         body = response.compressed() if is_compressed else response.body

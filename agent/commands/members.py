@@ -47,12 +47,7 @@ def _expressions(ctx: click.Context, param: click.Parameter, values: Sequence[st
 @click.option("--status", metavar="RE", default=".*", type=_expression, help="Filter by status.")
 @click.option("--name", metavar="RE", default=".*", type=_expression, help="Filter by name.")
 @click.option(
-    "--tag",
-    "tags",
-    metavar="KEY=RE",
-    multiple=True,
-    callback=_expressions,
-    help="Filter by tag; repeatable.",
+    "--tag", "tags", metavar="KEY=RE", multiple=True, callback=_expressions, help="Filter by tag; repeatable."
 )
 @click.option("--detailed", is_flag=True, help="Show all tags.")
 @client_options()

@@ -21,7 +21,7 @@ from moot.agent.commands.console import (
     print_json,
     print_wrapped,
 )
-from moot.agent.why import ANSWERS, Facts, Problem, abridge, findings
+from moot.agent.why import PORT_ANSWERS, Facts, Problem, abridge, findings
 from moot.gossip.errors import GossipError
 from moot.gossip.text import count, printable
 from moot.http.client import ApiClient, ApiError, EventFollower, Unreachable
@@ -167,7 +167,7 @@ def _probe_port(member: Member) -> tuple[str, str]:
             with suppress(ConnectionError):
                 connection.sendall(b"GET / HTTP/1.0\r\n\r\n")  # every gossip port refuses this
                 connection.recv(1)
-            return member["Name"], ANSWERS
+            return member["Name"], PORT_ANSWERS
     except ConnectionRefusedError:
         return member["Name"], "refuses connections"
     except OSError:

@@ -1,4 +1,4 @@
-"""All settings of an agent, typed. `files.load` reads them."""
+"""The settings of an agent as typed structs. `files.load` reads them."""
 
 import ipaddress
 from base64 import b64decode
@@ -43,13 +43,13 @@ NOMAD_TAGS: Final = frozenset(
 """Tags that an agent in a nomad pool sets itself."""
 
 
-# Each field with a description is a key of configuration files.
+# Each field that has a description can be set in configuration files.
 
 
 class Ports(Struct):
-    http: Annotated[Port, "port of the HTTP API; 0 is any free port"] = 4646
-    rpc: Annotated[Port, "port of the RPC between agents; 0 is any free port"] = 4647
-    serf: Annotated[Port, "gossip port, UDP and TCP; 0 is any free port"] = 4648
+    http: Annotated[Port, "port of the HTTP API; 0 picks a free port"] = 4646
+    rpc: Annotated[Port, "port of the RPC between agents; 0 picks a free port"] = 4647
+    serf: Annotated[Port, "gossip port, UDP and TCP; 0 picks a free port"] = 4648
 
 
 class AddressesBlock(Struct):
@@ -65,20 +65,18 @@ class Advertise(Struct):
 
 
 class ServerBlock(Struct):
-    enabled: Annotated[bool, "be a server, a member of the pool; the default is false for clients"] = True
+    enabled: Annotated[bool, "run as a server, which joins the pool; off by default for clients"] = True
     bootstrap_expect: Annotated[int, Meta(ge=0, le=255), "the number of servers to announce for the region"] = 0
-    encrypt: Annotated[GossipKey, "key that encrypts gossip; prefer MOOT_ENCRYPT, as `ps` shows options"] = (
-        GossipKey()
-    )
-    start_join: Annotated[list[str], "join one of these at start, or exit"] = []
-    retry_join: Annotated[list[str], "join these whenever the agent has no live peer"] = []
-    retry_max: Annotated[Count, "failed retries without a peer before the agent exits; 0 is no limit"] = 0
-    retry_interval: Annotated[Interval, "longest pause between retries; it grows from 1s"] = Interval("30s")
+    encrypt: Annotated[GossipKey, "gossip encryption key; MOOT_ENCRYPT hides it from `ps`"] = GossipKey()
+    start_join: Annotated[list[str], "addresses to join at startup; the agent exits if all of them fail"] = []
+    retry_join: Annotated[list[str], "addresses to join whenever the agent has no live peer"] = []
+    retry_max: Annotated[Count, "exit after this many failed retries; 0 means no limit"] = 0
+    retry_interval: Annotated[Interval, "maximum delay between retries"] = Interval("30s")
     rejoin_after_leave: Annotated[bool, "rejoin from the snapshot even after a leave"] = False
 
 
 class ClientBlock(Struct):
-    enabled: Annotated[bool, "be a client, which keeps a list of servers"] = False
+    enabled: Annotated[bool, "run as a client, which keeps a list of servers"] = False
     servers: Annotated[list[str], "HOST or HOST:PORT of servers; the default port is 4647"] = []
     retry_join: Annotated[list[str], "same as client.servers"] = []
 
@@ -90,20 +88,20 @@ class Acl(Struct):
 class Tls(Struct):
     http: Annotated[bool, "TLS for the HTTP API"] = False
     rpc: Annotated[bool, "TLS for RPC"] = False
-    ca_file: Annotated[str, "certificates of the authorities, PEM"] = ""
-    cert_file: Annotated[str, "certificate of the agent, PEM"] = ""
-    key_file: Annotated[str, "its private key, PEM"] = ""
+    ca_file: Annotated[str, "PEM file with the CA certificates"] = ""
+    cert_file: Annotated[str, "PEM file with the agent's certificate"] = ""
+    key_file: Annotated[str, "PEM file with the agent's private key"] = ""
     verify_https_client: Annotated[bool, "require a certificate from clients of the HTTP API"] = False
     verify_server_hostname: Annotated[bool, "accept only servers with a certificate for their region"] = False
     rpc_upgrade_mode: Annotated[bool, "accept RPC connections without TLS, too"] = False
-    tls_min_version: Annotated[Literal["tls12", "tls13"], "oldest version of TLS"] = "tls12"
+    tls_min_version: Annotated[Literal["tls12", "tls13"], "minimum TLS version"] = "tls12"
 
 
 class LimitsBlock(Struct):
-    http_max_conns_per_client: Annotated[Count, "HTTP connections from one IP address; 0 is no limit"] = 100
-    https_handshake_timeout: Annotated[Duration, "timeout of a TLS handshake; 0s is no limit"] = Duration("5s")
-    rpc_max_conns_per_client: Annotated[Count, "RPC connections from one IP address; 0 is no limit"] = 100
-    rpc_handshake_timeout: Annotated[Duration, "timeout of an RPC handshake; 0s is no limit"] = Duration("5s")
+    http_max_conns_per_client: Annotated[Count, "HTTP connections from one IP address; 0 means no limit"] = 100
+    https_handshake_timeout: Annotated[Duration, "timeout of a TLS handshake; 0s means no limit"] = Duration("5s")
+    rpc_max_conns_per_client: Annotated[Count, "RPC connections from one IP address; 0 means no limit"] = 100
+    rpc_handshake_timeout: Annotated[Duration, "timeout of an RPC handshake; 0s means no limit"] = Duration("5s")
 
 
 class Telemetry(Struct):
@@ -113,41 +111,41 @@ class Telemetry(Struct):
 class Timing(Struct, omit_defaults=True):
     """Protocol timing. Each key defaults to the profile's value."""
 
-    probe_interval: Annotated[Interval | None, "time between two probes; the profile sets all defaults"] = None
+    probe_interval: Annotated[Interval | None, "time between two probes"] = None
     probe_timeout: Annotated[Interval | None, "time to wait for a probe's ack"] = None
     gossip_interval: Annotated[Interval | None, "time between two rounds of gossip"] = None
     push_pull_interval: Annotated[Interval | None, "time between two push/pulls"] = None
-    suspicion_mult: Annotated[Factor | None, "multiplier for the time that a suspect has to refute"] = None
+    suspicion_mult: Annotated[Factor | None, "multiplier for the suspicion timeout"] = None
     retransmit_mult: Annotated[Factor | None, "multiplier for the number of retransmissions"] = None
 
 
 class Moot(Struct):
     pool: Annotated[Pool, "nomad for Nomad-style names and tags, serf to mix with serf agents"] = "nomad"
-    profile: Annotated[Profile, "timing of the protocol; wan in nomad pools"] = "lan"
+    profile: Annotated[Profile, "timing preset; nomad pools default to wan"] = "lan"
     label: Annotated[str, Meta(max_length=255), "label of the pool; packets with another label are refused"] = ""
-    label_verify_incoming: Annotated[bool, "false accepts any label, while a pool changes its label"] = True
+    label_verify_incoming: Annotated[bool, "set to false while changing the pool's label"] = True
     tags: Annotated[dict[str, str], "tags of the member, by name"] = {}
     http_hosts: Annotated[list[HostPattern], "more host names that the HTTP API accepts in requests"] = []
     token: Annotated[Secret, "access token for HTTP and RPC; without one, access is open"] = Secret()
     token_file: Annotated[str, "file with the access token"] = ""
     encrypt_file: Annotated[str, "file with the gossip key"] = ""
-    encrypt_verify_incoming: Annotated[bool, "false accepts plain packets, while a pool becomes encrypted"] = True
-    encrypt_verify_outgoing: Annotated[bool, "false sends plain packets despite a key"] = True
+    encrypt_verify_incoming: Annotated[bool, "set to false to also accept unencrypted packets"] = True
+    encrypt_verify_outgoing: Annotated[bool, "set to false to send unencrypted packets"] = True
     keyring_file: Annotated[str, "the pool's keyring file; defaults to serf/local.keyring in data_dir"] = ""
     snapshot: Annotated[str, "file of known members; defaults to serf/local.snapshot in data_dir"] = ""
     replay: Annotated[bool, "deliver the past user events of the pool at the first join"] = False
-    conflict: Annotated[Conflict, "response to another member with the same name; warn in nomad pools"] = "exit"
-    crash_evidence: Annotated[CrashEvidence, "response to a member whose ports are closed"] = "fail"
-    reclaim_after: Annotated[Duration, "time until a failed member's name can change address; 0s is never"] = (
+    conflict: Annotated[Conflict, "how to handle a name conflict; nomad pools default to warn"] = "exit"
+    crash_evidence: Annotated[CrashEvidence, "how to treat a member whose ports are closed"] = "fail"
+    reclaim_after: Annotated[Duration, "time until a failed member's name can change address; 0s means never"] = (
         Duration("0")
     )
-    reconnect_timeout: Annotated[Interval, "when a failed member is forgotten; 72h in nomad pools"] = Interval("24h")
-    tombstone_timeout: Annotated[Interval, "when a member that left is forgotten"] = Interval("24h")
+    reconnect_timeout: Annotated[Interval, "how long failed members stay; 72h in nomad pools"] = Interval("24h")
+    tombstone_timeout: Annotated[Interval, "how long members stay listed after leaving"] = Interval("24h")
     ipc_addr: Annotated[Endpoint, "where to serve Serf's client RPC; the default port is 7373"] = Endpoint()
     ipc_auth: Annotated[Secret, "key that clients of Serf's RPC need"] = Secret()
     ipc_auth_file: Annotated[str, "file with the key for Serf's RPC"] = ""
     event_handlers: Annotated[list[HandlerSpec], "SCRIPT to run on all events, or FILTER=SCRIPT"] = []
-    handler_timeout: Annotated[Duration, "time that a script may run; 0s is no limit"] = Duration("1m")
+    handler_timeout: Annotated[Duration, "time limit for each script; 0s means no limit"] = Duration("1m")
     timing: Timing = field(default_factory=Timing)
 
 
@@ -159,11 +157,11 @@ class Config(Struct, kw_only=True):
     datacenter: Annotated[Name, "datacenter"] = Name("dc1")
     data_dir: Annotated[Directory, "directory for the node id, the snapshot and the keyring"] = Directory()
     bind_addr: Annotated[Ip, "where to listen; Nomad's default is 0.0.0.0"] = Ip("127.0.0.1")
-    log_level: Annotated[Levels, "lowest level to log, also by module: info,serf=debug"] = Levels("info")
+    log_level: Annotated[Levels, "log level, optionally per module, as in info,serf=debug"] = Levels("info")
     log_json: Annotated[bool, "write the log as JSON objects"] = False
     leave_on_interrupt: Annotated[bool, "leave the pool on SIGINT"] = False
     leave_on_terminate: Annotated[bool, "leave the pool on SIGTERM"] = False
-    http_api_response_headers: Annotated[dict[str, str], "headers of all responses of the API"] = {}
+    http_api_response_headers: Annotated[dict[str, str], "headers to add to every API response"] = {}
     ports: Ports = field(default_factory=Ports)
     addresses: AddressesBlock = field(default_factory=AddressesBlock)
     advertise: Advertise = field(default_factory=Advertise)
@@ -215,7 +213,7 @@ class Config(Struct, kw_only=True):
         return [Address.parse(host, getattr(self.ports, service)) for host in hosts]
 
     def advertised(self, service: Service) -> Address | None:
-        """The configured advertise address of a service. Nomad's agents ignore 0.0.0.0 there, too."""
+        """The configured advertise address of a service. As in Nomad, 0.0.0.0 counts as not set."""
         given: Endpoint = getattr(self.advertise, service)
         address = given.address(getattr(self.ports, service)) if given else None
         return address if address and any(address.ip) else None
@@ -271,7 +269,7 @@ VARIABLES: Final = {f"MOOT_{key.removeprefix('moot.').replace('.', '_').upper()}
 """Maps environment variables to keys."""
 SECRET_KEYS: Final = ("server.encrypt", "moot.token", "moot.ipc_auth")
 SECRETS: Final = [name for name, key in VARIABLES.items() if key in SECRET_KEYS]
-"""The variables that no other program should inherit."""
+"""Environment variables that child processes must not inherit."""
 OPTIONS: Final = {
     "--node": "name",
     "--region": "region",

@@ -48,7 +48,7 @@ def load(
     def add(source: str, given: Tree) -> None:
         nonlocal tree
         known = _known(given, unknown)
-        _convert(known, f"{source}: ")  # so that an error names the source
+        _convert(known, f"{source}: ")  # validate each source separately, so that errors can name it
         tree = _merge(tree, known)
 
     if dev:
@@ -102,7 +102,7 @@ def _validate(config: Config) -> None:
     if config.in_nomad_pool and (taken := NOMAD_TAGS & moot.tags.keys()):
         raise ConfigError(f"moot.tags: agents in nomad pools set the tag {min(taken)} themselves; use another name")
     if moot.encrypt_verify_incoming and not moot.encrypt_verify_outgoing:
-        raise ConfigError("moot.encrypt_verify_outgoing can be false only if moot.encrypt_verify_incoming is")
+        raise ConfigError("moot.encrypt_verify_outgoing can be false only if moot.encrypt_verify_incoming is false")
     encode_tags(moot.tags)
     configured_headers(config.http_api_response_headers)
     config.protocol()
@@ -241,7 +241,7 @@ def _read_secret(key: str, path: str) -> str:
 
 
 def _read_toml(text: str) -> object:
-    import tomllib  # most agents have no such file
+    import tomllib  # imported on demand to speed up startup
 
     return tomllib.loads(text)
 
@@ -274,7 +274,7 @@ def _join_blocks(tree: Tree) -> Tree:
 
 def _read_hcl(text: str) -> object:
     """Parse an HCL file. Raises ValueError."""
-    # only the first HCL file loads the grammar, which takes 0.1 s
+    # imported on demand, because loading the grammar takes 0.1 s
     from hcl2 import SerializationOptions, loads
     from lark.exceptions import UnexpectedInput
 

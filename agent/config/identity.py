@@ -24,7 +24,7 @@ from moot.http.hosts import own_names
 NOMAD_VERSIONS = bytes((1, 5, 2, 2, 5, 4))
 """Protocol versions that Nomad's servers announce. The Serf protocol is 4."""
 RAFT_PROTOCOL = "3"
-"""The tag raft_vsn. There is no Raft here, but peers require an integer."""
+"""The tag raft_vsn. moot has no Raft, but peers require an integer."""
 
 
 def node_id(data_dir: Path | None) -> str:
@@ -110,7 +110,7 @@ def _create_directory(data_dir: str) -> None:
 def advertised_address(settings: Config, service: Service, port: int) -> Address:
     """The advertised address of a service that listens on `port`. Raises ConfigError.
 
-    Services that listen on all addresses are advertised at the configured address of gossip, if there is one.
+    Services that listen on all addresses are advertised at the gossip advertise address, if there is one.
     """
     bound = Address(settings.listen(service)[0].ip, port)
     given, gossip = settings.advertised(service), settings.advertised("serf")

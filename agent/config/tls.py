@@ -40,11 +40,11 @@ class TlsContexts:
     rpc_server: ssl.SSLContext | None = None
     rpc_client: ssl.SSLContext | None = None
     warnings: tuple[str, ...] = ()
-    """Reasons why peers refuse the certificate, now or soon."""
+    """Problems that may cause peers to reject the certificate."""
 
 
 def build_contexts(settings: Tls, *, region: str = "global", is_server: bool = True) -> TlsContexts:
-    """Read the files. A server's certificate should name its `region`. Raises ConfigError with key and file."""
+    """Read the files. A server's certificate should name its `region`. Raises ConfigError."""
     for key, required in REQUIRES.items():
         missing = [f"tls.{name}" for name in required if not getattr(settings, name)]
         if getattr(settings, key) and missing:
@@ -123,8 +123,8 @@ def _check_files(settings: Tls) -> Iterator[str]:
 
 
 def _check_certificates(key: str, path: str) -> Iterator[str]:
-    """Yield a warning for each certificate in a file that is invalid now or soon. Raises ConfigError."""
-    from cryptography import x509  # costs 9 MB and 10% of the startup time, and most agents do not use TLS
+    """Yield a warning for each certificate in a file that is invalid or about to expire. Raises ConfigError."""
+    from cryptography import x509  # imported on demand, because it costs 9 MB and 10% of the startup time
 
     content, now = _read(key, path), datetime.now(UTC)
     try:

@@ -38,7 +38,7 @@ class RpcClosed(GossipError):
 
 @frozen
 class RpcMember:
-    """`status` is none, alive, leaving, left or failed."""
+    """A member of the pool. `status` is none, alive, leaving, left or failed."""
 
     name: str
     address: Address

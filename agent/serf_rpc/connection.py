@@ -25,7 +25,7 @@ CLOSE_TIMEOUT: Final = 1.0
 
 
 class RpcConnection:
-    """One task reads and many may send. `write` needs a task of its own.
+    """A connection that one task reads from, and that many tasks may send to. Run `write` in its own task.
 
     `send` waits for that task, so a client that does not read delays the senders, and nothing accumulates.
     """

@@ -24,7 +24,7 @@ KEEPALIVE: Final = (
 
 
 class RpcServer:
-    """Call `listen`, then `serve`."""
+    """The listener for Serf's client RPC. Call `listen`, then `serve`."""
 
     def __init__(self, agent: ServedAgent) -> None:
         self._agent = agent

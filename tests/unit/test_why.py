@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from moot.agent.why import ANSWERS, Facts, Problem, findings
+from moot.agent.why import PORT_ANSWERS, Facts, Problem, findings
 from moot.http.situations import situations
 
 HOSTS = {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3", "d": "10.0.0.4"}
@@ -51,15 +51,20 @@ CASES: dict[str, tuple[Facts, list[tuple[str, str, str]]]] = {
         [("alone", "a", "moot join ADDRESS")],
     ),
     "both sides forced each other to leave": (
-        facts(c="left", d="left", ports={"c": ANSWERS, "d": ANSWERS}),
+        facts(c="left", d="left", ports={"c": PORT_ANSWERS, "d": PORT_ANSWERS}),
         [("split", "c d", "moot join 10.0.0.3:4648")],
     ),
     "members that left, and one whose address has another agent now": (
-        facts(hosts={**HOSTS, "d": HOSTS["b"]}, c="left", d="left", ports={"c": "refuses connections", "d": ANSWERS}),
+        facts(
+            hosts={**HOSTS, "d": HOSTS["b"]},
+            c="left",
+            d="left",
+            ports={"c": "refuses connections", "d": PORT_ANSWERS},
+        ),
         [],
     ),
     "one ended and one is cut off": (
-        facts(c="failed", d="failed", ports={"c": ANSWERS}),
+        facts(c="failed", d="failed", ports={"c": PORT_ANSWERS}),
         [("cut", "c", "moot join 10.0.0.3:4648"), ("failed", "d", "moot force-leave d")],
     ),
     "no answers at all": (facts(unanswered=["b", "c", "d"]), [("unheard", "a", "")]),
