@@ -33,8 +33,8 @@ from moot.gossip.net.node import Node
 from moot.gossip.record import Address
 from moot.gossip.text import printable
 from moot.http.agent import Identity
-from moot.http.api import build_app
 from moot.http.app import configured_headers
+from moot.http.routes import build_app
 from moot.http.server import HttpServer, Limits
 from moot.http.tls import HandshakeFailed
 

@@ -23,8 +23,8 @@ from moot.agent.config.files import load
 from moot.agent.config.values import allowed
 from moot.agent.main import COMMANDS, cli, load_command
 from moot.http.agent_api import LEADER_TIMEOUT
-from moot.http.api import build_app
 from moot.http.app import Route
+from moot.http.routes import build_app
 from moot.http.server import Limits
 from tests.api.scripted import ScriptedAgent, identity
 

@@ -14,9 +14,9 @@ import trio
 
 from moot.agent.commands.console import client_of
 from moot.gossip.errors import ConfigError
-from moot.http.api import build_app
 from moot.http.client import ApiClient, ApiError, Unreachable
 from moot.http.messages import Request, Response
+from moot.http.routes import build_app
 from moot.http.server import App, Limits
 from tests.api.live import GET, HOST, Live, exchange, read_to_end, serving
 from tests.api.scripted import dev

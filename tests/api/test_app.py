@@ -4,10 +4,10 @@ import pytest
 
 from moot.gossip.errors import ConfigError
 from moot.http.agent import ApiSettings
-from moot.http.api import build_app
 from moot.http.app import check_query, configured_headers, encode, sent_token
 from moot.http.hosts import check_host, check_origin, host_pattern, own_names
 from moot.http.messages import HttpError, Parameters, Request
+from moot.http.routes import build_app
 from tests.api.live import serving_api
 from tests.api.scripted import ScriptedAgent, dev, identity, three
 

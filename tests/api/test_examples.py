@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from moot.http.api import build_app
+from moot.http.routes import build_app
 from tests.api.contract import paths
 from tests.api.scripted import dev
 from tests.api.stage import OTHER_KEY, Stage, staged

@@ -12,8 +12,8 @@ import trio.testing
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from moot.http.api import build_app
 from moot.http.messages import JSON, Parameters, Request, Response, Send, Stream, accepts_gzip, parse_target
+from moot.http.routes import build_app
 from moot.http.server import HttpServer, Limits
 from tests.api.live import GET, HOST, Reader, exchange, read_to_end, serving
 from tests.api.scripted import dev

@@ -2,7 +2,7 @@
 
 import trio
 
-from moot.http.api import build_app
+from moot.http.routes import build_app
 from moot.http.server import HttpServer
 from tests.api.scripted import three
 from tests.browser.chromium import Chromium

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from moot.http.api import build_app
+from moot.http.routes import build_app
 from tests.api.scripted import ScriptedAgent, identity
 from tests.cli.running import PATIENCE, RunningAgent, launched, moot
 
