@@ -185,9 +185,7 @@ class Delivery:
         except trio.WouldBlock:
             subscriber.lost_count += 1
             if subscriber.lost_count % BUFFER == 1:
-                self._log.warn(
-                    "dropping events for a slow reader", reader=subscriber.name, dropped=subscriber.lost_count
-                )
+                self._log.warn("slow reader, dropping events", reader=subscriber.name, dropped=subscriber.lost_count)
         except trio.BrokenResourceError:
             return  # the reader has closed the channel, and will end the subscription
 

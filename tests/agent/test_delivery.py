@@ -67,7 +67,7 @@ async def test_a_slow_subscriber_loses_events_and_the_log_has_a_few_warnings(log
             assert received(quick) == [user_event(f"{number}")]
         assert received(slow) == [user_event("0")]
     assert [line.split("delivery: ", 1)[1] for line in log.getvalue().splitlines()] == [
-        f'dropping events for a slow reader: reader="the slow one" dropped={count}' for count in (1, BUFFER + 1)
+        f'slow reader, dropping events: reader="the slow one" dropped={count}' for count in (1, BUFFER + 1)
     ]
 
 

@@ -264,7 +264,7 @@ def test_a_change_of_keys_that_could_cut_a_member_off_is_refused_by_name() -> No
         until(lambda: first.statuses()["n3.global"] == second.statuses()["n3.global"] == "failed", "the failure")
         assert ask(first, "keys", "use", NEW_ID, code=1).splitlines() == [
             f"moot: key {NEW_ID} not used, as it could cut off 1 of 3 members:"
-            " n3.global failed, its keys are unknown",
+            " n3.global has failed, so its keys are unknown",
             "  - bring n3.global back first, or mark it as left: moot force-leave n3.global",
             "  - or continue without them with --force; members that lack the key will be cut off",
         ]
