@@ -21,11 +21,11 @@ from functools import partial
 from typing import Final, TypeAlias
 
 import trio
+from msgspec import Struct
 
 from moot.agent.logs import Log
 from moot.gossip.errors import CommandError, ConfigError
 from moot.gossip.net.node import Node
-from moot.gossip.record import frozen
 from moot.gossip.serf.events import Coalescer, MemberEvents, QueryReceived, UserEventReceived
 from moot.gossip.serf.members import SerfMember
 
@@ -55,8 +55,7 @@ Event: TypeAlias = MemberEvents | UserEventReceived | QueryReceived
 # ---- filters
 
 
-@frozen
-class EventFilter:
+class EventFilter(Struct, frozen=True):
     """Pairs of a kind and a name. An empty name stands for all events of the kind."""
 
     terms: frozenset[tuple[str, str]]
@@ -83,8 +82,7 @@ def kind_and_name(event: Event) -> tuple[str, str]:
     return ("user", event.event.name) if isinstance(event, UserEventReceived) else ("query", event.query.name)
 
 
-@frozen
-class Handler:
+class Handler(Struct, frozen=True):
     wanted: EventFilter
     script: str
 
@@ -243,8 +241,7 @@ def _encode(text: str) -> bytes:
 # ---- running scripts
 
 
-@frozen
-class ScriptResult:
+class ScriptResult(Struct, frozen=True):
     """The result of a script. `code` is its exit status, or the negative number of the signal that ended it.
 
     `output` is the tail of stdout and stderr, and `written_count` is their total size in bytes.

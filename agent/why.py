@@ -2,11 +2,11 @@
 
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import field
 from shlex import quote
 from typing import Any, Final, Literal
 
-from moot.gossip.record import frozen
+from msgspec import Struct, field
+
 from moot.gossip.text import address_of, join_hint
 from moot.http.situations import situations
 
@@ -18,8 +18,7 @@ LISTED_MAX: Final = 3
 FOREIGN_COMMANDS: Final = {"nomad": "nomad server {verb} -address={agent}", "serf": "serf {verb} -rpc-addr={agent}"}
 
 
-@frozen(kw_only=True)
-class Facts:
+class Facts(Struct, frozen=True, kw_only=True):
     """One agent's knowledge of its pool. Nomad and Serf agents report only the members."""
 
     observer: str
@@ -45,8 +44,7 @@ class Facts:
         return [name for name, row in self.members.items() if row["Status"] == status and name != self.observer]
 
 
-@frozen
-class Problem:
+class Problem(Struct, frozen=True):
     """A problem of `members` that also affects `others`. `situation` is a key of `situations()`."""
 
     situation: str

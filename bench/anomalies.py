@@ -9,8 +9,9 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
+from msgspec import Struct
+
 from moot.gossip.config import LAN, SwimConfig
-from moot.gossip.record import frozen
 from moot.gossip.sim.cluster import SimCluster
 from moot.gossip.sim.host import Host
 from moot.gossip.sim.network import Traffic
@@ -97,8 +98,7 @@ def config_of(configuration: str, *, alpha: int = 5, beta: int = 6) -> SwimConfi
     )
 
 
-@frozen(kw_only=True)
-class Anomalies:
+class Anomalies(Struct, frozen=True, kw_only=True):
     """`count` of `nodes` members alternately stop for `duration` seconds and run for `interval` seconds.
 
     The cycles last for at least `seconds`. With `stop="block"`, senders and receivers wait while the clock runs, as
@@ -113,8 +113,7 @@ class Anomalies:
     stop: str = "block"
 
 
-@frozen(kw_only=True)
-class AnomalyResult:
+class AnomalyResult(Struct, frozen=True, kw_only=True):
     """The result of a run. A declaration is one member marking another as dead."""
 
     false_at_healthy: int

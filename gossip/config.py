@@ -3,10 +3,9 @@
 The defaults and the three profiles match config.go in memberlist and Serf. Durations are in seconds.
 """
 
-from dataclasses import fields
+from dataclasses import dataclass, fields
 
 from moot.gossip.errors import ConfigError
-from moot.gossip.record import frozen
 
 CONFLICT_MODES = ("off", "warn", "exit")
 CRASH_EVIDENCE_MODES = ("off", "suspect", "fail")
@@ -35,7 +34,7 @@ def _check_fields(config: "SwimConfig | SerfConfig", *, positive: tuple[str, ...
             _require(value > 0 or field.name not in positive, f"{field.name} must be above zero")
 
 
-@frozen(kw_only=True)
+@dataclass(frozen=True, kw_only=True)
 class SwimConfig:
     """Settings of failure detection, gossip and push/pull."""
 
@@ -121,7 +120,7 @@ LOCAL = SwimConfig(
 PROFILES = {"lan": LAN, "wan": WAN, "local": LOCAL}
 
 
-@frozen(kw_only=True)
+@dataclass(frozen=True, kw_only=True)
 class SerfConfig:
     """Settings of Serf's layer, with Serf's defaults."""
 
@@ -176,7 +175,7 @@ class SerfConfig:
         )
 
 
-@frozen(kw_only=True)
+@dataclass(frozen=True, kw_only=True)
 class WireConfig:
     """How packets and streams are encoded, and which are accepted."""
 

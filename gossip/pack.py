@@ -14,7 +14,6 @@ allocates an array as soon as it reads its header, at every level of nesting. Th
 `Cursor` to split larger input into small objects.
 """
 
-import math
 from collections.abc import Callable, Generator, Mapping, Sequence
 from typing import Any, Final, TypeAlias, TypeVar
 
@@ -123,30 +122,9 @@ i64: Final = _integer(-(2**63), 2**63 - 1)
 def flag(fields: Fields, key: bytes) -> bool:
     """A boolean field; 0 and 1 are accepted."""
     value = fields.get(key)
-    if type(value) is bool:
-        return value
-    if value is None:
-        return False
-    if type(value) is int and value in (0, 1):
-        return value == 1
+    if value is None or (isinstance(value, int) and value in (0, 1)):
+        return bool(value)
     raise _mismatch("boolean", value, key)
-
-
-def real(fields: Fields, key: bytes) -> float:
-    """A finite float field; integers are accepted."""
-    return real_of(fields.get(key))
-
-
-def real_of(value: object) -> float:
-    """A finite float. NaN and infinities are refused, since they would spread to all computed values."""
-    if value is None:
-        return 0.0
-    if type(value) is not float and type(value) is not int:
-        raise _mismatch("number", value)
-    number = float(value)
-    if not math.isfinite(number):
-        raise WireError("field", "a number that is not finite")
-    return number
 
 
 def octets(fields: Fields, key: bytes) -> bytes:

@@ -1,18 +1,17 @@
 """The interface between the handlers and the agent. `moot.agent.agent.Agent` implements and documents it."""
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Any, Literal, Protocol, TypeVar
 
 from moot.gossip.net.node import Node
-from moot.gossip.record import frozen
 from moot.http.event_stream import EventRing
 
 T = TypeVar("T")
 KeyOperation = Literal["install", "use", "remove"]
 
 
-@frozen(kw_only=True)
+@dataclass(frozen=True, kw_only=True)
 class Identity:
     """The names and the role of the agent."""
 
@@ -27,7 +26,7 @@ class Identity:
     """Whether the agent is a member of the pool. Otherwise it has only the client role."""
 
 
-@frozen(kw_only=True)
+@dataclass(frozen=True, kw_only=True)
 class ApiSettings:
     """Settings of the API. A reload replaces them."""
 

@@ -14,9 +14,9 @@ from typing import TYPE_CHECKING, Final, Literal, TypeVar
 from urllib.parse import quote
 
 import msgspec
+from msgspec import Struct
 
 from moot.gossip.errors import CommandError, ConfigError
-from moot.gossip.record import frozen
 from moot.http.durations import duration_text, read_duration
 from moot.http.hosts import check_host, check_origin
 from moot.http.messages import HTML, JSON, Headers, HttpError, Parameters, Request, Response, text_response
@@ -41,8 +41,7 @@ Handler = Callable[[Request], Awaitable[object]]
 T = TypeVar("T", bound=msgspec.Struct)
 
 
-@frozen
-class Route:
+class Route(Struct, frozen=True):
     """An endpoint and its checks. Each option defaults to its strictest value."""
 
     methods: frozenset[str]

@@ -16,8 +16,9 @@ from typing import Final, Literal
 
 import httptools
 import trio
+from msgspec import Struct
 
-from moot.gossip.record import Address, frozen
+from moot.gossip.record import Address
 from moot.http.messages import (
     HttpError,
     Request,
@@ -48,8 +49,7 @@ Phase = Literal["idle", "receiving", "serving", "sending"]
 """The state of a connection, which determines its timeout."""
 
 
-@frozen(kw_only=True)
-class Limits:
+class Limits(Struct, frozen=True, kw_only=True):
     """Limits on the resources that clients use. Durations are in seconds."""
 
     connections_max: int = 512

@@ -10,6 +10,7 @@ from typing import Any, Final
 
 import click
 import msgspec
+from msgspec import Struct
 from msgspec.structs import replace
 
 from moot.agent.cluster.model import AGENTS_MAX
@@ -40,7 +41,6 @@ from moot.gossip import text
 from moot.gossip.errors import ConfigError
 from moot.gossip.faults.amounts import seconds, seconds_text
 from moot.gossip.faults.selectors import select
-from moot.gossip.record import frozen
 from moot.gossip.sim.trace import Sent
 
 EVIDENCE_MAX = 5
@@ -255,8 +255,7 @@ def check(files: tuple[str, ...]) -> int:
     return exit_code
 
 
-@frozen
-class TraceEvent:
+class TraceEvent(Struct, frozen=True):
     """A row of a trace that is not a message. `member` is empty if the event concerns all members."""
 
     at: float

@@ -13,10 +13,11 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Final
 
+from msgspec import Struct
+
 from moot.agent.config import Tls
 from moot.gossip.errors import ConfigError
 from moot.gossip.net.files import open_regular
-from moot.gossip.record import frozen
 
 VERSIONS: Final = {"tls12": ssl.TLSVersion.TLSv1_2, "tls13": ssl.TLSVersion.TLSv1_3}
 EXPIRY_WARNING: Final = timedelta(days=30)
@@ -32,8 +33,7 @@ REQUIRES: Final = {
 }
 
 
-@frozen
-class TlsContexts:
+class TlsContexts(Struct, frozen=True):
     """The agent's TLS contexts, each None if disabled. Open connections keep theirs after a reload."""
 
     http: ssl.SSLContext | None = None

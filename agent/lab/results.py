@@ -1,16 +1,16 @@
 """Judges the history of a run by the expectations of its scenario."""
 
 from collections.abc import Mapping
-from dataclasses import field
 from pathlib import Path
 from typing import NamedTuple
+
+from msgspec import Struct, field
 
 from moot.agent.history import History, Waited
 from moot.agent.lab.checkers import CHECKERS
 from moot.agent.lab.timeline import Timeline
 from moot.agent.lab.verdicts import Outcome, Verdict
 from moot.agent.scenario import Expect, Scenario, Wait
-from moot.gossip.record import frozen
 
 
 class Trial(NamedTuple):
@@ -20,8 +20,7 @@ class Trial(NamedTuple):
     seed: int
 
 
-@frozen
-class Result:
+class Result(Struct, frozen=True):
     """A run and its verdicts, in the order of the scenario's expectations."""
 
     scenario: Scenario

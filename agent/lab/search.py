@@ -15,6 +15,7 @@ from typing import Any, Final, TypeVar
 
 import click
 import msgspec
+from msgspec import Struct
 from msgspec.structs import replace
 
 from moot.agent.lab.results import Trial
@@ -23,7 +24,6 @@ from moot.agent.scenario import SETTING_TYPES, Scenario, Setting, Step, dump, lo
 from moot.gossip.errors import ConfigError, GossipError
 from moot.gossip.faults.amounts import from_text
 from moot.gossip.faults.operations import Operation
-from moot.gossip.record import frozen
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -121,8 +121,7 @@ def _end_with_parent() -> None:
     threading.Thread(target=wait, daemon=True).start()
 
 
-@frozen
-class Measurement:
+class Measurement(Struct, frozen=True):
     """Whether the verdicts of a run were as expected, and the checkers' figures, such as `detection.last`."""
 
     as_expected: bool

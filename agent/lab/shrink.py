@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from typing import Any, Final
 
+from msgspec import Struct
 from msgspec.structs import replace
 
 from moot.agent.history import Command, History
@@ -16,7 +17,6 @@ from moot.agent.scenario import AnyStep, Expect, Goal, Scenario, Step
 from moot.gossip.errors import ConfigError
 from moot.gossip.faults.operations import PROCESS_VERBS, Operation
 from moot.gossip.faults.selectors import select
-from moot.gossip.record import frozen
 
 SEEDS: Final = 3
 """Shrinking changes how a run unfolds, so each candidate is tried with this many seeds."""
@@ -24,8 +24,7 @@ CRASH: Final = "crash"
 """Replaces a checker's name when the engine raised an exception."""
 
 
-@frozen
-class Finding:
+class Finding(Struct, frozen=True):
     """A violated expectation, or an exception of the engine."""
 
     check: str

@@ -9,11 +9,11 @@ import enum
 from typing import Final
 
 import trio
+from msgspec import Struct
 
 from moot.agent.serf_rpc.protocol import ObjectReader
 from moot.gossip import pack
 from moot.gossip.errors import LimitExceeded
-from moot.gossip.record import frozen
 
 HEADER_MAX: Final = 4096
 RECEIVE_BYTES: Final = 16 * 1024
@@ -27,8 +27,7 @@ class Mode(enum.IntEnum):
     TLS = 4
 
 
-@frozen
-class Header:
+class Header(Struct, frozen=True):
     """The first object of a request or a response. An empty `error` means success."""
 
     method: str

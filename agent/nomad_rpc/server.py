@@ -9,6 +9,7 @@ from typing import Final
 
 import msgspec
 import trio
+from msgspec import Struct
 
 from moot.agent.logs import Log
 from moot.agent.nomad_rpc import EMPTY, HEADER_MAX, Header, MessageReader, Mode
@@ -16,7 +17,7 @@ from moot.gossip import pack
 from moot.gossip.counters import RpcCounters
 from moot.gossip.errors import CommandError, WireError
 from moot.gossip.net.streams import RPC, refuse_protocol
-from moot.gossip.record import Address, frozen
+from moot.gossip.record import Address
 from moot.gossip.serf.members import SerfMember
 from moot.http.agent import ApiAgent
 from moot.http.agent_api import NO_PATH, MemberInfo, MembersResponse, Regions
@@ -32,8 +33,7 @@ FORWARDS_MAX: Final = 32
 METHODS: Final = frozenset({"Status.Ping", "Status.Leader", "Status.Peers", "Status.Members", "Region.List"})
 
 
-@frozen(kw_only=True)
-class RpcLimits:
+class RpcLimits(Struct, frozen=True, kw_only=True):
     """Connection limits. Durations are in seconds."""
 
     connections_max: int = 512

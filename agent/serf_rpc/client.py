@@ -6,6 +6,8 @@ from collections import deque
 from collections.abc import Iterator, Mapping
 from typing import Final
 
+from msgspec import Struct
+
 from moot.agent.serf_rpc.protocol import (
     AUTH_REQUIRED,
     FEED_MAX,
@@ -18,7 +20,7 @@ from moot.agent.serf_rpc.protocol import (
 )
 from moot.gossip.errors import GossipError, WireError
 from moot.gossip.pack import Fields, list_of, octets, pack_typed, text, text_of, u16, u64
-from moot.gossip.record import Address, frozen
+from moot.gossip.record import Address
 
 TIMEOUT: Final = 120.0
 OBJECT_MAX: Final = 64 * 1024 * 1024
@@ -36,8 +38,7 @@ class RpcClosed(GossipError):
     """The connection ended."""
 
 
-@frozen
-class RpcMember:
+class RpcMember(Struct, frozen=True):
     """A member of the pool. `status` is none, alive, leaving, left or failed."""
 
     name: str
@@ -46,8 +47,7 @@ class RpcMember:
     tags: Mapping[str, str]
 
 
-@frozen
-class RpcEvent:
+class RpcEvent(Struct, frozen=True):
     """An event of kind `user`, `query`, `member-join` and so on. Fields that do not apply are empty."""
 
     kind: str
@@ -59,8 +59,7 @@ class RpcEvent:
     members: tuple[RpcMember, ...]
 
 
-@frozen
-class Reply:
+class Reply(Struct, frozen=True):
     """A reply to a query. `kind` is `ack` or `response`."""
 
     kind: str

@@ -5,9 +5,10 @@ from contextlib import contextmanager
 from typing import TypeAlias
 
 import trio
+from msgspec import Struct
 
 from moot.gossip.counters import Counters
-from moot.gossip.record import Address, frozen
+from moot.gossip.record import Address
 from moot.gossip.serf.events import QueryAcked, QueryAnswered, QueryDone
 from moot.gossip.serf.messages import Query
 from moot.gossip.swim.events import ProtocolEvent
@@ -20,30 +21,26 @@ REPORTS_MAX = 16
 """Maximum number of errors reported in that time, since source addresses can be forged."""
 
 
-@frozen
-class PeerUnreadable:
+class PeerUnreadable(Struct, frozen=True):
     """No key decrypts the messages of this peer. It uses other keys or no encryption."""
 
     peer: Address
 
 
-@frozen
-class StreamRefused:
+class StreamRefused(Struct, frozen=True):
     """A stream was refused because its label or encryption differs."""
 
     peer: Address
     reason: str
 
 
-@frozen
-class EventsLost:
+class EventsLost(Struct, frozen=True):
     """The reader was too slow and missed `count` events at this point."""
 
     count: int
 
 
-@frozen
-class SnapshotNote:
+class SnapshotNote(Struct, frozen=True):
     """A problem with the node's snapshot, as a message for the log."""
 
     text: str

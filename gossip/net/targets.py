@@ -5,8 +5,9 @@ import socket
 from collections.abc import Sequence
 
 import trio
+from msgspec import Struct
 
-from moot.gossip.record import Address, frozen
+from moot.gossip.record import Address
 
 
 class ResolveError(ValueError):
@@ -17,8 +18,7 @@ class PortError(ResolveError):
     """A join target has an invalid port."""
 
 
-@frozen
-class JoinOutcome:
+class JoinOutcome(Struct, frozen=True):
     """The result for one address of a join target.
 
     `target` is the caller's text, `address` the address tried, None if the target could not be resolved. `cause` is

@@ -3,7 +3,9 @@
 import enum
 from collections.abc import Mapping, Sequence
 
-from moot.gossip.record import Address, Ticket, frozen
+from msgspec import Struct
+
+from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.members import MemberStatus, SerfMember
 from moot.gossip.serf.messages import KeyResponse, Query, UserEvent
 from moot.gossip.swim.events import ProtocolEvent
@@ -19,8 +21,7 @@ class MemberChange(enum.Enum):
     REAP = "member-reap"
 
 
-@frozen
-class MemberEvent(ProtocolEvent):
+class MemberEvent(ProtocolEvent, frozen=True):
     """A change of a member. `member` is its new state, or for REAP the last one.
 
     `source` is the member that declared this one dead. It is empty if the change follows from an intent, which has
@@ -32,22 +33,19 @@ class MemberEvent(ProtocolEvent):
     source: str = ""
 
 
-@frozen
-class MemberLeaving(ProtocolEvent):
+class MemberLeaving(ProtocolEvent, frozen=True):
     """A leave intent was accepted or refuted; `member.status` is LEAVING or ALIVE. Serf has no such event."""
 
     member: SerfMember
 
 
-@frozen
-class RejoinAbandoned(ProtocolEvent):
+class RejoinAbandoned(ProtocolEvent, frozen=True):
     """The agent no longer looks for a member of its snapshot, because it left or has not appeared in time."""
 
     name: str
 
 
-@frozen
-class QueueBacklog(ProtocolEvent):
+class QueueBacklog(ProtocolEvent, frozen=True):
     """A broadcast queue is unusually long, because gossip is slow or another host floods the pool."""
 
     queue: str
@@ -58,31 +56,27 @@ class QueueBacklog(ProtocolEvent):
     """Number of messages that were dropped to shorten the queue."""
 
 
-@frozen
-class UserEventReceived(ProtocolEvent):
+class UserEventReceived(ProtocolEvent, frozen=True):
     """A user event that has not been received before."""
 
     event: UserEvent
 
 
-@frozen
-class QueryReceived(ProtocolEvent):
+class QueryReceived(ProtocolEvent, frozen=True):
     """A new query whose filters match this member. Responses are accepted until `deadline`, on the driver's clock."""
 
     query: Query
     deadline: float
 
 
-@frozen
-class QueryAcked(ProtocolEvent):
+class QueryAcked(ProtocolEvent, frozen=True):
     """A member has confirmed the receipt of a query."""
 
     ticket: Ticket
     sender: str
 
 
-@frozen
-class QueryAnswered(ProtocolEvent):
+class QueryAnswered(ProtocolEvent, frozen=True):
     """A member has responded to a query."""
 
     ticket: Ticket
@@ -90,15 +84,13 @@ class QueryAnswered(ProtocolEvent):
     payload: bytes
 
 
-@frozen
-class QueryDone(ProtocolEvent):
+class QueryDone(ProtocolEvent, frozen=True):
     """The end of a query: all matching live members have replied, or the deadline has passed."""
 
     ticket: Ticket
 
 
-@frozen
-class KeyReport:
+class KeyReport(Struct, frozen=True):
     """The result of a key operation in the whole pool.
 
     `asked` is the number of members that were alive, `answers` has their responses by name, and `silent` names the
@@ -112,31 +104,27 @@ class KeyReport:
     error: str
 
 
-@frozen
-class KeysDone(ProtocolEvent):
+class KeysDone(ProtocolEvent, frozen=True):
     """The end of a key operation: all members have responded, or the deadline has passed."""
 
     ticket: Ticket
     report: KeyReport
 
 
-@frozen
-class NameInUse(ProtocolEvent):
+class NameInUse(ProtocolEvent, frozen=True):
     """The pool has another member of this name, which answers at `address`. The agent must exit without a leave."""
 
     address: Address
 
 
-@frozen
-class JoinDone(ProtocolEvent):
+class JoinDone(ProtocolEvent, frozen=True):
     """The end of `Serf.join`. For each address in the order given, `results` has the error, or None for success."""
 
     ticket: Ticket
     results: tuple[tuple[Address, str | None], ...]
 
 
-@frozen
-class CommandDone(ProtocolEvent):
+class CommandDone(ProtocolEvent, frozen=True):
     """The end of a leave, force-leave or change of tags. `error` is a readable message, None for success."""
 
     ticket: Ticket
@@ -154,8 +142,7 @@ Deviation: Serf has no limit, so that a flood can fill its memory during a perio
 """
 
 
-@frozen
-class MemberEvents:
+class MemberEvents(Struct, frozen=True):
     """Members that changed in the same way, each in its latest state."""
 
     change: MemberChange

@@ -7,10 +7,12 @@ from functools import lru_cache
 from types import MappingProxyType
 from typing import Final, TypeAlias
 
+from msgspec import Struct
+
 from moot.gossip.config import META_MAX
 from moot.gossip.errors import CommandError, ConfigError, WireError
 from moot.gossip.pack import check_text, pack, text_of, text_size, unpack
-from moot.gossip.record import Address, frozen
+from moot.gossip.record import Address
 from moot.gossip.swim.members import MASK, SHIFT, Member, NameIndex, PagedTable, Pages
 
 MAGIC: Final = b"\xff"
@@ -60,8 +62,7 @@ class MemberStatus(enum.Enum):
     FAILED = "failed"
 
 
-@frozen
-class SerfMember:
+class SerfMember(Struct, frozen=True):
     """An immutable entry of the member table.
 
     `ltime` is the Lamport time of the last intent applied to the member. `gone_at` is the time in seconds of the

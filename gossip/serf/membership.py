@@ -6,11 +6,12 @@ after that report. Otherwise it has failed.
 
 from collections import Counter
 from collections.abc import Collection, Sequence
-from dataclasses import replace
 from functools import partial
 from itertools import islice
 
-from moot.gossip.record import frozen
+from msgspec import Struct
+from msgspec.structs import replace
+
 from moot.gossip.serf.context import SerfContext, SerfState
 from moot.gossip.serf.events import MemberChange, MemberEvent, MemberLeaving
 from moot.gossip.serf.lamport import LTIME_MAX, LamportClock
@@ -37,8 +38,7 @@ CHECKS_PER_SECOND = 1000
 """About how many members of a large pool ping the same pruned member per second."""
 
 
-@frozen
-class Pruned:
+class Pruned(Struct, frozen=True):
     """The incarnation and Lamport time of a member when it was pruned.
 
     The entry expires at `until`. After `relist_at` the member is listed again if Swim still considers it alive. Both
@@ -114,8 +114,7 @@ class PrunedMembers(dict[str, Pruned]):
             self._context.swim.ping_member(member, partial(self._on_ping_end, member))
 
 
-@frozen
-class RecentIntent:
+class RecentIntent(Struct, frozen=True):
     """The newest intent about an unknown name. `at` is the time of its arrival in seconds."""
 
     leave: bool

@@ -1,14 +1,14 @@
 """Serf's messages, which travel inside memberlist's user messages and push/pull state."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import field
-from typing import TypeAlias
+from typing import Annotated, TypeAlias
 
-from moot.gossip.record import Address, frozen
+from msgspec import Meta, Struct, field
+
+from moot.gossip.record import Address
 
 
-@frozen
-class LeaveIntent:
+class LeaveIntent(Struct, frozen=True):
     """`node` is about to leave, or an operator declares that it has left (force-leave).
 
     With `prune`, receivers also remove it from their member list.
@@ -19,16 +19,14 @@ class LeaveIntent:
     prune: bool = False
 
 
-@frozen
-class JoinIntent:
+class JoinIntent(Struct, frozen=True):
     """`node` has joined, or refutes a leave intent."""
 
     ltime: int
     node: str
 
 
-@frozen
-class UserEvent:
+class UserEvent(Struct, frozen=True):
     """A user event. With `coalesce`, receivers may deliver only the newest event of each name."""
 
     ltime: int
@@ -37,16 +35,14 @@ class UserEvent:
     coalesce: bool = False
 
 
-@frozen
-class EventSlot:
+class EventSlot(Struct, frozen=True):
     """A used slot of the event buffer: the (name, payload) of every event with this Lamport time."""
 
     ltime: int
     events: Sequence[tuple[str, bytes]]
 
 
-@frozen
-class SerfPushPull:
+class SerfPushPull(Struct, frozen=True):
     """Serf's part of a push/pull.
 
     `status_ltimes` maps the name of every known member to the Lamport time of its last intent; `left_members` are the
@@ -62,15 +58,13 @@ class SerfPushPull:
     query_ltime: int
 
 
-@frozen
-class NodeFilter:
+class NodeFilter(Struct, frozen=True):
     """Restricts a query to members with these names."""
 
     names: Sequence[str]
 
 
-@frozen
-class TagFilter:
+class TagFilter(Struct, frozen=True):
     """Restricts a query to members whose tag contains a match of an RE2 expression."""
 
     tag: str
@@ -84,8 +78,7 @@ QUERY_NO_BROADCAST = 2
 RESPONSE_ACK = 1
 
 
-@frozen
-class Query:
+class Query(Struct, frozen=True):
     """A query to all members that match the filters. They respond over UDP to `source`.
 
     `filters` stay encoded, because a filter that cannot be decoded excludes the receiver but does not make the
@@ -104,8 +97,7 @@ class Query:
     payload: bytes = b""
 
 
-@frozen
-class Question:
+class Question(Struct, frozen=True):
     """The contents of a query. `nodes` and `tags` restrict the receivers; `tags` maps names to RE2 expressions.
 
     `timeout` is in seconds, 0 for the default, which grows with the pool. With `relay_factor`, members also send each
@@ -121,8 +113,7 @@ class Question:
     timeout: float = 0.0
 
 
-@frozen
-class QueryResponse:
+class QueryResponse(Struct, frozen=True):
     """A response to a query, or with the flag `RESPONSE_ACK` the acknowledgement that the query arrived."""
 
     ltime: int
@@ -132,11 +123,10 @@ class QueryResponse:
     payload: bytes = b""
 
 
-@frozen
-class ConflictMember:
+class ConflictMember(Struct, frozen=True):
     """A member as described in a response to a name conflict query.
 
-    `status` is 0 for none, 1 alive, 2 leaving, 3 left, 4 failed.
+    `status` is 0 for none, 1 alive, 2 leaving, 3 left, 4 failed. `versions` is six bytes long.
     """
 
     name: str
@@ -146,22 +136,19 @@ class ConflictMember:
     versions: bytes
 
 
-@frozen
-class ConflictResponse:
+class ConflictResponse(Struct, frozen=True):
     """The responder's entry for the name in question, None if it has none."""
 
     member: ConflictMember | None
 
 
-@frozen
-class KeyRequest:
+class KeyRequest(Struct, frozen=True):
     """The key to install, use or remove; empty for the list operation."""
 
     key: bytes = b""
 
 
-@frozen
-class KeyResponse:
+class KeyResponse(Struct, frozen=True):
     """The result of a key operation on one member. The list operation also sets `keys` and `primary`, in base64."""
 
     result: bool
@@ -170,8 +157,7 @@ class KeyResponse:
     primary: str = ""
 
 
-@frozen
-class Relay:
+class Relay(Struct, frozen=True):
     """A request to forward `inner`, a complete encoded Serf message with its type byte, to `destination`."""
 
     destination: Address
@@ -179,18 +165,19 @@ class Relay:
     inner: bytes
 
 
-@frozen
-class Coordinate:
+Finite: TypeAlias = Annotated[float, Meta(ge=-1e308, le=1e308)]
+
+
+class Coordinate(Struct, frozen=True, rename="pascal"):
     """A Vivaldi network coordinate, as sent in ack payloads. All values are seconds; `vec` has eight dimensions."""
 
-    vec: Sequence[float]
-    error: float
-    adjustment: float
-    height: float
+    vec: Annotated[Sequence[Finite], Meta(min_length=8, max_length=8)]
+    error: Finite = 0.0
+    adjustment: Finite = 0.0
+    height: Finite = 0.0
 
 
-@frozen
-class Unknown:
+class Unknown(Struct, frozen=True):
     """A Serf message of an unknown type. It is counted and dropped."""
 
     kind: int

@@ -3,8 +3,9 @@
 from collections.abc import Sequence
 from typing import Final, Literal
 
+from msgspec import Struct
+
 from moot.gossip.faults.amounts import seconds_text
-from moot.gossip.record import frozen
 from moot.gossip.serf.messages import SerfPushPull
 from moot.gossip.swim.messages import Ack, Alive, Dead, Message, PushPull, Suspect, User
 
@@ -12,8 +13,7 @@ _HIDDEN: Final = ("source", "source_node", "filters", "flags", "relay_factor", "
 """Fields that traces omit."""
 
 
-@frozen
-class Sent:
+class Sent(Struct, frozen=True):
     """A packet or stream message, sent at time `at`.
 
     `to` is the member that has or last had the address, or else the address. `delays` are the times that its copies
@@ -48,7 +48,7 @@ def words(message: Message) -> str:
             return f"PushPull {len(members)} members{' to join' if join else ''}{clock}"
     content = message.body if isinstance(message, User) else message
     parts = [type(content).__name__]
-    for key in getattr(content, "__dataclass_fields__", ()):
+    for key in getattr(content, "__struct_fields__", ()):
         value = getattr(content, key)
         if key in _HIDDEN or value in ("", b"", None) or value is False:
             continue

@@ -1,8 +1,9 @@
 """Swim: memberlist's protocol as a pure state machine. Connects the parts and routes messages and timers."""
 
 from collections.abc import Callable, Sequence
-from dataclasses import replace
 from typing import TypeAlias
+
+from msgspec.structs import replace
 
 from moot.gossip.config import META_MAX
 from moot.gossip.errors import CommandError, ConfigError

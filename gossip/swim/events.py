@@ -1,78 +1,69 @@
 """Events that Swim passes to the layer above."""
 
-from moot.gossip.record import Address, Ticket, frozen
+from msgspec import Struct
+
+from moot.gossip.record import Address, Ticket
 from moot.gossip.swim.members import Member
 
 
-class ProtocolEvent:
+class ProtocolEvent(Struct, frozen=True):
     """Base class of the events of Swim and Serf."""
 
-    __slots__ = ()
 
-
-@frozen
-class MemberJoined(ProtocolEvent):
+class MemberJoined(ProtocolEvent, frozen=True):
     """An unknown, dead or left member is now alive."""
 
     member: Member
 
 
-@frozen
-class MemberUpdated(ProtocolEvent):
+class MemberUpdated(ProtocolEvent, frozen=True):
     """The meta of an alive member changed."""
 
     member: Member
     before: Member
 
 
-@frozen
-class MemberGone(ProtocolEvent):
+class MemberGone(ProtocolEvent, frozen=True):
     """A member that was alive or suspect is now DEAD or LEFT; see `member.status`."""
 
     member: Member
     source: str
 
 
-@frozen
-class MemberSuspected(ProtocolEvent):
+class MemberSuspected(ProtocolEvent, frozen=True):
     """A member is now suspect. It may still refute."""
 
     member: Member
     source: str
 
 
-@frozen
-class SuspicionLifted(ProtocolEvent):
+class SuspicionLifted(ProtocolEvent, frozen=True):
     """A suspect member refuted."""
 
     member: Member
 
 
-@frozen
-class SuspicionExpired(ProtocolEvent):
+class SuspicionExpired(ProtocolEvent, frozen=True):
     """A suspicion timed out here, so we declare the member dead. `confirmed` is the number of confirmations."""
 
     member: Member
     confirmed: int
 
 
-@frozen
-class MemberForgotten(ProtocolEvent):
+class MemberForgotten(ProtocolEvent, frozen=True):
     """A dead or left member was removed from the table."""
 
     member: Member
 
 
-@frozen
-class Refutation(ProtocolEvent):
+class Refutation(ProtocolEvent, frozen=True):
     """We received a false claim about ourselves and refuted it with a new incarnation."""
 
     incarnation: int
     source: str
 
 
-@frozen
-class ProbeFailed(ProtocolEvent):
+class ProbeFailed(ProtocolEvent, frozen=True):
     """A member answered neither direct nor indirect nor TCP pings."""
 
     member: Member
@@ -80,53 +71,46 @@ class ProbeFailed(ProtocolEvent):
     nacks_received: int
 
 
-@frozen
-class CrashProven(ProtocolEvent):
+class CrashProven(ProtocolEvent, frozen=True):
     """The member's host reported twice, over UDP and TCP, that nothing listens at its address."""
 
     member: Member
 
 
-@frozen
-class Paused(ProtocolEvent):
+class Paused(ProtocolEvent, frozen=True):
     """This process was paused for `seconds`, so its probes were discarded and suspicions extended."""
 
     seconds: float
 
 
-@frozen
-class StreamPingOnly(ProtocolEvent):
+class StreamPingOnly(ProtocolEvent, frozen=True):
     """A member answers TCP pings but not UDP pings: check its firewall."""
 
     member: Member
 
 
-@frozen
-class NameConflict(ProtocolEvent):
+class NameConflict(ProtocolEvent, frozen=True):
     """A name was announced at a second address. The table keeps `known`."""
 
     known: Member
     received: Member
 
 
-@frozen
-class MergeRefused(ProtocolEvent):
+class MergeRefused(ProtocolEvent, frozen=True):
     """A push/pull was not merged: versions are incompatible, or the layer above refused."""
 
     peer: Address
     reason: str
 
 
-@frozen
-class PushPullFailed(ProtocolEvent):
+class PushPullFailed(ProtocolEvent, frozen=True):
     """A periodic push/pull failed."""
 
     peer: Address
     reason: str
 
 
-@frozen
-class JoinFinished(ProtocolEvent):
+class JoinFinished(ProtocolEvent, frozen=True):
     """The end of a join. `results` has each address in the given order, with the error or None."""
 
     ticket: Ticket

@@ -8,8 +8,9 @@ the member itself raises its incarnation, when it refutes.
 import enum
 import math
 from collections.abc import Callable
-from dataclasses import replace
 from functools import partial
+
+from msgspec.structs import replace
 
 from moot.gossip.config import SwimConfig
 from moot.gossip.pack import text_size

@@ -14,7 +14,9 @@ from random import Random
 from typing import Generic, Protocol, Self, TypeVar
 from zlib import crc32
 
-from moot.gossip.record import Address, frozen
+from msgspec import Struct
+
+from moot.gossip.record import Address
 
 
 class Status(enum.IntEnum):
@@ -30,8 +32,7 @@ VERSIONS = bytes((1, 5, 2, 2, 5, 5))
 """The versions that memberlist announces: protocol min, max, current, then delegate protocol min, max, current."""
 
 
-@frozen
-class Member:
+class Member(Struct, frozen=True):
     """A member as one node sees it. Immutable, so that tables can share it: changes create a new object.
 
     `name` is decoded as UTF-8 with surrogateescape, so that any name encodes to the same bytes again. `meta` is at

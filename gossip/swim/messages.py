@@ -3,12 +3,13 @@
 from collections.abc import Collection
 from typing import TypeAlias
 
-from moot.gossip.record import Address, frozen
+from msgspec import Struct
+
+from moot.gossip.record import Address
 from moot.gossip.swim.members import Member
 
 
-@frozen
-class Ping:
+class Ping(Struct, frozen=True):
     """Asks for an ack. `node` is the name of the member that should answer; if empty, any member does.
 
     `source` is the address to which memberlist sends the ack; without it, memberlist answers the sender of the
@@ -26,8 +27,7 @@ def short_ping(seq: int, node: str) -> Ping:
     return Ping(seq, node, Address(b"", 1))
 
 
-@frozen
-class IndirectPing:
+class IndirectPing(Struct, frozen=True):
     """Asks a member to ping `target` for the sender, and with `nack` to report when the target does not answer."""
 
     seq: int
@@ -38,8 +38,7 @@ class IndirectPing:
     source_node: str = ""
 
 
-@frozen
-class Ack:
+class Ack(Struct, frozen=True):
     """Answer to a Ping or an IndirectPing. `payload` is from the layer above (Serf: a coordinate).
 
     An empty payload is sent as nil, like the relayed acks of memberlist.
@@ -49,15 +48,13 @@ class Ack:
     payload: bytes = b""
 
 
-@frozen
-class Nack:
+class Nack(Struct, frozen=True):
     """Answer to an IndirectPing whose target did not answer in time."""
 
     seq: int
 
 
-@frozen
-class Suspect:
+class Suspect(Struct, frozen=True):
     """`source` got no answer from `node`."""
 
     incarnation: int
@@ -65,8 +62,7 @@ class Suspect:
     source: str
 
 
-@frozen
-class Alive:
+class Alive(Struct, frozen=True):
     """`member` is alive, with this address and meta. Its status is ALIVE.
 
     The member table stores the same object, without a copy.
@@ -75,8 +71,7 @@ class Alive:
     member: Member
 
 
-@frozen
-class Dead:
+class Dead(Struct, frozen=True):
     """`node` is dead, or has left if `source` is `node` itself."""
 
     incarnation: int
@@ -84,8 +79,7 @@ class Dead:
     source: str
 
 
-@frozen
-class User:
+class User(Struct, frozen=True):
     """A message from the layer above, opaque to Swim.
 
     `raw` contains the received bytes of `body`, without memberlist's type byte, so that the message can be
@@ -96,8 +90,7 @@ class User:
     raw: bytes = b""
 
 
-@frozen
-class PushPull:
+class PushPull(Struct, frozen=True):
     """A whole member table, exchanged over TCP. The reply has the same `join` as the request.
 
     `state` is from the layer above (Serf: a SerfPushPull), or None.
@@ -108,8 +101,7 @@ class PushPull:
     state: object | None = None
 
 
-@frozen
-class ErrorReply:
+class ErrorReply(Struct, frozen=True):
     """The reply on a stream whose message could not be handled."""
 
     text: str

@@ -9,7 +9,9 @@ which lengthens the following probes.
 from dataclasses import dataclass
 from math import inf
 
-from moot.gossip.record import Address, frozen
+from msgspec import Struct
+
+from moot.gossip.record import Address
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import MemberForgotten, ProbeFailed, StreamPingOnly
 from moot.gossip.swim.gossip import CRC_PROTOCOL_MIN, Gossip
@@ -52,8 +54,7 @@ class Probe:
     stream_answered: bool = False
 
 
-@frozen
-class RelayedProbe:
+class RelayedProbe(Struct, frozen=True):
     """A ping on behalf of `requester`, which receives the result with its own sequence number `seq`."""
 
     requester: Address

@@ -5,9 +5,11 @@ from dataclasses import dataclass, field
 from random import Random
 from typing import TypeAlias
 
+from msgspec import Struct
+
 from moot.gossip.config import SwimConfig
 from moot.gossip.counters import Counters
-from moot.gossip.record import Address, Ticket, Transport, frozen
+from moot.gossip.record import Address, Ticket, Transport
 from moot.gossip.swim.delegate import Delegate
 from moot.gossip.swim.effects import Effects, Scheduler
 from moot.gossip.swim.members import Member, MemberTable, NameIndex
@@ -17,8 +19,7 @@ UINT32_MAX = 0xFFFF_FFFF
 STREAM_PING_PROTOCOL_MIN = 3
 
 
-@frozen
-class Contact:
+class Contact(Struct, frozen=True):
     """The latest attempts to reach a member over one transport. Times are those of the driver's clock."""
 
     tried_at: float

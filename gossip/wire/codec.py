@@ -6,8 +6,11 @@ A message is a type byte and a msgpack structure. A user message is a type byte 
 
 from typing import Final
 
+from msgspec.structs import astuple
+
+from moot.gossip.config import META_MAX
 from moot.gossip.errors import LimitExceeded, WireError
-from moot.gossip.pack import Fields, as_fields, flag, octets, pack, text, u8, u32, unpack, unpack_small
+from moot.gossip.pack import Fields, flag, octets, pack, text, u8, u32, unpack
 from moot.gossip.record import Address
 from moot.gossip.swim.members import Member, Status
 from moot.gossip.swim.messages import (
@@ -24,8 +27,9 @@ from moot.gossip.swim.messages import (
     Suspect,
     User,
 )
-from moot.gossip.wire.limits import ERROR_TEXT_MAX, META_MAX, VERSIONS_MAX
-from moot.gossip.wire.serf_codec import decode_serf, encode_serf, read_address, read_name
+from moot.gossip.wire.layout import Layout, address, node_name
+from moot.gossip.wire.limits import ERROR_TEXT_MAX, VERSIONS_MAX
+from moot.gossip.wire.serf_codec import decode_serf, encode_serf
 
 PING: Final = 0
 INDIRECT_PING: Final = 1
@@ -43,23 +47,47 @@ HAS_CRC: Final = 12
 ERROR: Final = 13
 HAS_LABEL: Final = 244
 
-_SOURCE_KEYS: Final = (b"SourceAddr", b"SourcePort", b"SourceNode")
-KEYS: Final = {
-    PING: (b"SeqNo", b"Node", *_SOURCE_KEYS),
-    INDIRECT_PING: (b"SeqNo", b"Target", b"Port", b"Node", b"Nack", *_SOURCE_KEYS),
-    ACK: (b"SeqNo", b"Payload"),
-    SUSPECT: (b"Incarnation", b"Node", b"From"),
-    ALIVE: (b"Incarnation", b"Node", b"Addr", b"Port", b"Meta", b"Vsn"),
-    DEAD: (b"Incarnation", b"Node", b"From"),
-    NACK: (b"SeqNo",),
-    ERROR: (b"Error",),
+
+def _source(fields: Fields, key: bytes) -> Address | None:
+    """Read the address of a ping's sender. Returns None if the IP address or the port is missing."""
+    source = address(fields, key)
+    return source if source.ip and source.port else None
+
+
+def _member(name: str, at: Address, meta: bytes, incarnation: int, state: int, versions: bytes) -> Member:
+    """Validate the member in an alive message or a push/pull.
+
+    Deviation: a member needs a name, and its meta is limited to 512 bytes, as in newer releases of memberlist.
+    """
+    if not name:
+        raise WireError("name", "a member without a name")
+    if state > Status.LEFT:
+        raise WireError("field", f"member state {state}")
+    if len(meta) > META_MAX:
+        raise LimitExceeded("meta", f"meta of {len(meta)} bytes, more than {META_MAX}")
+    if len(versions) > VERSIONS_MAX:
+        raise LimitExceeded("versions", f"a version vector of {len(versions)} bytes")
+    return Member(name, at, incarnation, Status(state), meta, versions)
+
+
+def _alive(incarnation: int, name: str, at: Address, meta: bytes, versions: bytes) -> Alive:
+    return Alive(_member(name, at, meta, incarnation, Status.ALIVE, versions))
+
+
+_SOURCE: Final = {"SourceAddr": _source, "SourceNode": node_name}
+LAYOUTS: Final[dict[int, Layout[PacketMessage | ErrorReply]]] = {
+    PING: Layout(Ping, SeqNo=u32, Node=node_name, **_SOURCE),
+    INDIRECT_PING: Layout(IndirectPing, SeqNo=u32, Target=address, Node=node_name, Nack=flag, **_SOURCE),
+    ACK: Layout(Ack, SeqNo=u32, Payload=octets),
+    SUSPECT: Layout(Suspect, Incarnation=u32, Node=node_name, From=node_name),
+    ALIVE: Layout(_alive, Incarnation=u32, Node=node_name, Addr=address, Meta=octets, Vsn=octets),
+    DEAD: Layout(Dead, Incarnation=u32, Node=node_name, From=node_name),
+    NACK: Layout(Nack, SeqNo=u32),
+    ERROR: Layout(ErrorReply, Error=lambda fields, key: text(fields, key)[:ERROR_TEXT_MAX]),
 }
-"""The field names of each message type, in the order of Go's declaration."""
+_KINDS: Final = {layout.create: kind for kind, layout in LAYOUTS.items()}
+MEMBER: Final = Layout(_member, Name=node_name, Addr=address, Meta=octets, Incarnation=u32, State=u8, Vsn=octets)
 HEADER_KEYS: Final = (b"Nodes", b"UserStateLen", b"Join")
-MEMBER_KEYS: Final = (b"Name", b"Addr", b"Port", b"Meta", b"Incarnation", b"State", b"Vsn")
-
-
-# ---- decoding
 
 
 def decode(data: bytes) -> PacketMessage | ErrorReply:
@@ -69,119 +97,31 @@ def decode(data: bytes) -> PacketMessage | ErrorReply:
     kind, body = data[0], data[1:]
     if kind == USER:
         return User(decode_serf(body), body)
-    if kind not in KEYS:
+    if kind not in LAYOUTS:
         raise WireError("unsupported", f"message type {kind}")
-    return read_body(kind, unpack(body))
-
-
-def read_body(kind: int, body: object) -> PacketMessage | ErrorReply:
-    """Create a message of a type in `KEYS` from its decoded structure. Raises WireError."""
-    fields = as_fields(body, KEYS[kind])
-    if kind == ACK:
-        return Ack(u32(fields, b"SeqNo"), octets(fields, b"Payload"))
-    if kind == PING:
-        return Ping(u32(fields, b"SeqNo"), read_name(fields, b"Node"), *_read_source(fields))
-    if kind == INDIRECT_PING:
-        target, node = read_address(fields, b"Target"), read_name(fields, b"Node")
-        return IndirectPing(u32(fields, b"SeqNo"), target, node, flag(fields, b"Nack"), *_read_source(fields))
-    if kind == NACK:
-        return Nack(u32(fields, b"SeqNo"))
-    if kind == ALIVE:
-        return Alive(_read_member(fields, b"Node", Status.ALIVE))
-    if kind == SUSPECT:
-        return Suspect(u32(fields, b"Incarnation"), read_name(fields, b"Node"), read_name(fields, b"From"))
-    if kind == DEAD:
-        return Dead(u32(fields, b"Incarnation"), read_name(fields, b"Node"), read_name(fields, b"From"))
-    return ErrorReply(text(fields, b"Error")[:ERROR_TEXT_MAX])
-
-
-def decode_member(data: bytes) -> Member:
-    """Decode a member of a push/pull. Raises WireError."""
-    fields = as_fields(unpack_small(data), MEMBER_KEYS)
-    state = u8(fields, b"State")
-    if state > Status.LEFT:
-        raise WireError("field", f"member state {state}")
-    return _read_member(fields, b"Name", Status(state))
-
-
-def _read_source(fields: Fields) -> tuple[Address | None, str]:
-    """The address and name of a ping's sender. The address is None if its IP address or port is missing."""
-    source = read_address(fields, b"SourceAddr", b"SourcePort")
-    return source if source.ip and source.port else None, read_name(fields, b"SourceNode")
-
-
-def _read_member(fields: Fields, name_key: bytes, status: Status) -> Member:
-    """The member in an alive message or a push/pull.
-
-    Deviation: a member needs a name, and its meta is limited to 512 bytes, as in newer releases of memberlist.
-    """
-    name = read_name(fields, name_key)
-    if not name:
-        raise WireError("name", "a member without a name")
-    meta = octets(fields, b"Meta")
-    versions = octets(fields, b"Vsn")
-    if len(meta) > META_MAX:
-        raise LimitExceeded("meta", f"meta of {len(meta)} bytes, more than {META_MAX}")
-    if len(versions) > VERSIONS_MAX:
-        raise LimitExceeded("versions", f"a version vector of {len(versions)} bytes")
-    return Member(name, read_address(fields, b"Addr"), u32(fields, b"Incarnation"), status, meta, versions)
-
-
-# ---- encoding. Keys are in sorted order, as Go writes them.
+    return LAYOUTS[kind].read(unpack(body))
 
 
 def encode(message: Message) -> bytes:
-    """Encode a message as type byte and body. A received user message reuses its original bytes."""
-    fields: dict[bytes, object]
-    match message:
-        case User():
-            return bytes((USER,)) + (message.raw or _encode_payload(message.body))
-        case Ack():
-            kind, fields = ACK, {b"Payload": message.payload or None, b"SeqNo": message.seq}
-        case Ping():
-            kind, fields = PING, {b"Node": message.node, b"SeqNo": message.seq, **_source_fields(message)}
-        case Alive():
-            kind, member = ALIVE, message.member
-            fields = {
-                b"Addr": member.address.ip or None,
-                b"Incarnation": member.incarnation,
-                b"Meta": member.meta or None,
-                b"Node": member.name,
-                b"Port": member.address.port,
-                b"Vsn": member.versions or None,
-            }
-        case Suspect() | Dead():
-            kind = SUSPECT if isinstance(message, Suspect) else DEAD
-            fields = {b"From": message.source, b"Incarnation": message.incarnation, b"Node": message.node}
-        case IndirectPing():
-            kind = INDIRECT_PING
-            fields = {
-                b"Nack": message.nack,
-                b"Node": message.node,
-                b"Port": message.target.port,
-                b"SeqNo": message.seq,
-                **_source_fields(message),
-                b"Target": message.target.ip or None,
-            }
-        case Nack():
-            kind, fields = NACK, {b"SeqNo": message.seq}
-        case ErrorReply():
-            kind, fields = ERROR, {b"Error": message.text}
-        case PushPull():
-            return _encode_push_pull(message)
+    """Encode a message as a type byte and a body. A received user message keeps its original bytes."""
+    if isinstance(message, User):
+        return USER.to_bytes() + (message.raw or _encode_payload(message.body))
+    if isinstance(message, PushPull):
+        return _encode_push_pull(message)
+    if isinstance(message, Alive):
+        kind, member = ALIVE, message.member
+        fields = LAYOUTS[kind].write(member.incarnation, member.name, member.address, member.meta, member.versions)
+    else:
+        kind = _KINDS[type(message)]
+        fields = LAYOUTS[kind].write(*astuple(message))
+    if kind in (PING, INDIRECT_PING):  # memberlist omits the sender's fields if they are empty
+        fields = {key: value for key, value in fields.items() if value or not key.startswith(b"Source")}
     return kind.to_bytes() + pack(fields)
 
 
 def size_of(message: Message) -> int:
     """The size of the encoded message in bytes."""
     return len(encode(message))
-
-
-def _source_fields(message: Ping | IndirectPing) -> dict[bytes, object]:
-    """The optional fields of a ping that are not empty."""
-    ip, port = message.source or (b"", 0)
-    fields = ((b"SourceAddr", ip), (b"SourceNode", message.source_node), (b"SourcePort", port))
-    return {key: value for key, value in fields if value}
 
 
 def _encode_payload(body: object) -> bytes:
@@ -193,7 +133,7 @@ def _encode_push_pull(message: PushPull) -> bytes:
     state = b"" if message.state is None else _encode_payload(message.state)
     header = {b"Join": message.join, b"Nodes": len(message.members), b"UserStateLen": len(state)}
     parts = [bytes((PUSH_PULL,)), pack(header)]
-    for member in message.members:
+    for member in message.members:  # `MEMBER.write` would be too slow for large pools
         fields = {
             b"Addr": member.address.ip or None,
             b"Incarnation": member.incarnation,

@@ -2,9 +2,6 @@
 
 from typing import Final
 
-from moot.gossip.config import EVENT_SLOTS_MAX as EVENT_SLOTS_MAX
-from moot.gossip.config import META_MAX as META_MAX
-
 PACKET_MAX: Final = 16 * 1024
 """Decompressed size of a packet. Senders fill 1,400 bytes; the largest user event is 9 KiB."""
 DEPTH_MAX: Final = 4

@@ -5,6 +5,7 @@
 
 from collections.abc import Iterator, Sequence
 from functools import cache
+from itertools import chain
 from struct import Struct
 from typing import Final
 
@@ -141,49 +142,29 @@ def _expand(codes: Sequence[int], table: list[bytes], last: bytes, pieces: list[
 
 
 def compress(data: bytes) -> bytes:
-    """Compress data to the same bytes as Go. Empty data give a clear and an end code."""
-    out = bytearray()
-    acc, bits, width = CLEAR, WIDTH_MIN, WIDTH_MIN
-    if not data:
-        return (acc | END << bits).to_bytes(3, "little")
-    known, overflow = END, 1 << WIDTH_MIN
-    table: dict[int, int] = {}
-    find = table.get
-    code = data[0]
-    for byte in data[1:]:
-        key = code << 8 | byte
-        longer = find(key)
-        if longer is not None:
-            code = longer
-            continue
-        acc |= code << bits
-        bits += width
-        code = byte
-        known += 1
-        if known == overflow:
-            width += 1
-            overflow <<= 1
-        if known == CODES_MAX - 1:
-            acc |= CLEAR << bits
-            bits += width
-            width, known, overflow = WIDTH_MIN, END, 1 << WIDTH_MIN
-            table.clear()
-        else:
-            table[key] = known
-        if bits >= 256:
-            out += (acc & (1 << 256) - 1).to_bytes(32, "little")
-            acc >>= 256
-            bits -= 256
-    acc |= code << bits
-    bits += width
-    known += 1
-    if known == overflow:
-        width += 1
-    if known == CODES_MAX - 1:
-        acc |= CLEAR << bits
-        bits += width
-        width = WIDTH_MIN
-    acc |= END << bits
-    bits += width
-    out += acc.to_bytes((bits + 7) >> 3, "little")
-    return bytes(out)
+    """Compress data to the same bytes as Go does."""
+    digits, highest = [], END  # `highest` is the highest code in the table, and determines the width
+    for code in _compress_to_codes(data):
+        digits.append(f"{code:0{highest.bit_length()}b}")
+        highest = END if code == CLEAR else highest + 1
+    bits = "".join(reversed(digits))
+    return int(bits, 2).to_bytes((len(bits) + 7) // 8, "little")
+
+
+def _compress_to_codes(data: bytes) -> Iterator[int]:
+    """Yield the code of the longest known string at each position, and clear the table whenever it is full."""
+    yield CLEAR
+    table: dict[tuple[int, int], int] = {}
+    if data:
+        code = data[0]
+        for byte in chain(data[1:], [END]):  # END extends no string, so it flushes the last code
+            if longer := table.get((code, byte)):
+                code = longer
+                continue
+            yield code
+            table[code, byte] = _FIRST + len(table)
+            code = byte
+            if _FIRST + len(table) == CODES_MAX:
+                yield CLEAR
+                table.clear()
+    yield END

@@ -93,7 +93,7 @@ class DecodedPacket:
         """Decode the parts of a compound. Invalid parts do not affect the others; a truncated part ends it."""
         count = data[1] if len(data) > 1 else 0
         offset = 2 + 2 * count
-        if len(data) < max(offset, 2):
+        if len(data) < offset:
             raise WireError("truncated", "a compound without all its lengths")
         for index in range(2, offset, 2):
             if len(self.errors) >= limits.PACKET_FAULTS_MAX:
@@ -131,16 +131,7 @@ class PacketCodec:
         Raises LimitExceeded if they do not fit into a compound. The size of the datagram is not checked.
         """
         parts = [encode(part) for part in messages]
-        return self._wrap(parts[0] if len(parts) == 1 else compound(*parts), crc)
-
-    def encode_all(self, messages: Sequence[PacketMessage], crc: bool) -> list[bytes]:
-        """Encode as many datagrams as necessary, with up to 255 messages each."""
-        return [
-            self.encode(messages[start : start + limits.COMPOUND_MAX], crc)
-            for start in range(0, len(messages), limits.COMPOUND_MAX)
-        ]
-
-    def _wrap(self, plain: bytes, crc: bool) -> bytes:
+        plain = parts[0] if len(parts) == 1 else compound(*parts)
         config = self._config
         if config.compress:
             smaller = compressed(plain)
@@ -152,9 +143,20 @@ class PacketCodec:
             plain = self._keyring.encrypt(plain, config.label, config.encryption_version)
         return self._header + plain
 
+    def encode_all(self, messages: Sequence[PacketMessage], crc: bool) -> list[bytes]:
+        """Encode as many datagrams as necessary, with up to 255 messages each."""
+        step = limits.COMPOUND_MAX
+        return [self.encode(messages[start : start + step], crc) for start in range(0, len(messages), step)]
+
     def decode(self, data: bytes) -> DecodedPacket:
         """Decode a datagram. Raises WireError if the packet as a whole is invalid."""
-        plain = self._decrypted(*self._label_and_rest(data))
+        label, plain = self._label_and_rest(data)
+        if self._keyring is not None:
+            try:
+                plain = self._keyring.decrypt(plain, label)
+            except CryptoError:
+                if self._config.verify_incoming:
+                    raise
         if len(plain) >= CRC_SIZE and plain[0] == HAS_CRC:
             content = plain[CRC_SIZE:]
             if zlib.crc32(content) != int.from_bytes(plain[1:CRC_SIZE], "big"):
@@ -174,16 +176,6 @@ class PacketCodec:
                 raise WireError("label", "a label header without its label")
         check_label(label, self._config)
         return label, rest
-
-    def _decrypted(self, label: bytes, data: bytes) -> bytes:
-        if self._keyring is None:
-            return data
-        try:
-            return self._keyring.decrypt(data, label)
-        except CryptoError:
-            if self._config.verify_incoming:
-                raise
-            return data
 
 
 def compound(*parts: bytes) -> bytes:

@@ -4,6 +4,10 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
+import msgspec
+from msgspec.structs import astuple
+
+from moot.gossip.config import EVENT_SLOTS_MAX
 from moot.gossip.errors import LimitExceeded, WireError
 from moot.gossip.pack import (
     PIECE,
@@ -18,13 +22,10 @@ from moot.gossip.pack import (
     octets,
     octets_of,
     pack,
-    real,
-    real_of,
     run_slices,
     text,
     text_of,
     u8,
-    u16,
     u32,
     u64,
     unpack,
@@ -53,6 +54,7 @@ from moot.gossip.serf.messages import (
     UserEvent,
 )
 from moot.gossip.wire import limits
+from moot.gossip.wire.layout import Layout, address, node_name
 
 LEAVE: Final = 0
 JOIN: Final = 1
@@ -66,47 +68,56 @@ KEY_RESPONSE: Final = 8
 RELAY: Final = 9
 
 COORDINATE_VERSION: Final = b"\x01"
-COORDINATE_DIMENSIONS: Final = 8
-
-_VERSION_KEYS = (b"ProtocolMin", b"ProtocolMax", b"ProtocolCur", b"DelegateMin", b"DelegateMax", b"DelegateCur")
-_KEYS: Final = {
-    LEAVE: (b"LTime", b"Node", b"Prune"),
-    JOIN: (b"LTime", b"Node"),
-    USER_EVENT: (b"LTime", b"Name", b"Payload", b"CC"),
-    QUERY: (
-        *(b"LTime", b"ID", b"Addr", b"Port", b"SourceNode", b"Filters"),
-        *(b"Flags", b"RelayFactor", b"Timeout", b"Name", b"Payload"),
-    ),
-    QUERY_RESPONSE: (b"LTime", b"ID", b"From", b"Flags", b"Payload"),
-    CONFLICT_RESPONSE: (b"Name", b"Addr", b"Port", b"Tags", b"Status", *_VERSION_KEYS),
-    KEY_REQUEST: (b"Key",),
-    KEY_RESPONSE: (b"Result", b"Message", b"Keys", b"PrimaryKey"),
-    RELAY: (b"DestAddr", b"DestName"),
-}
-"""The field names of each message type, in the order of Go's declaration."""
 _NIL: Final = pack(None)
 
 
-# ---- decoding
+def _array(read: Callable[[object], object]) -> Callable[[Fields, bytes], object]:
+    return lambda fields, key: list_of(fields.get(key), read)
 
 
-def read_address(fields: Fields, ip_key: bytes, port_key: bytes = b"Port") -> Address:
-    """An IP address as received, empty if it is missing, and the port. Raises WireError."""
-    ip = octets(fields, ip_key)
-    if len(ip) not in (0, 4, 16):
-        raise WireError("address", f"an address of {len(ip)} bytes")
-    return Address(ip, u16(fields, port_key))
+def _tags(fields: Fields, key: bytes) -> dict[str, str]:
+    tags = fields.get(key)
+    if not isinstance(tags, dict | None):
+        raise WireError("field", "the tags are not a map")
+    return {text_of(name): text_of(value) for name, value in (tags or {}).items()}
 
 
-def read_name(fields: Fields, key: bytes) -> str:
-    """A member's name. Raises WireError."""
-    return _name_of(fields.get(key))
+def _conflict(name: str, at: Address, tags: dict[str, str], status: int, *versions: int) -> ConflictResponse:
+    return ConflictResponse(ConflictMember(name, at, tags, status, bytes(versions)))
 
 
-def _name_of(value: object) -> str:
-    if type(value) is bytes and len(value) > limits.NAME_MAX:
-        raise LimitExceeded("name", f"a name of more than {limits.NAME_MAX} bytes")
-    return text_of(value)
+_VERSIONS: Final = {layer + bound: u8 for layer in ("Protocol", "Delegate") for bound in ("Min", "Max", "Cur")}
+_LAYOUTS: Final[dict[int, Layout[SerfMessage]]] = {
+    LEAVE: Layout(LeaveIntent, LTime=u64, Node=node_name, Prune=flag),
+    JOIN: Layout(JoinIntent, LTime=u64, Node=node_name),
+    USER_EVENT: Layout(UserEvent, LTime=u64, Name=text, Payload=octets, CC=flag),
+    QUERY: Layout(
+        Query,
+        LTime=u64,
+        ID=u32,
+        Addr=address,
+        SourceNode=node_name,
+        Filters=_array(octets_of),
+        Flags=u32,
+        RelayFactor=u8,
+        Timeout=i64,
+        Name=text,
+        Payload=octets,
+    ),
+    QUERY_RESPONSE: Layout(QueryResponse, LTime=u64, ID=u32, From=node_name, Flags=u32, Payload=octets),
+    CONFLICT_RESPONSE: Layout(_conflict, Name=node_name, Addr=address, Tags=_tags, Status=u8, **_VERSIONS),
+    KEY_REQUEST: Layout(KeyRequest, Key=octets),
+    KEY_RESPONSE: Layout(KeyResponse, Result=flag, Message=text, Keys=_array(text_of), PrimaryKey=text),
+}
+_KINDS: Final[dict[object, int]] = {layout.create: kind for kind, layout in _LAYOUTS.items()}
+_TAG_FILTER: Final = Layout(TagFilter, Tag=text, Expr=text)
+_EVENT: Final = Layout(lambda name, payload: (name, payload), Name=text, Payload=octets)
+_STATUS_LTIME: Final = Layout(lambda name, ltime: (name, ltime), Name=node_name, LTime=u64)
+
+# the byte 0x92 turns the key and value of a map entry into an array of two elements
+_ltime_cache = DecodeCache(lambda raw: _STATUS_LTIME.read(unpack_small(b"\x92" + raw)), limits.MEMBER_CACHE_MAX // 2)
+_coordinate_encoder = msgspec.msgpack.Encoder(order="sorted")
+_coordinate_decoder = msgspec.msgpack.Decoder(Coordinate)
 
 
 def decode_serf(data: bytes) -> SerfMessage:
@@ -117,60 +128,18 @@ def decode_serf(data: bytes) -> SerfMessage:
     if not data:
         raise WireError("empty", "an empty user message")
     kind = data[0]
-    if kind not in _KEYS:
+    if kind not in _LAYOUTS and kind != RELAY:
         return Unknown(kind)
     body, rest = unpack_first(data[1:])
-    fields = as_fields(body, _KEYS[kind])
-    if kind == LEAVE:
-        return LeaveIntent(u64(fields, b"LTime"), read_name(fields, b"Node"), flag(fields, b"Prune"))
-    if kind == JOIN:
-        return JoinIntent(u64(fields, b"LTime"), read_name(fields, b"Node"))
-    if kind == USER_EVENT:
-        name, payload = text(fields, b"Name"), octets(fields, b"Payload")
-        return UserEvent(u64(fields, b"LTime"), name, payload, flag(fields, b"CC"))
-    if kind == QUERY:
-        return Query(
-            ltime=u64(fields, b"LTime"),
-            id=u32(fields, b"ID"),
-            source=read_address(fields, b"Addr"),
-            source_node=read_name(fields, b"SourceNode"),
-            filters=list_of(fields.get(b"Filters"), octets_of),
-            flags=u32(fields, b"Flags"),
-            relay_factor=u8(fields, b"RelayFactor"),
-            timeout_ns=i64(fields, b"Timeout"),
-            name=text(fields, b"Name"),
-            payload=octets(fields, b"Payload"),
-        )
-    if kind == QUERY_RESPONSE:
-        sender, payload = read_name(fields, b"From"), octets(fields, b"Payload")
-        return QueryResponse(u64(fields, b"LTime"), u32(fields, b"ID"), sender, u32(fields, b"Flags"), payload)
-    if kind == CONFLICT_RESPONSE:
-        return ConflictResponse(None if body is None else _read_conflict_member(fields))
-    if kind == KEY_REQUEST:
-        return KeyRequest(octets(fields, b"Key"))
-    if kind == KEY_RESPONSE:
-        keys = list_of(fields.get(b"Keys"), text_of)
-        return KeyResponse(flag(fields, b"Result"), text(fields, b"Message"), keys, text(fields, b"PrimaryKey"))
+    if kind == CONFLICT_RESPONSE and body is None:
+        return ConflictResponse(None)
+    if kind != RELAY:
+        return _LAYOUTS[kind].read(body)
     if not rest:
         raise WireError("empty", "a relay request without a message")
+    fields = as_fields(body, (b"DestAddr", b"DestName"))
     destination = as_fields(fields.get(b"DestAddr"), (b"IP", b"Port", b"Zone"))
-    return Relay(read_address(destination, b"IP"), read_name(fields, b"DestName"), rest)
-
-
-def _read_conflict_member(fields: Fields) -> ConflictMember:
-    tags = fields.get(b"Tags")
-    if not isinstance(tags, dict | None):
-        raise WireError("field", "the tags are not a map")
-    return ConflictMember(
-        name=read_name(fields, b"Name"),
-        address=read_address(fields, b"Addr"),
-        tags={text_of(key): text_of(value) for key, value in (tags or {}).items()},
-        status=u8(fields, b"Status"),
-        versions=bytes(u8(fields, key) for key in _VERSION_KEYS),
-    )
-
-
-# ---- encoding. Keys are in sorted order, as Go writes them.
+    return Relay(address(destination, b"IP"), node_name(fields, b"DestName"), rest)
 
 
 def encode_serf(message: object) -> bytes:
@@ -181,45 +150,16 @@ def encode_serf(message: object) -> bytes:
 
 def _kind_and_fields(message: object) -> tuple[int, Fields | None]:
     match message:
-        case LeaveIntent():
-            return LEAVE, {b"LTime": message.ltime, b"Node": message.node, b"Prune": message.prune}
-        case JoinIntent():
-            return JOIN, {b"LTime": message.ltime, b"Node": message.node}
-        case UserEvent(ltime, name, payload, coalesce):
-            return USER_EVENT, {b"CC": coalesce, b"LTime": ltime, b"Name": name, b"Payload": payload or None}
-        case Query():
-            return QUERY, {
-                b"Addr": message.source.ip or None,
-                b"Filters": list(message.filters) or None,
-                b"Flags": message.flags,
-                b"ID": message.id,
-                b"LTime": message.ltime,
-                b"Name": message.name,
-                b"Payload": message.payload or None,
-                b"Port": message.source.port,
-                b"RelayFactor": message.relay_factor,
-                b"SourceNode": message.source_node,
-                b"Timeout": message.timeout_ns,
-            }
-        case QueryResponse():
-            return QUERY_RESPONSE, {
-                b"Flags": message.flags,
-                b"From": message.sender,
-                b"ID": message.id,
-                b"LTime": message.ltime,
-                b"Payload": message.payload or None,
-            }
-        case ConflictResponse(member):
-            return CONFLICT_RESPONSE, _conflict_fields(member) if member else None
+        case LeaveIntent() | JoinIntent() | UserEvent() | Query() | QueryResponse() | KeyResponse():
+            kind = _KINDS[type(message)]
+            return kind, _LAYOUTS[kind].write(*astuple(message))
+        case ConflictResponse(ConflictMember(name, at, tags, status, versions)):
+            layout = _LAYOUTS[CONFLICT_RESPONSE]
+            return CONFLICT_RESPONSE, layout.write(name, at, dict(sorted(tags.items())), status, *versions)
+        case ConflictResponse():
+            return CONFLICT_RESPONSE, None
         case KeyRequest():
-            return KEY_REQUEST, {b"Key": message.key}
-        case KeyResponse():
-            return KEY_RESPONSE, {
-                b"Keys": list(message.keys) or None,
-                b"Message": message.text,
-                b"PrimaryKey": message.primary,
-                b"Result": message.result,
-            }
+            return KEY_REQUEST, {b"Key": message.key}  # Serf does not write an empty key as nil
         case Relay((ip, port), name):
             return RELAY, {b"DestAddr": {b"IP": ip or None, b"Port": port, b"Zone": ""}, b"DestName": name}
         case SerfPushPull():
@@ -234,18 +174,6 @@ def _kind_and_fields(message: object) -> tuple[int, Fields | None]:
     raise AssertionError(f"not a Serf message: {message!r}")
 
 
-def _conflict_fields(member: ConflictMember) -> Fields:
-    fields: Fields = {
-        b"Addr": member.address.ip or None,
-        b"Name": member.name,
-        b"Port": member.address.port,
-        b"Status": member.status,
-        b"Tags": dict(sorted(member.tags.items())),
-        **dict(zip(_VERSION_KEYS, member.versions[:6].ljust(6, b"\0"), strict=True)),
-    }
-    return dict(sorted(fields.items()))
-
-
 def _slot_fields(slot: EventSlot) -> Fields:
     events = [{b"Name": name, b"Payload": payload or None} for name, payload in slot.events]
     return {b"Events": events, b"LTime": slot.ltime}
@@ -258,7 +186,7 @@ def encode_filter(condition: Filter) -> bytes:
     """Encode an element of Query.filters."""
     if isinstance(condition, NodeFilter):
         return b"\x00" + pack(list(condition.names))
-    return b"\x01" + pack({b"Expr": condition.expr, b"Tag": condition.tag})
+    return b"\x01" + pack(_TAG_FILTER.write(condition.tag, condition.expr))
 
 
 def decode_filter(data: bytes) -> Filter:
@@ -271,20 +199,13 @@ def decode_filter(data: bytes) -> Filter:
         run_slices(cursor.for_each(count, lambda raw: names.append(text_of(unpack_small(raw)))))
         return NodeFilter(names)
     if data[0] == 1:
-        fields = as_fields(unpack(data[1:]), (b"Tag", b"Expr"))
-        return TagFilter(text(fields, b"Tag"), text(fields, b"Expr"))
+        return _TAG_FILTER.read(unpack(data[1:]))
     raise WireError("unsupported", f"filter type {data[0]}")
 
 
 def encode_coordinate(coordinate: Coordinate) -> bytes:
     """The payload of an ack: a version byte and the coordinate."""
-    fields = {
-        b"Adjustment": float(coordinate.adjustment),
-        b"Error": float(coordinate.error),
-        b"Height": float(coordinate.height),
-        b"Vec": list(map(float, coordinate.vec)),
-    }
-    return COORDINATE_VERSION + pack(fields)
+    return COORDINATE_VERSION + _coordinate_encoder.encode(coordinate)
 
 
 def decode_coordinate(payload: bytes) -> Coordinate | None:
@@ -292,12 +213,8 @@ def decode_coordinate(payload: bytes) -> Coordinate | None:
     if not payload.startswith(COORDINATE_VERSION):
         return None
     try:
-        fields = as_fields(unpack(payload[1:]), (b"Vec", b"Error", b"Adjustment", b"Height"))
-        vec = list_of(fields.get(b"Vec"), real_of)
-        if len(vec) != COORDINATE_DIMENSIONS:
-            return None
-        return Coordinate(vec, real(fields, b"Error"), real(fields, b"Adjustment"), real(fields, b"Height"))
-    except WireError:
+        return _coordinate_decoder.decode(payload[1:])
+    except (msgspec.DecodeError, ValueError, RecursionError):
         return None
 
 
@@ -323,7 +240,7 @@ def read_state(cursor: Cursor, on_error: Callable[[WireError], None]) -> Slices[
 
     def add_left(raw: bytes) -> None:
         try:
-            left.append(_name_of(unpack_small(raw)))
+            left.append(node_name({b"Name": unpack_small(raw)}, b"Name"))
         except LimitExceeded as error:
             on_error(error)
 
@@ -345,19 +262,10 @@ def read_state(cursor: Cursor, on_error: Callable[[WireError], None]) -> Slices[
     return SerfPushPull(ltime, ltimes, left, event_ltime, fields.get(b"Events", []), query_ltime)
 
 
-def _decode_ltime(pair: bytes) -> tuple[str, int]:
-    """Decode a member's name and the Lamport time that follows it."""
-    fields = as_fields(unpack_small(b"\x92" + pair), (b"Name", b"LTime"))  # 0x92 starts an array of two
-    return read_name(fields, b"Name"), u64(fields, b"LTime")
-
-
-_ltime_cache = DecodeCache(_decode_ltime, limits.MEMBER_CACHE_MAX // 2)
-
-
 def _read_slots(cursor: Cursor, on_error: Callable[[WireError], None]) -> Slices[list[EventSlot | None]]:
     """Decode the event buffer. Invalid slots are left out, and the first one is reported to `on_error`."""
     encoded: list[bytes] = []
-    yield from cursor.for_each((yield from cursor.length(limits.EVENT_SLOTS_MAX)), encoded.append)
+    yield from cursor.for_each((yield from cursor.length(EVENT_SLOTS_MAX)), encoded.append)
     slots: list[EventSlot | None] = []
     event_count = work = 0
     for index, raw in enumerate(encoded):
@@ -384,12 +292,9 @@ def _read_slots(cursor: Cursor, on_error: Callable[[WireError], None]) -> Slices
 def _read_slot(cursor: Cursor, events: list[tuple[str, bytes]]) -> Slices[EventSlot]:
     """Decode one slot. Its events are appended to `events`, so that the caller can count them after an error."""
 
-    def add(raw: bytes) -> None:
-        event = as_fields(unpack_small(raw), (b"Name", b"Payload"))
-        events.append((text(event, b"Name"), octets(event, b"Payload")))
-
     def read_events() -> Slices[None]:
-        yield from cursor.for_each((yield from cursor.length(limits.SLOT_EVENTS_MAX)), add)
+        count = yield from cursor.length(limits.SLOT_EVENTS_MAX)
+        yield from cursor.for_each(count, lambda raw: events.append(_EVENT.read(unpack_small(raw))))
 
     fields = yield from cursor.structure({b"LTime": cursor.value, b"Events": read_events})
     return EventSlot(u64(fields, b"LTime"), events)

@@ -8,7 +8,7 @@ from typing import Final
 
 from moot.gossip.config import WireConfig
 from moot.gossip.errors import CryptoError, LimitExceeded, WireError
-from moot.gossip.pack import Cursor, DecodeCache, Slices, as_fields, flag, i64, pack
+from moot.gossip.pack import Cursor, DecodeCache, Slices, as_fields, flag, i64, pack, unpack_small
 from moot.gossip.serf.messages import SerfPushPull
 from moot.gossip.swim.members import Member
 from moot.gossip.swim.messages import Ack, ErrorReply, Ping, PushPull, StreamMessage, User
@@ -22,7 +22,7 @@ FIRST_BYTES: Final = frozenset({PING, ACK, PUSH_PULL, USER, ERROR, HAS_LABEL, EN
 """Valid first bytes of a stream. Others belong to other protocols."""
 LENGTH_SIZE: Final = 4
 
-member_cache = DecodeCache(codec.decode_member, limits.MEMBER_CACHE_MAX)
+member_cache = DecodeCache(lambda data: codec.MEMBER.read(unpack_small(data)), limits.MEMBER_CACHE_MAX)
 
 
 class StreamReader:
@@ -112,7 +112,7 @@ class StreamReader:
             return (yield from self._user())
         if kind not in (PING, ACK, ERROR):
             raise WireError("type", f"message type {kind} on a stream")
-        message = codec.read_body(kind, (yield from self._cursor.value()))
+        message = codec.LAYOUTS[kind].read((yield from self._cursor.value()))
         assert isinstance(message, Ping | Ack | ErrorReply)
         return message
 

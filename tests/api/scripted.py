@@ -3,9 +3,10 @@
 from base64 import b64encode
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any, cast
+
+from msgspec.structs import replace
 
 from moot.agent.keyring import PoolKeys
 from moot.gossip.counters import Counters, RpcCounters

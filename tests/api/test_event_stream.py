@@ -1,6 +1,5 @@
 """The event stream and the log stream: formats, filters, resuming, gaps, and clients that are too slow."""
 
-import dataclasses
 import json
 import socket
 from base64 import b64decode
@@ -8,6 +7,7 @@ from typing import Any
 
 import pytest
 import trio
+from msgspec.structs import replace
 
 from moot.agent.pool_member import EventRecorder
 from moot.gossip.config import WireConfig
@@ -295,7 +295,7 @@ async def test_a_members_life_is_reported_from_its_join_until_it_is_forgotten() 
 
         await until(lambda: first.contacts.get("b", "packet") is not None)
         assert (await observer.view("b"))["udp"]["state"] == "answers"
-        elsewhere = dataclasses.replace(pool["b"].serf.swim.me, address=first.address)
+        elsewhere = replace(pool["b"].serf.swim.me, address=first.address)
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as stranger:
             packet = PacketCodec(WireConfig(), None).encode([Alive(elsewhere)], False)
             stranger.sendto(packet, (first.address.host, first.address.port))

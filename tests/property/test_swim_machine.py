@@ -1,11 +1,10 @@
 """Invariants of Swim under any messages, timers and commands in any order."""
 
-from dataclasses import replace
-
 import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
+from msgspec.structs import replace
 
 from moot.gossip.errors import CommandError
 from moot.gossip.record import Address, Ticket

@@ -12,7 +12,7 @@ from moot.gossip.pack import as_fields, pack, unpack
 from moot.gossip.serf.members import decode_tags, encode_tags
 from moot.gossip.serf.messages import SerfMessage
 from moot.gossip.swim.messages import ErrorReply, PacketMessage, User
-from moot.gossip.wire.codec import KEYS, decode, encode, size_of
+from moot.gossip.wire.codec import LAYOUTS, decode, encode, size_of
 from moot.gossip.wire.serf_codec import (
     decode_coordinate,
     decode_filter,
@@ -34,10 +34,10 @@ def test_a_structure_has_its_keys_sorted_and_may_come_as_an_array(message: Packe
     data = encode(message)
     fields = as_fields(unpack(data[1:]), ())
     assert list(fields) == sorted(fields)
-    assert set(fields) <= set(KEYS[data[0]])
+    assert set(fields) <= set(LAYOUTS[data[0]].keys)
     kind = data[:1]
-    assert decode(kind + pack([fields.get(key) for key in KEYS[data[0]]])) == message
-    assert decode(kind + pack([*(fields.get(key) for key in KEYS[data[0]]), "surplus"])) == message
+    assert decode(kind + pack([fields.get(key) for key in LAYOUTS[data[0]].keys])) == message
+    assert decode(kind + pack([*(fields.get(key) for key in LAYOUTS[data[0]].keys), "surplus"])) == message
 
 
 @given(wire.messages_of_swim, st.binary(max_size=5))

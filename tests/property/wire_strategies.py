@@ -1,8 +1,7 @@
 """Hypothesis strategies for all valid messages."""
 
-from dataclasses import replace
-
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from moot.gossip.record import Address
 from moot.gossip.serf import messages as serf

@@ -1,8 +1,7 @@
 """The measurements in bench/ that use the simulator."""
 
-from dataclasses import replace
-
 import pytest
+from msgspec.structs import replace
 
 from bench.anomalies import Anomalies, AnomalyResult, BlockedCluster, config_of, run_anomalies
 from bench.bench_truth import SCENARIOS, first, measure, scenarios

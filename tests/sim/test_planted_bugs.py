@@ -4,9 +4,9 @@ Without a bug none of them is violated: `test_library` plays the same scenarios 
 """
 
 from collections.abc import Callable, Sequence
-from dataclasses import replace
 
 import pytest
+from msgspec.structs import replace
 
 from moot.agent.lab import library
 from moot.agent.lab.simulation import run

@@ -1,10 +1,10 @@
 """Coordinates: what moves the local one, and what is rejected."""
 
 import math
-from dataclasses import replace
 from random import Random
 
 import pytest
+from msgspec.structs import replace
 
 from moot.gossip.serf.coordinate import DURATION_MAX, HEIGHT_MIN, ORIGIN, PART_MAX, CoordinateClient, distance
 from moot.gossip.serf.messages import Coordinate

@@ -3,6 +3,7 @@
 import dataclasses
 
 import pytest
+from msgspec.structs import replace
 
 from moot.gossip.config import LAN, SerfConfig
 from moot.gossip.record import Address
@@ -144,7 +145,7 @@ def test_an_agent_exits_if_the_pool_has_a_running_member_of_its_name(mode: str, 
 
 @pytest.mark.parametrize("status", [Status.ALIVE, Status.DEAD, Status.LEFT])
 def test_an_agent_replaces_a_member_of_its_name_that_is_gone(node: SerfDriver, status: Status) -> None:
-    push_pull_with(node, member("b"), dataclasses.replace(OTHER, status=status))
+    push_pull_with(node, member("b"), replace(OTHER, status=status))
     assert len(node.opened(Ping)) == (status is Status.ALIVE)
     for ping in node.opened(Ping):
         node.fail(ping)

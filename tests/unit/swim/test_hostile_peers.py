@@ -1,8 +1,7 @@
 """A hostile peer cannot exhaust memory or time, remove a member, or stop push/pulls."""
 
-from dataclasses import replace
-
 import pytest
+from msgspec.structs import replace
 
 from moot.gossip.config import LAN
 from moot.gossip.errors import CommandError

@@ -1,8 +1,7 @@
 """How alive, suspect and dead messages change a member."""
 
-from dataclasses import replace
-
 import pytest
+from msgspec.structs import replace
 
 from moot.gossip.config import LAN
 from moot.gossip.record import MAPPED_IPV4, Address

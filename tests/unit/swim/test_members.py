@@ -1,11 +1,11 @@
 """The member table, its shared pages, the ring and the probe order."""
 
-from dataclasses import replace
 from random import Random
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from moot.gossip.config import SerfConfig
 from moot.gossip.serf.members import MemberStatus, SerfMember, SerfTable

@@ -1,9 +1,9 @@
 """Push/pulls: merging, joins, periodic ones, and extra ones after many members have joined."""
 
 from collections.abc import Collection
-from dataclasses import replace
 
 import pytest
+from msgspec.structs import replace
 
 from moot.gossip.config import LAN
 from moot.gossip.errors import CommandError

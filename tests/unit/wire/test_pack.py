@@ -16,7 +16,6 @@ from moot.gossip.pack import (
     i64,
     octets,
     pack,
-    real,
     run_slices,
     text,
     u8,
@@ -45,8 +44,6 @@ ACCEPTED: list[tuple[Reader, bytes, object]] = [
     (flag, b"\x00", False),
     (flag, b"\x01", True),
     (flag, b"\xc3", True),
-    (real, b"\x03", 3.0),
-    (real, b"\xca\x3f\x80\x00\x00", 1.0),
     *[(octets, form, b"ab") for form in (b"\xa2ab", b"\xd9\x02ab", b"\xda\x00\x02ab", b"\xdb\0\0\0\x02ab")],
     *[(octets, form, b"ab") for form in (b"\xc4\x02ab", b"\xc5\x00\x02ab", b"\xc6\0\0\0\x02ab", b"\x92\x61\x62")],
     *[(text, form, "ab") for form in (b"\xa2ab", b"\xd9\x02ab", b"\xc4\x02ab")],
@@ -64,9 +61,6 @@ REFUSED: list[tuple[Reader, bytes]] = [
     (i64, b"\xa1x"),
     (flag, b"\x02"),
     (flag, b"\xa1x"),
-    (real, b"\xcb\x7f\xf8" + b"\0" * 6),
-    (real, b"\xcb\xff\xf0" + b"\0" * 6),
-    (real, b"\xc3"),
     (octets, b"\x91\xcd\x01\x00"),
     (octets, b"\x91\xc3"),
     (octets, b"\x05"),
@@ -88,9 +82,7 @@ def test_a_value_of_the_wrong_type_or_range_is_refused(read: Reader, encoded: by
         read({b"K": unpack(encoded)}, b"K")
 
 
-@pytest.mark.parametrize(
-    ("read", "zero"), [(u32, 0), (i64, 0), (flag, False), (real, 0.0), (octets, b""), (text, "")]
-)
+@pytest.mark.parametrize(("read", "zero"), [(u32, 0), (i64, 0), (flag, False), (octets, b""), (text, "")])
 def test_nil_and_absence_are_zero(read: Reader, zero: object) -> None:
     assert read({}, b"K") == zero
     assert read({b"K": None}, b"K") == zero
