@@ -45,7 +45,6 @@ from moot.gossip.config import PROFILES, SerfConfig, SwimConfig
 from moot.gossip.errors import ConfigError
 from moot.gossip.faults.amounts import Seconds, from_text
 from moot.gossip.faults.conditions import Conditions
-from moot.gossip.faults.latency import Model, placed
 from moot.gossip.faults.operations import Operation, apply
 from moot.gossip.faults.selectors import CLONE, check, select
 
@@ -65,8 +64,7 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
     `keys` are names from which the gossip encryption keys are derived, the primary one first. The last `serf` members
     run real serf, except in the simulator. `islands` select members that start as separate pools, and `labels` are
     their labels. With `snapshots` a restarted member keeps its snapshot. `settings` are fields of SwimConfig and
-    SerfConfig. Without `latency` (under `[network]` in files) the simulator models a LAN, and real agents add no
-    delay.
+    SerfConfig.
     """
 
     size: Annotated[int, Meta(ge=1, le=10_000)] = 5
@@ -78,7 +76,6 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
     labels: tuple[str, ...] = ()
     snapshots: bool = False
     settings: Mapping[str, Setting] | None = None
-    latency: Model | None = None
 
     def __post_init__(self) -> None:
         if self.serf > self.size:
@@ -87,7 +84,6 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
             raise ConfigError("labels: must have one per island")
         for island in self.islands:
             select(island, self.names)
-        self.placed_latency()
         self.configs()
 
     @property
@@ -116,10 +112,6 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
     def mostly_serf(self) -> bool:
         """Whether more than half of the members are real serf agents."""
         return 2 * self.serf > self.size
-
-    def placed_latency(self) -> Model | None:
-        """The latency model, with its zones resolved to member names."""
-        return None if self.latency is None else placed(self.latency, self.names)
 
     def configs(self) -> tuple[SwimConfig, SerfConfig]:
         """The profile's configuration, changed by `settings`. Raises ConfigError."""
@@ -236,10 +228,6 @@ class Expect(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     serf: Literal["", "holds", "violated", "any"] = ""
 
 
-class _Network(Struct, forbid_unknown_fields=True):
-    latency: Model | None = None
-
-
 class Scenario(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The contents of a scenario file. The run continues for `settle` seconds after the last step."""
 
@@ -349,8 +337,6 @@ def _cluster(file: _File) -> ClusterSpec:
     if "settings" in table:
         settings = file.read(dict[str, Any], table["settings"], "cluster", "settings")
         table["settings"] = file.read_keys(SETTING_TYPES, settings, "cluster", "settings")
-    if "network" in file.tables:
-        table["latency"] = file.read(_Network, file.tables.pop("network"), "network").latency
     return file.read(ClusterSpec, table, "cluster")
 
 
@@ -408,8 +394,6 @@ def dump(scenario: Scenario) -> str:
     for key in ("cluster", "step", "expect"):
         heading.pop(key, None)
     tables = [("", heading), ("[cluster]", cluster)]
-    if "latency" in cluster:
-        tables.append(("[network]", {"latency": cluster.pop("latency")}))
     tables += [("[[step]]", _keys(step)) for step in scenario.steps]
     for expect in scenario.expects:
         keys = _keys(expect)

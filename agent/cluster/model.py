@@ -5,7 +5,6 @@ from typing import Any, Literal
 from msgspec import Struct
 
 from moot.gossip.errors import ConfigError, GossipError
-from moot.gossip.faults.latency import Model
 
 AGENTS_MAX = 200
 CLIENTS_MAX = 50
@@ -42,7 +41,6 @@ class ClusterConfig(Struct, kw_only=True, omit_defaults=True):
     """The `moot.timing` block of the configuration; None selects values for many agents on one machine."""
     engine: dict[str, Any] = {}
     """Fields of SwimConfig and SerfConfig that have no key in the configuration."""
-    latency: Model | None = None
     islands: list[list[str]] = []
     """Groups of agents that start as separate pools. The remaining agents form another pool."""
     labels: dict[str, str] = {}

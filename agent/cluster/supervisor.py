@@ -34,7 +34,6 @@ from moot.agent.scenario import Goal
 from moot.gossip.counters import Counters
 from moot.gossip.errors import CommandError, ConfigError, GossipError
 from moot.gossip.faults.conditions import Conditions
-from moot.gossip.faults.latency import placed
 from moot.gossip.faults.operations import PROCESS_VERBS, Operation, active, apply
 from moot.gossip.faults.selectors import CLONE, select, select_one
 from moot.gossip.net.faulty import FaultInjector, FaultyTransport
@@ -179,8 +178,6 @@ class Supervisor:
             self._create(name, kind, config.labels.get(name, config.label))
         for number in range(1, config.clients + 1):
             self._create(f"{self._prefix}-client-{number}", "client", config.label)
-        if config.latency is not None:
-            self._conditions.latency = placed(config.latency, self._member_names)
 
     def _create(self, name: str, kind: Kind, label: str) -> ClusterAgent:
         """Give an agent a name and addresses."""

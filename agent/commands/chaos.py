@@ -27,8 +27,6 @@ VERBS = {
     "delay": "Delay all messages, for example by 50ms±20ms.",
     "duplicate": "Deliver a fraction of packets twice.",
     "reorder": "Hold back some packets, such as 10% by 50ms, so that later ones overtake them.",
-    "corrupt": "Change bytes of packets, and reset streams.",
-    "bandwidth": "Limit each link, for example to 64KB/s.",
     "slow": "Make agents handle each message late, for example by 300ms; `off` ends it.",
     "clock": "Make clocks jump (+5s), or run too fast or too slow (drift 1%); `right` ends it.",
     "disk-full": "Make snapshot writes fail as on a full disk.",

@@ -35,8 +35,6 @@ DRAWS: Final[dict[str, Draw]] = {
     "delay": lambda rng, names: f"delay {rng.randint(10, 200)}ms",
     "duplicate": lambda rng, names: f"duplicate {rng.randint(1, 30)}%",
     "reorder": lambda rng, names: f"reorder {rng.randint(1, 30)}% {rng.randint(10, 200)}ms",
-    "corrupt": lambda rng, names: f"corrupt {rng.randint(1, 20)}%",
-    "bandwidth": lambda rng, names: f"bandwidth {rng.randint(8, 64)}KB/s",
     "slow": lambda rng, names: f"slow {rng.choice(names)} {rng.randint(100, 2000)}ms",
     "clock": lambda rng, names: f"clock {rng.choice(names)} +{rng.randint(1, 60)}s",
 }

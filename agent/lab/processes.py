@@ -37,7 +37,6 @@ def config_of(spec: ClusterSpec) -> ClusterConfig:
         pool=spec.pool,
         keys=[b64encode(key_of(word)).decode() for word in spec.keys],
         engine=dict(spec.settings or {}),
-        latency=spec.latency,
         islands=spec.groups[: len(spec.islands)],
         labels=spec.member_labels,
         timing={},  # use the profile's timing, as the simulator does

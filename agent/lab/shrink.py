@@ -156,7 +156,6 @@ def plainer_cluster(scenario: Scenario) -> Iterator[Scenario]:
         {"keys": ()},
         {"labels": ()},
         {"islands": (), "labels": ()},
-        {"latency": None},
         *({"settings": {key: settings[key] for key in settings if key != gone} or None} for gone in settings),
     ]
     for change in changes:

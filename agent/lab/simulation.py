@@ -21,7 +21,7 @@ from moot.gossip.serf.messages import Question
 from moot.gossip.sim.cluster import SimCluster
 from moot.gossip.sim.flood import FLOOD_INTERVAL, forged_claim
 from moot.gossip.sim.host import Done, Host
-from moot.gossip.sim.network import LAN_LATENCY, Traffic
+from moot.gossip.sim.network import Traffic
 
 SAMPLE_INTERVAL: Final = 1.0
 BOOT_SPREAD: Final = 1.0
@@ -79,7 +79,6 @@ class Simulation:
             serf=serf,
             wire=wire,
             keys=[key_of(word) for word in spec.keys],
-            latency=spec.placed_latency() or LAN_LATENCY,
             names=spec.names,
             labels=self._labels,
             snapshots=spec.snapshots,
@@ -326,10 +325,8 @@ class Simulation:
                 host = self.cluster.hosts.get(name)
                 if host is None or host.keyring is not None or host.label:
                     continue
-                conditions = self.cluster.conditions
-                for _, spoiled in conditions.packet(str(STRANGER), name, self._flood_rng, now=self.now):
-                    if not spoiled:
-                        host.receive(host.core.on_packet, STRANGER, [claim])
+                for _ in self.cluster.conditions.packet(str(STRANGER), name, self._flood_rng):
+                    host.receive(host.core.on_packet, STRANGER, [claim])
 
     # records
 

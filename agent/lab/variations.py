@@ -10,7 +10,6 @@ from msgspec.structs import replace
 from moot.agent.lab.nemesis import draw
 from moot.agent.scenario import AnyStep, Goal, RandomFaults, Scenario, Step, Wait
 from moot.gossip.errors import ConfigError
-from moot.gossip.faults.latency import Matrix
 from moot.gossip.faults.operations import ARROW, SELECTORS, Operation
 from moot.gossip.faults.selectors import CLONE, numbered, select
 
@@ -71,9 +70,6 @@ def renamed(scenario: Scenario, places: Places) -> Scenario | None:
     cluster = scenario.cluster
     names = cluster.names
     islands = [moved(island, names, places) for island in cluster.islands]
-    latency = cluster.latency
-    if isinstance(latency, Matrix):
-        latency = _moved_zones(latency, names, places)
     labels = [label for label, island in zip(cluster.labels, islands, strict=False) if island]
     smaller = replace(
         cluster,
@@ -81,7 +77,6 @@ def renamed(scenario: Scenario, places: Places) -> Scenario | None:
         serf=min(cluster.serf, len(places) - 1),
         islands=tuple(island for island in islands if island),
         labels=tuple(labels),
-        latency=latency,
     )
     steps = (renamed_step(step, names, places) for step in scenario.steps)
     return replace(scenario, cluster=smaller, steps=tuple(step for step in steps if step is not None))
@@ -144,11 +139,3 @@ def _moved_clone(name: str, names: Sequence[str], places: Places) -> str:
         return name
     place = places.get(names.index(bare) + 1)
     return f"{member.removesuffix(bare)}{names[place - 1]}{clone}{number}" if place else ""
-
-
-def _moved_zones(matrix: Matrix, names: Sequence[str], places: Places) -> Matrix:
-    """The zones of the members that remain."""
-    zones = [moved(zone, names, places) for zone in matrix.zones]
-    kept = [number for number, zone in enumerate(zones) if zone]
-    times = tuple(tuple(matrix.times[row][column] for column in kept) for row in kept)
-    return Matrix(tuple(zones[number] for number in kept), times, matrix.sigma)

@@ -1,4 +1,4 @@
-"""Parses and formats durations such as `50ms`, fractions such as `10%`, and rates such as `64KB/s`."""
+"""Parses and formats durations such as `50ms` and fractions such as `10%`."""
 
 import re
 from abc import ABC
@@ -6,9 +6,8 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 
 from moot.gossip.errors import ConfigError
 
-_AMOUNT = re.compile(r"(\d+(?:\.\d+)?)([A-Za-zµ%/]*)")
+_AMOUNT = re.compile(r"(\d+(?:\.\d+)?)([A-Za-zµ%]*)")
 _DURATIONS = {"": 1.0, "h": 3600.0, "m": 60.0, "s": 1.0, "ms": 1e-3, "us": 1e-6, "µs": 1e-6}
-_RATES = {"GB/S": 1e9, "MB/S": 1e6, "KB/S": 1e3, "B/S": 1.0, "/S": 1.0}
 SECONDS_MAX = 10 * 365 * 24 * 3600.0
 
 
@@ -56,14 +55,6 @@ def share(text: str) -> float:
     return amount
 
 
-def rate(text: str) -> float:
-    """Parse `64KB/s` into bytes per second; 1 KB is 1000 bytes. Raises ConfigError."""
-    match = _AMOUNT.fullmatch(text)
-    if match is None or not float(match[1]) or match[2].upper() not in _RATES:
-        raise ConfigError(f"{text!r} is not a rate; write it like 64KB/s")
-    return float(match[1]) * _RATES[match[2].upper()]
-
-
 def seconds_text(amount: float) -> str:
     """Format a duration to the nearest microsecond. The inverse of `seconds`."""
     if amount >= 1.0 or not amount:
@@ -74,12 +65,6 @@ def seconds_text(amount: float) -> str:
 def share_text(amount: float) -> str:
     """Format a fraction as a percentage. The inverse of `share`."""
     return f"{_plain(amount * 100, 4)}%"
-
-
-def rate_text(amount: float) -> str:
-    """Format bytes per second. The inverse of `rate`."""
-    unit, size = next((unit, size) for unit, size in _RATES.items() if amount >= size or size == 1.0)
-    return f"{_plain(amount / size, 9)}{unit[:-1]}s"
 
 
 def _plain(amount: float, digits: int = 6) -> str:

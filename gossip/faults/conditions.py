@@ -6,15 +6,13 @@ cluster sends them to its agents as JSON.
 """
 
 from collections.abc import Iterable
-from copy import copy
 from random import Random
-from typing import Annotated, NamedTuple, TypeAlias
+from typing import Annotated, TypeAlias
 
 from msgspec import Meta, Struct
 
 from moot.gossip.errors import ConfigError
 from moot.gossip.faults.amounts import Seconds
-from moot.gossip.faults.latency import Model
 from moot.gossip.faults.selectors import natural
 from moot.gossip.record import Transport
 
@@ -25,29 +23,15 @@ RESENDS_MAX = 6
 """A stream fails after this many losses in a row. That takes 12.6 s, longer than any stream timeout in a LAN."""
 RETRY_FIRST, RETRY_MAX = 0.2, 1.0
 """Seconds before a blocked stream is retried. The delay doubles until the caller times out."""
-BACKLOG_MAX = 1.0
-"""Seconds that a packet may wait for a bandwidth-limited link before it is dropped."""
-LINKS_MAX = 4096
-"""Maximum number of links whose queues are stored; idle ones are removed first."""
-
-
-class Arrival(NamedTuple):
-    """How one copy of a message arrives. `delay` is the additional time in seconds.
-
-    `spoiled` means that bits of the packet changed, or that the stream was reset.
-    """
-
-    delay: float
-    spoiled: bool = False
 
 
 class Fault(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
-    """A fault of the links from any of `source` to any of `to`, and back with `both_ways`. None means all members.
+    """A fault of the links from the members in `source` to those in `to`, where None means all members.
 
-    `loss` (1 is a cut), `duplicate`, `corrupt` and `reorder` are fractions of the packets. A reordered packet is
-    delayed by `reorder_delay`, so that later ones overtake it. Streams resend lost data, which takes time. `corrupt`
-    resets them; `duplicate` and `reorder` do not affect them. `delay` and up to `jitter` are added each way.
-    `bandwidth` applies to each link separately, in bytes per second. `transport` None means both.
+    `loss`, `duplicate` and `reorder` are fractions of the packets; a loss of 1 cuts the link. A reordered packet is
+    delayed by `reorder_delay`, so that later ones overtake it. Streams are never duplicated or reordered, and they
+    resend lost data, which takes time. Every message is delayed by `delay` plus a random part of `jitter`. If
+    `transport` is None, the fault affects both packets and streams.
     """
 
     source: frozenset[str] | None = None
@@ -58,10 +42,8 @@ class Fault(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknow
     duplicate: Share = 0.0
     delay: Seconds = 0.0
     jitter: Seconds = 0.0
-    corrupt: Share = 0.0
     reorder: Share = 0.0
     reorder_delay: Seconds = 0.0
-    bandwidth: Annotated[float, Meta(gt=0.0)] | None = None
 
     def affects(self, source: str, to: str, transport: Transport) -> bool:
         """Whether the fault applies to messages from `source` to `to` over this transport."""
@@ -118,12 +100,11 @@ class SkewedClock:
         return self._reading + (now - self._anchor) * (1.0 + self._clock.drift)
 
 
-class Conditions(Struct, omit_defaults=True, forbid_unknown_fields=True, dict=True):
+class Conditions(Struct, omit_defaults=True, forbid_unknown_fields=True):
     """The faults of the network by label, at most one partition, and the faults of members.
 
     A paused member is a stopped process: it processes all messages and timers when it is resumed. A slow member
-    processes each message after a delay. A member with a full disk cannot write its snapshot. `latency` is not
-    a fault, so `heal` and `clear` keep it. Only real sockets use it, because the simulator has its own.
+    processes each message after a delay. A member with a full disk cannot write its snapshot.
     """
 
     faults: dict[str, Fault] = {}
@@ -134,11 +115,6 @@ class Conditions(Struct, omit_defaults=True, forbid_unknown_fields=True, dict=Tr
     clocks: dict[str, Clock] = {}
     """Clock faults, by member."""
     disk_full: set[str] = set()
-    latency: Model | None = None
-
-    def __post_init__(self) -> None:
-        self._free_at: dict[tuple[str, str, str], float] = {}
-        """When each link with limited bandwidth (label, source, to) will have drained its queue."""
 
     def partition(self, *groups: Iterable[str]) -> None:
         """Block all messages between groups. Replaces any previous partition; pass no groups to heal it."""
@@ -155,7 +131,6 @@ class Conditions(Struct, omit_defaults=True, forbid_unknown_fields=True, dict=Tr
         """End the partition and all faults of the network, but not those of members."""
         self.faults.clear()
         self.sides.clear()
-        self._free_at.clear()
 
     def clear(self) -> None:
         """End all faults."""
@@ -163,91 +138,43 @@ class Conditions(Struct, omit_defaults=True, forbid_unknown_fields=True, dict=Tr
         for faulty in (self.paused, self.slow, self.clocks, self.disk_full):
             faulty.clear()
 
-    def become(self, other: "Conditions") -> None:
-        """Copy all faults of another instance. The queues of links with limited bandwidth stay."""
-        for name in self.__struct_fields__:
-            setattr(self, name, copy(getattr(other, name)))
-
-    @property
-    def needs_sizes(self) -> bool:
-        """Whether `packet` and `stream` need the size of a message."""
-        return bool(self.faults) and any(fault.bandwidth is not None for fault in self.faults.values())
-
     def is_cut(self, source: str, to: str, transport: Transport) -> bool:
         """Whether the faults block all such messages."""
         return self._is_divided(source, to) or any(
             fault.loss == 1.0 and fault.affects(source, to, transport) for fault in self.faults.values()
         )
 
-    def packet(self, source: str, to: str, rng: Random, *, size: int = 0, now: float = 0.0) -> tuple[Arrival, ...]:
-        """The copies of a packet of `size` bytes that arrive: none when it is lost."""
-        latency = self.latency
-        if not self.faults and not self.sides and latency is None:
-            return _UNDISTURBED
+    def packet(self, source: str, to: str, rng: Random) -> list[float]:
+        """The added delay in seconds for each copy of a packet that arrives. The list is empty if it is lost."""
         if self._is_divided(source, to):
-            return ()
-        delay = 0.0 if latency is None else latency.draw(rng, source, to)
-        copies = 1
-        spoils = []
-        for label, fault in self.faults.items():
+            return []
+        delay, copies = 0.0, 1
+        for fault in self.faults.values():
             if fault.affects(source, to, "packet"):
                 if fault.loss and rng.random() < fault.loss:
-                    return ()
+                    return []
                 if fault.duplicate and rng.random() < fault.duplicate:
                     copies += 1
                 delay += fault.delay + fault.jitter * rng.random()
                 if fault.reorder and rng.random() < fault.reorder:
                     delay += fault.reorder_delay
-                if fault.bandwidth is not None:
-                    wait = self._queue((label, source, to), fault.bandwidth, size, now, BACKLOG_MAX)
-                    if wait is None:
-                        return ()
-                    delay += wait
-                if fault.corrupt:
-                    spoils.append(fault.corrupt)
-        return tuple([Arrival(delay, any(rng.random() < share for share in spoils)) for _ in range(copies)])
+        return [delay] * copies
 
-    def stream(self, source: str, to: str, rng: Random, *, size: int = 0, now: float = 0.0) -> Arrival | None:
-        """How `size` bytes sent on a stream arrive, including retransmissions; None if they never do."""
-        latency = self.latency
-        if not self.faults and not self.sides and latency is None:
-            return _UNDISTURBED[0]
+    def stream(self, source: str, to: str, rng: Random) -> float | None:
+        """The added delay in seconds for data on a stream, including retransmissions, or None if it never arrives."""
         if self._is_divided(source, to):
             return None
-        delay = 0.0 if latency is None else latency.draw(rng, source, to)
-        reset = False
-        for label, fault in self.faults.items():
+        delay = 0.0
+        for fault in self.faults.values():
             if fault.affects(source, to, "stream"):
-                resend = RESEND_FIRST
-                for _ in range(RESENDS_MAX):
+                for attempt in range(RESENDS_MAX):
                     if rng.random() >= fault.loss:
                         break
-                    delay += resend
-                    resend *= 2
+                    delay += RESEND_FIRST * 2**attempt
                 else:
                     return None
                 delay += fault.delay + fault.jitter * rng.random()
-                if fault.bandwidth is not None:
-                    wait = self._queue((label, source, to), fault.bandwidth, size, now, float("inf"))
-                    delay += wait or 0.0
-                if fault.corrupt and rng.random() < fault.corrupt:
-                    reset = True
-        return Arrival(delay, reset)
+        return delay
 
     def _is_divided(self, source: str, to: str) -> bool:
-        return bool(self.sides) and self.sides.get(source, 0) != self.sides.get(to, 0)
-
-    def _queue(
-        self, link: tuple[str, str, str], rate: float, size: int, now: float, backlog_max: float
-    ) -> float | None:
-        """Queue bytes on a link. Returns the seconds until they are sent, or None if the queue is full."""
-        free_at = max(now, self._free_at.get(link, 0.0))
-        if free_at - now > backlog_max:
-            return None
-        if len(self._free_at) >= LINKS_MAX:
-            self._free_at = {other: at for other, at in self._free_at.items() if at > now}
-        self._free_at[link] = free_at + size / rate
-        return free_at + size / rate - now
-
-
-_UNDISTURBED = (Arrival(0.0),)
+        return self.sides.get(source) != self.sides.get(to)

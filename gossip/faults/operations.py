@@ -12,7 +12,7 @@ from hashlib import blake2b
 from typing import Any, Final, TypeVar
 
 from moot.gossip.errors import ConfigError
-from moot.gossip.faults.amounts import rate, rate_text, seconds, seconds_text, share, share_text
+from moot.gossip.faults.amounts import seconds, seconds_text, share, share_text
 from moot.gossip.faults.conditions import TRUE_CLOCK, Clock, Conditions, Fault
 from moot.gossip.faults.selectors import check, natural, select
 from moot.gossip.record import Transport
@@ -24,8 +24,6 @@ FORMS: Final = {
     "delay": "DELAY [WAY] [udp|tcp]",
     "duplicate": "PERCENT [WAY] [udp|tcp]",
     "reorder": "PERCENT TIME [WAY] [udp|tcp]",
-    "corrupt": "PERCENT [WAY] [udp|tcp]",
-    "bandwidth": "RATE [WAY] [udp|tcp]",
     "cut": "[WAY] [udp|tcp]",
     "partition": "GROUPS",
     "slow": "MEMBERS LATE",
@@ -51,7 +49,7 @@ FORMS: Final = {
 }
 """The parts after each verb; those in brackets are optional."""
 PROCESS_VERBS: Final = ("kill", "stop", "cont", "leave", "start", "restart", "move", "clone")
-LINK_VERBS: Final = ("loss", "duplicate", "corrupt", "delay", "reorder", "bandwidth", "cut")
+LINK_VERBS: Final = ("loss", "duplicate", "delay", "reorder", "cut")
 UNDOING: Final = {
     **{verb: f"heal {verb} {{WAY}} {{udp|tcp}}" for verb in LINK_VERBS},
     "partition": "heal partition",
@@ -197,15 +195,13 @@ def _fault(operation: Operation, names: Sequence[str]) -> Fault:
     parts = operation.parts
     effects: dict[str, Any] = {}
     match operation.verb:
-        case "loss" | "duplicate" | "corrupt" as verb:
+        case "loss" | "duplicate" as verb:
             effects = {verb: share(parts["PERCENT"])}
         case "delay":
             least, more = _delay(parts["DELAY"])
             effects = {"delay": least, "jitter": more}
         case "reorder":
             effects = {"reorder": share(parts["PERCENT"]), "reorder_delay": seconds(parts["TIME"])}
-        case "bandwidth":
-            effects = {"bandwidth": rate(parts["RATE"])}
         case "cut":
             effects = {"loss": 1.0}
     source, to, both_ways = _ends(parts["WAY"]) if parts["WAY"] else ("all", "all", False)
@@ -249,8 +245,6 @@ def _effect_of(verb: str, fault: Fault) -> str:
             return f"delay {seconds_text(fault.delay + swing)}{f'±{seconds_text(swing)}' if swing else ''}"
         case "reorder":
             return f"reorder {share_text(fault.reorder)} {seconds_text(fault.reorder_delay)}"
-        case "bandwidth":
-            return f"bandwidth {rate_text(fault.bandwidth or 0.0)}"
         case _:
             return "cut" if fault.loss == 1.0 else f"{verb} {share_text(getattr(fault, verb))}"
 
@@ -303,7 +297,6 @@ _CHECKS: Final[Mapping[str, Callable[[str], object]]] = {
     "PERCENT": share,
     "TIME": seconds,
     "DELAY": _delay,
-    "RATE": rate,
     "LATE": _late,
     "CLOCK": _clock,
 }

@@ -5,12 +5,10 @@ members, such as Serf agents, cannot apply faults. The receiver does it for thei
 they open. Each message is therefore affected exactly once, provided that all members have the same conditions.
 """
 
-import errno
 import functools
 import heapq
 import itertools
 import socket
-import struct
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextlib import AbstractContextManager
 from math import inf
@@ -63,7 +61,7 @@ class FaultInjector:
         self, conditions: Conditions, addresses: Mapping[str, Collection[Address]], passive: frozenset[str]
     ) -> None:
         """Replace all conditions. `addresses` has the gossip addresses of each member."""
-        self.conditions.become(conditions)
+        self.conditions = conditions
         self._names = {address: name for name, own in addresses.items() for address in own}
         self._members, self.passive = frozenset(addresses), passive
         self.changed()
@@ -90,18 +88,13 @@ class FaultInjector:
         now = trio.current_time()
         return now + self._clock.until(now, self.conditions.clocks.get(self.me, TRUE_CLOCK), due)
 
-    async def cross_stream(self, source: str, to: str, size: int) -> None:
-        """Wait until that many bytes can pass, and retry while the conditions block the stream.
-
-        Raises ConnectionResetError when a fault resets the stream.
-        """
+    async def cross_stream(self, source: str, to: str) -> None:
+        """Wait as long as the faults delay or block data on a stream."""
         pause = RETRY_FIRST
-        while (arrival := self.conditions.stream(source, to, self.rng, size=size, now=trio.current_time())) is None:
+        while (delay := self.conditions.stream(source, to, self.rng)) is None:
             await trio.sleep(pause)
             pause = min(2 * pause, RETRY_MAX)
-        await trio.sleep(arrival.delay)
-        if arrival.spoiled:
-            raise ConnectionResetError(errno.ECONNRESET, "connection reset by a fault")
+        await trio.sleep(delay)
 
 
 class DelayLine:
@@ -141,7 +134,7 @@ class FaultyTransport(Transport):
         self._delayed = DelayLine()
 
     def send_packet(self, data: bytes, to: Address) -> None:
-        """Send a datagram, unless a fault drops it. Faults can also delay, change or duplicate it."""
+        """Send a datagram, unless a fault drops it. Faults can also delay or duplicate it."""
         injector = self.injector
         target = injector.name_of(to)
         if injector.relays and not injector.is_passive(target):
@@ -162,7 +155,7 @@ class FaultyTransport(Transport):
         injector = self.injector
 
         def receive(to: Address) -> None:
-            if injector.conditions.packet(injector.name_of(to), injector.me, injector.rng, now=trio.current_time()):
+            if injector.conditions.packet(injector.name_of(to), injector.me, injector.rng):
                 handle(to)
 
         super().report_refusals(receive)
@@ -177,11 +170,8 @@ class FaultyTransport(Transport):
 
     def _apply_faults(self, sender: str, to: str, late: float, data: bytes, handle: Handle, other: Address) -> None:
         """Pass on the copies of a packet that are not dropped, each with an additional delay of `late` seconds."""
-        rng = self.injector.rng
-        now = trio.current_time()
-        for arrival in self.injector.conditions.packet(sender, to, rng, size=len(data), now=now):
-            copy = _corrupted(data, rng) if arrival.spoiled else data
-            self._deliver(arrival.delay + late, copy, handle, other)
+        for delay in self.injector.conditions.packet(sender, to, self.injector.rng):
+            self._deliver(delay + late, data, handle, other)
 
     def _deliver(self, after: float, data: bytes, handle: Handle, other: Address) -> None:
         if not after:
@@ -208,10 +198,10 @@ class FaultyTransport(Transport):
         """Connect to a peer. Waits without a limit while the conditions block the connection. Raises OSError."""
         injector = self.injector
         target = injector.name_of(to)
-        await injector.cross_stream(injector.me, target, 0)
+        await injector.cross_stream(injector.me, target)
         stream = await super().dial(to)
         try:
-            await injector.cross_stream(target, injector.me, 0)
+            await injector.cross_stream(target, injector.me)
         except BaseException:  # also closes the socket when cancelled
             stream.socket.close()
             raise
@@ -235,10 +225,11 @@ class FaultyStream(trio.abc.AsyncResource):
         return self._stream.socket
 
     async def send_all(self, data: bytes | bytearray) -> None:
-        """Send data after its delay. Raises trio.BrokenResourceError, also when a fault resets the connection."""
+        """Send data after its delay."""
         if self._peer is not None:
-            late = 0.0 if self._is_client else self._injector.conditions.slow.get(self._peer, 0.0)
-            await self._apply_faults(self._injector.me, self._peer, len(data), late)
+            await self._injector.cross_stream(self._injector.me, self._peer)
+            if not self._is_client:
+                await trio.sleep(self._injector.conditions.slow.get(self._peer, 0.0))
         self._waiting = True
         await self._stream.send_all(data)
 
@@ -249,30 +240,12 @@ class FaultyStream(trio.abc.AsyncResource):
             late = self._injector.slowness if self._waiting else 0.0
             self._waiting = False
             if self._peer is not None and self._ahead:
-                await self._apply_faults(self._peer, self._injector.me, len(self._ahead), late)
-            elif late:
+                await self._injector.cross_stream(self._peer, self._injector.me)
+            if late:
                 await trio.sleep(late)
         data = bytes(self._ahead[:max_bytes])
         del self._ahead[:max_bytes]
         return data
 
-    async def _apply_faults(self, source: str, to: str, size: int, late: float) -> None:
-        try:
-            await self._injector.cross_stream(source, to, size)
-        except OSError as error:
-            # close with a reset instead of an orderly shutdown
-            self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-            self.socket.close()
-            raise trio.BrokenResourceError("reset by a fault") from error
-        await trio.sleep(late)
-
     async def aclose(self) -> None:
         await self._stream.aclose()
-
-
-def _corrupted(data: bytes, rng: Random) -> bytes:
-    """A copy of the packet with one byte changed."""
-    changed = bytearray(data)
-    if changed:
-        changed[int(rng.random() * len(changed))] ^= 1 + int(rng.random() * 255)
-    return bytes(changed)

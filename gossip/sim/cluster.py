@@ -10,12 +10,11 @@ from typing import Final, TypeVar
 from moot.gossip.config import LAN, SerfConfig, SwimConfig, WireConfig
 from moot.gossip.errors import CommandError
 from moot.gossip.faults.conditions import Clock
-from moot.gossip.faults.latency import Latency
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.core import Serf
 from moot.gossip.serf.events import CommandDone
 from moot.gossip.sim.host import Disk, Done, Host
-from moot.gossip.sim.network import LAN_LATENCY, Network
+from moot.gossip.sim.network import Network
 from moot.gossip.swim.core import Swim
 from moot.gossip.swim.delegate import Delegate
 from moot.gossip.swim.events import MemberJoined
@@ -51,7 +50,6 @@ class SimCluster:
         serf: SerfConfig | None = SERF,
         wire: bool = False,
         keys: Sequence[bytes] = (),
-        latency: Latency = LAN_LATENCY,
         names: Sequence[str] = (),
         labels: Mapping[str, str] | None = None,
         snapshots: bool = False,
@@ -84,7 +82,7 @@ class SimCluster:
             # so that messages are put into the same packets with and without `wire`
             overhead = PacketCodec(WireConfig(), Keyring(keys, lambda: bytes(NONCE_SIZE))).overhead
             self._swim = dataclasses.replace(swim, packet_overhead=overhead)
-        self.network = Network(self.random("network"), latency, wire=wire, overhead=self._swim.packet_overhead)
+        self.network = Network(self.random("network"), wire=wire, overhead=self._swim.packet_overhead)
         self.queue = self.network.queue
         self.conditions = self.network.conditions
         """The faults of the network and of members."""

@@ -7,8 +7,7 @@ from random import Random
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 from moot.gossip.config import WireConfig
-from moot.gossip.faults.conditions import RETRY_FIRST, RETRY_MAX, Arrival, Conditions
-from moot.gossip.faults.latency import Latency, Uniform
+from moot.gossip.faults.conditions import RETRY_FIRST, RETRY_MAX, Conditions
 from moot.gossip.record import Address, Ticket
 from moot.gossip.sim.event_queue import EventQueue
 from moot.gossip.sim.trace import Sent
@@ -20,7 +19,8 @@ from moot.gossip.wire.stream import StreamReader, frame
 if TYPE_CHECKING:
     from moot.gossip.sim.host import Host
 
-LAN_LATENCY: Final = Uniform(0.0002, 0.001)
+LATENCY: Final = (0.0002, 0.001)
+"""The range of one-way delays in seconds, as in a LAN."""
 WIRE: Final = WireConfig(compress=True)
 
 
@@ -48,7 +48,7 @@ class Network:
     runs are the same without it. Encryption adds `overhead` bytes to a packet.
     """
 
-    def __init__(self, rng: Random, latency: Latency, *, wire: bool, overhead: int) -> None:
+    def __init__(self, rng: Random, *, wire: bool, overhead: int) -> None:
         self.queue = EventQueue()
         self.conditions = Conditions()
         self.packet_count = 0
@@ -57,7 +57,6 @@ class Network:
         self.trace: Callable[[Sent], None] | None = None
         """Called for each message that is sent."""
         self._rng = rng
-        self._latency = latency
         self._wire = wire
         self._overhead = overhead
         self.hosts: dict[Address, Host] = {}
@@ -67,23 +66,21 @@ class Network:
         """End a member's process. Its machine then refuses packets and resets streams, unless it is `dark`."""
         host.alive, host.dark = False, dark
         for stream in host.unanswered:
-            self._reset_by_machine(stream)
+            self._reset(stream)
 
     # packets
 
     def send_packet(self, source: "Host", to: Address, messages: Sequence[PacketMessage], crc: bool) -> None:
         """Send a datagram."""
         self.packet_count += 1
-        size = 0
-        if self.traffic is not None or self.conditions.faults:
-            size = self._size(source, messages, self._overhead + (2 + 2 * len(messages) if len(messages) > 1 else 0))
+        self._count(source, messages, self._overhead + (2 + 2 * len(messages) if len(messages) > 1 else 0))
         target = self.hosts.get(to)
         if target is None or not target.alive:
             self._report(source, to, "udp", messages, (), self._absence(to))
             if not self._is_dark(to):
-                self._cross(source.name, self._name_at(to), self._refuse_packet, source, to, size=size)
+                self._cross(source.name, self._name_at(to), self._refuse_packet, source, to)
             return
-        crossing = self._latency.draw(self._rng, source.name, target.name)
+        latency = self._rng.uniform(*LATENCY)
         if not _can_read(source, target):
             self._report(source, to, "udp", messages, (), "unreadable")
             return
@@ -91,13 +88,10 @@ class Network:
             packet = PacketCodec(WIRE, target.keyring).decode(PacketCodec(WIRE, source.keyring).encode(messages, crc))
             assert not packet.errors, packet.errors
             messages = packet.messages
-        arrivals = self.conditions.packet(source.name, target.name, self._rng, size=size, now=self.queue.now)
-        for delay, spoiled in arrivals:
-            if not spoiled:
-                self.queue.after(crossing + delay, self._deliver_packet, source, to, messages)
-        if self.trace is not None:
-            delays = [crossing + delay for delay, spoiled in arrivals if not spoiled]
-            self._report(source, to, "udp", messages, delays, "corrupted" if arrivals else "lost")
+        delays = [latency + delay for delay in self.conditions.packet(source.name, target.name, self._rng)]
+        for delay in delays:
+            self.queue.after(delay, self._deliver_packet, source, to, messages)
+        self._report(source, to, "udp", messages, delays, "lost")
 
     def _deliver_packet(self, source: "Host", to: Address, messages: Sequence[PacketMessage]) -> None:
         target = self.hosts[to]
@@ -110,12 +104,11 @@ class Network:
         """Report a closed port to the sender, as ICMP does."""
         self._cross(self._name_at(to), source.name, source.process, source.core.on_refused, to, "packet")
 
-    def _cross(self, source: str, to: str, call: Callable[..., None], *args: object, size: int = 0) -> None:
+    def _cross(self, source: str, to: str, call: Callable[..., None], *args: object) -> None:
         """Schedule a call for each copy of a packet that arrives."""
-        crossing = self._latency.draw(self._rng, source, to)
-        for delay, spoiled in self.conditions.packet(source, to, self._rng, size=size, now=self.queue.now):
-            if not spoiled:
-                self.queue.after(crossing + delay, call, *args)
+        latency = self._rng.uniform(*LATENCY)
+        for delay in self.conditions.packet(source, to, self._rng):
+            self.queue.after(latency + delay, call, *args)
 
     # streams
 
@@ -127,43 +120,39 @@ class Network:
         server = self.hosts.get(to)
         if server is not None and server.alive:
             stream = RequestStream(client, server, ticket, self.queue.now + timeout)
-            self._send(stream, request, self._size(client, [request]), RETRY_FIRST, False)
+            self._count(client, [request])
+            self._send(stream, request, RETRY_FIRST, False)
             return
         self._report(client, to, "tcp", [request], (), self._absence(to))
-        arrival = None if self._is_dark(to) else self._cross_stream(client.name, self._name_at(to), client.name)
-        if arrival is not None:
-            if not arrival.spoiled:
-                self.queue.after(arrival.delay, client.process, client.core.on_refused, to, "stream")
-            reason = "connection reset by peer" if arrival.spoiled else "connection refused"
-            self._fail(client, ticket, arrival.delay, f"dial tcp {to}: connect: {reason}")
+        delay = None if self._is_dark(to) else self._cross_stream(client.name, self._name_at(to), client.name)
+        if delay is not None:
+            self.queue.after(delay, client.process, client.core.on_refused, to, "stream")
+            self._fail(client, ticket, delay, f"dial tcp {to}: connect: connection refused")
 
     def send_reply(self, stream: RequestStream, reply: StreamMessage | None) -> None:
         """Send a reply, or close the stream without one."""
-        size = 0 if reply is None else self._size(stream.server, [reply])
-        self._send(stream, reply, size, RETRY_FIRST, True)
+        if reply is not None:
+            self._count(stream.server, [reply])
+        self._send(stream, reply, RETRY_FIRST, True)
 
-    def _send(
-        self, stream: RequestStream, message: StreamMessage | None, size: int, pause: float, is_reply: bool
-    ) -> None:
+    def _send(self, stream: RequestStream, message: StreamMessage | None, pause: float, is_reply: bool) -> None:
         """Send one message of a stream. If a fault blocks it, try again after `pause`, as TCP does."""
         client, server, ticket, deadline = stream
         source, target = (server, client) if is_reply else (client, server)
         if is_reply and not server.alive:
-            return self._reset_by_machine(stream)
+            return self._reset(stream)
         connect = () if is_reply else (source.name, target.name)
-        arrival = self._cross_stream(*connect, source.name, target.name, size=size)
+        delay = self._cross_stream(*connect, source.name, target.name)
         readable = _can_read(source, target)
-        if message is not None and (arrival is not None or pause == RETRY_FIRST):
-            fate = "lost" if arrival is None else "reset" if arrival.spoiled else "" if readable else "unreadable"
-            delays = () if fate or arrival is None else (arrival.delay,)
+        if message is not None and (delay is not None or pause == RETRY_FIRST):
+            fate = "lost" if delay is None else "" if readable else "unreadable"
+            delays = () if fate or delay is None else (delay,)
             self._report(source, target.address, "tcp", [message], delays, fate)
-        if arrival is None:
+        if delay is None:
             if self.queue.now + pause < deadline:
-                self.queue.after(pause, self._send, stream, message, size, min(2 * pause, RETRY_MAX), is_reply)
-        elif arrival.spoiled:
-            self._reset(stream, arrival.delay)
+                self.queue.after(pause, self._send, stream, message, min(2 * pause, RETRY_MAX), is_reply)
         elif message is None or not readable:
-            self._fail(client, ticket, arrival.delay, "EOF")
+            self._fail(client, ticket, delay, "EOF")
         else:
             if self._wire:
                 data = frame(message, WIRE, source.keyring, dialer=not is_reply)
@@ -171,45 +160,37 @@ class Network:
                 assert received is not None, "a frame is complete"
                 message = received
             if is_reply:
-                self.queue.after(arrival.delay, client.receive, client.on_stream_end, ticket, message, "")
+                self.queue.after(delay, client.receive, client.on_stream_end, ticket, message, "")
             else:
-                self.queue.after(arrival.delay, self._deliver_request, stream, message)
+                self.queue.after(delay, self._deliver_request, stream, message)
 
     def _deliver_request(self, stream: RequestStream, request: StreamMessage) -> None:
         if stream.server.alive:
             stream.server.unanswered.append(stream)
             stream.server.receive(stream.server.on_request, stream, request)
         else:
-            self._reset_by_machine(stream)
+            self._reset(stream)
 
-    def _reset_by_machine(self, stream: RequestStream) -> None:
+    def _reset(self, stream: RequestStream) -> None:
         """Reset a stream whose server's process has ended, unless the machine is down."""
         if not self._is_dark(stream.server.address):
-            arrival = self._cross_stream(stream.server.name, stream.client.name)
-            if arrival is not None:
-                self._reset(stream, arrival.delay)
-
-    def _reset(self, stream: RequestStream, delay: float) -> None:
-        reason = f"read tcp {stream.server.address}: connection reset by peer"
-        self._fail(stream.client, stream.ticket, delay, reason)
+            delay = self._cross_stream(stream.server.name, stream.client.name)
+            if delay is not None:
+                reason = f"read tcp {stream.server.address}: connection reset by peer"
+                self._fail(stream.client, stream.ticket, delay, reason)
 
     def _fail(self, client: "Host", ticket: Ticket, delay: float, reason: str) -> None:
         self.queue.after(delay, client.process, client.on_stream_end, ticket, None, reason)
 
-    def _cross_stream(self, *names: str, size: int = 0) -> Arrival | None:
-        """Simulate one hop between each pair of consecutive names. The last hop carries `size` bytes.
-
-        Returns None if a hop fails.
-        """
-        total, spoiled = 0.0, False
-        for number, (source, to) in enumerate(pairwise(names), 2):
-            last = number == len(names)
-            arrival = self.conditions.stream(source, to, self._rng, size=size * last, now=self.queue.now)
-            if arrival is None:
+    def _cross_stream(self, *names: str) -> float | None:
+        """The seconds that data needs to travel along this path of hosts, or None if a fault blocks it."""
+        total = 0.0
+        for source, to in pairwise(names):
+            delay = self.conditions.stream(source, to, self._rng)
+            if delay is None:
                 return None
-            total += self._latency.draw(self._rng, source, to) + arrival.delay
-            spoiled = spoiled or arrival.spoiled
-        return Arrival(total, spoiled)
+            total += self._rng.uniform(*LATENCY) + delay
+        return total
 
     # helpers
 
@@ -223,16 +204,11 @@ class Network:
     def _name_at(self, to: Address) -> str:
         return self.hosts[to].name if to in self.hosts else str(to)
 
-    def _size(self, source: "Host", messages: Sequence[Message], overhead: int = 0) -> int:
-        """Count the traffic of a member, and return the size of the messages; 0 if it is not needed."""
-        if self.traffic is None and not self.conditions.needs_sizes:
-            return 0
-        size = sum(map(size_of, messages)) + overhead
+    def _count(self, source: "Host", messages: Sequence[Message], overhead: int = 0) -> None:
         if self.traffic is not None:
             sent = self.traffic.setdefault(source.name, Traffic())
             sent.messages += 1
-            sent.bytes += size
-        return size
+            sent.bytes += sum(map(size_of, messages)) + overhead
 
     def _report(
         self,
@@ -245,7 +221,7 @@ class Network:
     ) -> None:
         if self.trace is not None:
             now, name = self.queue.now, self._name_at(to)
-            self.trace(Sent(now, source.name, name, protocol, messages, sorted(delays), "" if delays else fate))
+            self.trace(Sent(now, source.name, name, protocol, messages, delays, "" if delays else fate))
 
 
 def _can_read(source: "Host", to: "Host") -> bool:

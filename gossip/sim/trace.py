@@ -17,7 +17,7 @@ class Sent(Struct, frozen=True):
     """A packet or stream message, sent at time `at`.
 
     `to` is the member that has or last had the address, or else the address. `delays` are the times that its copies
-    take to arrive; if none does, `fate` is `lost`, `corrupted`, `reset`, `refused`, `unreadable` or `host down`.
+    take to arrive; if none does, `fate` is `lost`, `refused`, `unreadable` or `host down`.
     """
 
     at: float
