@@ -18,7 +18,6 @@ from moot.agent.cluster.member import dialling_process
 from moot.agent.cluster.serf_proxy import SerfProxy
 from moot.gossip.counters import Counters
 from moot.gossip.faults.conditions import Conditions, Fault
-from moot.gossip.faults.latency import Constant
 from moot.gossip.faults.operations import Operation, apply
 from moot.gossip.net.event_feed import SnapshotNote
 from moot.gossip.net.faulty import FaultInjector, FaultyStream, FaultyTransport
@@ -108,10 +107,6 @@ async def test_the_sender_drops_delays_duplicates_and_changes_packets() -> None:
         one.send(b"first", two)
         await until(lambda: two.received == [b"first", b"late", b"late"])
         assert trio.current_time() - began >= 0.05
-        update(fault(corrupt=1.0))
-        one.send(bytes(100), two)
-        await until(lambda: len(two.received) == 4)
-        assert two.received[-1].count(0) == 99
 
 
 async def test_the_receiver_applies_the_faults_of_passive_and_unknown_members() -> None:
@@ -177,10 +172,9 @@ async def test_a_blocked_stream_continues_when_the_fault_ends(way: tuple[str, st
 async def test_a_stream_is_delayed_by_each_crossing() -> None:
     one, two = Member("one"), Member("two")
     async with running(one, two) as update:
-        for conditions in (fault(delay=0.05), Conditions(latency=Constant(0.05))):
-            update(conditions)
-            # there and back to connect, there and back with the data
-            assert await one.exchange(two) >= 0.2
+        update(fault(delay=0.05))
+        # Connecting takes one round trip, and the data takes another.
+        assert await one.exchange(two) >= 0.2
 
 
 async def test_data_that_arrived_together_is_delayed_together(autojump_clock: MockClock) -> None:
@@ -192,18 +186,6 @@ async def test_data_that_arrived_together_is_delayed_together(autojump_clock: Mo
     began = trio.current_time()
     assert sum([len(await stream.receive_some(65_536)) for _ in range(10)]) == 10 * 65_536
     assert trio.current_time() - began == 1.0
-
-
-async def test_a_corrupted_stream_is_reset_for_both_ends() -> None:
-    one, two = Member("one"), Member("two")
-    async with running(one, two) as update:
-        async with await one.transport.dial(two.address) as stream:
-            update(fault(corrupt=1.0))
-            with pytest.raises(trio.BrokenResourceError):
-                await stream.send_all(b"x")
-        with pytest.raises(ConnectionResetError):
-            await one.transport.dial(two.address)
-        await until(lambda: two.counters.streams_broken >= 1)
 
 
 async def test_a_node_with_a_full_disk_reports_it(tmp_path: Path) -> None:

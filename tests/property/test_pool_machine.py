@@ -79,11 +79,11 @@ class PoolMachine(RuleBasedStateMachine):
     def cut(self, source: int, to: int, way: str, by: str) -> None:
         self.do(f"cut {self.member(source)}{way}{self.member(to)}{by}")
 
-    @rule(kind=st.sampled_from(("loss", "duplicate", "corrupt")), share=shares, by=transports)
+    @rule(kind=st.sampled_from(("loss", "duplicate")), share=shares, by=transports)
     def damage_packets(self, kind: str, share: int, by: str) -> None:
         self.do(f"{kind} {share}%{by}")
 
-    @rule(operation=st.sampled_from(("delay 50ms±40ms", "reorder 30% 500ms", "bandwidth 4KB/s", "delay 2s tcp")))
+    @rule(operation=st.sampled_from(("delay 50ms±40ms", "reorder 30% 500ms", "delay 2s tcp")))
     def slow_down_links(self, operation: str) -> None:
         self.do(operation)
 

@@ -56,20 +56,12 @@ def test_a_member_returns_by_its_snapshot_unless_its_disk_was_full(full: bool) -
 def test_packets_and_streams_replace_each_other() -> None:
     for transport in ("packet", "stream"):
         cluster = settled()
-        cluster.conditions.faults["junk"] = Fault(transport=transport, corrupt=1.0)
+        cluster.conditions.faults["cut"] = Fault(transport=transport, loss=1.0)
         cluster.run_for(120.0)
         reasons = {event.reason.rpartition(": ")[2] for _, _, event in cluster.events_of(PushPullFailed)}
-        assert reasons == ({"connection reset by peer"} if transport == "stream" else set())
+        assert reasons == ({"i/o timeout"} if transport == "stream" else set())
         assert not failures(cluster)
         assert cluster.converged()
-
-
-@pytest.mark.parametrize(("bandwidth", "suffices"), [(100_000.0, True), (10.0, False)])
-def test_members_fail_if_their_links_are_too_narrow(bandwidth: float, suffices: bool) -> None:
-    cluster = settled()
-    cluster.conditions.faults["narrow"] = Fault(bandwidth=bandwidth)
-    cluster.run_for(120.0)
-    assert (not failures(cluster)) is suffices
 
 
 def join(cluster: SimCluster, wait: float) -> tuple[float, str | None]:
@@ -81,21 +73,13 @@ def join(cluster: SimCluster, wait: float) -> tuple[float, str | None]:
     return at - began, done.results[0][1]
 
 
-@pytest.mark.parametrize(
-    ("fault", "after", "error"),
-    [
-        (Fault(transport="stream", delay=2.0), 4.0, "connection refused"),
-        (Fault(transport="stream", corrupt=1.0), 0.0, "connection reset by peer"),
-    ],
-    ids=["delayed", "corrupted"],
-)
-def test_a_refused_connection_crosses_the_same_link(fault: Fault, after: float, error: str) -> None:
+def test_a_refused_connection_crosses_the_same_link() -> None:
     cluster = settled()
-    cluster.conditions.faults["bad"] = fault
+    cluster.conditions.faults["bad"] = Fault(transport="stream", delay=2.0)
     cluster.crash("n1")
     took, reason = join(cluster, 8.0)
-    assert after < took < after + 0.1
-    assert str(reason).endswith(error)
+    assert 4.0 < took < 4.1
+    assert str(reason).endswith("connection refused")
 
 
 @pytest.mark.parametrize(("dark", "error"), [(False, "connection reset by peer"), (True, "i/o timeout")])

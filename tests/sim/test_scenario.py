@@ -15,7 +15,6 @@ from moot.agent.lab.simulation import Simulation, run
 from moot.agent.lab.verdicts import Outcome
 from moot.agent.scenario import ClusterSpec, Expect, Goal, RandomFaults, Scenario, Step, Wait, dump, load
 from moot.gossip.errors import ConfigError
-from moot.gossip.faults.latency import Matrix
 from moot.gossip.faults.operations import Operation
 from tests.sim.support import do, scenario_of
 
@@ -239,8 +238,8 @@ def test_clear_ends_all_faults() -> None:
 
 
 def test_a_pool_that_was_never_ready_is_a_violation() -> None:
-    latency = Matrix(("1-2", "3-4"), ((0.001, 60.0), (60.0, 0.001)))
-    result = run(scenario_of(latency=latency, expects=(Expect(check="accuracy", bounds={}),)), 1)
+    islands = ("1-3", "3-4")  # they overlap, so they never form two groups
+    result = run(scenario_of(islands=islands, expects=(Expect(check="accuracy", bounds={}),)), 1)
     assert [expect.check for expect, _ in result.verdicts] == ["accuracy", "reached"]
     assert not result.as_expected
 

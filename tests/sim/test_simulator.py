@@ -21,9 +21,8 @@ def digest(seed: int, *, wire: bool = False, keys: tuple[bytes, ...] = (), measu
     cluster.boot_cold()
     cluster.run_for(5)
     conditions = cluster.conditions
-    conditions.faults["packets"] = Fault(loss=0.1, duplicate=0.1, jitter=0.02, corrupt=0.1)
+    conditions.faults["packets"] = Fault(loss=0.1, duplicate=0.1, jitter=0.02)
     conditions.faults["order"] = Fault(reorder=0.2, reorder_delay=0.3)
-    conditions.faults["narrow"] = Fault(source=frozenset({"n01"}), both_ways=True, bandwidth=2000.0)
     conditions.slow["n02"] = 0.4
     conditions.clocks = {"n07": Clock(7.0, 0.05), "n08": Clock(-3.0, -0.2)}
     cluster.run_for(20)

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from moot.gossip.faults.conditions import LINKS_MAX, TRUE_CLOCK, Arrival, Clock, Conditions, Fault, SkewedClock
+from moot.gossip.faults.conditions import TRUE_CLOCK, Clock, Conditions, Fault, SkewedClock
 
 RNG = Random(1)
 
@@ -20,19 +20,19 @@ def with_fault(**fault: Any) -> Conditions:
 
 
 def test_messages_arrive_once_and_on_time_without_a_fault_that_affects_them() -> None:
-    assert Conditions().packet("a", "b", RNG) == (Arrival(0.0),)
-    assert Conditions().stream("a", "b", RNG) == Arrival(0.0)
+    assert Conditions().packet("a", "b", RNG) == [0.0]
+    assert Conditions().stream("a", "b", RNG) == 0.0
     conditions = with_fault(source=frozenset("a"), to=frozenset("b"), transport="packet", delay=0.1, jitter=0.05)
-    (arrival,) = conditions.packet("a", "b", RNG)
-    assert 0.1 <= arrival.delay <= 0.15
-    assert conditions.packet("a", "c", RNG) == conditions.packet("b", "a", RNG) == (Arrival(0.0),)
-    assert conditions.stream("a", "b", RNG) == Arrival(0.0)
+    (delay,) = conditions.packet("a", "b", RNG)
+    assert 0.1 <= delay <= 0.15
+    assert conditions.packet("a", "c", RNG) == conditions.packet("b", "a", RNG) == [0.0]
+    assert conditions.stream("a", "b", RNG) == 0.0
 
 
 def test_a_fault_of_both_directions_affects_each_message_once() -> None:
     conditions = with_fault(source=frozenset("ab"), to=frozenset("bc"), both_ways=True, delay=1.0)
-    assert conditions.packet("b", "a", RNG) == conditions.packet("a", "b", RNG) == (Arrival(1.0),)
-    assert conditions.packet("a", "d", RNG) == (Arrival(0.0),)
+    assert conditions.packet("b", "a", RNG) == conditions.packet("a", "b", RNG) == [1.0]
+    assert conditions.packet("a", "d", RNG) == [0.0]
 
 
 def test_a_partition_divides_the_named_groups_and_all_others() -> None:
@@ -52,45 +52,24 @@ def test_faults_lose_their_share_of_packets(losses: list[float], least: float, m
 
 def test_a_stream_resends_lost_data_which_takes_time() -> None:
     conditions, rng = with_fault(loss=0.3), Random(3)
-    crossings = [conditions.stream("a", "b", rng) for _ in range(200)]
-    slow = [crossing.delay for crossing in crossings if crossing is not None and crossing.delay]
-    assert None not in crossings
+    delays = [conditions.stream("a", "b", rng) for _ in range(200)]
+    slow = [delay for delay in delays if delay]
+    assert None not in delays
     assert 40 < len(slow) < 80
     assert min(slow) >= 0.2
     assert with_fault(loss=1.0).stream("a", "b", rng) is None
 
 
-def test_corrupt_and_duplicate_packets_arrive_and_corrupt_streams_are_reset() -> None:
-    conditions, rng = with_fault(corrupt=0.3, duplicate=1.0), Random(5)
-    copies = [copy for _ in range(1000) for copy in conditions.packet("a", "b", rng)]
-    assert len(copies) == 2000
-    assert 540 < sum(copy.spoiled for copy in copies) < 660
-    crossings = [conditions.stream("a", "b", rng) for _ in range(1000)]
-    assert 250 < sum(crossing is not None and crossing.spoiled for crossing in crossings) < 350
+def test_a_duplicated_packet_arrives_twice() -> None:
+    assert with_fault(duplicate=1.0).packet("a", "b", RNG) == [0.0, 0.0]
 
 
 def test_reordering_delays_some_packets_and_no_streams() -> None:
     conditions, rng = with_fault(reorder=0.25, reorder_delay=0.4), Random(5)
-    delays = [conditions.packet("a", "b", rng)[0].delay for _ in range(1000)]
+    delays = [conditions.packet("a", "b", rng)[0] for _ in range(1000)]
     assert set(delays) == {0.0, 0.4}
     assert 200 < delays.count(0.4) < 300
-    assert conditions.stream("a", "b", rng) == Arrival(0.0)
-
-
-def test_a_link_with_limited_bandwidth_delays_streams_and_loses_packets_that_would_wait_long() -> None:
-    conditions = with_fault(bandwidth=1000.0)
-    assert conditions.needs_sizes
-
-    def delay(source: str, to: str, now: float) -> float | None:
-        copies = conditions.packet(source, to, RNG, size=400, now=now)
-        return round(copies[0].delay, 6) if copies else None
-
-    assert [delay("a", "b", 5.0) for _ in range(4)] == [0.4, 0.8, 1.2, None]
-    assert (delay("b", "a", 5.0), delay("a", "b", 9.0)) == (0.4, 0.4)
-    assert conditions.stream("a", "b", RNG, size=2000, now=9.0) == pytest.approx((2.4, False))
-    for number in range(3 * LINKS_MAX):
-        conditions.packet("a", str(number), RNG, size=100, now=10.0 + number)
-    assert len(conditions._free_at) <= LINKS_MAX
+    assert conditions.stream("a", "b", rng) == 0.0
 
 
 def test_heal_ends_the_faults_of_the_network_and_clear_also_those_of_members() -> None:

@@ -1,7 +1,6 @@
 """Operations, selectors and amounts: parsing, formatting, and their effect on Conditions."""
 
 import pickle
-from random import Random
 
 import msgspec
 import pytest
@@ -9,8 +8,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from moot.gossip.errors import ConfigError
-from moot.gossip.faults.amounts import rate, rate_text, seconds, seconds_text, share, share_text
-from moot.gossip.faults.conditions import Arrival, Conditions, Fault
+from moot.gossip.faults.amounts import seconds, seconds_text, share, share_text
+from moot.gossip.faults.conditions import Conditions, Fault
 from moot.gossip.faults.operations import Operation, active, apply
 from moot.gossip.faults.selectors import select
 
@@ -50,8 +49,7 @@ def test_an_operation_has_the_parts_of_its_form(text: str, parts: dict[str, str]
             "reorder 10% 50ms 1↔2",
             Fault(source=frozenset("a"), to=frozenset("b"), both_ways=True, reorder=0.1, reorder_delay=0.05),
         ),
-        ("corrupt 1% udp", Fault(transport="packet", corrupt=0.01)),
-        ("bandwidth 64KB/s", Fault(bandwidth=64_000.0)),
+        ("loss 1% udp", Fault(transport="packet", loss=0.01)),
         ("cut all>1 tcp", Fault(to=frozenset("a"), transport="stream", loss=1.0)),
     ],
 )
@@ -68,7 +66,6 @@ def test_operations_on_links_are_faults(text: str, fault: Fault) -> None:
         ("loss 110%", "not a fraction"),
         ("delay soon", "not a duration"),
         ("delay 10ms±20ms", "negative"),
-        ("bandwidth 0KB/s", "not a rate"),
         ("cut a>b>c", "names no members"),
         ("loss 10% a b", "loss PERCENT"),
         ("slow 3", "slow MEMBERS"),
@@ -97,11 +94,10 @@ def test_any_text_is_an_operation_or_a_config_error(text: str, verb: str) -> Non
     assert operation.having() == operation
 
 
-@given(st.floats(1e-6, 1e6), st.floats(0, 1), st.floats(1, 1e11))
-def test_amounts_survive_being_written(duration: float, part: float, speed: float) -> None:
+@given(st.floats(1e-6, 1e6), st.floats(0, 1))
+def test_amounts_survive_being_written(duration: float, part: float) -> None:
     assert seconds(seconds_text(duration)) == pytest.approx(duration, rel=1e-3, abs=1e-6)
     assert share(share_text(part)) == pytest.approx(part, abs=1e-6)
-    assert rate(rate_text(speed)) == pytest.approx(speed, rel=1e-6, abs=1e-3)
 
 
 @pytest.mark.parametrize(
@@ -162,8 +158,7 @@ def test_a_member_cannot_be_in_two_groups_of_a_partition() -> None:
 def test_active_faults_are_listed_as_the_operations_that_cause_them() -> None:
     operations = [
         *("partition a,b", "loss 10%", "delay 50ms±20ms a<>b", "duplicate 5% all>c udp", "cut d tcp"),
-        *("reorder 10% 50ms a>all", "corrupt 1%", "bandwidth 64KB/s"),
-        *("slow a 300ms", "clock b +5s drift -1%", "disk-full c"),
+        *("reorder 10% 50ms a>all", "slow a 300ms", "clock b +5s drift -1%", "disk-full c"),
     ]
     conditions = applied(*operations)
     assert active(conditions) == operations
@@ -179,12 +174,3 @@ def test_operations_on_processes_do_not_change_conditions() -> None:
     assert not apply(Conditions(), Operation("kill a"), ["a"])
     assert Operation("prune a").undoing is None
     assert Operation("kill a").undoing == "start a"
-
-
-def test_new_conditions_keep_the_queues_of_links_with_limited_bandwidth() -> None:
-    conditions = applied("bandwidth 1KB/s", "slow a 1s")
-    rng = Random(1)
-    assert conditions.packet("a", "b", rng, size=500, now=0.0) == (Arrival(0.5),)
-    conditions.become(applied("bandwidth 1KB/s"))
-    assert conditions.slow == {}
-    assert conditions.packet("a", "b", rng, size=500, now=0.0) == (Arrival(1.0),)
