@@ -31,6 +31,8 @@ from moot.gossip.serf.members import SerfMember
 from moot.gossip.swim import events as swim
 
 FORMAT = 1
+SAMPLE_INTERVAL = 1.0
+"""Seconds between samples of an agent's metrics."""
 UNANSWERED = -2.0
 Seconds: TypeAlias = Annotated[float, Meta(ge=-sys.float_info.max, le=sys.float_info.max)]
 """A finite number."""
@@ -204,16 +206,9 @@ class History(Struct, tag_field="moot-history", tag=FORMAT):
 
     def dump(self) -> Iterator[str]:
         """The lines of the file, without line feeds."""
-        heading = {
-            "moot-history": FORMAT,
-            "scenario": self.scenario,
-            "seed": self.seed,
-            "source": self.source,
-            "names": self.names,
-        }
-        yield json.dumps(heading | ({"began": self.began} if self.began else {}))
-        for record in self.records:
-            yield line_of(record)
+        header = {key: getattr(self, key) for key in ("scenario", "seed", "source", "names")}
+        yield json.dumps({"moot-history": FORMAT, **header} | ({"began": self.began} if self.began else {}))
+        yield from map(line_of, self.records)
 
 
 def line_of(record: Record) -> str:

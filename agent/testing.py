@@ -73,28 +73,20 @@ class BlockingCluster:
             engine={"reconnect_interval": RECONNECT_INTERVAL, **(engine or {})},
         )
         self._timeout = timeout
-        self._cluster: Cluster | None = None
 
     def __enter__(self) -> Self:
-        self._cluster = Cluster.start(self._config)
+        self.cluster = Cluster.start(self._config)
         try:
-            self._cluster.start_agents()
-            if self._cluster.wait("agreed", self._timeout, starting=True) is None:
+            self.cluster.start_agents()
+            if self.cluster.wait("agreed", self._timeout, starting=True) is None:
                 raise ClusterError(f"the agents do not agree after {self._timeout:g} s: {self.views()}")
         except BaseException:  # leave no agents behind, even on Ctrl-C
-            self._cluster.end()
+            self.cluster.end()
             raise
         return self
 
     def __exit__(self, *_: object) -> None:
         self.cluster.end()
-
-    @property
-    def cluster(self) -> Cluster:
-        """The client of the cluster's supervisor."""
-        if self._cluster is None:
-            raise ClusterError("the cluster has not started; use it in a `with` block")
-        return self._cluster
 
     @property
     def agents(self) -> Sequence[ClusterAgent]:

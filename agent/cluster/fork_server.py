@@ -10,7 +10,6 @@ the agents for the same reason. SIGKILL also ends stopped processes.
 
 import array
 import contextlib
-import ctypes
 import encodings.idna  # noqa: F401  # needed by the first socket that is bound
 import gc
 import os
@@ -27,6 +26,7 @@ import trio
 from msgspec import Struct
 from msgspec.json import Decoder, encode
 
+from moot.agent.cluster.launch import die_with
 from moot.agent.cluster.member import run_agent
 from moot.agent.cluster.model import ClusterAgent, ClusterError, State
 from moot.agent.cluster.records import Records
@@ -36,9 +36,6 @@ MESSAGE_MAX: Final = 128 * 1024
 CHANGES: Final = os.WEXITED | os.WSTOPPED | os.WCONTINUED | os.WNOHANG
 NAMES: Final = {os.CLD_STOPPED: "stopped", os.CLD_CONTINUED: "continued", os.CLD_EXITED: "exited"}
 DESCRIPTORS_MAX: Final = 1024
-PR_SET_PDEATHSIG: Final = 1
-PR_SET_MEMORY_MERGE: Final = 67
-"""Lets the kernel merge identical pages that reference counting has unshared, if the system enables this."""
 SIGNAL_TIMEOUT: Final = 30.0
 """Seconds that a process may take to react to a signal."""
 END_TIMEOUT: Final = 3.0
@@ -84,19 +81,11 @@ def start_fork_server() -> socket.socket:
         die_with(supervisor)
         os.closerange(3, control.fileno())  # the rest belongs to the supervisor
         os.closerange(control.fileno() + 1, DESCRIPTORS_MAX)
-        ctypes.CDLL(None).prctl(PR_SET_MEMORY_MERGE, 1, 0, 0, 0)
         ForkServer(control).run()
     except BaseException:  # must not unwind into the parent's code
         traceback.print_exc()
     finally:
         os._exit(0)
-
-
-def die_with(parent: int) -> None:
-    """Ask the kernel to kill this process when its parent exits."""
-    ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
-    if os.getppid() != parent:  # the parent has already exited
-        os._exit(1)
 
 
 class ForkServer:

@@ -1,8 +1,11 @@
-"""The addresses and settings with which the agents of a cluster start."""
+"""Helpers for starting processes: the addresses, settings and command lines of a cluster's agents."""
 
 import contextlib
+import ctypes
 import itertools
+import os
 import shutil
+import signal
 import socket
 from base64 import b64decode
 from collections.abc import Sequence
@@ -25,6 +28,14 @@ ATTACKER_HOST: Final = 253
 """The host number from which `flood` sends."""
 CLAIM_HOST: Final = 254
 """A socket bound to this host number keeps other clusters out of the network."""
+PR_SET_PDEATHSIG: Final = 1
+
+
+def die_with(parent: int) -> None:
+    """Ask the kernel to kill this process when its parent exits."""
+    ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+    if os.getppid() != parent:  # the parent has already exited
+        os._exit(1)
 
 
 def snapshot_of(directory: Path, agent: ClusterAgent) -> Path:

@@ -19,7 +19,7 @@ from msgspec.json import decode
 
 from moot.agent.agent import Agent
 from moot.agent.config.files import load
-from moot.agent.history import Record, Recorder, Sample, line_of
+from moot.agent.history import SAMPLE_INTERVAL, Record, Recorder, Sample, line_of
 from moot.agent.logs import Logs
 from moot.gossip.errors import CommandError, GossipError
 from moot.gossip.faults.conditions import Conditions
@@ -27,8 +27,6 @@ from moot.gossip.net.faulty import FaultInjector
 from moot.gossip.net.node import Node
 from moot.gossip.record import Address
 
-SAMPLE_INTERVAL: Final = 1.0
-"""Seconds between samples of an agent's metrics."""
 BATCH_TIME: Final = 0.005
 """Seconds for which records are batched, because a starting pool produces hundreds of them."""
 

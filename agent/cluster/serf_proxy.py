@@ -15,7 +15,7 @@ from typing import Final
 import trio
 
 from moot.agent.cluster.model import ClusterAgent
-from moot.agent.history import EventDelivered, Record, Recorder, Sample, Seen
+from moot.agent.history import SAMPLE_INTERVAL, EventDelivered, Record, Recorder, Sample, Seen
 from moot.agent.serf_rpc.client import RpcClient
 from moot.gossip.errors import GossipError
 from moot.gossip.net.faulty import FaultyTransport
@@ -31,7 +31,6 @@ STREAM_TIME: Final = 120.0
 READ_SIZE: Final = 65_536
 POLL_INTERVAL: Final = 0.2
 """Seconds between requests for the agent's members."""
-SAMPLE_INTERVAL: Final = 1.0
 RPC_TIMEOUT: Final = 30.0
 
 
@@ -143,10 +142,7 @@ def observe_members(agent: ClusterAgent, keyring: Path, report: Report) -> None:
 def observe_events(agent: ClusterAgent, report: Report) -> None:
     """Report the user events that a real serf agent delivers. This blocks until its process ends."""
     while not agent.has_ended:
-        with (
-            contextlib.suppress(OSError, GossipError),
-            RpcClient(agent.rpc, timeout=RPC_TIMEOUT) as client,
-        ):
+        with contextlib.suppress(OSError, GossipError), RpcClient(agent.rpc, timeout=RPC_TIMEOUT) as client:
             for event in client.events("user"):
                 payload = event.payload.decode(errors="replace")
                 report(EventDelivered(time.monotonic(), agent.name, event.name, payload, event.ltime))

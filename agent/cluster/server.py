@@ -14,7 +14,7 @@ import os
 import signal
 import socket
 import sys
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
@@ -47,7 +47,6 @@ class ControlServer:
         self._nursery = nursery
         self._page = ""
         self._detached = False
-        self.ending = trio.Event()
 
     async def serve(self, stream: trio.SocketStream) -> None:
         """Respond to the requests of one connection, one after the other, until the client closes it."""
@@ -84,7 +83,7 @@ class ControlServer:
             case {"call": "detach"}:
                 self._detached = True
             case {"call": "down"}:
-                self.ending.set()
+                signal.raise_signal(signal.SIGTERM)
                 await trio.sleep_forever()  # the client waits for the end of the connection
             case _:
                 raise ConfigError("unknown request: the cluster was started by another version of moot")
@@ -113,16 +112,11 @@ class ControlServer:
             while await stream.receive_some():
                 continue
         if not self._detached:
-            self.ending.set()
-
-    async def end_with_signal(self, signals: AsyncIterator[int]) -> None:
-        """End the cluster when a signal arrives."""
-        async for _ in signals:
-            self.ending.set()
+            signal.raise_signal(signal.SIGTERM)
 
 
 async def supervise(config: ClusterConfig, path: Path, listener: socket.socket, control: socket.socket) -> None:
-    """Run a cluster until a client, a signal or the end of standard input ends it."""
+    """Run a cluster until a signal arrives. A `down` request and the end of standard input both raise SIGTERM."""
     listener.setblocking(False)
     with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM, signal.SIGHUP) as signals:
         async with trio.open_nursery() as nursery:
@@ -135,11 +129,10 @@ async def supervise(config: ClusterConfig, path: Path, listener: socket.socket, 
             server = ControlServer(supervisor, nursery)
             nursery.start_soon(supervisor.processes.follow)
             nursery.start_soon(server.end_with_input)
-            nursery.start_soon(server.end_with_signal, signals)
             clients = trio.SocketListener(trio.socket.from_stdlib_socket(listener))
             nursery.start_soon(trio.serve_listeners, server.serve, [clients])
             _report_start({"name": path.name})
-            await server.ending.wait()
+            await anext(signals)
             await supervisor.processes.end(list(supervisor.agents.values()))
             directory.release(path)  # if the supervisor fails, its log remains until the next command
             nursery.cancel_scope.cancel()
@@ -152,6 +145,7 @@ def _report_start(message: Mapping[str, str]) -> None:
 
 def main() -> None:
     """Read the configuration, and run the cluster."""
+    signal.pthread_sigmask(signal.SIG_SETMASK, ())  # the parent process may have blocked signals
     line = sys.stdin.buffer.readline()
     if not line:  # the parent process was interrupted
         return

@@ -140,7 +140,7 @@ def _command(*arguments: str, seed: int) -> str:
 def shrink(name: str, seed: int, check: str | None, out: Path | None, jobs: int, dask: str | None) -> None:
     """Make a failing simulated run as small as possible.
 
-    Removes steps, members, operations, settings and time, as long as the same expectation is violated in the same
+    Removes steps, members, operations and time, as long as the same expectation is violated in the same
     way. Each smaller run is written to the file immediately, so that Ctrl-C keeps the smallest one so far.
     """
     scenario = drawn(scenario_of(name), seed)

@@ -58,7 +58,7 @@ def completeness(run: Timeline, *, within: float = 30.0) -> Verdict:
             if latency == inf:
                 status = run.status(observer, crash.member, deadline)
                 text = f"{observer} sees {crash.member} {status}, {took(within)} after it crashed"
-                missed.append(Evidence(deadline, text, (observer, crash.member)))
+                missed.append(Evidence(deadline, text))
     if missed:
         return violated(f"{count(len(missed), 'view')} missed a crash", missed, missed=len(missed), judged=judged)
     if undecided:
@@ -88,7 +88,7 @@ def detection(run: Timeline, *, last: float = inf, window: float = 120.0) -> Ver
                 figures[which] = max(figures[which], quantile(latencies, part))
             if latencies[-1] > last:
                 text = f"{crash.member}: last took {took(latencies[-1])}, more than {took(last)}"
-                late.append(Evidence(crash.ended, text, (crash.member,)))
+                late.append(Evidence(crash.ended, text))
     if late:
         return violated("a crash was detected late", late, **figures)
     if undecided or not judged:
@@ -159,8 +159,8 @@ def flaps(run: Timeline, *, most: float = 0.0, total: float = inf, grace: float 
     number = sum(map(len, returns.values()))
     worst = max(map(len, returns.values()), default=0)
     evidence = [
-        Evidence(seen.at, f"{seen.observer} sees {seen.subject} back after it had failed", pair)
-        for pair, records in returns.items()
+        Evidence(seen.at, f"{seen.observer} sees {seen.subject} back after it had failed")
+        for records in returns.values()
         for seen in records
         if len(records) > most or number > total
     ]
@@ -211,7 +211,7 @@ def _accusation(run: Timeline, seen: Seen, lasted: float) -> Evidence:
     refuted_at = next(newer, None)
     text += ", never refuted" if refuted_at is None else f", refuted after {took(refuted_at - seen.at)}"
     text += f", alive again after {took(lasted)}" if lasted < inf else ", never alive again"
-    return Evidence(seen.at, text, (seen.observer, seen.subject))
+    return Evidence(seen.at, text)
 
 
 def convergence(run: Timeline, *, within: float = 60.0, listed: bool = False) -> Verdict:
@@ -234,7 +234,7 @@ def convergence(run: Timeline, *, within: float = 60.0, listed: bool = False) ->
                 member, statuses = next(iter(disputed.items()))
                 opinions = ", ".join(f"{status} to {number}" for status, number in sorted(statuses.items()))
                 text = f"no agreement; {member} is {opinions}"
-            late.append(Evidence(at + within, text, tuple(disputed)))
+            late.append(Evidence(at + within, text))
         elif until == run.end:
             cut_short = True
     slowest = max(settled, default=0.0)
@@ -270,14 +270,14 @@ def zombie(run: Timeline, *, within: float = 60.0) -> Verdict:
             back_at = run.when(observer, member, (*RUNNING, "failed", "left"), removed_at, until)
             if back_at < inf:
                 text = f"{observer} lists {member} again, as {run.status(observer, member, back_at)}"
-                evidence.append(Evidence(back_at, text, (observer, member)))
+                evidence.append(Evidence(back_at, text))
             elif removed_at > at + within and run.runs(observer, at, min(until, at + within)):
                 if until < at + within:
                     undecided += 1
                     continue
                 status = run.status(observer, member, at + within)
                 text = f"{observer} still lists {member}, as {status}, {took(within)} after it was pruned"
-                evidence.append(Evidence(at + within, text, (observer, member)))
+                evidence.append(Evidence(at + within, text))
     if evidence:
         return violated(f"{count(len(evidence), 'view')} listed a pruned member", evidence, zombies=len(evidence))
     if undecided or not judged:
@@ -305,7 +305,7 @@ def resurrection(run: Timeline) -> Verdict:
             if back_at < inf and run.runs(observer, gone.ended, back_at):
                 seen = run.view(observer, member, back_at)
                 text = f"{observer} sees {member} {seen.status}, incarnation {seen.incarnation}, but it is gone"
-                evidence.append(Evidence(back_at, text, (observer, member)))
+                evidence.append(Evidence(back_at, text))
     if evidence:
         return violated(
             f"{count(len(evidence), 'view')} showed a dead member as running", evidence, views=len(evidence)
@@ -341,7 +341,7 @@ def left_stays_left(run: Timeline, *, within: float = 30.0) -> Verdict:
             if wrong_at < inf and run.runs(observer, at, wrong_at):
                 status = run.status(observer, member, wrong_at)
                 text = f"{took(within)} after it left" if wrong_at == deadline else "but it left"
-                evidence.append(Evidence(wrong_at, f"{observer} sees {member} {status}, {text}", (observer, member)))
+                evidence.append(Evidence(wrong_at, f"{observer} sees {member} {status}, {text}"))
     if evidence:
         return violated(
             f"{count(len(evidence), 'view')} did not show that a member left", evidence, views=len(evidence)
@@ -370,10 +370,10 @@ def never_falls(run: Timeline) -> Verdict:
             judged += 1
             if seen.incarnation < before.incarnation and not _is_outlived(run, before, seen.at):
                 text = f"{observer}: incarnation of {subject} fell from {before.incarnation} to {seen.incarnation}"
-                evidence.append(Evidence(seen.at, text, (observer, subject)))
+                evidence.append(Evidence(seen.at, text))
             if seen.ltime < before.ltime:
                 text = f"{observer}: Lamport time of {subject} fell from {before.ltime} to {seen.ltime}"
-                evidence.append(Evidence(seen.at, text, (observer, subject)))
+                evidence.append(Evidence(seen.at, text))
     clocks: dict[str, Sample] = {}
     for sample in (sample for sample in run.history.of(Sample) if sample.ltime >= 0):
         earlier = clocks.get(sample.agent)
@@ -382,7 +382,7 @@ def never_falls(run: Timeline) -> Verdict:
             judged += 1
             if sample.ltime < earlier.ltime:
                 text = f"the member clock of {sample.agent} fell from {earlier.ltime} to {sample.ltime}"
-                evidence.append(Evidence(sample.at, text, (sample.agent,)))
+                evidence.append(Evidence(sample.at, text))
     if evidence:
         return violated(f"counters decreased {count(len(evidence), 'time')}", evidence, steps=len(evidence))
     if not judged:

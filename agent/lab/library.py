@@ -7,6 +7,7 @@ import re
 from collections.abc import Iterable
 from difflib import get_close_matches
 from importlib.resources import files
+from itertools import islice
 from pathlib import Path
 from typing import Final
 
@@ -77,11 +78,11 @@ def run_names(runs: Iterable[tuple[str, str, int]]) -> list[str]:
     return taken
 
 
-def history_of(file: Path) -> History:
-    """Load a history file. Raises ConfigError."""
+def history_of(file: Path, lines_max: int | None = None) -> History:
+    """Load a history file, or only its first lines. Raises ConfigError."""
     try:
         with file.open(errors="replace") as lines:
-            return history.load(line.rstrip("\n") for line in lines)
+            return history.load(islice(lines, lines_max))
     except ConfigError as error:
         raise ConfigError(f"{file}: {error}") from None
     except OSError as error:

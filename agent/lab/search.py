@@ -18,6 +18,7 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
+from moot.agent.cluster.launch import die_with
 from moot.agent.lab.results import Trial
 from moot.agent.lab.simulation import run
 from moot.agent.scenario import SETTING_TYPES, Scenario, Setting, Step, dump, load
@@ -45,7 +46,7 @@ def workers(jobs: int, dask: str | None = None) -> Iterator[Executor]:
     else:
         # forking is unsafe, because this process may have threads
         context = multiprocessing.get_context("spawn")
-        pool = ProcessPoolExecutor(jobs, mp_context=context, initializer=_end_with_parent)
+        pool = ProcessPoolExecutor(jobs, mp_context=context, initializer=die_with, initargs=(os.getpid(),))
         with _quiet_threads(), pool as executor:
             try:
                 # worker processes start now and inherit the mask, so that Ctrl-C interrupts this process alone
@@ -107,18 +108,6 @@ def _quiet_threads() -> Iterator[None]:
         yield
     finally:
         threading.excepthook = before
-
-
-def _end_with_parent() -> None:
-    """Make this worker exit if its parent is killed."""
-    parent = multiprocessing.parent_process()
-    assert parent is not None
-
-    def wait() -> None:
-        parent.join()
-        os._exit(1)
-
-    threading.Thread(target=wait, daemon=True).start()
 
 
 class Measurement(Struct, frozen=True):

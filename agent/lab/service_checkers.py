@@ -31,18 +31,18 @@ def delivery(run: Timeline, *, within: float = 30.0) -> Verdict:
                 own = [at for at in arrivals if life.began <= at <= life.ended]
                 repeats = [at for number, at in enumerate(own, 1) if number > bisect_right(sends, at)]
                 if repeats:
-                    wrong.append(Evidence(repeats[0], f"{agent} got {name} {len(own)} times", (agent,)))
+                    wrong.append(Evidence(repeats[0], f"{agent} got {name} {len(own)} times"))
             expected = [at for at in sends if run.runs(agent, at, min(at + within, run.end))]
             judged += len(expected)
             for at, arrived in zip(expected, _matched(expected, arrivals, within), strict=True):
                 if at + within < arrived < inf:
                     text = f"{agent} got {name} only {took(arrived - at)} after it was sent"
-                    wrong.append(Evidence(arrived, text, (agent,)))
+                    wrong.append(Evidence(arrived, text))
                 elif arrived == inf and at + within > run.end:
                     undecided += 1
                 elif arrived == inf:
                     text = f"{agent} did not get {name}, {took(within)} after it was sent"
-                    wrong.append(Evidence(at + within, text, (agent,)))
+                    wrong.append(Evidence(at + within, text))
     if wrong:
         return violated(f"events were missing, late or repeated {count(len(wrong), 'time')}", wrong, judged=judged)
     if undecided or not judged:
@@ -75,9 +75,7 @@ def key_coverage(run: Timeline) -> Verdict:
     keys, number = Counter(state.keys for state in running).most_common(1)[0]
     common = ", ".join(keys) or "no key"
     other = [
-        Evidence(
-            state.at, f"{state.agent} has {', '.join(state.keys) or 'no key'}, most have {common}", (state.agent,)
-        )
+        Evidence(state.at, f"{state.agent} has {', '.join(state.keys) or 'no key'}, most have {common}")
         for state in running
         if state.keys != keys
     ]
@@ -97,11 +95,9 @@ def answered(run: Timeline, *, within: float = 1.0) -> Verdict:
         if sample.http != -1.0 and run.runs(sample.agent, sample.at, sample.at):
             latencies.append(sample.http)
             if sample.http == UNANSWERED:
-                late.append(Evidence(sample.at, f"{sample.agent} did not answer", (sample.agent,)))
+                late.append(Evidence(sample.at, f"{sample.agent} did not answer"))
             elif sample.http > within:
-                late.append(
-                    Evidence(sample.at, f"{sample.agent} answered after {took(sample.http)}", (sample.agent,))
-                )
+                late.append(Evidence(sample.at, f"{sample.agent} answered after {took(sample.http)}"))
     slowest = max(latencies, default=0.0)
     if late:
         return violated(f"{count(len(late), 'answer')} late or missing", late, slowest=slowest, asked=len(latencies))
@@ -113,14 +109,9 @@ def answered(run: Timeline, *, within: float = 1.0) -> Verdict:
 def commands(run: Timeline, *, failed: float = 0.0, within: float = inf) -> Verdict:
     """At most `failed` commands fail, and each one takes at most `within` seconds."""
     given = run.history.of(Command)
-    wrong = []
-    late = []
-    for command in given:
-        members = (command.agent,) if command.agent else ()
-        if command.error:
-            wrong.append(Evidence(command.at, f"{command.words}: {command.error}", members))
-        if command.seconds > within:
-            late.append(Evidence(command.at, f"{command.words} took {took(command.seconds)}", members))
+    wrong = [Evidence(command.at, f"{command.words}: {command.error}") for command in given if command.error]
+    slow = [command for command in given if command.seconds > within]
+    late = [Evidence(command.at, f"{command.words} took {took(command.seconds)}") for command in slow]
     slowest = max((command.seconds for command in given), default=0.0)
     evidence = (wrong if len(wrong) > failed else []) + late
     if evidence:

@@ -1,8 +1,7 @@
 """Reduces a failing scenario to a minimal one that fails in the same way, like Zeller's ddmin."""
 
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import suppress
-from typing import Any, Final
+from typing import Final
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -100,7 +99,7 @@ def smaller_trials(trial: Trial, first_failing: Callable[[Sequence[Trial]], Tria
     changed = True
     while changed:
         changed = False
-        for reduction in (fewer_steps, fewer_members, fewer_operations, plainer_cluster, shorter):
+        for reduction in (fewer_steps, fewer_members, fewer_operations, shorter):
             while found := first_failing(_trials(reduction(trial.scenario), trial.seed)):
                 trial, changed = found, True
                 yield trial
@@ -145,24 +144,6 @@ def fewer_operations(scenario: Scenario) -> Iterator[Scenario]:
         if isinstance(step, Step) and len(step.do) > 1:
             for number in range(len(step.do)):
                 yield _with_step(scenario, index, replace(step, do=(*step.do[:number], *step.do[number + 1 :])))
-
-
-def plainer_cluster(scenario: Scenario) -> Iterator[Scenario]:
-    """Reset one cluster option to its default."""
-    cluster = scenario.cluster
-    settings = cluster.settings or {}
-    changes: list[dict[str, Any]] = [
-        {"snapshots": False},
-        {"keys": ()},
-        {"labels": ()},
-        {"islands": (), "labels": ()},
-        *({"settings": {key: settings[key] for key in settings if key != gone} or None} for gone in settings),
-    ]
-    for change in changes:
-        with suppress(ConfigError):  # one setting may need another
-            plainer = replace(cluster, **change)
-            if plainer != cluster:
-                yield replace(scenario, cluster=plainer)
 
 
 def shorter(scenario: Scenario) -> Iterator[Scenario]:

@@ -8,7 +8,7 @@ from math import inf
 from random import Random
 from typing import Final, NamedTuple
 
-from moot.agent.history import Command, Ended, EventSent, History, Recorder, Sample
+from moot.agent.history import SAMPLE_INTERVAL, Command, Ended, EventSent, History, Recorder, Sample
 from moot.agent.lab.results import Result, Trial, judge
 from moot.agent.lab.runner import POLL_INTERVAL, ScenarioRunner
 from moot.agent.scenario import Goal, Scenario
@@ -23,7 +23,6 @@ from moot.gossip.sim.flood import FLOOD_INTERVAL, forged_claim
 from moot.gossip.sim.host import Done, Host
 from moot.gossip.sim.network import Traffic
 
-SAMPLE_INTERVAL: Final = 1.0
 BOOT_SPREAD: Final = 1.0
 """Seconds within which all members start."""
 RETRY_JOIN: Final = 5.0

@@ -1,7 +1,6 @@
 """Variations of a scenario: with renumbered or fewer members, shifted steps, and drawn random faults."""
 
 from collections.abc import Mapping, Sequence
-from itertools import pairwise
 from random import Random
 from typing import Final, TypeAlias
 
@@ -50,14 +49,13 @@ def _shifted(step: AnyStep, rng: Random) -> AnyStep:
 def _drawn(spec: RandomFaults, seed: int, names: Sequence[str]) -> list[AnyStep]:
     members = select(spec.members, names)
     faults = draw(seed if spec.seed is None else spec.seed, spec.faults, members, spec.lasts, spec.every)
-    steps = [Step(do=(fault,), after=offset, lasts=spec.every, lenient=True) for offset, fault in faults]
-    steps.append(Step(do=(Operation("clear"),), after=spec.lasts + spec.every))
-    # each delay is relative to the previous step
-    pauses = [step.after - before.after for before, step in pairwise(steps)]
-    first = replace(steps[0], after=spec.after + steps[0].after)
-    if spec.at is not None:
-        first = replace(first, at=spec.at + steps[0].after, after=0.0)
-    return [first, *(replace(step, after=pause) for step, pause in zip(steps[1:], pauses, strict=True))]
+    steps: list[AnyStep] = []
+    previous = 0.0
+    for offset, fault in faults:
+        steps.append(Step(do=(fault,), after=offset - previous, lasts=spec.every, lenient=True))
+        previous = offset
+    steps.append(Step(do=(Operation("clear"),), after=spec.lasts + spec.every - previous))
+    return [replace(steps[0], at=spec.at, after=spec.after), *steps[1:]]
 
 
 def renamed(scenario: Scenario, places: Places) -> Scenario | None:

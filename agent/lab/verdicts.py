@@ -20,11 +20,10 @@ class Outcome(enum.Enum):
 
 
 class Evidence(Struct, frozen=True):
-    """A timestamped observation, and the members that it concerns."""
+    """An observation that supports a verdict."""
 
     at: float
     text: str
-    members: tuple[str, ...] = ()
 
 
 class Verdict(Struct, frozen=True):

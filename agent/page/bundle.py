@@ -5,6 +5,7 @@ import gzip
 import hashlib
 import re
 from collections.abc import Iterable
+from functools import cache
 from html import escape
 from pathlib import Path
 from typing import Final
@@ -34,9 +35,8 @@ def one_file(lines: Iterable[str], title: str = "moot", verdicts: str = "") -> s
     }
     page = (ASSETS / "index.html").read_text()
     for link, part in parts.items():
-        before, found, after = page.partition(link)
-        assert found, f"index.html has no {link}"
-        page = before + part + after
+        assert link in page, f"index.html has no {link}"
+        page = page.replace(link, part, 1)
     return page
 
 
@@ -45,17 +45,11 @@ def bundled_script() -> str:
     return INDENT_AND_COMMENTS.sub("", "\n".join(map(_as_function, modules("app"))))
 
 
+@cache
 def modules(name: str) -> list[str]:
     """A module and its dependencies, in the order in which they must run."""
-    found: dict[str, None] = {}
-
-    def visit(module: str) -> None:
-        for _, imported in IMPORT.findall((ASSETS / f"{module}.js").read_text()):
-            visit(imported)
-        found[module] = None
-
-    visit(name)
-    return list(found)
+    imports = IMPORT.findall((ASSETS / f"{name}.js").read_text())
+    return [*dict.fromkeys(module for _, imported in imports for module in modules(imported)), name]
 
 
 def _as_function(module: str) -> str:

@@ -49,7 +49,7 @@ class LivePage:
         status = self._supervisor.status()
         return {"scenario": status.name, "names": [agent.name for agent in status.members], "can": CAPABILITIES}
 
-    async def do(self, request: Request, _query: Parameters) -> Response:
+    async def do(self, request: Request) -> Response:
         """Run an operation."""
         if request.headers.get("content-type") != "application/json":
             raise HttpError(415, "send application/json")
@@ -65,9 +65,9 @@ class LivePage:
         except GossipError as error:
             return Response(encode({"error": str(error)}), JSON)
 
-    async def member(self, _request: Request, query: Parameters) -> Response:
+    async def member(self, request: Request) -> Response:
         """The tags of a member, and how some of the other agents see it."""
-        subject = self._agent(query)
+        subject = self._agent(request.query)
         others = [agent for agent in self._supervisor.members if agent.state == "running" and agent is not subject]
         views: dict[str, Any] = {}
         tags: dict[str, str] = {}
@@ -88,9 +88,12 @@ class LivePage:
                 nursery.start_soon(partial(ask, observer, with_tags=not number))
         return Response(encode({"views": views, "tags": tags}), JSON)
 
-    async def log(self, _request: Request, query: Parameters) -> Response:
+    async def log(self, request: Request) -> Response:
         """The end of an agent's log, after a byte offset."""
-        path, after = trio.Path(self._supervisor.log_of(self._agent(query))), number_of(query, "after")
+        path, after = (
+            trio.Path(self._supervisor.log_of(self._agent(request.query))),
+            number_of(request.query, "after"),
+        )
         async with await path.open("rb") as file:
             end = await file.seek(0, 2)
             await file.seek(max(after, end - LOG_MAX))
@@ -98,12 +101,12 @@ class LivePage:
             position = await file.tell()
         return Response(encode({"position": position, "text": text.decode(errors="replace")}), JSON)
 
-    async def scenario(self, _request: Request, _query: Parameters) -> Response:
+    async def scenario(self, _request: Request) -> Response:
         """All operations so far, as a scenario file."""
         return Response(scenario_of(self._supervisor.status(), self._supervisor.records.records).encode(), TEXT)
 
     def _agent(self, query: Parameters) -> ClusterAgent:
-        agent = self._supervisor.agents.get(query.first("name"))
+        agent = self._supervisor.agents.get(request.query.first("name"))
         if agent is None:
             raise HttpError(404, "no agent of this cluster has that name")
         return agent

@@ -9,12 +9,11 @@ from typing import Final
 
 import trio
 
-from moot.agent.history import load
-from moot.agent.lab.library import logs_beside
+from moot.agent.lab.library import history_of, logs_beside
 from moot.agent.page.server import Handler
 from moot.gossip.errors import ConfigError
 from moot.gossip.text import printable
-from moot.http.messages import LINES, HttpError, Parameters, Request, Response
+from moot.http.messages import LINES, HttpError, Request, Response
 
 LINES_MAX: Final = 2000
 """Only the last lines of each log are kept."""
@@ -29,26 +28,22 @@ class RecordedRuns:
         self._files = {path.stem: path for path in files}
         self.handlers: dict[tuple[str, str], Handler] = {("GET", "history"): self.history}
 
-    async def history(self, _request: Request, query: Parameters) -> Response:
+    async def history(self, request: Request) -> Response:
         """The lines of one history. Its header also lists the names of all runs."""
-        run = query.first("run") or next(iter(self._files))
+        run = request.query.first("run") or next(iter(self._files))
         if run not in self._files:
             raise HttpError(404, "there is no such run")
-        heading, _, records = (await trio.Path(self._files[run]).read_text(errors="replace")).partition("\n")
-        found = json.loads(heading) | {"run": run, "runs": list(self._files)}
-        logs = log_lines(found.get("began", 0.0), logs_beside(self._files[run]))
-        return Response("\n".join([json.dumps(found), records.rstrip("\n"), *logs]).encode(), LINES)
+        first, _, records = (await trio.Path(self._files[run]).read_text(errors="replace")).partition("\n")
+        header = json.loads(first) | {"run": run, "runs": list(self._files)}
+        logs = log_lines(header.get("began", 0.0), logs_beside(self._files[run]))
+        return Response("\n".join([json.dumps(header), records.rstrip("\n"), *logs]).encode(), LINES)
 
 
 def find_histories(path: Path) -> list[Path]:
     """The history at a path, or all histories in a folder. Raises ConfigError when there is none."""
     files = sorted(path.glob("*.jsonl")) if path.is_dir() else [path]
     for file in files:
-        try:
-            with file.open(errors="replace") as lines:
-                load(lines.readline().splitlines())
-        except ConfigError as error:
-            raise ConfigError(f"{file}: {error}") from None
+        history_of(file, lines_max=1)  # checks the header
     if not files:
         raise ConfigError(f"{path} has no histories (*.jsonl); `moot lab run NAME --report DIR` writes them")
     return files
@@ -57,10 +52,10 @@ def find_histories(path: Path) -> list[Path]:
 def log_lines(began: float, logs: Mapping[str, Path]) -> Iterator[str]:
     """Yield each agent's log as a JSON line, with times in seconds since the Unix time `began`."""
     for agent, path in logs.items():
-        found, at = [], 0.0
+        entries, at = [], 0.0
         with path.open(errors="replace") as lines:
             for line in lines:
                 if time := TIME.match(line):
                     at = datetime.datetime.fromisoformat(time[0].replace("/", "-")).timestamp() - began
-                found.append((round(at, 3), printable(line.rstrip("\n"))[:LINE_MAX]))
-        yield json.dumps({"t": "log", "agent": agent, "lines": found[-LINES_MAX:]})
+                entries.append((round(at, 3), printable(line.rstrip("\n"))[:LINE_MAX]))
+        yield json.dumps({"t": "log", "agent": agent, "lines": entries[-LINES_MAX:]})

@@ -4,6 +4,7 @@ import hashlib
 import secrets
 import sys
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -30,9 +31,7 @@ from moot.http.messages import (
 )
 from moot.http.server import HttpServer
 
-PORT: Final = 4640
-PORTS: Final = 100
-"""How many further ports to try if the default is in use."""
+PORTS: Final = range(4640, 4740)
 POLICY: Final = (
     "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; "
     "base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
@@ -46,7 +45,7 @@ TYPES: Final = {".js": "text/javascript; charset=utf-8", ".css": "text/css; char
 FOREVER: Final = (*HEADERS, ("Cache-Control", "max-age=31536000, immutable"))
 NOT_STORED: Final = (*HEADERS, ("Cache-Control", "no-store"))
 
-Handler = Callable[[Request, Parameters], Awaitable[Response]]
+Handler = Callable[[Request], Awaitable[Response]]
 GATHER: Final = 0.02
 """Seconds to batch records for, because agents report the same change milliseconds apart, in any order."""
 CLOCK_INTERVAL: Final = 1.0
@@ -91,7 +90,7 @@ class Page:
         handler = self._handlers.get((request.method, request.path.removeprefix("/v1/ui/")))
         if handler is None:
             raise HttpError(404, "not found")
-        return await handler(request, request.query)
+        return await handler(request)
 
 
 async def listen(page: Page, host: str = "127.0.0.1", port: int = 0) -> tuple[HttpServer, Address]:
@@ -101,16 +100,10 @@ async def listen(page: Page, host: str = "127.0.0.1", port: int = 0) -> tuple[Ht
         print(f"moot: {what}: {error!r}", file=sys.stderr)
 
     server = HttpServer(page, report=report)
-    wanted = port or PORT
-    while True:
-        try:
-            (address,) = await server.listen([(host, wanted)])
-        except OSError:
-            if port or wanted == PORT + PORTS:
-                raise
-            wanted += 1
-        else:
-            return server, address
+    for candidate in () if port else PORTS:
+        with suppress(OSError):  # the port is in use
+            return server, (await server.listen([(host, candidate)]))[0]
+    return server, (await server.listen([(host, port)]))[0]
 
 
 # serving a history while it grows
@@ -119,15 +112,15 @@ async def listen(page: Page, host: str = "127.0.0.1", port: int = 0) -> tuple[Ht
 def records_handlers(records: Records, header: Callable[[], dict[str, object]]) -> dict[tuple[str, str], Handler]:
     """The handlers of a Page that serve records. `header` returns extra fields for the first line."""
 
-    async def history(_request: Request, _query: Parameters) -> Response:
+    async def history(_request: Request) -> Response:
         """All records so far, after a header with the position at which the stream continues."""
         first, *lines = records.history([]).dump()
         live = {"live": True, "now": records.now(), "position": records.position}
         return Response("\n".join([encode(decode(first) | header() | live).decode(), *lines]).encode(), LINES)
 
-    async def stream(_request: Request, query: Parameters) -> Response:
+    async def stream(request: Request) -> Response:
         """Stream arrays of new records as Server-Sent Events, and the current time once a second."""
-        position = number_of(query, "after")
+        position = number_of(request.query, "after")
 
         async def write(send: Send) -> None:
             sent = position

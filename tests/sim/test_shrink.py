@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from moot.agent.lab import library
 from moot.agent.lab.results import Trial
-from moot.agent.lab.shrink import findings, plainer_cluster, smaller_trials
+from moot.agent.lab.shrink import findings, smaller_trials
 from moot.agent.lab.simulation import run
 from moot.agent.lab.variations import drawn, moved, renamed, varied
 from moot.agent.scenario import ClusterSpec, Expect, Goal, RandomFaults, Scenario, Step, Wait, dump, load
@@ -41,13 +41,6 @@ def test_only_the_operations_that_are_needed_remain() -> None:
     assert operations_of(found) == ["loss 10%", "heal"]
     assert (found.cluster.size, found.settle) == (2, 0.0)
     assert [step.after for step in found.steps] == [0.0, 0.0]
-
-
-def test_settings_that_need_each_other_are_removed_together() -> None:
-    cluster = ClusterSpec(size=1, settings={"probe_timeout": 0.05, "probe_interval": 0.1})
-    scenario = Scenario(name="tight", cluster=cluster)
-    assert [variant.cluster.settings for variant in plainer_cluster(scenario)] == [{"probe_timeout": 0.05}]
-    assert smallest(Trial(scenario, 1), lambda trial: True).cluster.settings is None
 
 
 @pytest.mark.parametrize(
