@@ -1,6 +1,6 @@
-"""Histories: what happened in a run of real agents or in the simulator, as typed records in order of time.
+"""A history describes a real or simulated run as typed records in chronological order.
 
-A file has one JSON object per line. The first is the header, and the rest are records; `t` is its kind:
+A file has one JSON object per line. The first is the header, and the rest are records, whose type is in `t`:
 
 ```json
 {"moot-history": 1, "scenario": "partition", "seed": 1, "source": "processes", "names": ["moot-1", "moot-2"]}
@@ -9,7 +9,7 @@ A file has one JSON object per line. The first is the header, and the rest are r
 {"t":"fault-began","at":2.6,"words":"partition moot-1 moot-2"}
 ```
 
-Times are seconds since the run began, on a single clock. Fields that have their defaults are left out. A `Recorder`
+Times are seconds since the run began, on a single clock. Fields with default values are omitted. A `Recorder`
 creates the records from the events of agents.
 """
 
@@ -88,9 +88,9 @@ class FaultEnded(Record, frozen=True, tag="fault-ended"):
 
 
 class Command(Record, frozen=True, tag="command"):
-    """An operation finished after `seconds`. `agent` is empty if the driver ran it itself.
+    """An operation finished. `seconds` is its duration, and `error` is empty if it succeeded.
 
-    `error` is empty if it succeeded.
+    `agent` names the agent that ran the operation, if any.
     """
 
     words: str
@@ -101,7 +101,7 @@ class Command(Record, frozen=True, tag="command"):
 
 
 class Waited(Record, frozen=True, tag="waited"):
-    """A step waited for a goal for `seconds`."""
+    """A step finished waiting. `words` is its goal, and `seconds` is the duration of the wait."""
 
     words: str
     seconds: Seconds
@@ -197,7 +197,7 @@ class History(Struct, tag_field="moot-history", tag=FORMAT):
         return [record for record in self.records if isinstance(record, kind)]
 
     def digest(self) -> str:
-        """A hash of all changes of views. For a simulated run it depends only on the scenario and the seed."""
+        """A hash of all view changes. For a simulated run it depends only on the scenario and the seed."""
         lines = (
             f"{seen.at:.6f} {seen.observer} {seen.subject} {seen.status} {seen.incarnation}\n"
             for seen in self.of(Seen)

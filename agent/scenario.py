@@ -9,9 +9,9 @@ source = ["hashicorp/memberlist#222"]
 size = 5
 
 [[step]]
-at = "2s"                      # from when the members first agree; `after` counts from the previous step
+at = "2s"                      # counts from when the members first agree; `after` counts from the previous step
 do = "partition 1,2 3-5"       # an operation, or a list of operations
-for = "20s"                    # it is undone after that
+for = "20s"                    # the operation is undone after this time
 
 [[step]]
 until = "agreed"               # or "3 failed", "3 gone", "groups 2"
@@ -22,8 +22,8 @@ check = "convergence"
 within = "60s"
 ```
 
-Members are called `moot-1`, `moot-2` and so on; `gossip.faults.selectors` shows how else a file can name them, and
-`gossip.faults.operations` lists all operations. The simulator and real agents play the same files.
+Members are called `moot-1`, `moot-2` and so on; `gossip.faults.selectors` describes other ways to select them, and
+`gossip.faults.operations` lists all operations. The simulator and real agents run the same files.
 """
 
 import dataclasses
@@ -34,7 +34,7 @@ from collections.abc import Callable, Mapping, Sequence
 from difflib import get_close_matches
 from itertools import zip_longest
 from types import NoneType
-from typing import Annotated, Any, Final, Literal, TypeAlias, TypeVar, get_args
+from typing import Annotated, Any, Final, Literal, Self, TypeAlias, TypeVar, get_args
 
 import msgspec
 from msgspec import Meta, Struct, field
@@ -61,9 +61,9 @@ _LISTS: Final = ("source", "keys", "islands", "labels", "do", "random")
 class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The members of a cluster.
 
-    `keys` are names from which the gossip encryption keys are derived, the primary one first. The last `serf` members
-    run real serf, except in the simulator. `islands` select members that start as separate pools, and `labels` are
-    their labels. With `snapshots` a restarted member keeps its snapshot. `settings` are fields of SwimConfig and
+    `keys` are names from which the gossip encryption keys are derived, the primary one first. `serf` is the number of
+    real serf agents, which the simulator ignores. `islands` select members that start as separate pools, and `labels`
+    are their labels. If `snapshots` is true, snapshots survive restarts. `settings` are fields of SwimConfig and
     SerfConfig.
     """
 
@@ -164,7 +164,7 @@ class Goal(str):
 
 
 class _AnyStep(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A step is taken `at` seconds after the members first agreed, or `after` seconds after the previous step."""
+    """A step starts at a time since the members first agreed (`at`), or since the previous step (`after`)."""
 
     at: Seconds | None = None
     after: Seconds = 0.0
@@ -173,9 +173,17 @@ class _AnyStep(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
         if self.at is not None and self.after:
             raise ConfigError("after: cannot be combined with at")
 
+    @property
+    def delay(self) -> float:
+        """The value of `at` or `after`, whichever is set."""
+        return self.after if self.at is None else self.at
+
+    def with_delay(self, seconds: float) -> Self:
+        return msgspec.structs.replace(self, **{"after" if self.at is None else "at": seconds})
+
 
 class Step(_AnyStep, frozen=True, kw_only=True, tag=True):
-    """Run operations, and undo them `lasts` seconds later if that is given.
+    """Run operations. If `lasts` is set, undo them after that many seconds.
 
     An operation that fails is recorded as a failed command, unless the step is `lenient`.
     """
@@ -193,16 +201,12 @@ class Wait(_AnyStep, frozen=True, kw_only=True, tag=True):
 
 
 class RandomFaults(_AnyStep, frozen=True, kw_only=True, tag=True):
-    """Inject one of `faults` on one of `members` at intervals of `every` seconds. Each replaces the last.
-
-    The same `seed` draws the same faults; it defaults to the seed of the run.
-    """
+    """Inject random faults, one at a time. `every` is the duration of each fault, and `lasts` is the total."""
 
     faults: Annotated[tuple[str, ...], Meta(min_length=1)] = field(name="random")
     lasts: Seconds = field(name="for")
     every: Seconds = 5.0
     members: str = "all"
-    seed: int | None = None
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -218,7 +222,7 @@ AnyStep: TypeAlias = Step | Wait | RandomFaults
 class Expect(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A checker and its bounds, which share a table in scenario files. `on` restricts it to one driver.
 
-    `verdict` is the outcome that is expected, `serf` the one expected if most members are real serf agents.
+    `verdict` is the expected outcome. `serf` overrides it if most members are real serf agents.
     """
 
     check: str
@@ -332,8 +336,6 @@ def _suggestion(wrong: str, choices: Sequence[Any]) -> str:
 
 def _cluster(file: _File) -> ClusterSpec:
     table = file.read(dict[str, Any], file.tables.get("cluster", {}), "cluster")
-    if isinstance(table.get("encryption"), bool):
-        table["keys"] = table.get("keys", ["first"]) if table.pop("encryption") else []
     if "settings" in table:
         settings = file.read(dict[str, Any], table["settings"], "cluster", "settings")
         table["settings"] = file.read_keys(SETTING_TYPES, settings, "cluster", "settings")

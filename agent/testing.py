@@ -27,7 +27,7 @@ from moot.http.client import ApiClient
 TIMEOUT: Final = 60.0
 """The default timeout of waits, in seconds."""
 RECONNECT_INTERVAL: Final = 2.0
-"""Seconds between attempts to reach a failed member. Serf waits 30, which would slow down tests."""
+"""Seconds between attempts to reach a failed member. Serf waits 30 s, which would slow down tests."""
 POLL_INTERVAL: Final = 0.05
 Condition: TypeAlias = str | Callable[[Views], bool]
 """A goal as in scenarios, such as `agreed`, `3 failed` or `groups 2`, or a function of the views."""
@@ -40,8 +40,8 @@ class NotReached(AssertionError):
 class BlockingCluster:
     """Real agents `moot-1`, `moot-2` and so on, which have all seen each other when the `with` block begins.
 
-    The last `real_serf` of them are real serf agents, if serf is installed. `timing` has keys of the configuration's
-    `moot.timing` block, `engine` has fields of SwimConfig and SerfConfig. Entering the block raises GossipError.
+    `real_serf` is how many of them are real serf agents, which come last. `timing` has keys of the configuration's
+    `moot.timing` block, and `engine` has fields of SwimConfig and SerfConfig. A failed start raises GossipError.
     """
 
     def __init__(
@@ -120,7 +120,7 @@ class BlockingCluster:
         return self.cluster.status().views
 
     def until(self, condition: Condition, within: float = TIMEOUT) -> float:
-        """Wait until the views meet a condition; returns the seconds it took. Raises NotReached."""
+        """Wait until the views meet a condition, and return the elapsed seconds. Raises NotReached."""
         __tracebackhide__ = True  # point pytest's traceback at the test
         began = time.monotonic()
         if isinstance(condition, str):
@@ -154,7 +154,7 @@ class LocalCluster:
         return cluster
 
     async def __aenter__(self) -> Self:
-        with anyio.CancelScope(shield=True):  # the thread would continue, and leave agents behind
+        with anyio.CancelScope(shield=True):  # otherwise the thread would continue and leave agents behind
             await to_thread.run_sync(self.blocking.__enter__)
         return self
 

@@ -14,7 +14,7 @@ from moot.agent.cluster.model import ClusterConfig, ClusterError, ClusterStatus,
 from moot.gossip.errors import ConfigError
 
 SERVER: Final = (sys.executable, "-P", "-m", "moot.agent.cluster.server")
-"""-P prevents imports from the current directory."""
+"""The supervisor's command line. The option -P prevents imports from the current directory."""
 
 
 class Cluster:
@@ -28,7 +28,7 @@ class Cluster:
     def start(cls, config: ClusterConfig) -> "Cluster":
         """Start the supervisor of a new cluster, which ends with this process. Raises ClusterError.
 
-        `start_agents` starts the agents.
+        Call `start_agents` next.
         """
         supervisor = subprocess.Popen(SERVER, stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True)
         assert supervisor.stdin is not None
@@ -38,7 +38,7 @@ class Cluster:
             supervisor.stdin.flush()
             response: dict[str, str] = decode(supervisor.stdout.readline() or b"{}")
         except KeyboardInterrupt:
-            supervisor.communicate()  # it exits when its standard input closes
+            supervisor.communicate()  # the supervisor exits when its standard input closes
             raise
         if "name" not in response:
             supervisor.communicate()
@@ -68,9 +68,9 @@ class Cluster:
         self._request("begin", operation=str(operation))
 
     def wait(self, goal: str, within: float, *, starting: bool = False) -> float | None:
-        """Wait until a goal such as `agreed` is reached; returns the seconds it took.
+        """Wait until a goal such as `agreed` is reached, and return the elapsed seconds.
 
-        Returns None after `within` seconds. While the cluster is `starting`, an agent that ends raises ClusterError.
+        Returns None after `within` seconds. If `starting` is true, raises ClusterError as soon as an agent exits.
         """
         took: float | None = self._request("wait", until=str(goal), within=within, starting=starting)
         return took
@@ -113,7 +113,7 @@ class Cluster:
             response = decode(lines.readline() or b"{}")
         if not response:
             message = f"cluster {self.name} has ended"
-            with suppress(FileNotFoundError):  # only a supervisor that failed leaves its log
+            with suppress(FileNotFoundError):  # the log only remains if the supervisor crashed
                 message += "\n" + (path / directory.LOG).read_text()
             raise ClusterError(message.strip())
         if "error" in response:

@@ -1,6 +1,6 @@
-"""Directories of clusters: `$XDG_RUNTIME_DIR/moot/NAME/`, else `moot-UID/NAME/` in the temporary directory.
+"""Each cluster has a directory: `$XDG_RUNTIME_DIR/moot/NAME/`, or `moot-UID/NAME/` in the temporary directory.
 
-The directory of a cluster has its supervisor's socket, and the logs, snapshots and keyrings of its agents. A socket
+The directory contains the supervisor's socket, and the logs, snapshots and keyrings of the agents. A socket
 without a listener means that the supervisor was killed; the next command removes the directory.
 """
 
@@ -21,7 +21,7 @@ from moot.gossip.errors import ConfigError
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,39}")
 SOCKET = "supervisor.sock"
 LOG = "supervisor.log"
-"""The supervisor's error log, which is kept if it fails."""
+"""The supervisor's error log, which is kept after a crash."""
 
 
 def clusters_directory() -> Path:
@@ -31,7 +31,7 @@ def clusters_directory() -> Path:
     try:
         path.mkdir(mode=0o700, parents=True, exist_ok=True)
     except OSError as error:
-        raise ConfigError(f"cannot create {path}: {error.strerror}; set XDG_RUNTIME_DIR to another place") from None
+        raise ConfigError(f"cannot create {path}: {error.strerror}; set XDG_RUNTIME_DIR to a writable path") from None
     info = path.lstat()
     if not stat.S_ISDIR(info.st_mode) or info.st_uid != os.getuid() or info.st_mode & 0o077:
         raise ConfigError(f"{path} must be your own directory with mode 0700; remove it or set XDG_RUNTIME_DIR")
@@ -54,7 +54,7 @@ def running_clusters() -> list[str]:
 def claim(name: str, *, numbered: bool) -> tuple[Path, socket.socket]:
     """Create the directory of a new cluster, and its listening socket.
 
-    If the name is taken, `numbered` uses the first free name among `NAME-2`, `NAME-3` and so on. Raises ConfigError.
+    If the name is taken, this raises ConfigError or, if `numbered` is true, tries `NAME-2`, `NAME-3` and so on.
     """
     check_name(name)
     with _locked() as directory:
@@ -104,7 +104,7 @@ def _is_running(directory: Path) -> bool:
 
 @contextmanager
 def socket_path(directory: Path) -> Iterator[str]:
-    """A path to the socket that is short enough for the kernel, which takes at most 107 bytes. Raises OSError."""
+    """A path to the socket that is short enough for the kernel, whose limit is 107 bytes. Raises OSError."""
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         yield f"/proc/self/fd/{descriptor}/{SOCKET}"

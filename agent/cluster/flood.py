@@ -1,6 +1,6 @@
-"""An attacker without the key: it sends forged messages, garbage, false lengths and compression bombs to members.
+"""Simulates an attacker without the key. It sends forged messages, garbage, false lengths and compression bombs.
 
-It uses UDP and TCP, and also opens idle connections. All traffic stays on this machine.
+The attacker uses UDP and TCP, and also opens idle connections. All traffic stays on this machine.
 """
 
 import socket
@@ -35,7 +35,7 @@ FALSE_LENGTHS: Final = (
 
 
 async def flood(host: str, members: Sequence[str], victims: Callable[[], Sequence[tuple[str, int]]]) -> None:
-    """Attack `victims` from `host` until no victims remain. The forged messages are about `members`."""
+    """Send forged messages about `members` from `host` to the addresses in `victims()`, until that list is empty."""
     rng, source, codec = Random(), Address.parse(host, 7946), PacketCodec(WireConfig(), None)
     connections: deque[trio.SocketStream] = deque()
     sent = 0

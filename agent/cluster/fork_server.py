@@ -1,8 +1,8 @@
 """The fork server starts the agents of a cluster, and reports when one of them ends, stops or continues.
 
 It has loaded all modules that an agent needs, so a fork takes tens of milliseconds, and the agents share this memory.
-It has one thread and no event loop, because only such a process can fork safely. The supervisor forks it before it
-starts trio itself.
+It has one thread and no event loop, because only such a process can fork safely. The supervisor forks it before
+starting trio.
 
 No process outlives the supervisor: the kernel kills the fork server when its parent ends (PR_SET_PDEATHSIG), and then
 the agents for the same reason. SIGKILL also ends stopped processes.
@@ -26,9 +26,9 @@ import trio
 from msgspec import Struct
 from msgspec.json import Decoder, encode
 
-from moot.agent.cluster.launch import die_with
 from moot.agent.cluster.member import run_agent
 from moot.agent.cluster.model import ClusterAgent, ClusterError, State
+from moot.agent.cluster.orphans import die_with
 from moot.agent.cluster.records import Records
 from moot.agent.history import Life
 
@@ -43,25 +43,25 @@ END_TIMEOUT: Final = 3.0
 
 
 class ForkRequest(Struct, omit_defaults=True):
-    """A request to the fork server: send `signal` to the processes `to`, or start the agent `name`."""
+    """Asks the fork server to signal the agents listed in `to`, or to start the agent called `name`."""
 
     to: list[str] = []
     signal: int = 0
     name: str = ""
     log: str = ""
     command: list[str] = []
-    """The program to run. It is empty for a moot agent, which gets `settings` and `engine`."""
+    """The program to run. If this is empty, the fork runs a moot agent with `settings` and `engine`."""
     settings: dict[str, Any] = {}
     engine: dict[str, Any] = {}
 
 
 class ProcessChange(Struct):
-    """A change of a process: `started` (with its pid), `stopped`, `continued`, `exited` (with its exit code) or
-    `killed` (with the signal)."""
+    """Reports that a process has `started`, `stopped`, `continued` or `exited`, or was `killed`."""
 
     name: str
     event: str
     number: int
+    """The pid of a new process, the exit code, or the signal number."""
 
 
 def start_fork_server() -> socket.socket:
@@ -73,13 +73,13 @@ def start_fork_server() -> socket.socket:
     supervisor_end, control = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     supervisor = os.getpid()
     gc.collect()
-    gc.freeze()  # the collector would write to pages that all processes share
+    gc.freeze()  # otherwise the garbage collector would write to pages that all processes share
     if os.fork():
         control.close()
         return supervisor_end
     try:
         die_with(supervisor)
-        os.closerange(3, control.fileno())  # the rest belongs to the supervisor
+        os.closerange(3, control.fileno())  # close the supervisor's files
         os.closerange(control.fileno() + 1, DESCRIPTORS_MAX)
         ForkServer(control).run()
     except BaseException:  # must not unwind into the parent's code
@@ -112,7 +112,7 @@ class ForkServer:
                     return
                 request = self._decoder.decode(data)
                 for name in self._pids.keys() & request.to:
-                    os.kill(self._pids[name], request.signal)  # not reaped yet, so the pid is still valid
+                    os.kill(self._pids[name], request.signal)  # the pid stays valid until the child is reaped
                 if request.name:
                     self._start(request, fds)
 
@@ -145,7 +145,7 @@ class ForkServer:
             die_with(server)
             signal.set_wakeup_fd(-1)
             signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-            os.setsid()  # Ctrl-C in the terminal is for the supervisor's client
+            os.setsid()  # keep the terminal's Ctrl-C from reaching the agent
             self._control.close()
             log = os.open(request.log, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
             os.dup2(log, 1)
@@ -165,7 +165,7 @@ class ForkServer:
 
 
 class Processes:
-    """The supervisor's side: sends requests to the fork server, and records the changes of the processes."""
+    """The supervisor's client of the fork server. It starts and signals processes, and records their state."""
 
     def __init__(self, control: socket.socket, agents: dict[str, ClusterAgent], records: Records) -> None:
         self._control = trio.socket.from_stdlib_socket(control)
@@ -218,7 +218,7 @@ class Processes:
     async def send_signal(
         self, agents: Sequence[ClusterAgent], number: signal.Signals, state: State, event: str
     ) -> None:
-        """Send a signal, and wait until the processes have this state. Raises ClusterError."""
+        """Send a signal, and wait until the processes reach the given state. Raises ClusterError."""
         if ended := [agent.name for agent in agents if agent.state == "ended"]:
             raise ClusterError(f"{', '.join(ended)} is not running")
         agents = [agent for agent in agents if agent.state != state]
@@ -227,7 +227,7 @@ class Processes:
         with trio.move_on_after(SIGNAL_TIMEOUT) as scope:
             await self.until(lambda: all(agent.state == state for agent in agents))
         if scope.cancelled_caught:
-            raise ClusterError(f"{number.name} has had no effect after {SIGNAL_TIMEOUT:g} s")
+            raise ClusterError(f"{number.name} had no effect within {SIGNAL_TIMEOUT:g} s")
 
     async def end(self, agents: Sequence[ClusterAgent]) -> None:
         """Terminate agents with SIGTERM, or with SIGKILL if they take too long. They do not leave the pool."""

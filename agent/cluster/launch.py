@@ -1,11 +1,8 @@
-"""Helpers for starting processes: the addresses, settings and command lines of a cluster's agents."""
+"""The addresses, settings and command lines of a cluster's agents."""
 
 import contextlib
-import ctypes
 import itertools
-import os
 import shutil
-import signal
 import socket
 from base64 import b64decode
 from collections.abc import Sequence
@@ -18,8 +15,8 @@ from moot.gossip.faults.selectors import CLONE
 from moot.gossip.net.files import save_keys
 
 LOCAL_TIMING: Final = {"retransmit_mult": 4, "push_pull_interval": "5s"}
-"""With memberlist's local profile, a member gossips an update to only two others. One in five then learns it from
-the next push/pull, up to 15 s later. On one machine more messages are cheap."""
+"""With memberlist's local profile, a member gossips an update to only two others. One member in five then has to
+wait up to 15 s for the next push/pull. These settings send more messages, which is cheap on one machine."""
 RETRY_INTERVAL: Final = "1s"
 NETWORKS: Final = [f"127.{77 + number // 250}.{number % 250}" for number in range(500)]
 PORTS: Final = ((4646, 4647, 4648), (24646, 24647, 24648))
@@ -28,14 +25,6 @@ ATTACKER_HOST: Final = 253
 """The host number from which `flood` sends."""
 CLAIM_HOST: Final = 254
 """A socket bound to this host number keeps other clusters out of the network."""
-PR_SET_PDEATHSIG: Final = 1
-
-
-def die_with(parent: int) -> None:
-    """Ask the kernel to kill this process when its parent exits."""
-    ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
-    if os.getppid() != parent:  # the parent has already exited
-        os._exit(1)
 
 
 def snapshot_of(directory: Path, agent: ClusterAgent) -> Path:
@@ -58,7 +47,7 @@ def write_keyring(directory: Path, agent: ClusterAgent, config: ClusterConfig) -
 def agent_settings(
     directory: Path, agent: ClusterAgent, config: ClusterConfig, join: Sequence[str]
 ) -> dict[str, Any]:
-    """The configuration of a moot agent. A member joins the addresses `join`, a client uses them as its servers."""
+    """The configuration of a moot agent. `join` lists the peers of a member, or the servers of a client."""
     ports = {"ports.http": agent.http_port, "ports.rpc": agent.rpc_port, "ports.serf": agent.gossip_port}
     common = {"name": agent.name.partition(CLONE)[0], "bind_addr": agent.host, **ports}
     if agent.kind == "client":
@@ -84,7 +73,7 @@ def serf_command(directory: Path, agent: ClusterAgent, config: ClusterConfig, jo
     """The command line of a real serf agent, which advertises the address of its proxy. Raises ConfigError."""
     options = {
         "node": agent.name.partition(CLONE)[0],
-        "bind": agent.own_gossip,
+        "bind": f"{agent.host}:{agent.http_port}",  # serf has no HTTP API, so this port is free
         "advertise": agent.gossip,
         "rpc-addr": agent.rpc,
         "profile": config.profile,

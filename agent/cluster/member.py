@@ -1,4 +1,4 @@
-"""An agent of a cluster: it learns the faults from its supervisor, and reports what it observes.
+"""Runs an agent in a cluster. The agent receives faults from its supervisor, and reports what it observes.
 
 The supervisor sends `Faults` as lines of JSON. The agent sends a line with the version of the faults that it has
 applied, and lines with history records.
@@ -54,9 +54,9 @@ def apply_faults(injector: FaultInjector, faults: Faults) -> None:
 def run_agent(
     name: str, settings: dict[str, Any], engine: dict[str, Any], channel: socket.socket, gate: Sequence[int]
 ) -> int:
-    """Run an agent until it ends; returns its exit code.
+    """Run an agent and return its exit code.
 
-    `settings` are keys of the configuration, `engine` fields of SwimConfig and SerfConfig. `channel` leads to the
+    `settings` has configuration keys, and `engine` has fields of SwimConfig and SerfConfig. `channel` connects to the
     supervisor. `gate` is a pipe that closes when all agents that started together are listening.
     """
     try:
@@ -126,7 +126,7 @@ class Reporter:
         self._arrived.set()
 
     async def run(self) -> None:
-        """Send records soon after they arise, and the agent's metrics every second."""
+        """Send new records in batches, and the agent's metrics every second."""
         sample_at = trio.current_time()
         while True:
             with trio.move_on_at(sample_at):
@@ -160,7 +160,7 @@ def _sample(node: Node, me: str) -> Sample:
 
 
 def dialling_process(source: Address, here: Address, pids: Mapping[str, int]) -> str | None:
-    """Which process in `pids` connected from `source` to `here`. Returns its name, or None."""
+    """The name of the process in `pids` that connected from `source` to `here`, or None."""
     ends = [_proc_address(source), _proc_address(here)]
     for fields in map(str.split, Path("/proc/net/tcp").read_text().splitlines()):
         if fields[1:3] == ends:
@@ -175,7 +175,7 @@ def _proc_address(address: Address) -> str:
 
 
 def _open_files(pid: int) -> Iterator[str]:
-    """The link target of each open file of a process; none if the process has ended or belongs to another user."""
+    """The link targets of a process's open files. Yields nothing if the process has exited or is not accessible."""
     with contextlib.suppress(OSError):
         for path in Path(f"/proc/{pid}/fd").iterdir():
             with contextlib.suppress(OSError):  # the file was closed meanwhile

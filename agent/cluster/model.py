@@ -20,10 +20,11 @@ class ClusterError(GossipError):
 
 
 class ClusterConfig(Struct, kw_only=True, omit_defaults=True):
-    """The cluster to start. Members are named `PREFIX-1` and so on; the last `serf` of them run real serf."""
+    """The cluster to start. Members are named `PREFIX-1` and so on. Raises ConfigError if it is invalid."""
 
     size: int
     serf: int = 0
+    """How many of the members are real serf agents. They come last."""
     clients: int = 0
     """The number of additional client-only agents."""
     name: str = "moot"
@@ -64,7 +65,7 @@ class ClusterAgent(Struct):
 
     name: str
     member: str
-    """Its name in the pool, which ends with the region in nomad pools. Clones share it with the first agent."""
+    """The name in the pool, which ends with the region in nomad pools. A clone shares it with the original."""
     kind: Kind
     host: str
     http_port: int
@@ -80,18 +81,13 @@ class ClusterAgent(Struct):
 
     @property
     def gossip(self) -> str:
-        """Its advertised address, `ip:port`. For a real serf agent this is the address of its proxy."""
+        """The advertised address, `ip:port`. For a real serf agent this is the address of its proxy."""
         return f"{self.host}:{self.gossip_port}"
 
     @property
     def rpc(self) -> str:
-        """Nomad's RPC in a nomad pool, Serf's client RPC for a real serf agent."""
+        """The address of Nomad's RPC in a nomad pool, or of Serf's client RPC for a real serf agent."""
         return f"{self.host}:{self.rpc_port}"
-
-    @property
-    def own_gossip(self) -> str:
-        """The address of a real serf agent behind its proxy. It uses the port that moot agents use for HTTP."""
-        return f"{self.host}:{self.http_port}"
 
     @property
     def url(self) -> str:
@@ -107,7 +103,7 @@ class ClusterStatus(Struct, kw_only=True):
     profile: Literal["local", "lan", "wan"]
     encrypted: bool
     pid: int
-    """The supervisor."""
+    """The process id of the supervisor."""
     directory: str
     """Contains the logs, as `AGENT.log`."""
     agents: list[ClusterAgent]
@@ -132,9 +128,9 @@ class OperationResult(Struct, kw_only=True):
     did: str
     """The text of the operation."""
     agents: list[str] = []
-    """The agents whose processes it changed."""
+    """The agents whose processes were affected."""
     faults: list[str] = []
     """All faults that are active now."""
     result: str = ""
     undo: str = ""
-    """The operation that reverts it, if there is one."""
+    """The operation that reverts this one, if any."""

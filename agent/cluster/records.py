@@ -1,4 +1,4 @@
-"""The history of a running cluster, and the views of its members that result from it."""
+"""The history of a running cluster, and the current views of its members."""
 
 import re
 import time
@@ -100,8 +100,8 @@ def _compact(records: Sequence[Record]) -> list[Record]:
 def scenario_of(status: ClusterStatus, records: Sequence[Record]) -> str:
     """The text of a scenario file with all operations that succeeded, at their times. Raises ConfigError.
 
-    A scenario has all its members from the start, no clients, and no other addresses. Its story lists the operations
-    that it omits for these reasons.
+    Scenarios cannot add members, or refer to clients or outside addresses. Such operations are omitted, and listed
+    in the scenario's story.
     """
     done = sorted(
         (record.at - record.seconds, record.words)

@@ -1,4 +1,4 @@
-"""Requests to running agents: operations that they carry out, and measurements of their HTTP response time."""
+"""Sends commands to running agents, and measures their HTTP response times."""
 
 from base64 import b64encode
 from collections.abc import Iterable, Mapping
@@ -21,7 +21,7 @@ TIMEOUT: Final = 120.0
 HTTP_INTERVAL: Final = 1.0
 HTTP_TIMEOUT: Final = 10.0
 HTTP_START_TIME: Final = 15.0
-"""Seconds that a newly started agent has to send its first response."""
+"""Seconds after an agent's start during which a missing response is not recorded."""
 
 
 def run_command(agent: ClusterAgent, operation: Operation) -> str:
@@ -99,7 +99,7 @@ def _check_missing(names: Iterable[str]) -> None:
 async def measure_http(agents: Mapping[str, ClusterAgent], records: Records) -> None:
     """Poll each running agent once a second, and record its response time."""
     starting: dict[int, float] = {}
-    """When each process was first asked; minus infinity once it has answered."""
+    """The time of the first request to each pid, or minus infinity once the process has responded."""
     async with trio.open_nursery() as nursery:
         while True:
             await trio.sleep(HTTP_INTERVAL)

@@ -1,4 +1,4 @@
-"""A real serf agent in a cluster: a proxy applies the faults to it, and its client RPC reports what it observes.
+"""Applies faults to a real serf agent through a proxy, and observes the agent through its client RPC.
 
 The agent advertises the proxy's address as its own. Messages from other members pass through the proxy, and so do the
 responses. The agent's own messages go straight to the others, which apply the faults when they receive them.
@@ -61,7 +61,7 @@ class SerfProxy:
                 trio.lowlevel.notify_closing(oldest)
                 oldest.close()
         self._routes.move_to_end(source)
-        with contextlib.suppress(OSError):  # the buffer is full, or the agent has ended: the packet is lost
+        with contextlib.suppress(OSError):  # drop the packet if the buffer is full or the agent has exited
             route.send(data)
 
     async def _return(self, route: socket.socket, peer: Address) -> None:
@@ -114,7 +114,7 @@ def observe_members(agent: ClusterAgent, keyring: Path, report: Report) -> None:
     sample_at = 0.0
     while not agent.has_ended:
         with (
-            contextlib.suppress(OSError, GossipError),  # it has not started yet, was stopped, or has ended
+            contextlib.suppress(OSError, GossipError),  # the agent is starting, is paused, or has exited
             RpcClient(agent.rpc, timeout=RPC_TIMEOUT) as client,
         ):
             while not agent.has_ended:

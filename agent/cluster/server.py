@@ -3,7 +3,7 @@
     python -m moot.agent.cluster.server
 
 The first line of standard input describes the cluster (`ClusterConfig`). The first line of standard output is
-`{"name": ...}` when the socket is ready, else `{"error": ...}`. The cluster ends when standard input ends, unless a
+`{"name": ...}` when the socket is ready, or `{"error": ...}`. The cluster ends when standard input ends, unless a
 client has asked for `detach`.
 
 On the socket, a request is a line of JSON such as `{"call": "do", "operation": "kill 3"}`, and so is the response:
@@ -84,7 +84,7 @@ class ControlServer:
                 self._detached = True
             case {"call": "down"}:
                 signal.raise_signal(signal.SIGTERM)
-                await trio.sleep_forever()  # the client waits for the end of the connection
+                await trio.sleep_forever()  # the client waits for the connection to close
             case _:
                 raise ConfigError("unknown request: the cluster was started by another version of moot")
         return None

@@ -1,4 +1,4 @@
-"""The supervisor: it owns the agents of a local cluster, the faults between them, and the history."""
+"""The supervisor owns the agents of a local cluster, the faults between them, and the history."""
 
 import os
 import re
@@ -43,11 +43,11 @@ T = TypeVar("T")
 ADD: Final = re.compile(r"add(?: (?P<count>\d{1,3}))?(?: (?P<kind>serf))?(?: (?P<alone>alone))?")
 """`add 2` starts two more agents, which join the others. With `alone` they do not join."""
 FAULTS_TIMEOUT: Final = 30.0
-"""Seconds that the agents may take to apply new faults, and to listen after their start."""
+"""Seconds that the agents may take to apply new faults, or to start listening."""
 PEERS_MAX: Final = 3
 """How many members a restarted agent tries to join."""
 POLL_INTERVAL: Final = 0.02
-"""Seconds between checks whether a goal is reached."""
+"""Seconds between checks of a goal."""
 
 
 class Supervisor:
@@ -75,7 +75,7 @@ class Supervisor:
         if config.measure_http:
             nursery.start_soon(measure_http, self.agents, self.records)
 
-    # requests of clients
+    # client requests
 
     def status(self) -> ClusterStatus:
         running = [agent.name for agent in self.members if agent.state == "running"]
@@ -142,9 +142,9 @@ class Supervisor:
         self._in_background -= 1
 
     async def wait(self, goal: Goal, within: float, *, starting: bool = False) -> float | None:
-        """Wait until a goal is reached; returns the seconds it took, or None after `within` seconds.
+        """Wait until a goal is reached. Returns the elapsed seconds, or None after `within` seconds.
 
-        While the cluster is `starting`, an agent that ends by itself raises ClusterError.
+        If `starting` is true, raises ClusterError as soon as an agent exits.
         """
         began = trio.current_time()
         while not self._is_reached(goal):
@@ -191,7 +191,7 @@ class Supervisor:
         return agent
 
     async def start_all(self) -> None:
-        """Start all agents. Each member joins the first one of its island."""
+        """Start all agents. Each member joins the first member of its island."""
         apart = {name for island in self.config.islands for name in island}
         rest = [agent.name for agent in self.members if agent.name not in apart]
         joins = {agent.name: [server.rpc for server in self.members[:PEERS_MAX]] for agent in self.agents.values()}
@@ -200,7 +200,7 @@ class Supervisor:
         await self._start(joins)
 
     async def _start(self, joins: Mapping[str, Sequence[str]]) -> None:
-        """Start agents, each with the addresses that it joins. Returns when all of them are listening."""
+        """Start agents and wait until they are listening. `joins` maps their names to the addresses to join."""
         agents = [self.agents[name] for name in joins]
         listening, write_end = os.pipe()  # reaches EOF once every agent has closed its copy
         for agent in agents:
@@ -266,7 +266,7 @@ class Supervisor:
         del self._proxies[agent.name]
         self.processes.notify()
 
-    # reports of agents, and their faults
+    # exchanging records and faults with agents
 
     async def _follow(self, agent: ClusterAgent, stream: trio.SocketStream) -> None:
         """Exchange faults and records with an agent until it ends."""
@@ -286,7 +286,7 @@ class Supervisor:
         sent = 0
         with suppress(trio.BrokenResourceError):  # the agent has ended
             while True:
-                await self.processes.until(lambda: self._faults_version > sent)  # noqa: B023  # it is awaited here
+                await self.processes.until(lambda: self._faults_version > sent)  # noqa: B023  # not called later
                 sent = self._faults_version
                 await stream.send_all(encode(self._current_faults()) + b"\n")
 
@@ -349,7 +349,7 @@ class Supervisor:
                 targets = [
                     self.agents[other].gossip for other in select(operation.parts["TARGETS"], names) if other != name
                 ]
-            except ConfigError:  # it is an address outside of this cluster
+            except ConfigError:  # the target is an address outside this cluster
                 targets = [operation.parts["TARGETS"]]
             single = operation.having(MEMBERS=name, TARGETS=",".join(targets))
             results.append(await self._run_in_thread(run_command, self.agents[name], single))
@@ -388,7 +388,7 @@ class Supervisor:
         return [(self.agents[name].host, self.agents[name].gossip_port) for name in self._flooded]
 
     async def _change_processes(self, operation: Operation, agents: Sequence[ClusterAgent]) -> list[str]:
-        """Returns the names of the agents that were changed, or started."""
+        """Run an operation on processes, and return the names of the affected agents."""
         match operation.verb:
             case "kill":
                 await self.processes.send_signal(agents, signal.SIGKILL, "ended", "killed")
@@ -417,7 +417,7 @@ class Supervisor:
         await self.processes.until(lambda: agent.state == "ended")
 
     async def _restart(self, operation: Operation, agents: Sequence[ClusterAgent]) -> list[str]:
-        """Start agents again, or clones of them."""
+        """Restart or clone agents, and return the names of the started agents."""
         parts, verb = operation.parts, operation.verb
         via = select(parts["VIA"], self._names) if parts["VIA"] else []
         if verb == "clone":

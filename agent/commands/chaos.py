@@ -30,7 +30,7 @@ VERBS = {
     "slow": "Make agents handle each message late, for example by 300ms; `off` ends it.",
     "clock": "Make clocks jump (+5s), or run too fast or too slow (drift 1%); `right` ends it.",
     "disk-full": "Make snapshot writes fail as on a full disk.",
-    "flood": "Attack agents without the key: garbage, decompression bombs and forged messages.",
+    "flood": "Send agents unencrypted garbage, decompression bombs and forged messages.",
     "join": "Make agents join others, or any address.",
     "force-leave": "Mark a failed member as left.",
     "prune": "Remove a failed member from all member lists.",
@@ -57,9 +57,9 @@ DONE = {
 def chaos() -> None:
     """Inject faults into a running cluster, and repair them: `moot cluster up 5`, then `moot chaos kill 3`.
 
-    MEMBERS is a name, a number, 1-3, a pattern, all, or a list of these with commas; ! excludes members. WAY is
-    'a>b', 'a<>b' or MEMBERS (quote the arrows); udp or tcp limits a fault to one of them. Faults last until `heal` or
-    `clear`.
+    MEMBERS is a name, a number, 1-3, a pattern, all, or a comma-separated list; ! excludes members. WAY is
+    'a>b', 'a<>b' or MEMBERS (quote the arrows); udp or tcp limits a fault to that protocol. Faults last until `heal`
+    or `clear`.
     """
 
 
@@ -114,7 +114,7 @@ def random_faults(seed: int, lasts: float, every: float, faults: str, members: s
 
     kinds = tuple(kind.strip() for kind in faults.split(","))
     with usage_errors():
-        chance = RandomFaults(faults=kinds, lasts=lasts, every=every, members=members)
+        step = RandomFaults(faults=kinds, lasts=lasts, every=every, members=members)
     cluster, began = find(name), time.monotonic()
     dead = _dead(cluster)
 
@@ -124,7 +124,7 @@ def random_faults(seed: int, lasts: float, every: float, faults: str, members: s
     with exit_on_signal("all faults are cleared"):
         try:
             ScenarioRunner(
-                Scenario(name="random", steps=(chance,)), seed, ProcessDriver(cluster, History()), report
+                Scenario(name="random", steps=(step,)), seed, ProcessDriver(cluster, History()), report
             ).play()
         finally:
             cluster.do("clear")

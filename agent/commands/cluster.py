@@ -80,7 +80,7 @@ def cluster() -> None:
 @click.option(
     "--pool",
     type=click.Choice(["nomad", "serf"]),
-    help="Nomad's names and endpoints, or a pool that serf agents can join.  [default: nomad, unless --with-serf]",
+    help="Use Nomad's names and endpoints, or let serf agents join.  [default: nomad, unless --with-serf]",
 )
 @click.option("--with-serf", type=click.IntRange(min=0), default=0, metavar="K", help="Add K real serf agents.")
 @click.option("--clients", type=click.IntRange(0, CLIENTS_MAX), default=0, metavar="K", help="Add K client agents.")
@@ -148,8 +148,8 @@ def run(timeout: float | None, command: tuple[str, ...], **options: Any) -> int:
 def exit_code_of(command: tuple[str, ...], variables: Mapping[str, str]) -> int:
     """Run a command, forward signals to it, and return its exit code as a shell would.
 
-    No other thread may run: it could receive the signals. They stay blocked, so that none interrupts the end of the
-    cluster.
+    No other thread may be running, because it could receive the signals. The signals stay blocked afterwards, so
+    that they cannot interrupt the cluster's shutdown.
     """
     watched = {*STOPPING, signal.SIGCHLD}
     before = signal.pthread_sigmask(signal.SIG_BLOCK, watched)
@@ -167,7 +167,7 @@ def exit_code_of(command: tuple[str, ...], variables: Mapping[str, str]) -> int:
             if ended:
                 code = os.waitstatus_to_exitcode(status)
                 return code if code >= 0 else 128 - code
-        elif received.si_code <= 0:  # not Ctrl-C, which the terminal sends to the command as well
+        elif received.si_code <= 0:  # skip Ctrl-C, which the terminal also sends to the command
             os.kill(pid, received.si_signo)
 
 
@@ -182,7 +182,7 @@ def _config(
 
 
 def _await_ready(cluster: Cluster, timeout: float | None, *, quiet: bool) -> float:
-    """Start the agents, and wait until they agree; returns the seconds. Raises ClusterError."""
+    """Start the agents, wait until they agree, and return the elapsed seconds. Raises ClusterError."""
     began = time.monotonic()
     cluster.start_agents()
     size = len(cluster.status().members)

@@ -107,7 +107,7 @@ def _cell(status: str) -> str:
 
 
 def groups(status: ClusterStatus) -> list[list[str]]:
-    """The agents with equal views; the largest group first.
+    """Group the agents that have equal views, the largest group first.
 
     An agent does not learn of members that had failed or left before it joined. That does not count as a difference.
     """

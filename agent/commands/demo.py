@@ -83,7 +83,7 @@ def _wait_until(goal: str, check: Callable[[], bool]) -> None:
 
 
 def _members(agent: ClusterAgent) -> dict[str, str]:
-    """The statuses of the members as an agent lists them; empty if it does not answer."""
+    """The status of each member in an agent's view. The result is empty if the agent does not respond."""
     try:
         if agent.kind == "serf":
             with RpcClient(agent.rpc, timeout=TIMEOUT) as client:

@@ -68,7 +68,7 @@ def lab() -> None:
 @scenarios_argument
 @all_option
 @seed_option
-@click.option("--repeat", type=click.IntRange(min=1), default=1, metavar="N", help="Run each N times, with N seeds.")
+@click.option("--repeat", type=click.IntRange(min=1), default=1, metavar="N", help="Run each scenario with N seeds.")
 @click.option("--sim", "simulated", is_flag=True, help="Simulate the agents, in virtual time.")
 @click.option("--serf", type=click.IntRange(0, AGENTS_MAX), metavar="K", help="Replace K agents with real serf.")
 @click.option("--quick", is_flag=True, help="Limit random faults to 24 s and the final wait to 5 s.")
@@ -79,7 +79,7 @@ def lab() -> None:
     help="Parallel runs.  [default: 4 per core, 1 per core with --sim]",
 )
 @report_option
-@click.option("--keep", is_flag=True, help="Leave the agents running: `moot cluster status` lists them.")
+@click.option("--keep", is_flag=True, help="Leave the agents running after the scenario.")
 @click.option(
     "--timeout", type=click.FloatRange(min=1.0), default=600.0, show_default=True, metavar="SECONDS",
     help="Abort a run on real agents after this time.",
@@ -268,7 +268,7 @@ class TraceEvent(Struct, frozen=True):
 @seed_option
 @click.option("--from", "since", type=parsed_by(seconds), metavar="TIME", help="[default: the beginning]")
 @click.option("--to", "until", type=parsed_by(seconds), metavar="TIME", help="[default: the end]")
-@click.option("--member", "selector", metavar="MEMBERS", help="Only messages from or to these, such as 3 or 1-2.")
+@click.option("--member", "selector", metavar="MEMBERS", help="Show only these members' messages, such as 3 or 1-2.")
 def trace(name: str, seed: int, since: float | None, until: float | None, selector: str | None) -> None:
     """Show the messages of a simulated run.
 
@@ -280,7 +280,7 @@ def trace(name: str, seed: int, since: float | None, until: float | None, select
         members = frozenset(select(selector, scenario.cluster.names)) if selector else frozenset[str]()
     first, last = since or 0.0, inf if until is None else until
     if last <= first:
-        raise click.BadParameter("it must be later than --from", param_hint="'--to'")
+        raise click.BadParameter("must be later than --from", param_hint="'--to'")
     simulation, sent = Simulation(scenario, seed), list[Sent]()
 
     def keep(message: Sent) -> None:

@@ -43,7 +43,7 @@ dask_option = click.option("--dask", metavar="ADDRESS", help="Use the workers of
 def scenarios_of(names: tuple[str, ...], everything: bool) -> dict[str, Scenario]:
     """Load the named scenarios, or the whole library. Raises UsageError."""
     if everything == bool(names):
-        raise click.UsageError("give a scenario's name or file, or --all; `moot lab list` has the names")
+        raise click.UsageError("give a scenario's name or file, or --all; `moot lab list` shows the names")
     return {name: scenario_of(name) for name in names or library.names()}
 
 
@@ -81,8 +81,8 @@ def explore(
     """Simulate scenarios with many seeds, and find failing runs.
 
     Each seed shuffles the members' roles, shifts the steps slightly, and draws random faults. For each checker, the
-    first run that fails is written to a scenario file, which `moot lab run --sim`, `shrink` and `trace` can play.
-    Exit code 1 if there is one.
+    first run that fails is written to a scenario file, which `moot lab run --sim`, `shrink` and `trace` accept.
+    The exit code is 1 if any run fails.
     """
     scenarios = scenarios_of(names, everything)
     out.mkdir(parents=True, exist_ok=True)
@@ -233,7 +233,7 @@ def sweep(
         ]
         for point in reports
     ]
-    if len(table) < len(table[0]):  # more figures than combinations: one column for each combination
+    if len(table) < len(table[0]):  # transpose a table that has more columns than rows
         table = list(map(list, zip(*table, strict=True)))
     print_table(table[0], table[1:])
 

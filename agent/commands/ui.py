@@ -29,7 +29,7 @@ def ui(
     """Show a pool in the browser: a running cluster, recorded runs from a file or folder, or remote agents.
 
     On the page you can inject and repair faults, replay the past at any speed, and see why a member has its status.
-    For remote agents it only shows their views; their access token is taken from MOOT_TOKEN.
+    For remote agents, the page only shows their views; their access token is taken from MOOT_TOKEN.
     """
     if sum(map(bool, (path, name, addresses))) > 1:
         raise click.UsageError("give only one of a path, --name and --address")

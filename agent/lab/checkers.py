@@ -1,4 +1,4 @@
-"""Checkers: each asks one question about a history and answers with a verdict, for simulated and real runs alike.
+"""Each checker tests one property of a simulated or real run, and returns a verdict.
 
 A checker is a function of a timeline. Its keyword arguments are its bounds: durations in seconds, counts, or
 switches. Scenario files write them with hyphens. The first line of its docstring appears next to its verdict.
@@ -25,7 +25,7 @@ Bound: TypeAlias = float | bool
 def detections(run: Timeline, gone: Lifetime, window: float) -> Iterator[tuple[str, float, float]]:
     """For each observer of a member's exit: its name, its detection latency, and when it stopped observing.
 
-    The latency is `inf` for an observer that did not see it in the window. An observer is any agent that listed the
+    The latency is `inf` for an observer that missed the exit in the window. An observer is any agent that listed the
     member at its exit, and then stayed running and connected.
     """
     last = min(gone.ended + window, run.absent_until(gone.member, gone.ended))
@@ -44,7 +44,7 @@ def detections(run: Timeline, gone: Lifetime, window: float) -> Iterator[tuple[s
 def completeness(run: Timeline, *, within: float = 30.0) -> Verdict:
     """Every view lists a crashed member as failed or left, or not at all, `within` seconds after the crash.
 
-    Until then others send it requests that get no response. Observers do not count if they were stopped or isolated.
+    Until then, the member is sent requests that it cannot answer. Paused and isolated observers are ignored.
     """
     missed = []
     judged = undecided = 0
@@ -72,7 +72,7 @@ def detection(run: Timeline, *, last: float = inf, window: float = 120.0) -> Ver
     """All observers detect a crash within `last` seconds.
 
     The figures are the latencies for the slowest crash, in seconds: minimum, median, 99th percentile and maximum. An
-    observer that needs more than `window` seconds counts as one that never detects it.
+    observer that needs more than `window` seconds counts as one that never detects the crash.
     """
     figures = {"first": 0.0, "median": 0.0, "p99": 0.0, "last": 0.0}
     late = []
@@ -98,19 +98,18 @@ def detection(run: Timeline, *, last: float = inf, window: float = 120.0) -> Ver
 
 
 def quantile(ordered: Sequence[float], part: float) -> float:
-    """The quantile `part` of sorted values; 0.5 gives the median."""
+    """A quantile of sorted values, such as the median if `part` is 0.5."""
     return median_of(ordered) if part == 0.5 else ordered[min(len(ordered) - 1, int(part * len(ordered)))]
 
 
 def accuracy(
     run: Timeline, *, most: float = 0.0, suspicions: float = inf, healthy_only: bool = False, grace: float = 30.0
 ) -> Verdict:
-    """Running members are rarely falsely accused: `most` and `suspicions` limit failures and suspicions.
+    """Running members are rarely accused without cause. `most` limits false failures, `suspicions` false suspicions.
 
-    Each false failure takes a working member out of use. These count as causes if they occurred in the last `grace`
-    seconds: the member was down, stopped, or leaving; it was cut off from the observer or from half of the agents; an
-    agent that accused it had been stopped, or was cut off from it in both directions. With `healthy-only` a slow
-    member and a wrong clock are causes, too.
+    An accusation has a cause if, in the last `grace` seconds, the member was down, paused, leaving, or cut off from
+    the observer or from half of the agents. The same applies if an accuser was paused, or cut off from the member in
+    both directions. If `healthy-only` is set, slow members and wrong clocks also count as causes.
     """
     false: dict[str, list[Evidence]] = {"failed": [], "suspect": []}
     longest = 0.0
@@ -142,7 +141,7 @@ def accuracy(
 
 
 def flaps(run: Timeline, *, most: float = 0.0, total: float = inf, grace: float = 30.0) -> Verdict:
-    """Members fail without a cause and come back at most `most` times in one view, and `total` times in all views.
+    """Members rarely fail without cause and then recover. `most` is the limit per view, `total` for all views.
 
     Each flap moves work away from a member and back. Causes and `grace` are as for `accuracy`.
     """
@@ -217,9 +216,9 @@ def _accusation(run: Timeline, seen: Seen, lasted: float) -> Evidence:
 def convergence(run: Timeline, *, within: float = 60.0, listed: bool = False) -> Verdict:
     """All views agree about the running members `within` seconds after a disturbance, until the next one.
 
-    A disturbance is a change of faults, an agent starting, pausing or exiting, a join, a force-leave or a prune. With
-    `listed` views must also agree about members that are gone. Stopped agents and a minority that is cut off are left
-    out. Nothing is judged while other network faults, floods or slow members can make any view wrong.
+    A disturbance is a change of faults, an agent starting, pausing or exiting, a join, a force-leave or a prune. If
+    `listed` is set, views must also agree about members that are gone. Paused agents and an isolated minority are
+    ignored, and so are periods with other network faults, floods or slow members.
     """
     late = []
     settled = []
@@ -250,9 +249,9 @@ def convergence(run: Timeline, *, within: float = 60.0, listed: bool = False) ->
 
 
 def zombie(run: Timeline, *, within: float = 60.0) -> Verdict:
-    """A member that was pruned while it was down is in no view `within` seconds later, until it starts again.
+    """A member that was pruned while it was down disappears from all views `within` seconds, until it restarts.
 
-    A member that stays in one view can come back to all others.
+    If the member stays in one view, it can spread to all the others again.
     """
     evidence = []
     judged = undecided = 0
@@ -316,7 +315,7 @@ def resurrection(run: Timeline) -> Verdict:
 
 
 def left_stays_left(run: Timeline, *, within: float = 30.0) -> Verdict:
-    """A member that left is left or not listed in every view `within` seconds later, until it starts again.
+    """Every view shows a departed member as left, or omits it, `within` seconds and until the member restarts.
 
     Agents try to reconnect to failed members, not to those that left. Observers that were cut off from the member do
     not count.

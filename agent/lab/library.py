@@ -97,7 +97,7 @@ def logs_beside(file: Path) -> dict[str, Path]:
 def judged(file: Path, by: str | None = None) -> Result:
     """Load a history file and judge the run. Raises ConfigError.
 
-    `by` selects the scenario. It defaults to a file next to the history, or else the scenario named in the history.
+    `by` names the scenario. The default is a file next to the history, or else the scenario that the history names.
     """
     recorded = history_of(file)
     beside = [file.with_suffix(SUFFIX), file.with_name(f"{file_name(recorded.scenario)}{SUFFIX}")]

@@ -43,7 +43,7 @@ DRAWS: Final[dict[str, Draw]] = {
 def draw(
     seed: int, faults: Sequence[str], names: Sequence[str], lasts: float, every: float
 ) -> list[tuple[float, Operation]]:
-    """Generate random `faults` for the members in `names`. Each operation comes with its delay in seconds."""
+    """Draw operations of the given kinds for the named members. Each comes with its start time in seconds."""
     rng = Random(f"monkey/{seed}")  # the recorded digests depend on this prefix
     return [
         (number * every, Operation(DRAWS[rng.choice(faults)](rng, names))) for number in range(int(lasts / every))

@@ -1,4 +1,4 @@
-"""Runs scenarios on real agents. A run has a cluster of its own, which ends with it."""
+"""Runs scenarios on real agents. Each run starts its own cluster, and shuts it down at the end."""
 
 import shutil
 import threading
@@ -69,7 +69,7 @@ class ProcessDriver:
 
     @property
     def now(self) -> float:
-        """Seconds since the cluster began, as in its own records."""
+        """Seconds since the cluster started, on the clock that its records use."""
         return time.monotonic() - self._began
 
     @property

@@ -1,4 +1,4 @@
-"""Plays the steps of a scenario on a driver: simulated members or processes."""
+"""Runs the steps of a scenario through a driver, which controls simulated members or real processes."""
 
 import heapq
 from collections.abc import Callable, Sequence
@@ -16,14 +16,14 @@ from moot.gossip.faults.operations import PROCESS_VERBS, Operation
 from moot.gossip.faults.selectors import select
 
 POLL_INTERVAL: Final = 0.1
-"""Seconds between checks whether a goal is reached."""
+"""Seconds between checks of a goal."""
 READY_WITHIN: Final = 120.0
 TIME_DIGITS: Final = 6
 """Times are rounded, so that a sum of pauses does not depend on their order."""
 
 
 class Driver(Protocol):
-    """Runs the members that a scenario is played on. Times are seconds since the run began."""
+    """Controls the members during a run. Times are seconds since the run began."""
 
     history: History
 
@@ -49,7 +49,7 @@ class Driver(Protocol):
 
 
 class ScenarioRunner:
-    """Plays a scenario once. `progress` receives a line of text for each action."""
+    """Runs a scenario once. `progress` receives a line of text for each action."""
 
     def __init__(
         self, scenario: Scenario, seed: int, driver: Driver, progress: Callable[[str], None] = lambda text: None
@@ -76,7 +76,7 @@ class ScenarioRunner:
             if isinstance(step, Wait):
                 self._wait(step.until, step.within, str(step.until))
             elif isinstance(step, Step):
-                self._take(step, due)
+                self._run_step(step, due)
             last = driver.now
         if self._scenario.settle:
             self._progress(f"observing for {seconds_text(self._scenario.settle)}")
@@ -84,10 +84,10 @@ class ScenarioRunner:
         while self._undoing or driver.busy:
             self._advance(max(driver.now + POLL_INTERVAL, self._undoing[0][0] if self._undoing else 0.0))
 
-    def _take(self, step: Step, due: float) -> None:
+    def _run_step(self, step: Step, due: float) -> None:
         for operation in step.do:
             if self._do(operation, strict=not step.lenient) and step.lasts is not None and operation.undoing:
-                # count from `due`, or the undo could cancel the next fault of the same kind
+                # count from the scheduled time, because a late undo could cancel the next fault of the same kind
                 end = round(due + step.lasts, TIME_DIGITS)
                 heapq.heappush(self._undoing, (end, next(self._order), operation.undoing))
 
@@ -103,7 +103,7 @@ class ScenarioRunner:
         return reached
 
     def _do(self, operation: Operation, *, strict: bool = True) -> bool:
-        """Run an operation, and return whether it may have had an effect. If `strict`, record its failure."""
+        """Run an operation, and return whether it may have had an effect. Only `strict` calls record failures."""
         self._progress(operation)
         try:
             self._driver.do(operation)

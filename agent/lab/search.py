@@ -18,7 +18,7 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from moot.agent.cluster.launch import die_with
+from moot.agent.cluster.orphans import die_with
 from moot.agent.lab.results import Trial
 from moot.agent.lab.simulation import run
 from moot.agent.scenario import SETTING_TYPES, Scenario, Setting, Step, dump, load
@@ -34,7 +34,7 @@ TYPES: Final = {"size": int, "loss": str, **SETTING_TYPES}
 
 @contextmanager
 def workers(jobs: int, dask: str | None = None) -> Iterator[Executor]:
-    """An executor with `jobs` processes, or with the workers of the Dask scheduler at this address.
+    """An executor with `jobs` processes, or with the workers of the Dask scheduler at the address `dask`.
 
     With one job, calls run in this process. Raises GossipError when workers die.
     """
@@ -55,7 +55,7 @@ def workers(jobs: int, dask: str | None = None) -> Iterator[Executor]:
                     executor.submit(os.getpid)
                 signal.pthread_sigmask(signal.SIG_SETMASK, mask)
                 yield executor
-            except BaseException as error:  # also Ctrl-C
+            except BaseException as error:  # this includes Ctrl-C
                 for worker in multiprocessing.active_children():
                     worker.terminate()
                 if isinstance(error, BrokenExecutor):
@@ -102,7 +102,7 @@ def _dask(address: str) -> Iterator[Executor]:
 
 @contextmanager
 def _quiet_threads() -> Iterator[None]:
-    """Ignore errors in threads: the executor's own thread fails if workers end while calls are cancelled."""
+    """Ignore errors in threads, because the executor's thread fails if workers exit during a cancellation."""
     before, threading.excepthook = threading.excepthook, lambda _: None
     try:
         yield
@@ -143,7 +143,7 @@ def with_settings(scenario: Scenario, settings: Mapping[str, Any]) -> Scenario:
             scenario = replace(scenario, steps=(Step(do=(Operation(f"loss {value}"),)), *scenario.steps))
         else:
             engine[name] = value
-    # this checks that the members of all steps exist
+    # loading the scenario again checks that its steps only name existing members
     return load(dump(replace(scenario, cluster=replace(scenario.cluster, settings=engine))), scenario.name)
 
 

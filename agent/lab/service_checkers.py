@@ -14,7 +14,7 @@ from moot.gossip.text import count
 def delivery(run: Timeline, *, within: float = 30.0) -> Verdict:
     """Each user event is delivered once to every agent that keeps running, in at most `within` seconds.
 
-    Agents run programs for events, so a lost or repeated one is a lost or repeated action.
+    Agents run programs for events, so a lost or repeated event means a lost or repeated action.
     """
     sent: dict[tuple[str, str], list[float]] = {}
     for event in run.history.of(EventSent):
@@ -107,7 +107,7 @@ def answered(run: Timeline, *, within: float = 1.0) -> Verdict:
 
 
 def commands(run: Timeline, *, failed: float = 0.0, within: float = inf) -> Verdict:
-    """At most `failed` commands fail, and each one takes at most `within` seconds."""
+    """Commands succeed in time. `failed` limits the number of failures, and `within` the duration in seconds."""
     given = run.history.of(Command)
     wrong = [Evidence(command.at, f"{command.words}: {command.error}") for command in given if command.error]
     slow = [command for command in given if command.seconds > within]

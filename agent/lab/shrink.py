@@ -24,7 +24,7 @@ CRASH: Final = "crash"
 
 
 class Finding(Struct, frozen=True):
-    """A violated expectation, or an exception of the engine."""
+    """A violated expectation, or an exception in the engine."""
 
     check: str
     summary: str
@@ -33,7 +33,7 @@ class Finding(Struct, frozen=True):
     faults: frozenset[str] = frozenset()
     """The kinds of faults active at the violation. `down` and `stop` stand for exited and paused agents."""
     cause: tuple[str, ...] = ()
-    """The operations that a wait depends on: without a `kill`, waiting for `3 failed` proves nothing."""
+    """The operations that a wait depends on. For example, `3 failed` always times out if the `kill` is removed."""
 
     def is_like(self, other: "Finding") -> bool:
         """Whether another run went wrong in the same way, and not just because more faults were active."""
@@ -133,9 +133,7 @@ def fewer_members(scenario: Scenario) -> Iterator[Scenario]:
     size = scenario.cluster.size
     for first, last in _chunks(size):
         kept = [number for number in range(1, size + 1) if not first < number <= last]
-        fewer = renamed(scenario, {number: index for index, number in enumerate(kept, 1)})
-        if fewer is not None:
-            yield fewer
+        yield renamed(scenario, {number: index for index, number in enumerate(kept, 1)})
 
 
 def fewer_operations(scenario: Scenario) -> Iterator[Scenario]:
@@ -151,9 +149,8 @@ def shorter(scenario: Scenario) -> Iterator[Scenario]:
     for less in _shorter_times(scenario.settle):
         yield replace(scenario, settle=less)
     for index, step in enumerate(scenario.steps):
-        for less in _shorter_times(step.after if step.at is None else step.at):
-            moved = replace(step, after=less) if step.at is None else replace(step, at=less)
-            yield _with_step(scenario, index, moved)
+        for less in _shorter_times(step.delay):
+            yield _with_step(scenario, index, step.with_delay(less))
         if isinstance(step, Step) and step.lasts:
             for less in _shorter_times(step.lasts):
                 yield _with_step(scenario, index, replace(step, lasts=less))

@@ -36,7 +36,7 @@ BUGS: Final = (AssertionError, ArithmeticError, AttributeError, LookupError, Typ
 
 
 def run(scenario: Scenario, seed: int = 0, *, wire: bool = False) -> Result:
-    """Simulate a scenario and judge the run. With `wire`, messages travel as bytes; the history is the same."""
+    """Simulate a scenario and judge the run. If `wire` is true, messages are encoded, with the same result."""
     history = Simulation(scenario, seed, wire=wire).play()
     return Result(scenario, history, judge(scenario, history))
 
@@ -213,7 +213,7 @@ class Simulation:
             self._start(name, self._peers(name, operation.parts["VIA"]))
 
     def _peers(self, name: str, via: str) -> list[str]:
-        """The peers that a starting member joins: `via` if given, none with a snapshot, else a few running ones."""
+        """The peers that a starting member joins: `via` if given, or a few running ones if it has no snapshot."""
         cluster = self.cluster
         if via:
             return [other for other in select(via, list(cluster.addresses)) if other != name]
@@ -248,13 +248,13 @@ class Simulation:
             if name not in self.cluster.hosts:
                 self._start(name, peers)
             else:
-                with suppress(CommandError):  # it is leaving
+                with suppress(CommandError):  # the member is leaving
                     self._join(name, peers)
 
     # commands
 
     def _command(self, operation: Operation, members: Sequence[str]) -> None:
-        """Run a command on the first selected member that is able to."""
+        """Run a command on the first selected member that is running and not paused."""
         parts, running = operation.parts, self.cluster.hosts.keys() - self.cluster.conditions.paused
         by = next((name for name in select(parts["BY"] or "all", members) if name in running), None)
         if by is None:

@@ -1,4 +1,4 @@
-"""Timeline: an index of a history. Which agents ran when, what did they see, which faults were active?"""
+"""Indexes a history, so that checkers can look up processes, views and faults at any time."""
 
 from bisect import bisect_left, bisect_right
 from collections import Counter
@@ -27,9 +27,9 @@ class Span(NamedTuple):
 
 @dataclass(slots=True)
 class Lifetime:
-    """An agent from its start to the end of its process: `how` is `killed`, `left`, `ended`, or empty while it runs.
+    """One run of an agent's process. `member` is its name in the pool, which two agents can share.
 
-    `member` is its name in the pool, which two agents can claim.
+    `how` says how the process ended: `killed`, `left` or `ended`. It is empty while the process runs.
     """
 
     agent: str
@@ -38,7 +38,7 @@ class Lifetime:
     ended: float = inf
     how: str = ""
     leaving_at: float = inf
-    """When it began to leave."""
+    """When the agent began to leave."""
 
 
 class Period:
@@ -228,14 +228,14 @@ class Timeline:
         groups = [awake - frozenset.intersection(*period.cuts(agent)) for agent in awake]
         together = max(groups, key=len, default=awake)
         apart = awake - together
-        # otherwise some agents are cut off one way, or from only some of the others
+        # a split is not clean if an agent is cut off in one direction only, or from only some of the others
         clean = all(awake & frozenset.union(*period.cuts(agent)) == apart for agent in together)
         return together if clean and len(apart) < len(together) else frozenset()
 
     def agreement(self, at: float, until: float, listed: bool) -> tuple[float, dict[str, Counter[str]]]:
-        """When the views converged in a quiet period. If they never did: `inf` and the disputed statuses.
+        """The time at which the views converged in a quiet period (or `inf`), and the statuses still in dispute.
 
-        With `listed` they have to agree about members that are down, too. Suspect members count as alive.
+        If `listed` is true, views must also agree about members that are down. Suspect members count as alive.
         """
         observers = self._comparable(at)
         running = {life.agent: life.member for life in self.lifetimes if life.began <= at < life.ended}

@@ -1,4 +1,4 @@
-"""Variations of a scenario: with renumbered or fewer members, shifted steps, and drawn random faults."""
+"""Rewrites scenarios for searches: renumbers or removes members, shifts steps, and expands random faults."""
 
 from collections.abc import Mapping, Sequence
 from random import Random
@@ -24,7 +24,7 @@ def varied(scenario: Scenario, seed: int) -> Scenario:
     """Vary a scenario by seed: shuffle the members, shift the steps, and expand random faults into steps."""
     rng = Random(f"{seed}/schedule")
     numbers = range(1, scenario.cluster.size + 1)
-    shuffled = renamed(scenario, dict(zip(numbers, rng.sample(numbers, len(numbers)), strict=True))) or scenario
+    shuffled = renamed(scenario, dict(zip(numbers, rng.sample(numbers, len(numbers)), strict=True)))
     steps: list[AnyStep] = [_shifted(step, rng) for step in shuffled.steps]
     return drawn(replace(shuffled, steps=tuple(steps)), seed)
 
@@ -41,30 +41,23 @@ def drawn(scenario: Scenario, seed: int, names: Sequence[str] = ()) -> Scenario:
 
 
 def _shifted(step: AnyStep, rng: Random) -> AnyStep:
-    pause = step.after if step.at is None else step.at
-    moved = round(pause * (1 + JITTER * (2 * rng.random() - 1)) + SHIFT * rng.random(), 3)
-    return replace(step, after=moved) if step.at is None else replace(step, at=moved)
+    return step.with_delay(round(step.delay * (1 + JITTER * (2 * rng.random() - 1)) + SHIFT * rng.random(), 3))
 
 
 def _drawn(spec: RandomFaults, seed: int, names: Sequence[str]) -> list[AnyStep]:
     members = select(spec.members, names)
-    faults = draw(seed if spec.seed is None else spec.seed, spec.faults, members, spec.lasts, spec.every)
+    faults = draw(seed, spec.faults, members, spec.lasts, spec.every)
     steps: list[AnyStep] = []
     previous = 0.0
     for offset, fault in faults:
         steps.append(Step(do=(fault,), after=offset - previous, lasts=spec.every, lenient=True))
         previous = offset
     steps.append(Step(do=(Operation("clear"),), after=spec.lasts + spec.every - previous))
-    return [replace(steps[0], at=spec.at, after=spec.after), *steps[1:]]
+    return [replace(steps[0], at=spec.at, after=0.0).with_delay(spec.delay + steps[0].after), *steps[1:]]
 
 
-def renamed(scenario: Scenario, places: Places) -> Scenario | None:
-    """Renumber a scenario's members, and drop steps that involve only removed members.
-
-    Returns None if no members remain. Unknown names are left unchanged.
-    """
-    if not places:
-        return None
+def renamed(scenario: Scenario, places: Places) -> Scenario:
+    """Renumber a scenario's members, and drop steps that involve only removed members."""
     cluster = scenario.cluster
     names = cluster.names
     islands = [moved(island, names, places) for island in cluster.islands]

@@ -42,7 +42,7 @@ def holds(summary: str, **figures: float) -> Verdict:
 
 
 def unknown(summary: str, **figures: float) -> Verdict:
-    """The verdict on a property that could not be judged, or not for long enough."""
+    """The verdict for a run that has nothing to judge, or that ended too early."""
     return Verdict(Outcome.UNKNOWN, summary, figures=figures)
 
 

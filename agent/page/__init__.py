@@ -1,1 +1,1 @@
-"""The live page: it shows a running pool or a recorded run, and can break and repair a local cluster."""
+"""The live page shows a running pool or a recorded run, and can break and repair a local cluster."""

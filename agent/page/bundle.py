@@ -1,4 +1,4 @@
-"""The live page as one file that needs no server and no network: its scripts, its style and a history."""
+"""Bundles the live page's scripts, its style sheet and a history into one file that works offline."""
 
 import base64
 import gzip

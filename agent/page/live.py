@@ -58,10 +58,10 @@ class LivePage:
         except MsgspecError as error:
             raise HttpError(400, str(error)) from None
         try:
-            words = body.words or str(Operation(body.undo).undoing)
-            if len(words) > OPERATION_MAX:
+            operation = body.words or str(Operation(body.undo).undoing)
+            if len(operation) > OPERATION_MAX:
                 raise ConfigError(f"an operation has at most {OPERATION_MAX} characters")
-            return Response(encode(await self._supervisor.do(" ".join(words.split()))), JSON)
+            return Response(encode(await self._supervisor.do(" ".join(operation.split()))), JSON)
         except GossipError as error:
             return Response(encode({"error": str(error)}), JSON)
 
@@ -106,7 +106,7 @@ class LivePage:
         return Response(scenario_of(self._supervisor.status(), self._supervisor.records.records).encode(), TEXT)
 
     def _agent(self, query: Parameters) -> ClusterAgent:
-        agent = self._supervisor.agents.get(request.query.first("name"))
+        agent = self._supervisor.agents.get(query.first("name"))
         if agent is None:
             raise HttpError(404, "no agent of this cluster has that name")
         return agent

@@ -36,7 +36,7 @@ NOT_XML: Final = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ff
 
 
 def write_report(runs: Sequence[Result], directory: Path) -> Path:
-    """Write a report into a folder, which is created if missing; returns the page to open. Raises ConfigError."""
+    """Write a report into a folder, creating it if necessary, and return the page to open. Raises ConfigError."""
     names = run_names((result.scenario.name, result.history.source, result.history.seed) for result in runs)
     replays = [_replay(result, directory / f"{name}.toml") for result, name in zip(runs, names, strict=True)]
     try:
@@ -63,9 +63,9 @@ def _write(path: Path, text: str) -> None:
 
 
 def _replay(result: Result, scenario: Path) -> str:
-    """The command that plays a run again."""
-    words = ["moot", "lab", "run", str(scenario), "--seed", str(result.history.seed)]
-    return shlex.join([*words, "--sim"] if result.history.source == "simulator" else words)
+    """The command that repeats a run."""
+    command = ["moot", "lab", "run", str(scenario), "--seed", str(result.history.seed)]
+    return shlex.join([*command, "--sim"] if result.history.source == "simulator" else command)
 
 
 def _verdicts(result: Result, replay: str) -> str:
@@ -75,13 +75,13 @@ def _verdicts(result: Result, replay: str) -> str:
 <h1 id="verdicts-title">{"As expected" if result.as_expected else "Not as expected"}</h1>
 <p>{_text(result.scenario.story)}</p>
 <ul>{"".join(_verdict(result, *pair) for pair in judged)}</ul>
-<p><small>To play it again: <code>{_text(replay)}</code></small></p>
+<p><small>To repeat this run: <code>{_text(replay)}</code></small></p>
 </section>"""
 
 
 def _verdict(result: Result, expect: Expect, verdict: Verdict) -> str:
     bounds = ", ".join(f"{name} {value}" for name, value in expect.bounds.items())
-    asked = (inspect.getdoc(CHECKERS[expect.check]) or "").partition("\n\n")[0]
+    description = (inspect.getdoc(CHECKERS[expect.check]) or "").partition("\n\n")[0]
     summary = _text(verdict.summary)
     expected = result.expected(expect)
     note = "" if expected == "holds" else f" Expected: {expected or 'anything'}."
@@ -94,7 +94,7 @@ def _verdict(result: Result, expect: Expect, verdict: Verdict) -> str:
     if more > 0:
         evidence.append(f"<li>and {more} more</li>")
     return (
-        f'<li title="{_text(asked)}"><b{mark}>{expect.check}: {verdict.outcome.value}</b> '
+        f'<li title="{_text(description)}"><b{mark}>{expect.check}: {verdict.outcome.value}</b> '
         f"<small>{bounds}</small><p>{summary[:1].upper()}{summary[1:]}.{note}</p><ul>{''.join(evidence)}</ul></li>"
     )
 
@@ -116,8 +116,8 @@ def _table(runs: Sequence[Result], names: Sequence[str]) -> str:
     return TABLE.format(title=f"{good} of {len(runs)} runs as expected", rows="\n".join(rows))
 
 
-def _text(words: str) -> str:
-    return escape(printable(" ".join(words.split())))
+def _text(text: str) -> str:
+    return escape(printable(" ".join(text.split())))
 
 
 # JUnit XML

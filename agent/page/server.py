@@ -86,7 +86,7 @@ class Page:
 
     async def _answer(self, request: Request) -> Response:
         if not secrets.compare_digest(request.headers.get("x-moot-token", "").encode(), self.token.encode()):
-            raise HttpError(403, "open the address that `moot ui` prints: it has the token that this page needs")
+            raise HttpError(403, "open the address that `moot ui` prints, which includes the access token")
         handler = self._handlers.get((request.method, request.path.removeprefix("/v1/ui/")))
         if handler is None:
             raise HttpError(404, "not found")

@@ -37,7 +37,7 @@ class Page {
     this.matrix = new MatrixView(canvas("views"));
     this.timeline = new TimelineView(canvas("time"));
     this.hasShortcuts = setting("keys") !== "off";
-    this.layout = 0; // changes with sizes and colours
+    this.layout = 0; // changes whenever sizes or colours change
     this.frameAt = this.textAt = this.fetchedAt = 0;
     this.announcement = 0; // a timer
     this.isRequested = false;

@@ -36,7 +36,7 @@ export function listenToDrags(page) {
   });
 }
 
-// The operation that puts members where they are dropped; empty when they are there already.
+// The operation that puts members where they are dropped; empty if nothing would change.
 function partitionAfter({ model, state, pool }, agents, x, y) {
   const sides = model.sides(state);
   const target = pool.areas.findIndex((area) => Math.hypot(x - area.x, y - area.y) < area.radius);
@@ -46,7 +46,7 @@ function partitionAfter({ model, state, pool }, agents, x, y) {
     return number === target ? [...rest, ...agents] : rest;
   });
   if (target < 0) changed.push(agents);
-  const bySize = changed.filter((side) => side.length).sort((one, other) => one.length - other.length);
+  const bySize = changed.filter((side) => side.length).sort((a, b) => a.length - b.length);
   if (bySize.length < 2) return sides.length < 2 ? "" : "heal partition";
   const named = bySize.slice(0, -1).map((side) => model.selector(side)); // the largest side is implied
   return `partition ${named.join(" ")}`;

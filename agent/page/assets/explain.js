@@ -3,7 +3,7 @@ import { SITUATIONS } from "./situations.js";
 import { ALIVE, DOWN, FAILED, LEAVING, LEFT, NONE, RUNNING, STATUSES, STOPPED, SUSPECT, sum } from "./state.js";
 import { ago, allNames, describeChange, duration, printable, ranges } from "./words.js";
 
-const FRESH = 4; // seconds in which news may still be spreading
+const FRESH = 4; // seconds during which news may still be spreading
 const RECENT = 60; // seconds
 
 // The status line: a mark (good, open or bad), a summary, details, and an optional remedy.
@@ -47,14 +47,14 @@ export function explainPool(model, state, now) {
   };
   if (model.members.every(isUndisputed)) {
     const unknown = (agent) => model.members.filter((member) => state.status(agent, member) === NONE).length;
-    const byKnowledge = running.toSorted((one, other) => unknown(one) - unknown(other));
+    const byKnowledge = running.toSorted((a, b) => unknown(a) - unknown(b));
     return explainAgreement(model, state, now, byKnowledge);
   }
   return { mark: "bad", words: `${groups.length} groups disagree`, details: listed };
 }
 
 function explainSplit(model, state, groups) {
-  const sides = groups.toSorted(([one], [other]) => one - other).map((group) => ranges(model, group));
+  const sides = groups.toSorted(([a], [b]) => a - b).map((group) => ranges(model, group));
   const other = groups.length === 2 ? "the other" : "the others";
   const isSure = model.members.every((member) => !state.countsOf(member)[SUSPECT]);
   const seen = isSure ? `each sees ${other} as failed` : `each suspects ${other}`;
@@ -91,7 +91,7 @@ export function explainMember(model, state, member, now) {
   let found;
   if (!life)
     found = {
-      sentences: [`${counts[ALIVE]} of ${others} agents see it alive. Its own view is not known.`],
+      sentences: [`${counts[ALIVE]} of ${others} agents see it alive. Its own view is unknown.`],
       offers: [],
     };
   else if (process === DOWN) found = explainEnded(about);
@@ -135,12 +135,12 @@ function explainEnded({ model, member, name, now, counts, life }) {
 }
 
 function explainStopped({ name, now, counts, life }) {
-  const sentences = [`It was stopped ${ago(now - life.at)}: its process exists, but neither receives nor acts.`];
+  const sentences = [`It was stopped ${ago(now - life.at)}: its process exists, but is not running.`];
   if (counts[FAILED]) {
-    sentences.push("To the others this looks like a crash. Once resumed, it refutes the failure.");
+    sentences.push("To the others this looks like a crash. Once resumed, it will refute the failure.");
   } else if (counts[SUSPECT]) {
-    sentences.push("It answers no pings, so the others suspect it.");
-  } else sentences.push("The others have not noticed yet. They soon will, because it answers no pings.");
+    sentences.push("It does not answer pings, so the others suspect it.");
+  } else sentences.push("The others have not noticed yet. They soon will, because it does not answer pings.");
   return { sentences, offers: [{ label: "Resume", words: `cont ${name}` }] };
 }
 
@@ -183,7 +183,7 @@ function explainAccused({ model, state, member, name, now, counts, others }, fau
   if (refuted.length > 1 && others > 1) {
     sentences.push(`It refuted this ${refuted.length} times within a minute.`);
     sentences.push(SITUATIONS.refuting.why);
-  } else sentences.push("It refutes this as soon as it receives the news.");
+  } else sentences.push("It will refute this as soon as it receives the news.");
   return { sentences, offers: faults.slice(0, 1).map((words) => ({ label: "Clear the fault", clear: words })) };
 }
 
@@ -200,7 +200,7 @@ function explainRunning({ model, state, member, name, now, counts, others, life 
     if (other.length && now - news?.last > FRESH) {
       sentences.push(SITUATIONS.split.why);
       offers.push({ label: "Join now", words: `join ${name} ${model.selector(other)}` });
-    } else sentences.push("It refutes this as soon as it receives the news.");
+    } else sentences.push("It will refute this as soon as it receives the news.");
   } else if (!others) sentences.push("No other member is running.");
   else if (counts[ALIVE] < others)
     sentences.push(`It is running, and ${counts[ALIVE]} of ${others} others see it alive so far.`);

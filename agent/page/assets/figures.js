@@ -51,6 +51,6 @@ function bySecond(samples, key, isRate, { from, to }) {
       seconds.get(at).push(Math.max(0, value)); // a restarted agent counts from 0
     });
   }
-  const sorted = [...seconds].sort(([one], [other]) => one - other);
-  return sorted.map(([at, values]) => ({ at, values: values.sort((one, other) => one - other) }));
+  const sorted = [...seconds].sort(([a], [b]) => a - b);
+  return sorted.map(([at, values]) => ({ at, values: values.sort((a, b) => a - b) }));
 }

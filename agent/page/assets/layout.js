@@ -1,4 +1,4 @@
-// Positions of members: on a circle, or on a disc when there are many. Each side of a partition has its own.
+// Positions of members: on a circle, or on a disc when there are many. Partition sides are laid out apart.
 import { sum } from "./state.js";
 
 export const CIRCLE_MAX = 16; // members on a circle
@@ -27,10 +27,10 @@ export function arrange(sides, width, height) {
 
 // Whether every member has space for a name below it.
 function namesFit(spots) {
-  const collide = (one, other) =>
-    Math.abs(one.x - other.x) < NAME_WIDTH &&
-    Math.abs(one.y - other.y) < one.radius + other.radius + NAME_HEIGHT * 0.75;
-  return spots.every((one) => spots.every((other) => one === other || !collide(one, other)));
+  const collide = (spot, other) =>
+    Math.abs(spot.x - other.x) < NAME_WIDTH &&
+    Math.abs(spot.y - other.y) < spot.radius + other.radius + NAME_HEIGHT * 0.75;
+  return spots.every((spot) => spots.every((other) => spot === other || !collide(spot, other)));
 }
 
 function placeOnCircle(spots, side, { x, y, radius: reach }, isWhole) {

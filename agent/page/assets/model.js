@@ -13,7 +13,7 @@ export class Model {
     this.names = [];
     this.numbers = new Map(); // by name
     this.agents = []; // numbers, in command-line order
-    this.memberOf = []; // by agent: its member; two agents can claim one name
+    this.memberOf = []; // the member of each agent; two agents can share a name
     this.records = [];
     this.now = new PoolState();
     this.copies = [this.now.copy()];

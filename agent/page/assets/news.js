@@ -60,7 +60,7 @@ export class News {
     return started(subject) > started(observer) - FORMING;
   }
 
-  // Record a receipt, of `of` possible ones. Old or repeated news starts a new item.
+  // Record a receipt; `of` is the number expected. Old or repeated news starts a new item.
   receive(key, news, at, observer, of) {
     let item = this.open.get(key);
     if (!item || at - item.last > OLD_NEWS || item.receipts.some((receipt) => receipt.observer === observer)) {
@@ -97,10 +97,10 @@ export class News {
   // Sections of "What happened", the oldest first: an action, a fault or a changed process, and the news after it.
   sections() {
     if (this.cached?.count === this.receipts.length + this.items.length) return this.cached.sections;
-    const items = this.items.toSorted((one, other) => one.began - other.began || isCommand(other) - isCommand(one));
+    const items = this.items.toSorted((a, b) => a.began - b.began || isCommand(b) - isCommand(a));
     const commands = items.filter(isCommand);
     const sections = [{ began: 0, cause: null, rows: [] }];
-    const ended = new Map(); // by killed or stopped member: the section of that change
+    const ended = new Map(); // the section in which each member was killed or stopped
     for (const item of items) {
       const section = sections.at(-1);
       if (["status", "event", "refuted"].includes(item.kind)) {
@@ -135,11 +135,11 @@ function isCommand(item) {
 
 function hasContent(section) {
   const isAlive = section.rows.some((row) => row.code === ALIVE);
-  if (isAlive) section.rows = section.rows.filter((row) => row.kind !== "refuted"); // "alive again" implies it
+  if (isAlive) section.rows = section.rows.filter((row) => row.kind !== "refuted"); // implied by "alive again"
   return section.cause || section.rows.length;
 }
 
-// Whether two records describe the same command: the agent that runs it reports it, too.
+// Whether two records describe the same command, as reported by the driver and by the agent.
 function isSameCommand(cause, command) {
   const verb = (words) => words.split(" ")[0];
   return cause?.kind === "command" && command.began - cause.began < 0.05 && verb(cause.words) === verb(command.words);

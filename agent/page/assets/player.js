@@ -22,7 +22,7 @@ export class Player {
     this.zoomed = null; // the previous range, and when the zoom began
   }
 
-  // Each message gives a bound for the supervisor's clock. The tightest one wins.
+  // Each message gives a bound for the supervisor's clock. Keep the tightest bound.
   syncClock(now) {
     this.offset = Math.min(this.offset, performance.now() / 1000 - now);
   }

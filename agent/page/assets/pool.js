@@ -13,7 +13,7 @@ export class PoolView {
     this.canvas = canvas;
     this.spots = new Map(); // by agent: x, y, radius
     this.areas = []; // one for each side of a partition
-    this.isMoving = false; // members, or rings
+    this.isMoving = false; // whether members or rings are moving
     this.drawn = "";
     this.drawnAt = 0;
     this.reducedMotion = matchMedia("(prefers-reduced-motion: reduce)");
@@ -103,17 +103,17 @@ export class PoolView {
 
   // A cut link, with an arrow when only one direction is cut.
   drawCut(c, { from, to, bothWays }) {
-    const one = this.spots.get(from);
-    const other = this.spots.get(to);
+    const source = this.spots.get(from);
+    const target = this.spots.get(to);
     const { bad, card } = colours();
-    if (!one || !other) return;
-    const angle = Math.atan2(other.y - one.y, other.x - one.x);
-    const length = Math.hypot(other.x - one.x, other.y - one.y);
+    if (!source || !target) return;
+    const angle = Math.atan2(target.y - source.y, target.x - source.x);
+    const length = Math.hypot(target.x - source.x, target.y - source.y);
     c.save();
-    c.translate(one.x, one.y);
+    c.translate(source.x, source.y);
     c.rotate(angle);
-    const start = one.radius + 5;
-    const end = length - other.radius - 6;
+    const start = source.radius + 5;
+    const end = length - target.radius - 6;
     const middle = (start + end) / 2;
     polyline(c, [start, 0], [end, 0]);
     strokePath(c, bad, 2, [3, 4]);

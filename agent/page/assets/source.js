@@ -8,7 +8,7 @@ export class Source {
   constructor() {
     this.embedded = document.getElementById("history")?.textContent;
     this.logs = new Map(); // each agent's log times and lines, in a recorded run
-    // The next cluster has the same address with another token, and browsers do not reload for that.
+    // A new cluster's URL differs only after the #, so the browser would not reload the page by itself.
     window.addEventListener("hashchange", () => TOKEN.test(location.hash) && location.reload());
     if (!TOKEN.test(location.hash)) return;
     sessionStorage.setItem("token", location.hash.slice(1));
@@ -76,7 +76,7 @@ async function unpack(text) {
   return new Response(new Blob([packed]).stream().pipeThrough(new DecompressionStream("gzip"))).text();
 }
 
-// Server-sent events. EventSource cannot send a token.
+// Parse server-sent events by hand, because EventSource cannot send a token.
 async function* events(body) {
   const reader = body.pipeThrough(new TextDecoderStream()).getReader();
   let rest = "";

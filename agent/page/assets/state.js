@@ -10,7 +10,7 @@ export const DRAW_ORDER = [ALIVE, LEAVING, LEFT, NONE, SUSPECT, FAILED];
 // Process states. UNKNOWN applies before an agent starts, and to members whose process is not observed.
 export const [UNKNOWN, RUNNING, STOPPED, DOWN] = [0, 1, 2, 3];
 
-// A number for each (subject, status). The exclusive or of an observer's numbers identifies its view, and costs O(1)
+// A number for each (subject, status). The XOR of an observer's numbers identifies its view, and costs O(1)
 // to update (Zobrist hashing).
 function hash(subject, code) {
   let x = Math.imul(subject * 8 + code, 0x9e3779b1);
@@ -99,7 +99,7 @@ export class PoolState {
     const before = this.processes[agent];
     if (what === "started") {
       this.processes[agent] = RUNNING;
-      this.cells.fill(NONE, agent * this.capacity, (agent + 1) * this.capacity); // it knows no member yet
+      this.cells.fill(NONE, agent * this.capacity, (agent + 1) * this.capacity); // a new agent knows no members yet
       this.views[agent] = 0;
     } else if (what === "stopped" && before === RUNNING) this.processes[agent] = STOPPED;
     else if (what === "continued" && before === STOPPED) this.processes[agent] = RUNNING;
@@ -126,7 +126,7 @@ export class PoolState {
       if (!byView.has(view)) byView.set(view, []);
       byView.get(view).push(observer);
     }
-    return [...byView.values()].sort((one, other) => other.length - one.length);
+    return [...byView.values()].sort((a, b) => b.length - a.length);
   }
 }
 

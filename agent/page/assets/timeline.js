@@ -148,7 +148,7 @@ export class TimelineView {
     }
   }
 
-  // How many different views there are: a flat line is agreement.
+  // Plot the number of different views. A flat line means that all agents agree.
   drawViews(c, model, end, bottom) {
     const { accent } = colours();
     const counts = model.viewCounts;
@@ -212,7 +212,7 @@ export class TimelineView {
     }
   }
 
-  // A line while the process runs, dots while it is stopped.
+  // Draw a line while the process runs, and dots while it is stopped.
   drawLife(c, lives, end, y, height) {
     const { text, bad } = colours();
     lives.forEach(({ at, process }, index) => {

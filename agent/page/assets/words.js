@@ -60,7 +60,7 @@ export function allNames(model, members) {
 // Format members as ranges of numbers, such as 1-4,7.
 export function ranges(model, members) {
   const runs = [];
-  for (const number of members.map((member) => model.agents.indexOf(member) + 1).sort((one, other) => one - other)) {
+  for (const number of members.map((member) => model.agents.indexOf(member) + 1).sort((a, b) => a - b)) {
     const run = runs.at(-1);
     if (run && run[1] === number - 1) run[1] = number;
     else runs.push([number, number]);
