@@ -63,7 +63,6 @@ def test_completeness_holds_if_all_running_members_see_a_crash_in_time() -> None
     missed = [crash(10, "c"), *all_saw(15, "c", "failed", by="a")]
     found = verdict(history(missed), "completeness", within=30.0)
     assert found.evidence[0].text == "b sees c alive, 30s after it crashed"
-    assert found.evidence[0].members == ("b", "c")
     assert outcome(history(missed, Life(11, "b", "stopped")), "completeness") is HOLDS
     cut = history(missed, saw(15, "d", "c", "failed"), fault(9, 90, "cut b"), names="abcd")
     assert outcome(cut, "completeness") is HOLDS

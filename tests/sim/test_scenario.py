@@ -30,7 +30,7 @@ settle = "1m"
 [cluster]
 size = 6
 profile = "lan"
-encryption = true
+keys = "first"
 islands = ["1-3", "4-6"]
 snapshots = true
 
@@ -51,7 +51,7 @@ within = "30s"
 [[step]]
 random = ["kill", "cut"]
 for = "1m"
-seed = 7
+every = 7
 members = "2-4"
 
 [[expect]]
@@ -81,7 +81,7 @@ def test_a_scenario_is_read_and_written() -> None:
         steps=(
             Step(do=(Operation("partition 1 2"), Operation("loss 10%")), at=2.0, lasts=20.0),
             Wait(until=Goal("3 failed"), within=30.0, after=1.0),
-            RandomFaults(faults=("kill", "cut"), lasts=60.0, seed=7, members="2-4"),
+            RandomFaults(faults=("kill", "cut"), lasts=60.0, every=7.0, members="2-4"),
         ),
         expects=(Expect(check="accuracy", bounds={"most": 2.0, "grace": 10.0}, on="processes", serf="violated"),),
     )
@@ -313,7 +313,7 @@ class SlowDriver:
 @pytest.mark.parametrize(
     "steps",
     [
-        [RandomFaults(faults=("partition",), lasts=20.0, every=5.0, seed=1), do("event x")],
+        [RandomFaults(faults=("partition",), lasts=20.0, every=5.0), do("event x")],
         [do("partition 1", lasts=5.0), Step(do=(Operation("partition 2"),), at=6.0, lasts=20.0)],
     ],
     ids=["by chance", "in turn"],

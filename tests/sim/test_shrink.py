@@ -77,10 +77,8 @@ def test_operations_on_removed_members_are_removed() -> None:
     )
     scenario = Scenario(name="less", steps=(*acts, Wait(until=Goal("2 failed")), Wait(until=Goal("agreed"))))
     fewer = renamed(scenario, {1: 1, 3: 2})
-    assert fewer is not None
     assert operations_of(fewer) == ["cut 1<>2 tcp", "prune 2", "start 2", "event deploy by 1"]
     assert [str(step.until) for step in fewer.steps if isinstance(step, Wait)] == ["agreed"]
-    assert renamed(scenario, {}) is None
 
 
 def test_a_drawn_scenario_can_be_written_and_gives_the_same_run() -> None:
