@@ -8,7 +8,7 @@ import pytest
 from moot.agent.history import Command, FaultBegan, Life, Record, Refuted, Seen
 from moot.agent.lab import library, simulation
 from moot.agent.page.report import write_report
-from moot.agent.why import ANSWERS, Facts, findings
+from moot.agent.why import PORT_ANSWERS, Facts, findings
 from moot.http.situations import situations
 from tests.browser.chromium import Chromium
 from tests.browser.pages import ERROR_EVENTS, recorded, shows, text, until
@@ -131,7 +131,7 @@ def facts_of(records: Sequence[Record]) -> Facts:
             case Refuted(agent=name, accuser=accuser):
                 events.append({"kind": "refuted", "member": {"name": name}, "accuser": accuser})
     members = {name: {"Addr": name, "Port": 1, "Status": status, "Tags": {}} for name, status in statuses.items()}
-    ports = {name: "" if name in killed else ANSWERS for name, status in statuses.items() if status != "alive"}
+    ports = {name: "" if name in killed else PORT_ANSWERS for name, status in statuses.items() if status != "alive"}
     return Facts(observer="b", members=members, ports=ports, events=events)
 
 
