@@ -12,8 +12,6 @@ BOUNDS: Final = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5
 class Durations:
     """A histogram of durations."""
 
-    __slots__ = ("counts", "total")
-
     def __init__(self) -> None:
         self.counts = [0] * (len(BOUNDS) + 1)
         """The count in each bucket. The last bucket has no upper bound."""

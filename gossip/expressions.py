@@ -25,7 +25,7 @@ A test compares all of this with a real serf agent.
 import functools
 import re
 from collections.abc import Iterable
-from typing import Protocol
+from typing import Any, NamedTuple
 
 from moot.gossip.errors import GossipError
 
@@ -50,29 +50,18 @@ class ExpressionError(GossipError):
     """An invalid or too expensive expression. The text gives the reason and may quote the expression."""
 
 
-class _Program(Protocol):
-    @property
-    def programsize(self) -> int: ...
-
-    def search(self, text: bytes, /) -> object | None: ...
-
-
-class Expression:
+class Expression(NamedTuple):
     """A compiled expression. Create it with `compile`."""
 
-    __slots__ = ("_program", "text")
-
-    def __init__(self, text: str, program: _Program) -> None:
-        self.text = text
-        self._program = program
+    program: Any  # google-re2 has no type annotations
 
     def search(self, text: str) -> bool:
         """Whether the expression matches anywhere in `text`, unless it is anchored with `^` and `$`."""
-        return self._program.search(_SURROGATE.sub("\ufffd", text).encode()) is not None
+        return self.program.search(_SURROGATE.sub("\ufffd", text).encode()) is not None
 
     def effort(self, text: str) -> int:
         """Maximum number of steps for searching `text`."""
-        return 2 * self._program.programsize * len(text)
+        return 2 * int(self.program.programsize) * len(text)
 
 
 def price(*texts: str) -> int:
@@ -111,7 +100,7 @@ def _compiled(text: str) -> Expression | str:
     options.log_errors = False
     options.never_capture = True
     try:
-        return Expression(text, re2.compile(encoded, options))
+        return Expression(re2.compile(encoded, options))
     except re2.error as error:
         reason = error.args[0]
         return reason.decode("utf-8", "replace") if isinstance(reason, bytes) else str(reason)

@@ -157,6 +157,13 @@ def text_of(value: object, key: bytes = b"") -> str:
     raise _mismatch("string", value, key)
 
 
+def text_map_of(value: object) -> dict[str, str]:
+    """A map of tags, whose keys and values are strings; nil is the empty map."""
+    if not isinstance(value, dict | None):
+        raise _mismatch("map of tags", value)
+    return {text_of(key): text_of(item) for key, item in (value or {}).items()}
+
+
 def text_size(value: str) -> int:
     """Number of bytes of the encoded text."""
     return len(value) if value.isascii() else len(value.encode("utf-8", "surrogateescape"))

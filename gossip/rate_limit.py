@@ -4,8 +4,6 @@
 class RateLimiter:
     """Allows `rate` actions per second on average, and up to `burst` at once after a quiet time."""
 
-    __slots__ = ("_burst", "_interval", "_paid_until")
-
     def __init__(self, rate: float, burst: int) -> None:
         self._interval = 1 / rate
         self._burst = burst

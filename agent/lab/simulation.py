@@ -16,12 +16,13 @@ from moot.gossip.errors import CommandError
 from moot.gossip.faults.operations import PROCESS_VERBS, Operation, apply, key_of
 from moot.gossip.faults.selectors import CLONE, select, select_one
 from moot.gossip.record import Address, Ticket
-from moot.gossip.serf.events import CommandDone, JoinDone, KeysDone, NameInUse, QueryAnswered
+from moot.gossip.serf.events import CommandDone, KeysDone, NameInUse, QueryAnswered
 from moot.gossip.serf.messages import Question
 from moot.gossip.sim.cluster import SimCluster
 from moot.gossip.sim.flood import FLOOD_INTERVAL, forged_claim
 from moot.gossip.sim.host import Done, Host
 from moot.gossip.sim.network import Traffic
+from moot.gossip.swim.events import JoinDone
 
 BOOT_SPREAD: Final = 1.0
 """Seconds within which all members start."""

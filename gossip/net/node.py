@@ -35,7 +35,6 @@ from moot.gossip.serf.context import SerfState
 from moot.gossip.serf.core import Serf
 from moot.gossip.serf.events import (
     CommandDone,
-    JoinDone,
     KeyReport,
     KeysDone,
     NameInUse,
@@ -46,6 +45,7 @@ from moot.gossip.serf.events import (
 from moot.gossip.serf.members import MemberStatus, SerfMember
 from moot.gossip.serf.messages import Coordinate, Query, Question
 from moot.gossip.swim.effects import Timer
+from moot.gossip.swim.events import JoinDone
 from moot.gossip.swim.messages import PacketMessage, StreamMessage
 from moot.gossip.swim.push_pull import JOIN_TIMEOUT_MIN
 from moot.gossip.swim.state import Contacts

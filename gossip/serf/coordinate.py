@@ -88,12 +88,8 @@ def _is_valid(coordinate: Coordinate) -> bool:
     )
 
 
-ORIGIN = Coordinate((0.0,) * DIMENSIONS, ERROR_MAX, 0.0, HEIGHT_MIN)
+ORIGIN = Coordinate([0.0] * DIMENSIONS, ERROR_MAX, 0.0, HEIGHT_MIN)
 """The initial coordinate, and the centre of gravity."""
-PACKED_MAX = 256
-"""Largest payload in bytes that is stored encoded. A usual one has 130 bytes, a third of the size of its decoded
-form.
-"""
 
 
 class CoordinateClient:
@@ -103,39 +99,23 @@ class CoordinateClient:
         self.coordinate = ORIGIN
         self.resets = 0
         """How often the local coordinate became invalid and was reset to the origin."""
-        self._payload = b""
-        """The encoded local coordinate; empty if it has changed since."""
         self._rng = rng
         self._window = array("d", [0.0] * WINDOW)
         """The latest differences between measured and estimated times. `_index` is the next one to replace."""
         self._index = 0
-        self._probed: dict[str, tuple[Coordinate | bytes, tuple[float, ...]]] = {}
-        """The last coordinate, which may be encoded, and round-trip times of each member."""
-
-    def ack_payload(self) -> bytes:
-        """The local coordinate, encoded for an ack."""
-        if not self._payload:
-            self._payload = encode_coordinate(self.coordinate)
-        return self._payload
-
-    def on_ack(self, name: str, rtt: float, payload: bytes) -> bool:
-        """Update the local coordinate with an ack that took `rtt` seconds. Returns False if it is invalid."""
-        other = decode_coordinate(payload)
-        return other is not None and self.update(name, other, rtt, payload if len(payload) <= PACKED_MAX else b"")
+        self._probed: dict[str, tuple[bytes, tuple[float, ...]]] = {}
+        """The last coordinate and round-trip times of each member. Coordinates are encoded to save memory."""
 
     def coordinate_of(self, name: str) -> Coordinate | None:
         """The last coordinate received from a member, None when there is none."""
-        coordinate, _ = self._probed.get(name, (None, ()))
-        return decode_coordinate(coordinate) if isinstance(coordinate, bytes) else coordinate
+        return decode_coordinate(self._probed[name][0]) if name in self._probed else None
 
     def forget(self, name: str) -> None:
         """Drop the data of a member. Must be called when it is reaped, because nothing else removes it."""
         self._probed.pop(name, None)
 
-    def update(self, name: str, other: Coordinate, rtt: float, packed: bytes = b"") -> bool:
+    def update(self, name: str, other: Coordinate, rtt: float) -> bool:
         """Update the local coordinate with that of a probed member and the round-trip time in seconds.
-
-        `packed` is an encoded form of the coordinate to store instead of the object.
 
         Returns False if the coordinate is invalid, or the time is negative or longer than 10 s.
         """
@@ -144,8 +124,7 @@ class CoordinateClient:
         before = self._probed.get(name)
         rtts = (rtt,) if before is None else (*before[1], rtt)[-SAMPLES:]
         self._move(other, sorted(rtts)[len(rtts) // 2])
-        self._probed[name] = packed or other, rtts
-        self._payload = b""
+        self._probed[name] = encode_coordinate(other), rtts
         return True
 
     def _move(self, other: Coordinate, rtt: float) -> None:
@@ -183,7 +162,7 @@ class CoordinateClient:
         else:
             offset, length = self._random_direction(), 1.0
         scale = 1.0 / length
-        return tuple([vec[axis] + offset[axis] * scale * force for axis in range(DIMENSIONS)]), height
+        return [vec[axis] + offset[axis] * scale * force for axis in range(DIMENSIONS)], height
 
     def _random_direction(self) -> Vector:
         """A random unit vector."""

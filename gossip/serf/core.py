@@ -10,7 +10,7 @@ from moot.gossip.errors import CommandError, LeaveUnderWay
 from moot.gossip.pack import check_text
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.context import SerfContext, SerfState
-from moot.gossip.serf.events import CommandDone, JoinDone
+from moot.gossip.serf.events import CommandDone
 from moot.gossip.serf.members import MergeGuard, SerfMember, SerfTable, decode_tags, encode_tags
 from moot.gossip.serf.membership import Membership
 from moot.gossip.serf.messages import (
@@ -24,7 +24,7 @@ from moot.gossip.serf.messages import (
     Unknown,
     UserEvent,
 )
-from moot.gossip.serf.received_queries import KeyStore, ReceivedQueries
+from moot.gossip.serf.received_queries import ReceivedQueries
 from moot.gossip.serf.rejoin import NameCheck, PruneRecovery, Rejoin
 from moot.gossip.serf.sent_queries import SentQueries
 from moot.gossip.serf.user_events import UserEvents
@@ -32,7 +32,7 @@ from moot.gossip.swim.core import OnBroadcastEnd, Swim
 from moot.gossip.swim.delegate import Delegate
 from moot.gossip.swim.effects import Effects, Timer
 from moot.gossip.swim.events import (
-    JoinFinished,
+    JoinDone,
     MemberForgotten,
     MemberGone,
     MemberJoined,
@@ -43,6 +43,8 @@ from moot.gossip.swim.events import (
 from moot.gossip.swim.members import VERSIONS, Member, NameIndex, Status
 from moot.gossip.swim.messages import PushPull, User
 from moot.gossip.swim.state import Contacts
+from moot.gossip.wire.keyring import Keyring
+from moot.gossip.wire.serf_codec import decode_coordinate, encode_coordinate
 
 PRUNE_LEAD = 8
 """Lamport ticks to skip before pruning a member that has left.
@@ -73,7 +75,7 @@ class Serf(Delegate):
         guard: MergeGuard | None = None,
         name_index: NameIndex | None = None,
         counters: Counters | None = None,
-        keyring: KeyStore | None = None,
+        keyring: Keyring | None = None,
         contacts: Contacts | None = None,
         serf_name_index: NameIndex | None = None,
     ) -> None:
@@ -255,11 +257,11 @@ class Serf(Delegate):
                 self.membership.on_updated(event.member)
             case MemberGone():
                 self.membership.on_gone(now, event.member, event.source)
-                self.sent_queries.on_gone(now, event.member.name)
+                self.sent_queries.on_gone(event.member.name)
             case MemberForgotten():
                 if event.member.name not in self.table:  # Serf usually lists a member for longer than Swim
                     self._context.forget(event.member.name)
-            case JoinFinished():
+            case JoinDone():
                 self._on_join_finished(now, event)
             case _:
                 if not isinstance(event, NameConflict) or self._config.conflict != "off":
@@ -279,7 +281,7 @@ class Serf(Delegate):
             case Query() as query:
                 self.received_queries.on_query(now, user, query)
             case QueryResponse() as response:
-                self.sent_queries.on_response(now, response)
+                self.sent_queries.on_response(response)
             case Relay() as relay:
                 self.received_queries.forward(now, relay)
             case Unknown() as unknown:
@@ -345,11 +347,12 @@ class Serf(Delegate):
 
     def ack_payload(self) -> bytes:
         """The coordinate of this member, encoded."""
-        return self._context.coordinates.ack_payload()
+        return encode_coordinate(self._context.coordinates.coordinate)
 
     def on_rtt(self, now: float, member: Member, rtt: float, payload: bytes, /) -> None:
         """Update the coordinate with the round-trip time of a probe in seconds, and the coordinate in its ack."""
-        if payload and not self._context.coordinates.on_ack(member.name, rtt, payload):
+        other = decode_coordinate(payload)
+        if payload and (other is None or not self._context.coordinates.update(member.name, other, rtt)):
             self.counters.refused["coordinate"] += 1
 
     # internals
@@ -357,7 +360,7 @@ class Serf(Delegate):
     def _finish(self, ticket: Ticket, subject: str, now: float, timed_out: bool) -> None:
         self._effects.notify(CommandDone(ticket, f"timed out broadcasting {subject}" if timed_out else None))
 
-    def _on_join_finished(self, now: float, event: JoinFinished) -> None:
+    def _on_join_finished(self, now: float, event: JoinDone) -> None:
         """Gossip a join intent if the join succeeded, and notify the program if it requested the join."""
         joined = any(error is None for _, error in event.results)
         is_requested = event.ticket in self._joins
@@ -371,7 +374,7 @@ class Serf(Delegate):
             # to leave
             self.membership.broadcast_join(now)
         if is_requested:
-            self._effects.notify(JoinDone(event.ticket, event.results))
+            self._effects.notify(event)
 
     def _broadcast_leave(self, now: float, name: str, prune: bool, then: OnBroadcastEnd) -> None:
         """Apply and gossip a leave intent, then call `then(now, timed_out)`; immediately if there are no live peers.

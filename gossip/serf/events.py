@@ -2,6 +2,7 @@
 
 import enum
 from collections.abc import Mapping, Sequence
+from math import inf
 
 from msgspec import Struct
 
@@ -117,13 +118,6 @@ class NameInUse(ProtocolEvent, frozen=True):
     address: Address
 
 
-class JoinDone(ProtocolEvent, frozen=True):
-    """The end of `Serf.join`. For each address in the order given, `results` has the error, or None for success."""
-
-    ticket: Ticket
-    results: tuple[tuple[Address, str | None], ...]
-
-
 class CommandDone(ProtocolEvent, frozen=True):
     """The end of a leave, force-leave or change of tags. `error` is a readable message, None for success."""
 
@@ -170,12 +164,12 @@ class _Window:
         self._period = period
         self._quiescence = quiescence
         self._end = 0.0
-        self.due: float | None = None
-        """None while no event is waiting."""
+        self.due = inf
+        """Infinite while no event is waiting."""
 
     def extend(self, now: float) -> None:
         """Postpone `due` after a new event, but not beyond the end of the period."""
-        if self.due is None:
+        if self.due == inf:
             self._end = now + self._period
         self.due = min(self._end, now + self._quiescence)
 
@@ -202,8 +196,8 @@ class Coalescer:
     @property
     def due(self) -> float | None:
         """When to call `flush`, None while no event is waiting. Each `add` and `flush` may change it."""
-        times = [window.due for window in (self._members_window, self._events_window) if window.due is not None]
-        return min(times, default=None)
+        due = min(self._members_window.due, self._events_window.due)
+        return due if due < inf else None
 
     def add(self, now: float, event: object) -> Sequence[object]:
         """Add an event. Returns the events to deliver immediately, in order."""
@@ -226,12 +220,8 @@ class Coalescer:
 
     def flush(self, now: float) -> list[object]:
         """Remove and return the events that are due, member events first."""
-        events: list[object] = []
-        if self._members_window.due is not None and self._members_window.due <= now:
-            events += self._take_members()
-        if self._events_window.due is not None and self._events_window.due <= now:
-            events += self._take_user_events()
-        return events
+        members = self._take_members() if self._members_window.due <= now else []
+        return members + (self._take_user_events() if self._events_window.due <= now else [])
 
     def close(self) -> list[object]:
         """Remove and return all events, due or not."""
@@ -252,7 +242,7 @@ class Coalescer:
         if reaped:
             by_change[MemberChange.REAP] = reaped
         self._members.clear()
-        self._members_window.due = None
+        self._members_window.due = inf
         return [MemberEvents(change, tuple(members)) for change, members in by_change.items()]
 
     def _take_user_events(self) -> list[object]:
@@ -260,5 +250,5 @@ class Coalescer:
         events: list[object] = [event for events in self._user_events.values() for event in events]
         self._user_events.clear()
         self._user_event_count = 0
-        self._events_window.due = None
+        self._events_window.due = inf
         return events

@@ -11,13 +11,12 @@ from msgspec import Struct
 
 from moot.gossip.config import META_MAX
 from moot.gossip.errors import CommandError, ConfigError, WireError
-from moot.gossip.pack import check_text, pack, text_of, text_size, unpack
+from moot.gossip.pack import check_text, pack, text_map_of, text_size, unpack
 from moot.gossip.record import Address
-from moot.gossip.swim.members import MASK, SHIFT, Member, NameIndex, PagedTable, Pages
+from moot.gossip.swim.members import Member, NameIndex, PagedTable, Pages
 
 MAGIC: Final = b"\xff"
 """First byte of encoded tags. Without it, all of the meta is the role, as before Serf protocol 3."""
-NO_TAGS: Final[Mapping[str, str]] = MappingProxyType({})
 
 
 def encode_tags(tags: Mapping[str, str]) -> bytes:
@@ -44,12 +43,9 @@ def decode_tags(meta: bytes) -> Mapping[str, str]:
     if meta[:1] != MAGIC:
         return MappingProxyType({"role": meta.decode("utf-8", "surrogateescape")})
     try:
-        found = unpack(meta[1:])
-        if type(found) is not dict:
-            return NO_TAGS
-        return MappingProxyType({text_of(key): text_of(value) for key, value in found.items()})
+        return MappingProxyType(text_map_of(unpack(meta[1:])))
     except WireError:
-        return NO_TAGS
+        return MappingProxyType({})
 
 
 class MemberStatus(enum.Enum):
@@ -171,16 +167,13 @@ class SerfTable(PagedTable[SerfMember]):
         """The entries of a peer's `status_ltimes` that may be newer, with at most `unknown_max` unknown names."""
         if isinstance(remote, LamportTimes):
             return ((member.name, member.ltime) for member in remote.rows.differing(self.rows))
-        row_of, pages, length = self._name_index.rows.get, self.rows.pages, self.rows.length
         found = []
         for name, ltime in remote.items():
-            row = row_of(name, length)
-            known = pages[row >> SHIFT][row & MASK] if row < length else None
-            if known is None or known.ltime < ltime:
-                if known is None:
-                    unknown_max -= 1
-                    if unknown_max < 0:
-                        continue
+            known = self.get(name)
+            if known is None and unknown_max > 0:
+                unknown_max -= 1
+                found.append((name, ltime))
+            elif known is not None and known.ltime < ltime:
                 found.append((name, ltime))
         return found
 

@@ -63,7 +63,7 @@ class PrunedMembers(dict[str, Pruned]):
     def __init__(self, context: SerfContext) -> None:
         super().__init__()
         self._context = context
-        self._checking: dict[str, Member] = {}
+        self.checking: dict[str, Member] = {}
         self._next: dict[str, Member] = {}
 
     def add(self, name: str, pruned: Pruned) -> None:
@@ -73,17 +73,14 @@ class PrunedMembers(dict[str, Pruned]):
             del self[next(iter(self))]
         self[name] = pruned
 
-    def is_checking(self, name: str) -> bool:
-        return name in self._checking
-
     def rejects(self, member: Member) -> bool:
         """Whether an alive message may be from before a prune. If so, the member is checked after a random delay."""
         pruned = self.get(member.name)
         if pruned is None or member.incarnation > pruned.incarnation:
             return False
-        checking = self._checking.get(member.name)
+        checking = self.checking.get(member.name)
         if checking is None:
-            if len(self._checking) < CHECKS_MAX:
+            if len(self.checking) < CHECKS_MAX:
                 self._check_soon(member)
         elif member.address != checking.address:
             self._next[member.name] = member
@@ -91,7 +88,7 @@ class PrunedMembers(dict[str, Pruned]):
 
     def _on_ping_end(self, member: Member, now: float, reply: StreamMessage | None, reason: str) -> None:
         """Accept the alive message if the member answered. Otherwise check the next address, if there is one."""
-        del self._checking[member.name]
+        del self.checking[member.name]
         other = self._next.pop(member.name, None)
         if isinstance(reply, Ack):
             if (pruned := self.get(member.name)) is not None:
@@ -101,25 +98,17 @@ class PrunedMembers(dict[str, Pruned]):
             self._check_soon(other)
 
     def _check_soon(self, member: Member) -> None:
-        self._checking[member.name] = member
+        self.checking[member.name] = member
         context = self._context
         after = context.rng.random() * max(1.0, len(context.swim.members) / CHECKS_PER_SECOND)
         context.timers.set(after, lambda now: self._check(member))
 
     def _check(self, member: Member) -> None:
         if self._context.live_record(member.name) is not None:
-            del self._checking[member.name]
+            del self.checking[member.name]
             self._next.pop(member.name, None)
         else:
             self._context.swim.ping_member(member, partial(self._on_ping_end, member))
-
-
-class RecentIntent(Struct, frozen=True):
-    """The newest intent about an unknown name. `at` is the time of its arrival in seconds."""
-
-    leave: bool
-    ltime: int
-    at: float
 
 
 class Membership:
@@ -130,8 +119,8 @@ class Membership:
         self.pruned = PrunedMembers(context)
         self.flaps: Counter[str] = Counter()
         """How often each member came back within the flap timeout after a failure."""
-        self._recent: dict[str, RecentIntent] = {}
-        """Intents about unknown names, because gossip may deliver an intent before the member that it is about."""
+        self._recent: dict[str, tuple[JoinIntent | LeaveIntent, float]] = {}
+        """The newest intent about each unknown name, and its arrival time. Intents can overtake alive messages."""
         self._prune_timers: dict[str, int] = {}
         """Prunes that wait so that a leaving member can refute, by name."""
         self._refuting = False
@@ -147,14 +136,15 @@ class Membership:
         name = record.name
         known = self._table.get(name)
         pruned = self.pruned.pop(name, None)
-        intent = self._recent.pop(name, None)
+        intent, _ = self._recent.pop(name, (None, 0.0))
         if known is not None:
             if known.status is MemberStatus.FAILED and now - known.gone_at < self._config.flap_timeout:
                 self.flaps[name] += 1
                 self._context.counters.flaps += 1
             member = SerfMember(record, MemberStatus.ALIVE, known.ltime)
         elif intent is not None:
-            member = SerfMember(record, MemberStatus.LEAVING if intent.leave else MemberStatus.ALIVE, intent.ltime)
+            status = MemberStatus.LEAVING if isinstance(intent, LeaveIntent) else MemberStatus.ALIVE
+            member = SerfMember(record, status, intent.ltime)
         else:
             # Deviation: in Serf, a pruned member that comes back while the pruning intent is still being gossiped is
             # leaving everywhere until it sends a newer join intent, which may never happen
@@ -192,7 +182,7 @@ class Membership:
             return False
         known = self._table.get(intent.node)
         if known is None:
-            return self._store_intent(now, intent.node, True, intent.ltime)
+            return self._store_intent(now, intent)
         is_me = intent.node == self._name
         if is_me and self._context.state is SerfState.ALIVE and intent.ltime >= known.ltime:
             # Deviation: Serf ignores an intent with the Lamport time that the local member already has. But a
@@ -222,7 +212,7 @@ class Membership:
             return False
         known = self._table.get(intent.node)
         if known is None:
-            return self._store_intent(now, intent.node, False, intent.ltime)
+            return self._store_intent(now, intent)
         if intent.ltime <= known.ltime:
             return False
         if known.status is MemberStatus.LEAVING:
@@ -265,13 +255,14 @@ class Membership:
         self.clock.witness(ltime)
         return True
 
-    def _store_intent(self, now: float, name: str, leave: bool, ltime: int) -> bool:
+    def _store_intent(self, now: float, intent: JoinIntent | LeaveIntent) -> bool:
         """Store an intent about an unlisted name. Returns whether it is new and should be gossiped.
 
         Deviation: the number of stored intents is limited, unlike Serf's. New names are then rejected, instead of old
         ones dropped. A dropped intent would count as new when it arrives again, so that members would gossip a flood
         of invented names indefinitely.
         """
+        name, ltime, leave = intent.node, intent.ltime, isinstance(intent, LeaveIntent)
         pruned = self.pruned.get(name)
         if pruned is not None:
             if ltime <= pruned.ltime:
@@ -282,13 +273,12 @@ class Membership:
             del self.pruned[name]
         if not leave and self._relist(name, ltime):
             return True
-        known = self._recent.get(name)
-        if known is not None:
-            if ltime <= known.ltime:
+        if name in self._recent:
+            if ltime <= self._recent[name][0].ltime:
                 return False
         elif len(self._recent) >= RECENT_MAX or len(name) > NAME_MAX:
             return False
-        self._recent[name] = RecentIntent(leave, ltime, now)
+        self._recent[name] = intent, now
         return True
 
     # push/pulls
@@ -339,7 +329,7 @@ class Membership:
             # do not gossip the prune if the member may have restarted, because Serf agents would then remove a live
             # member
             is_back = intent.node in living and self._context.live_record(intent.node) is None
-            if not is_back and not self.pruned.is_checking(intent.node):
+            if not is_back and intent.node not in self.pruned.checking:
                 self._context.queues.put(now, User(intent), name=intent.node)
 
     # timers
@@ -355,7 +345,7 @@ class Membership:
                     self._remove(name)
         self._remind(now)
         expired = now - self._config.recent_intent_timeout
-        self._recent = {name: intent for name, intent in self._recent.items() if intent.at >= expired}
+        self._recent = {name: (intent, at) for name, (intent, at) in self._recent.items() if at >= expired}
         for name, pruned in list(self.pruned.items()):
             if pruned.until <= now:
                 del self.pruned[name]
@@ -436,9 +426,8 @@ class Membership:
             self._prune_timers[name] = self._context.timers.set(after, prune)
 
     def _cancel_prune(self, name: str) -> None:
-        token = self._prune_timers.pop(name, None)
-        if token is not None:
-            self._context.timers.cancel(token)
+        if name in self._prune_timers:
+            self._context.timers.cancel(self._prune_timers.pop(name))
 
     def _remove_pruned(self, now: float, member: SerfMember) -> None:
         name = member.name

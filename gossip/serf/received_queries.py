@@ -3,7 +3,6 @@
 from base64 import b64encode
 from collections.abc import Sequence
 from math import inf
-from typing import Protocol
 
 from moot.gossip.errors import CommandError, KeyringError, WireError
 from moot.gossip.expressions import PRICE_MAX, ExpressionError, price
@@ -29,6 +28,7 @@ from moot.gossip.serf.messages import (
 )
 from moot.gossip.swim.members import Member
 from moot.gossip.swim.messages import User
+from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.serf_codec import decode_filter, decode_serf, encode_serf
 
 BUDGET_BYTES = 1024 * 1024
@@ -55,13 +55,13 @@ RELAY_PROTOCOL_MIN = 5
 
 INTERNAL_PREFIX = "_serf_"
 """Name prefix of internal queries, which the program does not see."""
-KEY_OPERATIONS = {
-    "_serf_install-key": "install",
-    "_serf_use-key": "use",
-    "_serf_remove-key": "remove",
-    "_serf_list-keys": "list",
+KEY_QUERIES = {
+    "install": "_serf_install-key",
+    "use": "_serf_use-key",
+    "remove": "_serf_remove-key",
+    "list": "_serf_list-keys",
 }
-"""Key operations by the name of their query."""
+KEY_OPERATIONS = {query: operation for operation, query in KEY_QUERIES.items()}
 TRUNCATED_MAX = 40
 """Number of keys in the first attempt to shorten a list that does not fit into a response."""
 CONFLICT_DELAY = 1.0
@@ -79,20 +79,6 @@ KEY_CHANGES_BURST = 10
 """Number of changes allowed in a burst; a key rotation needs three."""
 
 
-class KeyStore(Protocol):
-    """The keyring of this agent. Changes are persistent; rejected ones raise KeyringError."""
-
-    @property
-    def keys(self) -> list[bytes]:
-        """All keys, the primary one first."""
-
-    def add(self, key: bytes, /) -> None: ...
-
-    def use(self, key: bytes, /) -> None: ...
-
-    def remove(self, key: bytes, /) -> None: ...
-
-
 def decode_payload(data: bytes) -> object:
     """The Serf message in these bytes, or the bytes themselves if they are invalid."""
     try:
@@ -101,22 +87,18 @@ def decode_payload(data: bytes) -> object:
         return data
 
 
-def apply_key_operation(store: KeyStore | None, operation: str, key: bytes) -> KeyResponse:
+def apply_key_operation(keyring: Keyring | None, operation: str, key: bytes) -> KeyResponse:
     """Run a key operation on the local keyring and return the response (internal_query.go handle…Key)."""
-    if store is None:
+    if keyring is None:
         if operation == "list":
             return KeyResponse(False, "Keyring is empty (encryption not enabled)")
         return KeyResponse(False, "No keyring to modify (encryption not enabled)")
+    if operation == "list":
+        keys = [b64encode(key).decode() for key in keyring.keys]
+        return KeyResponse(True, "", keys, keys[0])
+    change = {"install": keyring.add, "use": keyring.use, "remove": keyring.remove}[operation]
     try:
-        if operation == "install":
-            store.add(key)
-        elif operation == "use":
-            store.use(key)
-        elif operation == "remove":
-            store.remove(key)
-        else:
-            keys = [b64encode(key).decode() for key in store.keys]
-            return KeyResponse(True, "", keys, keys[0])
+        change(key)
     except KeyringError as error:
         return KeyResponse(False, str(error))
     return KeyResponse(True)
@@ -125,7 +107,7 @@ def apply_key_operation(store: KeyStore | None, operation: str, key: bytes) -> K
 class ReceivedQueries:
     """The query clock, the buffer of recent queries, and the responses of this member."""
 
-    def __init__(self, context: SerfContext, keyring: KeyStore | None) -> None:
+    def __init__(self, context: SerfContext, keyring: Keyring | None) -> None:
         config = context.config
         # push/pulls do not contain this buffer, so one slot may use all of it
         self.recent: RecentMessages[int] = RecentMessages(
@@ -293,9 +275,8 @@ class ReceivedQueries:
     def _answer_conflict(self, now: float, query: Query, name: str) -> None:
         """Respond with the local entry for a name that two members claim."""
         member = self._context.table.get(name)
-        if member is None:
-            entry = None
-        else:
+        entry = None
+        if member is not None:
             status = list(MemberStatus).index(member.status)
             entry = ConflictMember(name, member.address, member.tags, status, bytes(member.versions))
         self._answer(now, query, ConflictResponse(entry))

@@ -1,7 +1,7 @@
 """Queries that this member sends: for the program, and key operations on all members."""
 
 import math
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 
 from moot.gossip.errors import CommandError
@@ -24,7 +24,7 @@ from moot.gossip.serf.messages import (
     Question,
     TagFilter,
 )
-from moot.gossip.serf.received_queries import INTERNAL_PREFIX, KEY_OPERATIONS, ReceivedQueries, decode_payload
+from moot.gossip.serf.received_queries import INTERNAL_PREFIX, KEY_QUERIES, ReceivedQueries, decode_payload
 from moot.gossip.swim.members import Member
 from moot.gossip.swim.messages import User
 from moot.gossip.wire.serf_codec import encode_filter, encode_serf
@@ -51,14 +51,16 @@ TOO_MANY = "{} queries are open already; wait until some have finished"
 class OpenQuery:
     """A query that waits for replies. A reply is represented as `(sender, is_ack)`."""
 
-    on_reply: Callable[[float, str, bytes | None], None]
-    """Called with `(now, sender, payload)`, at most twice per sender; the payload is None for an ack."""
-    on_done: Callable[[float], None]
+    ticket: Ticket
     timer: int
     expected: set[tuple[str, bool]] | None
     """Replies that must arrive to end the query before its deadline; None if they are not known."""
     received: set[tuple[str, bool]] = field(default_factory=set)
     unknown_count: int = 0
+    key_operation: str = ""
+    """Empty for the program's queries. The remaining fields apply only to key operations."""
+    asked: Collection[str] = ()
+    answers: dict[str, KeyResponse] = field(default_factory=dict)
 
 
 def key_report(operation: str, asked: int, answers: Mapping[str, KeyResponse], silent: Collection[str]) -> KeyReport:
@@ -96,43 +98,19 @@ class SentQueries:
             raise CommandError(f"Queries cannot contain the '{INTERNAL_PREFIX}' prefix")
         if len(self._by_ticket) >= PROGRAM_MAX:
             raise CommandError(TOO_MANY.format(PROGRAM_MAX))
-        ticket = self._context.swim.new_ticket()
-        notify = self._context.effects.notify
-
-        def on_reply(at: float, sender: str, payload: bytes | None) -> None:
-            notify(QueryAcked(ticket, sender) if payload is None else QueryAnswered(ticket, sender, payload))
-
-        def on_done(at: float) -> None:
-            del self._by_ticket[ticket]
-            notify(QueryDone(ticket))
-
-        query = self._send(now, question, self._matching(question), on_reply, on_done)
-        self._by_ticket[ticket] = (query.ltime, query.id)
-        return ticket, query
+        query, opened = self._send(now, question, self._matching(question))
+        self._by_ticket[opened.ticket] = (query.ltime, query.id)
+        return opened.ticket, query
 
     def key_operation(self, now: float, operation: str, key: bytes = b"") -> Ticket:
         """Run the key operation "install", "use", "remove" or "list" on all members; ends in KeysDone.
 
         Raises CommandError when too many queries are open.
         """
-        ticket = self._context.swim.new_ticket()
         asked = [member.name for member in self._live_members()]
-        answers: dict[str, KeyResponse] = {}
-
-        def on_reply(at: float, sender: str, payload: bytes | None) -> None:
-            if payload is not None:
-                answer = decode_payload(payload)
-                answers[sender] = (
-                    answer if isinstance(answer, KeyResponse) else KeyResponse(False, "invalid response")
-                )
-
-        def on_done(at: float) -> None:
-            silent = [name for name in asked if name not in answers]
-            self._context.effects.notify(KeysDone(ticket, key_report(operation, len(asked), answers, silent)))
-
-        name = next(name for name, known in KEY_OPERATIONS.items() if known == operation)
-        self._send(now, Question(name, encode_serf(KeyRequest(key))), asked, on_reply, on_done)
-        return ticket
+        _, opened = self._send(now, Question(KEY_QUERIES[operation], encode_serf(KeyRequest(key))), asked)
+        opened.key_operation, opened.asked = operation, asked
+        return opened.ticket
 
     def abandon(self, ticket: Ticket) -> None:
         """Close one of the program's queries without further events. Tickets of closed queries are ignored."""
@@ -140,18 +118,16 @@ class SentQueries:
         if key is not None:
             self._context.timers.cancel(self._open.pop(key).timer)
 
-    def on_response(self, now: float, response: QueryResponse) -> None:
+    def on_response(self, response: QueryResponse) -> None:
         """Pass an ack or response to its open query, unless it is a duplicate."""
         refused = self._context.counters.refused
         query = self._open.get((response.ltime, response.id))
-        if query is None:
-            # late or forged
+        if query is None:  # the response is late or forged
             refused["query-response"] += 1
             return
         is_ack = bool(response.flags & RESPONSE_ACK)
         reply = (response.sender, is_ack)
-        if reply in query.received:
-            # usually a relayed copy
+        if reply in query.received:  # relays deliver additional copies
             return
         if response.sender not in self._context.swim.members:
             if query.unknown_count >= UNKNOWN_SENDERS_MAX:
@@ -159,26 +135,26 @@ class SentQueries:
                 return
             query.unknown_count += 1
         query.received.add(reply)
-        query.on_reply(now, response.sender, None if is_ack else response.payload)
-        self._stop_expecting(now, (response.ltime, response.id), reply)
+        ticket, sender, notify = query.ticket, response.sender, self._context.effects.notify
+        if not query.key_operation:
+            notify(QueryAcked(ticket, sender) if is_ack else QueryAnswered(ticket, sender, response.payload))
+        elif not is_ack:
+            answer = decode_payload(response.payload)
+            if not isinstance(answer, KeyResponse):
+                answer = KeyResponse(False, "invalid response")
+            query.answers[sender] = answer
+        self._stop_expecting((response.ltime, response.id), reply)
 
-    def on_gone(self, now: float, name: str) -> None:
+    def on_gone(self, name: str) -> None:
         """Stop waiting for replies from a member that failed or left."""
         for key in list(self._open):
-            self._stop_expecting(now, key, (name, True), (name, False))
+            self._stop_expecting(key, (name, True), (name, False))
 
-    def _send(
-        self,
-        now: float,
-        question: Question,
-        receivers: Iterable[str] | None,
-        on_reply: Callable[[float, str, bytes | None], None],
-        on_done: Callable[[float], None],
-    ) -> Query:
-        """Send a query to the pool, including the local member, and return it.
+    def _send(self, now: float, question: Question, receivers: Iterable[str] | None) -> tuple[Query, OpenQuery]:
+        """Send a query to the pool, including the local member.
 
-        Calls `on_done` when all `receivers` have replied or are gone, or at the deadline; if they are None, only at
-        the deadline. Raises CommandError when the query is invalid or too large, or too many are open.
+        The query ends at its deadline, or earlier if the receivers are known and have all replied or are gone.
+        Raises CommandError if the query is invalid or too large, or if too many queries are open.
         """
         check_text(question.name, *question.nodes, *question.tags, *question.tags.values())
         if len(self._open) >= OPEN_MAX:
@@ -211,27 +187,33 @@ class SentQueries:
         if receivers is not None:
             kinds = [True] * question.ack + [False] * (question.name != PING)
             expected = {(name, is_ack) for name in receivers for is_ack in kinds}
-        timer = context.timers.set(0.0 if expected == set() else timeout, lambda at: self._end(at, key))
-        self._open[key] = OpenQuery(on_reply, on_done, timer, expected)
+        timer = context.timers.set(0.0 if expected == set() else timeout, lambda at: self._end(key))
+        opened = self._open[key] = OpenQuery(context.swim.new_ticket(), timer, expected)
         self._received.on_query(now, User(query), query)
-        return query
+        return query, opened
 
     def _default_timeout(self) -> float:
         """The default query timeout in seconds: a multiple of the time that gossip needs to reach all members."""
         scale = math.ceil(math.log10(self._context.swim.members.live_count + 1))
         return self._context.swim.config.gossip_interval * self._context.config.query_timeout_mult * scale
 
-    def _stop_expecting(self, now: float, key: tuple[int, int], *replies: tuple[str, bool]) -> None:
+    def _stop_expecting(self, key: tuple[int, int], *replies: tuple[str, bool]) -> None:
         expected = self._open[key].expected
         if expected:
             expected.difference_update(replies)
             if not expected:
-                self._end(now, key)
+                self._end(key)
 
-    def _end(self, now: float, key: tuple[int, int]) -> None:
+    def _end(self, key: tuple[int, int]) -> None:
         query = self._open.pop(key)
         self._context.timers.cancel(query.timer)
-        query.on_done(now)
+        if query.key_operation:
+            silent = [name for name in query.asked if name not in query.answers]
+            report = key_report(query.key_operation, len(query.asked), query.answers, silent)
+            self._context.effects.notify(KeysDone(query.ticket, report))
+        else:
+            del self._by_ticket[query.ticket]
+            self._context.effects.notify(QueryDone(query.ticket))
 
     def _live_members(self) -> list[Member]:
         """All members that may reply, including the local one."""

@@ -24,7 +24,7 @@ This module does not access files: `replay` parses their contents, and `Snapshot
 """
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 
@@ -54,6 +54,7 @@ FAILED = b"# moot failed: "
 CLOCK = b"clock: "
 EVENT_CLOCK = b"event-clock: "
 QUERY_CLOCK = b"query-clock: "
+CLOCKS = (CLOCK, EVENT_CLOCK, QUERY_CLOCK)
 LEAVE = b"leave"
 COORDINATE = b"coordinate: "
 """Written by old versions of Serf."""
@@ -118,87 +119,65 @@ class _AddressBook:
         return {name: address for name, (listed_as, address) in self._by_name.items() if listed_as == kind}
 
 
-class _Parser:
-    """The members and clocks in the lines of a snapshot."""
-
-    def __init__(self, rejoin_after_leave: bool) -> None:
-        self.rejoins = rejoin_after_leave
-        self.members = _AddressBook()
-        self.clocks = dict.fromkeys((CLOCK, EVENT_CLOCK, QUERY_CLOCK), 0)
-        self.warnings: list[str] = []
-        self.ignored_leave = False
-        self._line_count = 0
-        self._invalid_count = 0
-
-    def parse(self, line: bytes) -> None:
-        """Apply a line, or add a warning if it is invalid."""
-        self._line_count += 1
-        line = line.rpartition(b"\0")[2]
-        try:
-            self._apply(line)
-        except ValueError as error:
-            self._invalid_count += 1
-            if self._invalid_count <= WARNINGS_MAX:
-                quoted = repr(line[:QUOTED_MAX])[1:] + ("…" if len(line) > QUOTED_MAX else "")
-                self.warnings.append(f"line {self._line_count} skipped, {error}: {quoted}")
-
-    def end(self, torn_size: int) -> Restored:
-        """The result. `torn_size` is the size of an incomplete last line."""
-        if torn_size:
-            self.warnings.append("incomplete last line skipped, probably from a crash")
-        if self._invalid_count > WARNINGS_MAX:
-            self.warnings.append(f"{self._invalid_count - WARNINGS_MAX} more lines skipped")
-        return Restored(
-            alive=self.members.of(ALIVE),
-            failed=self.members.of(FAILED),
-            clock=self.clocks[CLOCK],
-            event_clock=self.clocks[EVENT_CLOCK],
-            query_clock=self.clocks[QUERY_CLOCK],
-            warnings=self.warnings,
-            torn_size=torn_size,
-            ignored_leave=self.ignored_leave,
-        )
-
-    def _apply(self, line: bytes) -> None:
-        if len(line) > LINE_MAX:
-            raise ValueError(f"longer than {LINE_MAX} bytes")
-        kind, blank, rest = line.partition(b" ")
-        kind += blank
-        if kind == ALIVE:
-            self.members.put(ALIVE, *_member_of(rest))
-        elif kind == NOT_ALIVE:
-            self.members.pop(_text(rest))
-        elif kind in self.clocks:
-            number = _NUMBER.fullmatch(rest)
-            if number is None or int(number[1]) > LTIME_MAX:
-                raise ValueError("not a 64-bit number")
-            self.clocks[kind] = int(number[1])
-        elif line.startswith(FAILED):
-            self.members.put(FAILED, *_member_of(line.removeprefix(FAILED)))
-        elif line == LEAVE:
-            if self.rejoins:
-                self.ignored_leave = True
-            else:
-                self.members = _AddressBook()
-                self.clocks = dict.fromkeys(self.clocks, 0)
-        elif not line.startswith((COMMENT, COORDINATE)):
-            raise ValueError("unknown line type")
-
-
 def replay(chunks: Iterable[bytes], *, rejoin_after_leave: bool) -> Restored:
     """Parse a snapshot, given in chunks of any size. At most one line is buffered.
 
     Invalid lines are skipped and reported in `warnings`. A `leave` line removes all members and resets the clocks,
-    except with `rejoin_after_leave`.
+    unless `rejoin_after_leave` is set.
     """
-    parser, rest, torn_size = _Parser(rejoin_after_leave), b"", 0
+    restored, members, clocks = Restored(), _AddressBook(), dict.fromkeys(CLOCKS, 0)
+    invalid_count = 0
+    for number, line in enumerate(_lines(chunks, restored), start=1):
+        try:
+            if line != LEAVE:
+                _apply(line, members, clocks)
+            elif rejoin_after_leave:
+                restored.ignored_leave = True
+            else:
+                members, clocks = _AddressBook(), dict.fromkeys(CLOCKS, 0)
+        except ValueError as error:
+            invalid_count += 1
+            if invalid_count <= WARNINGS_MAX:
+                quoted = repr(line[:QUOTED_MAX])[1:] + ("…" if len(line) > QUOTED_MAX else "")
+                restored.warnings.append(f"line {number} skipped, {error}: {quoted}")
+    if restored.torn_size:
+        restored.warnings.append("incomplete last line skipped, probably from a crash")
+    if invalid_count > WARNINGS_MAX:
+        restored.warnings.append(f"{invalid_count - WARNINGS_MAX} more lines skipped")
+    restored.alive, restored.failed = members.of(ALIVE), members.of(FAILED)
+    restored.clock, restored.event_clock, restored.query_clock = clocks.values()
+    return restored
+
+
+def _lines(chunks: Iterable[bytes], restored: Restored) -> Iterator[bytes]:
+    """Yield the text after the last NUL byte of each complete line, and set `restored.torn_size`."""
+    rest = b""
     for chunk in chunks:
         *lines, rest = (rest + chunk).split(b"\n")
-        for line in lines:
-            parser.parse(line)
-        torn_size = len(rest) if lines else torn_size + len(chunk)
-        rest = rest.rpartition(b"\0")[2][: LINE_MAX + 1]  # so that a line that is too long is recognised
-    return parser.end(torn_size)
+        yield from (line.rpartition(b"\0")[2] for line in lines)
+        restored.torn_size = len(rest) if lines else restored.torn_size + len(chunk)
+        rest = rest.rpartition(b"\0")[2][: LINE_MAX + 1]  # the extra byte shows that the line is too long
+
+
+def _apply(line: bytes, members: _AddressBook, clocks: dict[bytes, int]) -> None:
+    """Update the members or a clock from one line. Raises ValueError."""
+    if len(line) > LINE_MAX:
+        raise ValueError(f"longer than {LINE_MAX} bytes")
+    kind, blank, rest = line.partition(b" ")
+    kind += blank
+    if kind == ALIVE:
+        members.put(ALIVE, *_member_of(rest))
+    elif kind == NOT_ALIVE:
+        members.pop(_text(rest))
+    elif kind in clocks:
+        number = _NUMBER.fullmatch(rest)
+        if number is None or int(number[1]) > LTIME_MAX:
+            raise ValueError("not a 64-bit number")
+        clocks[kind] = int(number[1])
+    elif line.startswith(FAILED):
+        members.put(FAILED, *_member_of(line.removeprefix(FAILED)))
+    elif not line.startswith((COMMENT, COORDINATE)):
+        raise ValueError("unknown line type")
 
 
 def _text(raw: bytes) -> str:

@@ -7,11 +7,12 @@ from moot.gossip.faults.conditions import TRUE_CLOCK, SkewedClock
 from moot.gossip.faults.selectors import CLONE
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.core import Serf
-from moot.gossip.serf.events import CommandDone, JoinDone, KeysDone, QueryDone
+from moot.gossip.serf.events import CommandDone, KeysDone, QueryDone
 from moot.gossip.serf.snapshot import Restored, SnapshotRecorder, replay
 from moot.gossip.sim.network import Network, RequestStream
 from moot.gossip.swim.core import Swim
 from moot.gossip.swim.effects import Timer
+from moot.gossip.swim.events import JoinDone
 from moot.gossip.swim.messages import PacketMessage, StreamMessage
 from moot.gossip.wire.keyring import Keyring
 

@@ -143,7 +143,7 @@ class Swim(SwimState):
     # commands
 
     def join(self, now: float, addresses: Sequence[Address]) -> Ticket:
-        """Push/pull with each address. Ends with JoinFinished. Raises CommandError if there is no address."""
+        """Push/pull with each address. Ends with JoinDone. Raises CommandError if there is no address."""
         return self.push_pulls.join(now, addresses)
 
     def leave(self, now: float, timeout: float, done: OnBroadcastEnd) -> None:

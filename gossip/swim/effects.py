@@ -18,12 +18,13 @@ The driver must follow these rules:
 
 import enum
 from collections.abc import Callable, Sequence
+from itertools import count
 from typing import Protocol, TypeAlias
 
 from moot.gossip.record import Address, Ticket
 from moot.gossip.swim.messages import PacketMessage, StreamMessage
 
-Action: TypeAlias = Callable[[float], None]
+Action: TypeAlias = Callable[[float], object]
 """A callback that takes the current time."""
 STEP = 60.0
 """Serf's delays are split into driver timers of at most this many seconds, so that cancelled ones do not pile up."""
@@ -74,14 +75,17 @@ class Scheduler:
 
     def __init__(self, effects: Effects) -> None:
         self._effects = effects
-        self._token = 0
+        self._tokens = count(1)
         self.pending: dict[int, Action] = {}
 
-    def set(self, after: float, action: Action, kind: Timer = Timer.SERF_DELAY) -> int:
-        """Call `action(now)` in `after` seconds. Returns a token for `cancel`."""
-        self._token += 1
-        self._wait(self._token, after, action, kind)
-        return self._token
+    def set(self, after: float, action: Action, kind: Timer = Timer.SERF_DELAY, token: int = 0) -> int:
+        """Call `action(now)` in `after` seconds. Returns a token for `cancel`, which is new unless one is given."""
+        token = token or next(self._tokens)
+        if after > STEP and kind is Timer.SERF_DELAY:
+            return self.set(STEP, lambda now: self.set(after - STEP, action, kind, token), kind, token)
+        self.pending[token] = action
+        self._effects.set_timer(after, kind, token)
+        return token
 
     def repeat(self, interval: float, action: Action, kind: Timer) -> None:
         """Call `action(now)` every `interval` seconds."""
@@ -95,10 +99,3 @@ class Scheduler:
     def cancel(self, token: int) -> bool:
         """Cancel a call. Returns False if it has already run or been cancelled."""
         return self.pending.pop(token, None) is not None
-
-    def _wait(self, token: int, after: float, action: Action, kind: Timer) -> None:
-        if after > STEP and kind is Timer.SERF_DELAY:
-            self._wait(token, STEP, lambda now: self._wait(token, after - STEP, action, kind), kind)
-        else:
-            self.pending[token] = action
-            self._effects.set_timer(after, kind, token)

@@ -110,7 +110,7 @@ class PushPullFailed(ProtocolEvent, frozen=True):
     reason: str
 
 
-class JoinFinished(ProtocolEvent, frozen=True):
+class JoinDone(ProtocolEvent, frozen=True):
     """The end of a join. `results` has each address in the given order, with the error or None."""
 
     ticket: Ticket

@@ -7,6 +7,7 @@ and lets thousands of simulated members share one copy of everything that they a
 import enum
 import operator
 from bisect import bisect_left, bisect_right, insort
+from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from heapq import heappop, heappush
 from itertools import chain, zip_longest
@@ -221,9 +222,6 @@ class TableSnapshot(Collection[Member]):
             return NotImplemented
         return self.kinds == other.kinds and all(map(operator.eq, self, other))
 
-    def __hash__(self) -> int:
-        return hash(self._length)
-
 
 class Named(Protocol):
     @property
@@ -258,8 +256,8 @@ class PagedTable(Generic[N]):
 
     def get(self, name: str) -> N | None:
         """The member with that name, in any status, or None."""
-        row = self._name_index.rows.get(name)
-        return self.rows.get(row) if row is not None else None
+        row, rows = self._name_index.rows.get(name), self.rows
+        return None if row is None or row >= rows.length else rows.pages[row >> SHIFT][row & MASK]
 
     def copy_to(self, others: Sequence[Self]) -> None:
         """Replace the contents of other tables with the same index. The tables share pages until they change."""
@@ -296,7 +294,7 @@ class MemberTable(PagedTable[Member]):
 
     def __init__(self, name_index: NameIndex) -> None:
         super().__init__(name_index)
-        self._kinds: dict[tuple[bytes, bool], int] = {}
+        self._kinds: Counter[tuple[bytes, bool]] = Counter()
         """Number of members by version vector and by whether they are ALIVE."""
         self.live_count = 0
         """Number of members that are ALIVE or SUSPECT."""
@@ -357,22 +355,9 @@ class MemberTable(PagedTable[Member]):
         """
         if isinstance(members, TableSnapshot):
             return [member for member in members.rows.differing(self.rows) if is_versioned(member)]
-        row_of, pages, length = self._name_index.rows.get, self.rows.pages, self.rows.length
-        found, suspect = [], Status.SUSPECT
-        for member in members:
-            row = row_of(member.name, length)
-            known = pages[row >> SHIFT][row & MASK] if row < length else None
-            if (
-                known is None
-                or known.incarnation != member.incarnation
-                or known.status is not member.status
-                or known.meta != member.meta
-                or known.address != member.address
-                or known.versions != member.versions
-                or known.status is suspect
-            ) and is_versioned(member):
-                found.append(member)
-        return found
+        get, suspect = self.get, Status.SUSPECT
+        changed = (member for member in members if member != get(member.name) or member.status is suspect)
+        return list(filter(is_versioned, changed))
 
     def after(self, name: str, number: int) -> Member | None:
         """The live member `number` places after `name` on the ring, or None if there are fewer."""
@@ -413,10 +398,8 @@ class MemberTable(PagedTable[Member]):
         self.live_count += change * member.is_live
         self.wire_bytes += change * entry_bytes(member)
         kind = (member.versions, member.status is Status.ALIVE)
-        count = self._kinds.get(kind, 0) + change
-        if count:
-            self._kinds[kind] = count
-        else:
+        self._kinds[kind] += change
+        if not self._kinds[kind]:
             del self._kinds[kind]
 
 

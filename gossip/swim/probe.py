@@ -9,8 +9,6 @@ which lengthens the following probes.
 from dataclasses import dataclass
 from math import inf
 
-from msgspec import Struct
-
 from moot.gossip.record import Address
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import MemberForgotten, ProbeFailed, StreamPingOnly
@@ -54,16 +52,6 @@ class Probe:
     stream_answered: bool = False
 
 
-class RelayedProbe(Struct, frozen=True):
-    """A ping on behalf of `requester`, which receives the result with its own sequence number `seq`."""
-
-    requester: Address
-    seq: int
-    nack: bool
-    target: Address
-    timer: int
-
-
 class Prober:
     """Probes members in random order, each once per pass, and answers or relays the probes of others."""
 
@@ -73,7 +61,8 @@ class Prober:
         self._member_states = member_states
         self._order = ProbeOrder()
         self._probe: Probe | None = None
-        self._relays: dict[int, RelayedProbe] = {}
+        self._relays: dict[int, tuple[Address, IndirectPing, int]] = {}
+        """The requester, request and timer of each relayed ping, by our sequence number."""
         self._urgent: dict[str, None] = {}
         """Names of members to probe next, in this order."""
         self.answered: Member | None = None
@@ -126,11 +115,8 @@ class Prober:
         if ping.node and ping.node != state.name:
             return
         sender = state.members.get(ping.source_node)
-        if (
-            sender is None
-            or sender.address.plain.ip != source.plain.ip
-            or not self._gossip.validation.is_valid(sender)
-        ):
+        is_valid = self._gossip.validation.is_valid
+        if sender is None or sender.address.plain.ip != source.plain.ip or not is_valid(sender):
             if ping.node:
                 state.send(source, Ack(ping.seq))
             return
@@ -147,36 +133,36 @@ class Prober:
             return
         seq = state.next_seq()
         timer = state.timers.set(state.config.probe_timeout, lambda now: self._end_relay(seq), Timer.RELAY_TIMEOUT)
-        self._relays[seq] = RelayedProbe(source, request.seq, request.nack, request.target, timer)
+        self._relays[seq] = source, request, timer
         target = request.target if request.target.port else Address(request.target.ip, state.me.address.port)
         state.send(target, short_ping(seq, request.node))
 
     def relays_to(self, to: Address) -> bool:
         """Whether a relayed ping to that address is under way."""
-        return any(relay.target == to for relay in self._relays.values())
+        return any(request.target == to for _, request, _ in self._relays.values())
 
     def _end_relay(self, seq: int) -> None:
         """The target of a relayed ping did not answer: send a nack if requested."""
-        relay = self._relays.pop(seq, None)
-        if relay is not None and relay.nack:
-            self._state.send(relay.requester, Nack(relay.seq))
+        if seq in self._relays:
+            requester, request, _ = self._relays.pop(seq)
+            if request.nack:
+                self._state.send(requester, Nack(request.seq))
 
     def on_ack(self, now: float, source: Address, ack: Ack) -> None:
         """Handle the ack of our probe, of a relayed one, or of an address validation. Others are late or forged."""
         state, probe = self._state, self._probe
         if probe is None or ack.seq != probe.seq:
-            relay = self._relays.pop(ack.seq, None)
-            if relay is not None:
-                state.timers.cancel(relay.timer)
-                state.send(relay.requester, Ack(relay.seq))
+            if ack.seq in self._relays:
+                requester, request, timer = self._relays.pop(ack.seq)
+                state.timers.cancel(timer)
+                state.send(requester, Ack(request.seq))
             else:
                 self._gossip.validation.on_ack(now, source, ack)
             return
         self._end()
         rtt = now - probe.sent_at
-        self._record_contact(
-            now, probe.target.name, None if probe.indirect and source != probe.target.address else rtt
-        )
+        was_relayed = probe.indirect and source != probe.target.address
+        self._record_contact(now, probe.target.name, None if was_relayed else rtt)
         state.change_health(-1)
         if not probe.indirect:
             self.answered = probe.target

@@ -7,12 +7,13 @@ refute one peer's mistake.
 import math
 from collections.abc import Callable, Collection, Sequence
 from functools import partial
+from itertools import islice
 
 from moot.gossip.errors import CommandError
 from moot.gossip.rate_limit import RateLimiter
 from moot.gossip.record import Address, Ticket
 from moot.gossip.swim.effects import Timer
-from moot.gossip.swim.events import JoinFinished, MergeRefused, PushPullFailed
+from moot.gossip.swim.events import JoinDone, MergeRefused, PushPullFailed
 from moot.gossip.swim.member_state import MemberStates
 from moot.gossip.swim.members import Member, Status, TableSnapshot, is_versioned
 from moot.gossip.swim.messages import Alive, Dead, ErrorReply, PushPull, StreamMessage, Suspect
@@ -96,17 +97,6 @@ class ExtraPushPulls:
             state.timers.set(due - now, self.on_timer, Timer.EXTRA_PUSH_PULL)
 
 
-class Join:
-    """A join under way: its addresses, and the error or None for each that is done."""
-
-    def __init__(self, ticket: Ticket, addresses: Sequence[Address]) -> None:
-        self.ticket = ticket
-        self.addresses = addresses
-        self.next_index = 0
-        self.results: dict[int, str | None] = {}
-        """By the index of the address."""
-
-
 class PushPullSync:
     """Joins and periodic push/pulls, as client and as server."""
 
@@ -136,17 +126,31 @@ class PushPullSync:
         self._merge_members(now, members)
 
     def join(self, now: float, addresses: Sequence[Address]) -> Ticket:
-        """Push/pull with all these addresses, `join_parallel_max` at a time. Ends with JoinFinished.
+        """Push/pull with all these addresses, `join_parallel_max` at a time. Ends with JoinDone.
 
         Raises CommandError if there is no address. Deviation: memberlist tries one address after another, and
         waits for each that does not answer.
         """
         if not addresses:
             raise CommandError("no address to join")
-        join = Join(self._state.new_ticket(), tuple(addresses))
-        for _ in range(self._state.config.join_parallel_max):
-            self._join_next(join)
-        return join.ticket
+        state = self._state
+        ticket, timeout = state.new_ticket(), max(state.config.stream_timeout, JOIN_TIMEOUT_MIN)
+        peers = tuple(addresses)
+        untried = enumerate(peers)
+        results: dict[int, tuple[Address, str | None]] = {}
+
+        def connect(count: int) -> None:
+            for index, peer in islice(untried, count):
+                state.open_stream(peer, self._local_state(join=True), timeout, partial(on_end, index, peer))
+
+        def on_end(index: int, peer: Address, now: float, reply: StreamMessage | None, reason: str) -> None:
+            results[index] = peer, reason if reply is None else self._merge_reply(now, peer, reply, ticket)
+            connect(1)
+            if len(results) == len(peers):
+                state.delegate.on_event(now, JoinDone(ticket, tuple(results[at] for at in sorted(results))))
+
+        connect(state.config.join_parallel_max)
+        return ticket
 
     def on_request(self, now: float, source: Address, ticket: Ticket, request: PushPull) -> None:
         """A peer sent its table: reply with the local one, then merge."""
@@ -182,22 +186,6 @@ class PushPullSync:
 
     def _local_state(self, *, join: bool) -> PushPull:
         return PushPull(join, self._state.members.snapshot(), self._state.delegate.local_state())
-
-    def _join_next(self, join: Join) -> None:
-        index = join.next_index
-        if index < len(join.addresses):
-            join.next_index += 1
-            timeout = max(self._state.config.stream_timeout, JOIN_TIMEOUT_MIN)
-            on_end = partial(self._on_join_end, join, index)
-            self._state.open_stream(join.addresses[index], self._local_state(join=True), timeout, on_end)
-
-    def _on_join_end(self, join: Join, index: int, now: float, reply: StreamMessage | None, reason: str) -> None:
-        peer = join.addresses[index]
-        join.results[index] = reason if reply is None else self._merge_reply(now, peer, reply, join.ticket)
-        self._join_next(join)
-        if len(join.results) == len(join.addresses):
-            results = tuple((address, join.results[at]) for at, address in enumerate(join.addresses))
-            self._state.delegate.on_event(now, JoinFinished(join.ticket, results))
 
     def _merge_reply(self, now: float, peer: Address, reply: StreamMessage, join: Ticket | None = None) -> str | None:
         """Merge the reply to our push/pull. Returns the error, or None."""

@@ -48,14 +48,10 @@ class Contacts:
         self, now: float, name: str, transport: Transport, answered: bool, rtt: float | None = None, reason: str = ""
     ) -> None:
         """Record an attempt. A failure keeps the time and RTT of the last success."""
-        before = self._latest.get((name, transport))
-        if answered:
-            contact = Contact(now, True, now, rtt)
-        elif before is None:
-            contact = Contact(now, False, None, None, reason)
-        else:
-            contact = Contact(now, False, before.answered_at, before.rtt, reason)
-        self._latest[name, transport] = contact
+        answered_at = now if answered else None
+        if not answered and (before := self.get(name, transport)):
+            answered_at, rtt = before.answered_at, before.rtt
+        self._latest[name, transport] = Contact(now, answered, answered_at, rtt, reason)
 
     def forget(self, name: str) -> None:
         self._latest.pop((name, "packet"), None)

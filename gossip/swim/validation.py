@@ -34,13 +34,10 @@ class Validation:
 
     def is_valid(self, member: Member) -> bool:
         """Whether the member's host has answered, or is our own."""
-        state = self._state
+        if not self._state.config.validate_addresses:
+            return True
         ip = member.address.plain.ip
-        return (
-            not state.config.validate_addresses
-            or self._hosts.get(ip, (0, 0.0))[1] == inf
-            or ip == state.me.address.plain.ip
-        )
+        return self._hosts.get(ip, (0, 0.0))[1] == inf or ip == self._state.me.address.plain.ip
 
     def check(self, now: float, member: Member) -> bool:
         """Whether the member's host has answered. If not, ping it."""

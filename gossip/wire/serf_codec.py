@@ -24,6 +24,7 @@ from moot.gossip.pack import (
     pack,
     run_slices,
     text,
+    text_map_of,
     text_of,
     u8,
     u32,
@@ -76,10 +77,7 @@ def _array(read: Callable[[object], object]) -> Callable[[Fields, bytes], object
 
 
 def _tags(fields: Fields, key: bytes) -> dict[str, str]:
-    tags = fields.get(key)
-    if not isinstance(tags, dict | None):
-        raise WireError("field", "the tags are not a map")
-    return {text_of(name): text_of(value) for name, value in (tags or {}).items()}
+    return text_map_of(fields.get(key))
 
 
 def _conflict(name: str, at: Address, tags: dict[str, str], status: int, *versions: int) -> ConflictResponse:

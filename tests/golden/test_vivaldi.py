@@ -14,7 +14,7 @@ FLOAT_ERROR = 1e-12
 
 
 def coordinate_of(found: dict[str, Any]) -> Coordinate:
-    vec = tuple(float(part) for part in found["vec"])
+    vec = [float(part) for part in found["vec"]]
     return Coordinate(vec, found["error"], float(found["adjustment"]), found["height"])
 
 
@@ -32,7 +32,7 @@ def test_forty_updates_give_the_coordinates_of_the_real_client_bit_for_bit() -> 
                 assert vivaldi.update(step["node"], other, step["rtt_ns"] / NANO)
                 assert vivaldi.coordinate == coordinate_of(step["result"]), len(done)
                 assert vivaldi.resets == step["resets"]
-                assert vivaldi.coordinate_of(step["node"]) is other
+                assert vivaldi.coordinate_of(step["node"]) == other
             case "update_rejected":
                 assert not vivaldi.update("n1", before, step["rtt_ns"] / NANO)
                 assert vivaldi.coordinate == before

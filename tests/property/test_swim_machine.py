@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from moot.gossip.errors import CommandError
 from moot.gossip.record import Address, Ticket
-from moot.gossip.swim.events import JoinFinished, MemberGone, MemberJoined
+from moot.gossip.swim.events import JoinDone, MemberGone, MemberJoined
 from moot.gossip.swim.members import VERSIONS, Member, Status
 from moot.gossip.swim.messages import (
     Ack,
@@ -139,7 +139,7 @@ class SwimMachine(RuleBasedStateMachine):
                 self.live.add(event.member.name)
             elif isinstance(event, MemberGone):
                 self.live.remove(event.member.name)
-        for finished in self.node.take(JoinFinished):
+        for finished in self.node.take(JoinDone):
             self.joins.remove(finished.ticket)
         for broadcast in self.node.take(BroadcastFinished):
             self.broadcasts.remove(broadcast.ticket)

@@ -6,11 +6,11 @@ from moot.agent.history import Seen
 from moot.agent.lab.simulation import Simulation
 from moot.agent.scenario import ClusterSpec, Scenario
 from moot.gossip.faults.conditions import Clock, Fault
-from moot.gossip.serf.events import JoinDone, QueryDone
+from moot.gossip.serf.events import QueryDone
 from moot.gossip.serf.messages import Question
 from moot.gossip.sim.cluster import SimCluster
 from moot.gossip.sim.host import Disk
-from moot.gossip.swim.events import PushPullFailed
+from moot.gossip.swim.events import JoinDone, PushPullFailed
 from tests.sim.support import do, failures, joined, settled
 
 # members

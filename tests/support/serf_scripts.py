@@ -15,10 +15,11 @@ show                           members as NAME STATUS @LTIME, and the clock
 from collections.abc import Iterator
 
 from moot.gossip.errors import CommandError
-from moot.gossip.serf.events import CommandDone, JoinDone, MemberEvent, MemberLeaving, UserEventReceived
+from moot.gossip.serf.events import CommandDone, MemberEvent, MemberLeaving, UserEventReceived
 from moot.gossip.serf.members import MemberStatus
 from moot.gossip.serf.messages import JoinIntent, LeaveIntent
 from moot.gossip.swim.effects import Timer
+from moot.gossip.swim.events import JoinDone
 from tests.support.serf import SerfDriver, push_pull
 from tests.support.swim import QUIET, Opened, member
 

@@ -16,7 +16,7 @@ INF, NAN = math.inf, math.nan
 
 def at(x: float = 0.0, *, error: float = 0.5, adjustment: float = 0.0, height: float = HEIGHT_MIN) -> Coordinate:
     """A point on the first axis."""
-    return Coordinate((x, *[0.0] * 7), error, adjustment, height)
+    return Coordinate([x, *[0.0] * 7], error, adjustment, height)
 
 
 def client(seed: int = 1) -> CoordinateClient:
@@ -121,7 +121,6 @@ def test_acks_carry_the_current_coordinate_and_those_of_others_are_kept() -> Non
         coordinate = node.serf.coordinate()
         assert coordinate is not None
         assert decode_coordinate(payload) == replace(coordinate, vec=list(coordinate.vec))
-        assert node.serf.ack_payload() is payload
         node.serf.on_rtt(0.0, record, 0.05, encode_coordinate(at(0.1)))
         assert node.serf.ack_payload() != payload
     kept = node.serf.coordinate("b")

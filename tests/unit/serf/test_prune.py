@@ -215,7 +215,7 @@ def test_a_peer_that_missed_the_prune_receives_it_again() -> None:
     node = after_prune()
     node.sync(push_pull({"b": 0}), [member("b", 1)])  # the same, until the ping has ended
     assert node.gossip() == []
-    node.serf.membership.pruned._checking.clear()
+    node.serf.membership.pruned.checking.clear()
     for _ in range(3):
         node.sync(push_pull({"b": 4}), [member("b", 3, Status.DEAD)])
     assert node.gossip() == [LeaveIntent(9, "b", True)]

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from moot.gossip.config import LAN
 from moot.gossip.errors import CommandError
 from moot.gossip.swim.delegate import Delegate
-from moot.gossip.swim.events import JoinFinished, MergeRefused, PushPullFailed
+from moot.gossip.swim.events import JoinDone, MergeRefused, PushPullFailed
 from moot.gossip.swim.members import Member, Status
 from moot.gossip.swim.messages import Ack, Dead, ErrorReply, PushPull
 from moot.gossip.swim.push_pull import versions_conflict
@@ -70,7 +70,7 @@ def test_a_guard_refuses_a_whole_join_but_otherwise_single_members() -> None:
     node.request(PushPull(True, members))
     ticket = node.swim.join(0.0, [PEER])
     node.reply(node.streams[0], PushPull(False, members))  # the reply denies that this is a join
-    assert node.take(JoinFinished) == [JoinFinished(ticket, ((PEER, "member 'bad' is bad"),))]
+    assert node.take(JoinDone) == [JoinDone(ticket, ((PEER, "member 'bad' is bad"),))]
     assert list(node.swim.members) == [ME]
     node.request(PushPull(False, members))
     assert list(node.swim.members) == [ME, member("b")]
@@ -84,10 +84,10 @@ def test_a_join_reports_the_result_of_each_address_in_order() -> None:
     node.reply(third, PushPull(True, [member("c", at=address(22))]))
     node.fail(first)
     node.reply(again, ErrorReply("no"))
-    assert node.take(JoinFinished) == []
+    assert node.take(JoinDone) == []
     node.reply(second, Ack(1))
     errors = ("refused", "the peer answered with something other than its state", None, "remote error: no")
-    assert node.take(JoinFinished) == [JoinFinished(ticket, tuple(zip(addresses, errors, strict=True)))]
+    assert node.take(JoinDone) == [JoinDone(ticket, tuple(zip(addresses, errors, strict=True)))]
     assert node.status("c") is Status.ALIVE
 
 
@@ -97,7 +97,7 @@ def test_a_join_limits_its_parallel_streams() -> None:
     assert len(node.streams) == 2
     for number in range(5):
         node.fail(node.streams[number])
-    (finished,) = node.take(JoinFinished)
+    (finished,) = node.take(JoinDone)
     assert len(finished.results) == 5
 
 
