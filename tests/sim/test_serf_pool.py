@@ -71,12 +71,12 @@ def test_keys_are_rotated_under_load_and_no_member_is_lost(seed: int) -> None:
 
 
 def test_queries_and_keys_give_the_same_history_as_objects_and_as_bytes() -> None:
-    def digest(wire: bool) -> str:
+    def history(wire: bool) -> str:
         cluster = lossy(12, 5, keys=(OLD,), wire=wire)
         question = Question("load", tags={"role": "^$"}, ack=True, relay_factor=1)
         cluster.serf("n00").sent_queries.send(cluster.now, question)
         cluster.run_for(5)
         rotate(cluster)
-        return cluster.digest()
+        return repr((cluster.history, cluster.queue.event_count))
 
-    assert digest(True) == digest(False)
+    assert history(True) == history(False)

@@ -9,12 +9,12 @@ from moot.gossip.record import Address
 from moot.gossip.serf.messages import LeaveIntent, UserEvent
 from moot.gossip.sim import SimCluster
 from moot.gossip.sim.event_queue import TICKS_PER_SECOND, EventQueue
-from moot.gossip.sim.trace import Sent, words
+from moot.gossip.sim.trace import Sent, describe
 from moot.gossip.swim.messages import Ack, Dead, IndirectPing, Ping, User
 
 
-def digest(seed: int, *, wire: bool = False, keys: tuple[bytes, ...] = (), measure: bool = False) -> str:
-    """The digest of some minutes with faults of all kinds."""
+def history(seed: int, *, wire: bool = False, keys: tuple[bytes, ...] = (), measure: bool = False) -> str:
+    """The history of some minutes with faults of all kinds."""
     cluster = SimCluster(12, seed=seed, wire=wire, keys=keys)
     if measure:
         cluster.network.traffic, cluster.network.trace = {}, list[Sent]().append
@@ -42,17 +42,17 @@ def digest(seed: int, *, wire: bool = False, keys: tuple[bytes, ...] = (), measu
     cluster.run_for(40)
     if measure:
         assert all(20 < sent.bytes / sent.messages < 400 for sent in (cluster.network.traffic or {}).values())
-    return cluster.digest()
+    return repr((cluster.history, cluster.queue.event_count))
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
 def test_a_seed_gives_the_same_history_with_objects_and_with_bytes(seed: int) -> None:
-    assert digest(seed) == digest(seed, wire=True) == digest(seed, measure=True) != digest(seed + 1)
+    assert history(seed) == history(seed, wire=True) == history(seed, measure=True) != history(seed + 1)
 
 
 def test_encryption_does_not_change_the_history() -> None:
     keys = (bytes(range(16)),)
-    assert digest(1, keys=keys) == digest(1, wire=True, keys=keys)
+    assert history(1, keys=keys) == history(1, wire=True, keys=keys)
 
 
 # the event queue
@@ -125,9 +125,9 @@ def test_the_trace_has_each_message_and_its_fate() -> None:
 
 def test_messages_are_described_by_kind_and_fields() -> None:
     relay = IndirectPing(4, Address(b"\x0a\0\0\1", 7946), "b", True)
-    assert words(Ping(3, "b")) == "Ping 3 b"
-    assert words(Ack(3, b"coordinate")) == "Ack 3"
-    assert words(relay) == "IndirectPing 4 target 10.0.0.1:7946 b nack"
-    assert words(Dead(0, "b", "a")) == "Dead b incarnation 0 by a"
-    assert words(User(LeaveIntent(7, "b"))) == "LeaveIntent ltime 7 b"
-    assert words(User(UserEvent(7, "deploy", b"v1"))) == "UserEvent ltime 7 deploy payload of 2 bytes"
+    assert describe(Ping(3, "b")) == "Ping 3 b"
+    assert describe(Ack(3, b"coordinate")) == "Ack 3"
+    assert describe(relay) == "IndirectPing 4 target 10.0.0.1:7946 b nack"
+    assert describe(Dead(0, "b", "a")) == "Dead b incarnation 0 by a"
+    assert describe(User(LeaveIntent(7, "b"))) == "LeaveIntent ltime 7 b"
+    assert describe(User(UserEvent(7, "deploy", b"v1"))) == "UserEvent ltime 7 deploy payload of 2 bytes"
