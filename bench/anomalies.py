@@ -47,7 +47,7 @@ class BlockedHost(Host):
         self._received: list[Callable[[], None]] = []
 
     def block(self, *, loops: bool = True) -> None:
-        """Block all messages. Without `loops`, the member keeps probing."""
+        """Block all messages. If `loops` is false, the member keeps probing."""
         self.blocked, self._loops = True, LOOPS if loops else ()
 
     def unblock(self) -> None:
@@ -60,17 +60,25 @@ class BlockedHost(Host):
             call()
 
     def send_packet(self, *args: Any) -> None:
-        self._sent.append(partial(super().send_packet, *args)) if self.blocked else super().send_packet(*args)
+        self._call_or_defer(partial(super().send_packet, *args), self._sent)
 
     def open_stream(self, *args: Any) -> None:
-        self._sent.append(partial(super().open_stream, *args)) if self.blocked else super().open_stream(*args)
+        self._call_or_defer(partial(super().open_stream, *args), self._sent)
 
     def receive(self, *args: Any) -> None:
-        self._received.append(partial(super().receive, *args)) if self.blocked else super().receive(*args)
+        self._call_or_defer(partial(super().receive, *args), self._received)
 
     def on_timer(self, kind: Timer, token: int, due: float) -> None:
-        call = partial(super().on_timer, kind, token, due)
-        self._timers.append(call) if self.blocked and kind in self._loops else call()
+        if kind in self._loops:
+            self._call_or_defer(partial(super().on_timer, kind, token, due), self._timers)
+        else:
+            super().on_timer(kind, token, due)
+
+    def _call_or_defer(self, call: Callable[[], None], deferred: list[Callable[[], None]]) -> None:
+        if self.blocked:
+            deferred.append(call)
+        else:
+            call()
 
 
 class BlockedCluster(SimCluster):
@@ -85,16 +93,11 @@ class BlockedCluster(SimCluster):
         return host
 
 
-def config_of(configuration: str, *, alpha: int = 5, beta: int = 6) -> SwimConfig:
-    """The LAN profile in one of the paper's configurations."""
+def config_of(configuration: str) -> SwimConfig:
+    """The LAN profile in one of the paper's configurations, with alpha 5 and beta 6."""
     probe, suspicion, buddy = CONFIGURATIONS[configuration]
     return replace(
-        LAN,
-        suspicion_mult=alpha,
-        suspicion_max_timeout_mult=beta,
-        lha_probe=probe,
-        lha_suspicion=suspicion,
-        buddy=buddy,
+        LAN, suspicion_mult=5, suspicion_max_timeout_mult=6, lha_probe=probe, lha_suspicion=suspicion, buddy=buddy
     )
 
 
@@ -114,18 +117,16 @@ class Anomalies(Struct, frozen=True, kw_only=True):
 
 
 class AnomalyResult(Struct, frozen=True, kw_only=True):
-    """The result of a run. A declaration is one member marking another as dead."""
+    """The result of a run."""
 
     false_at_healthy: int
-    """Times a healthy member declared a healthy one dead: the paper's FP-."""
+    """How often a healthy member declared a healthy one dead: the paper's FP-."""
     false_at_slow: int
-    """Times a slow member declared a healthy one dead. The paper's FP is the sum of both."""
+    """How often a slow member declared a healthy one dead. The paper's FP is the sum of both."""
     of_slow: int
-    """Times a healthy member declared a slow one dead: true positives in the paper."""
-    first_s: tuple[float, ...]
+    """How often a healthy member declared a slow one dead: true positives in the paper."""
+    detection_times: tuple[float, ...]
     """For each slow member, the seconds until a healthy member declared it dead."""
-    all_s: tuple[float, ...]
-    """For each slow member, the seconds until all healthy members had declared it dead."""
     messages: int
     bytes: int
 
@@ -144,8 +145,7 @@ def run_anomalies(config: SwimConfig, anomalies: Anomalies, seed: int) -> Anomal
         cluster.run_for(anomalies.duration)
         _resume(cluster, slow, anomalies.stop)
         cluster.run_for(anomalies.interval)
-    healthy = anomalies.nodes - anomalies.count
-    at: dict[str, dict[str, float]] = {name: {} for name in slow}
+    detected_after: dict[str, float] = {}
     false_at_healthy = false_at_slow = of_slow = 0
     for when, observer, event in cluster.events_of(MemberGone):
         subject = event.member.name
@@ -154,15 +154,14 @@ def run_anomalies(config: SwimConfig, anomalies: Anomalies, seed: int) -> Anomal
             false_at_healthy += observer not in slow
         elif observer not in slow:
             of_slow += 1
-            at[subject].setdefault(observer, when - began)
+            detected_after.setdefault(subject, when - began)
     return AnomalyResult(
         false_at_healthy=false_at_healthy,
         false_at_slow=false_at_slow,
         of_slow=of_slow,
-        first_s=tuple(min(times.values()) for times in at.values() if times),
-        all_s=tuple(max(times.values()) for times in at.values() if len(times) == healthy),
-        messages=sum(each.messages for each in sent.values()),
-        bytes=sum(each.bytes for each in sent.values()),
+        detection_times=tuple(detected_after.values()),
+        messages=sum(traffic.messages for traffic in sent.values()),
+        bytes=sum(traffic.bytes for traffic in sent.values()),
     )
 
 

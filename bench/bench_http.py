@@ -35,7 +35,7 @@ def responses_per_cpu_second(url: str, pid: int) -> float:
 
 if __name__ == "__main__":
     with BlockingCluster(100, pool="nomad", profile="lan") as cluster:
-        time.sleep(5)  # until the gossip about the joins has ended
+        time.sleep(5)  # wait until the gossip about the joins has ended
         agent = cluster.agents[0]
         rates = [responses_per_cpu_second(agent.url, agent.pid) for _ in range(5)]
     print(f"{summary(rates)} responses per CPU second")

@@ -2,7 +2,7 @@
 
     python -m bench.bench_page
 
-Browser times are CPU times of the page's main thread. They include drawing in software.
+Browser times are CPU times of the page's main thread. They include software rendering.
 """
 
 import gzip

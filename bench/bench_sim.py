@@ -1,4 +1,4 @@
-"""The speed of the simulator with the whole protocol. Prints one JSON line per size of pool.
+"""Measure the speed of the simulator, and print one line of JSON for each pool size.
 
     python -m bench.bench_sim [--sizes 100 1000 10000]
 
@@ -7,7 +7,6 @@ member crashes and another sends a user event.
 """
 
 import argparse
-import gc
 import json
 import multiprocessing
 import os
@@ -24,27 +23,20 @@ LARGE_PAGES: Final = {"PYTHONMALLOC": "malloc", "GLIBC_TUNABLES": "glibc.malloc.
 """Use huge pages, because thousands of members overflow the TLB with 4 KiB pages."""
 
 
-def idle(n: int) -> dict[str, float]:
-    """A settled pool that only probes."""
-    cluster = SimCluster(n, seed=1)
+def idle(size: int) -> dict[str, float]:
+    """Measure a settled pool, whose members only probe each other."""
+    cluster = SimCluster(size, seed=1)
     cluster.boot_converged()
     cluster.run_for(15)
-    gc.disable()  # collections would skew the comparison between pool sizes
-    events, seconds, began = cluster.queue.event_count, max(1.0, IDLE / n), time.process_time()
+    seconds, began = max(1.0, IDLE / size), time.process_time()
     cluster.run_for(seconds)
-    spent = time.process_time() - began
-    gc.enable()
-    return {
-        "idle_us_per_member_and_virtual_s": round(spent / seconds / n * 1e6, 1),
-        "idle_events_per_cpu_s": round((cluster.queue.event_count - events) / spent),
-        "idle_times_real_time": round(seconds / spent, 1),
-    }
+    return {"idle_us_per_member_and_virtual_s": round((time.process_time() - began) / seconds / size * 1e6, 1)}
 
 
-def busy(n: int) -> dict[str, float]:
-    """60 virtual seconds: the start, a user event and a crash after 10 s."""
+def busy(size: int) -> dict[str, float]:
+    """Measure the first 60 virtual seconds of a pool, with a user event and a crash after 10 s."""
     began = time.process_time()
-    cluster = SimCluster(n, seed=1)
+    cluster = SimCluster(size, seed=1)
     cluster.boot_converged()
     cluster.run_for(10)
     first, last = cluster.names[0], cluster.names[-1]
@@ -54,7 +46,7 @@ def busy(n: int) -> dict[str, float]:
     spent = time.process_time() - began
     assert cluster.all_see({last: "failed"}), "a member missed the crash"
     received = sum(event.event.name == "deploy" for _, _, event in cluster.events_of(UserEventReceived))
-    assert received == n - 1, f"{received} of {n - 1} received the event"
+    assert received == size - 1, f"{received} of {size - 1} received the event"
     return {
         "busy_cpu_s": round(spent, 1),
         "busy_events": cluster.queue.event_count,
@@ -62,8 +54,8 @@ def busy(n: int) -> dict[str, float]:
     }
 
 
-def play(n: int) -> None:
-    print(json.dumps({"members": n, **idle(n), **busy(n)}), flush=True)
+def measure(size: int) -> None:
+    print(json.dumps({"members": size, **idle(size), **busy(size)}), flush=True)
 
 
 def main() -> None:
@@ -71,12 +63,12 @@ def main() -> None:
     parser.add_argument("--sizes", type=int, nargs="+", default=[100, 1000, 10_000], metavar="N")
     options = parser.parse_args()
     os.environ.update(LARGE_PAGES)
-    for n in options.sizes:
-        process = multiprocessing.get_context("spawn").Process(target=play, args=(n,))
+    for size in options.sizes:
+        process = multiprocessing.get_context("spawn").Process(target=measure, args=(size,))
         process.start()
         process.join()
         if process.exitcode:
-            raise SystemExit(f"the run with {n} members ended with {process.exitcode}")
+            raise SystemExit(f"the run with {size} members exited with code {process.exitcode}")
 
 
 if __name__ == "__main__":

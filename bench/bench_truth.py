@@ -1,39 +1,36 @@
-"""Check the simulator against reality: play the same scenarios on real processes and in the simulator.
+"""Check the accuracy of the simulator by running the same scenarios on simulated and real agents.
 
     python -m bench.bench_truth [--runs 20] [--sim-runs 200] [--only NAME…] [--jobs 2]
 
-Prints medians with their 5th and 95th percentiles, which takes about fifteen minutes. Starts and leaves count from
+Prints medians with their 5th and 95th percentiles. This takes about fifteen minutes. Starts and leaves count from
 the moment they reach the engine, because process start-up and HTTP are not simulated. The scenarios add 40 ms of
 latency, so that delays on a busy machine matter little.
 """
 
 import argparse
-import json
-import sys
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 from statistics import median, quantiles
 from typing import Final, TypeAlias
 
 from moot.agent.history import FaultBegan, FaultEnded, History, Life, Record, Seen, Waited
 from moot.agent.lab.processes import run_on_agents
-from moot.agent.lab.results import Trial
+from moot.agent.lab.results import Result, Trial
 from moot.agent.lab.simulation import run
 from moot.agent.scenario import Scenario, load
 
 SCENARIOS: Final = Path(__file__).parent / "truth"
-TOLERANCE: Final = 0.15
 LIVE: Final = ("alive", "suspect", "leaving")
 Views: TypeAlias = dict[str, dict[str, str]]
-"""The status of each member, by running observer."""
+"""For each running observer, the status of each member that it lists."""
 Figures: TypeAlias = dict[str, list[float]]
 """Durations in seconds, by quantity."""
 
 
 def scenarios(names: Sequence[str]) -> list[Scenario]:
     """Load the named scenarios, or all of them."""
-    found = [load(path.read_text(), str(path)) for path in sorted(SCENARIOS.glob("*.toml"))]
-    return [scenario for scenario in found if not names or scenario.name in names]
+    loaded = [load(path.read_text(), str(path)) for path in sorted(SCENARIOS.glob("*.toml"))]
+    return [scenario for scenario in loaded if not names or scenario.name in names]
 
 
 def replayed(history: History) -> Iterator[tuple[Record, Views]]:
@@ -49,10 +46,10 @@ def replayed(history: History) -> Iterator[tuple[Record, Views]]:
         yield record, views
 
 
-def first(history: History, since: float, holds: Callable[[Views], bool]) -> float | None:
+def first(history: History, since: float, condition: Callable[[Views], bool]) -> float | None:
     """Seconds from `since` until the views first meet the condition."""
     for record, views in replayed(history):
-        if record.at >= since and holds(views):
+        if record.at >= since and condition(views):
             return record.at - since
     return None
 
@@ -86,49 +83,40 @@ def is_split(views: Views) -> bool:
 
 
 def measure(history: History) -> Figures:
-    """How long the members took to notice each operation of a run."""
-    found: Figures = {}
+    """How long the members seconds to notice each operation of a run."""
+    figures: Figures = {}
 
-    def note(what: str, since: float, holds: Callable[[Views], bool]) -> None:
-        took = first(history, since, holds)
-        if took is not None:
-            found.setdefault(what, []).append(took)
+    def add(quantity: str, since: float, condition: Callable[[Views], bool]) -> None:
+        seconds = first(history, since, condition)
+        if seconds is not None:
+            figures.setdefault(quantity, []).append(seconds)
 
     ready = next(record.at for record in history.records if isinstance(record, Waited))
     for record in (record for record in history.records if record.at > ready):
         if isinstance(record, Life) and record.what == "killed":
-            note("crash: first seen", record.at, any_sees("failed", record.agent))
-            note("crash: seen by all", record.at, all_see("failed", record.agent))
+            add("crash: first seen", record.at, any_sees("failed", record.agent))
+            add("crash: seen by all", record.at, all_see("failed", record.agent))
         elif isinstance(record, Seen) and record.status == "leaving" and record.subject == record.observer:
-            note("leave: seen by all", record.at, all_see("left", record.observer))
+            add("leave: seen by all", record.at, all_see("left", record.observer))
         elif isinstance(record, Life) and record.what == "started":
             up = next(seen.at for seen in history.of(Seen) if seen.at >= record.at and seen.observer == record.agent)
-            note("start: all see all", up, rejoined(record.agent))
-        elif isinstance(record, FaultBegan):
-            note("partition: all see it", record.at, is_split)
+            add("start: all see all", up, rejoined(record.agent))
+        elif isinstance(record, FaultBegan) and record.words.startswith("partition"):
+            add("partition: all see it", record.at, is_split)
         elif isinstance(record, FaultEnded):
-            note("heal: all see all", record.at, agreed)
-    return found
+            add("heal: all see all", record.at, agreed)
+    return figures
 
 
-def merged(all_figures: list[Figures]) -> Figures:
+def measure_all(results: Iterable[Result]) -> Figures:
+    """Collect the measurements of several runs. Exits if a run has failed."""
     total: Figures = {}
-    for figures in all_figures:
-        for what, times in figures.items():
-            total.setdefault(what, []).extend(times)
-    return total
-
-
-def real(scenario: Scenario, runs: int, jobs: int) -> Figures:
-    """Measure on real processes, `jobs` runs at a time. Exits if a run fails."""
-    found = []
-    trials = [Trial(scenario, seed) for seed in range(1, runs + 1)]
-    for result in run_on_agents(trials, jobs, lambda line: None, timeout=120.0):
+    for result in results:
         if result.error:
             raise SystemExit(f"{result}: {result.error}")
-        found.append(measure(result.history))
-        print(f"{result}: {json.dumps(found[-1])}", file=sys.stderr, flush=True)
-    return merged(found)
+        for quantity, times in measure(result.history).items():
+            total.setdefault(quantity, []).extend(times)
+    return total
 
 
 def summary(times: list[float]) -> str:
@@ -141,21 +129,26 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--runs", type=int, default=20, help="real runs of each scenario")
     parser.add_argument("--sim-runs", type=int, default=200, help="simulated runs of each scenario")
-    parser.add_argument("--jobs", type=int, default=2, help="real runs side by side")
+    parser.add_argument("--jobs", type=int, default=2, help="number of concurrent real runs")
     parser.add_argument("--only", nargs="+", default=[], metavar="NAME", help="run only these scenarios")
     options = parser.parse_args()
     print("| scenario | measurement (s) | processes | n | simulator | n | simulator / processes |")
     print("| --- | --- | ---: | ---: | ---: | ---: | ---: |")
-    apart = 0
     for scenario in scenarios(options.only):
-        simulated = merged([measure(run(scenario, seed).history) for seed in range(1, options.sim_runs + 1)])
-        measured = real(scenario, options.runs, options.jobs)
-        for what, times in measured.items():
-            ratio = median(simulated[what]) / median(times)
-            apart += abs(ratio - 1.0) > TOLERANCE
-            cells = [scenario.name, what, summary(times), len(times), summary(simulated[what]), len(simulated[what])]
+        simulated = measure_all(run(scenario, seed) for seed in range(1, options.sim_runs + 1))
+        trials = [Trial(scenario, seed) for seed in range(1, options.runs + 1)]
+        measured = measure_all(run_on_agents(trials, options.jobs, lambda line: None, timeout=120.0))
+        for quantity, times in measured.items():
+            ratio = median(simulated[quantity]) / median(times)
+            cells = [
+                scenario.name,
+                quantity,
+                summary(times),
+                len(times),
+                summary(simulated[quantity]),
+                len(simulated[quantity]),
+            ]
             print(f"| {' | '.join(map(str, cells))} | {ratio:.2f} |", flush=True)
-    print(f"\n{apart} medians are more than {TOLERANCE:.0%} apart" if apart else f"\nall within {TOLERANCE:.0%}")
 
 
 if __name__ == "__main__":

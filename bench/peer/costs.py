@@ -110,7 +110,7 @@ def ping(plan: Plan) -> Iterator[Row]:
 
 
 def _ping_us(pool: MeasuredPool, keyring: Keyring | None) -> float:
-    """Send pings ahead of their acks, so that the agent is always busy. Raises TimeoutError if acks are lost."""
+    """Keep several pings in flight, so that the agent is always busy. Raises TimeoutError if acks are lost."""
     (agent,) = pool.agents
     before = pool.cpu_seconds()
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:

@@ -1,4 +1,4 @@
-"""How fast news spreads through a pool, and how reliable it is."""
+"""Benchmarks of how quickly and reliably changes spread through a pool."""
 
 import math
 import random
@@ -56,7 +56,7 @@ def _send_event(pool: MeasuredPool) -> str:
 
 def _event_times(plan: Plan, pools: Sequence[MeasuredPool]) -> list[list[float]]:
     def measure(pool: MeasuredPool) -> float:
-        plan.poller.sleep(0.2 * rng.random())  # anywhere in a gossip interval
+        plan.poller.sleep(0.2 * rng.random())  # start at a random point of the gossip interval
         began = time.monotonic()
         return max(pool.delays(_send_event(pool), began, EVENT_TIMEOUT))
 
@@ -122,7 +122,7 @@ def _detection_times(
     for pool in pools:
         pool.follow_logs()
     for _ in range(plan.repeats):
-        plan.poller.sleep(1.5 * rng.random())  # anywhere in a probe interval
+        plan.poller.sleep(1.5 * rng.random())  # start at a random point of the probe interval
         index = rng.randrange(1, len(pools[0].agents))
         victims = [pool.agents.pop(index) for pool in pools]
         began = time.monotonic()
@@ -170,7 +170,7 @@ def mixed(plan: Plan) -> Iterator[Row]:
 
 
 def pause(plan: Plan) -> Iterator[Row]:
-    """The experiment of the Lifeguard paper: a third of the agents is repeatedly paused with SIGSTOP."""
+    """The experiment of the Lifeguard paper: a third of the agents are repeatedly paused with SIGSTOP."""
     size = plan.size or 100
     for profile, paused, running in (("lan", 16.0, 0.064), ("local", 8.0, 1.0)):
         results = []

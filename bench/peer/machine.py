@@ -1,4 +1,4 @@
-"""Processes on Linux: their CPU time, memory and packets, a network of their own, and hosts that vanish."""
+"""Linux-specific helpers that measure processes, isolate their network and drop their packets."""
 
 import ctypes
 import fcntl
@@ -24,7 +24,7 @@ PIDFD_GETFD = 438
 """The number of the system call, the same on every architecture."""
 SO_ATTACH_FILTER = 26
 DROP_ALL = struct.pack("HBBI", 0x06, 0, 0, 0)
-"""A classic BPF program of one instruction: keep 0 bytes of the packet."""
+"""A classic BPF program whose only instruction drops the packet."""
 ETH_P_IP, UDP = 0x0800, 17
 CAPTURE_BUFFER_BYTES = 1 << 24
 
@@ -58,7 +58,7 @@ def isolate() -> bool:
     """Move this process, and its future children, into a network namespace that has only loopback.
 
     Other agents on this machine cannot interfere there, and counting packets needs no root. Returns False where the
-    system does not allow it. The process must have one thread.
+    system does not allow it. The process must be single-threaded.
     """
     user, group = os.getuid(), os.getgid()
     flags = CLONE_NEWNET | (CLONE_NEWUSER if user else 0)
@@ -78,7 +78,7 @@ def isolate() -> bool:
 def count_udp(seconds: float, port: int, hosts: Sequence[Collection[str]]) -> list[tuple[int, int]]:
     """Count the UDP packets and payload bytes that each group of hosts sends from a loopback port.
 
-    Raises PermissionError without the right to see packets, OSError when some were missed.
+    Raises PermissionError if packet capture is not permitted, and OSError if the capture dropped packets.
     """
     group_of = {socket.inet_aton(host): index for index, group in enumerate(hosts) for host in group}
     packets, payload = Counter[int](), Counter[int]()
@@ -98,7 +98,7 @@ def count_udp(seconds: float, port: int, hosts: Sequence[Collection[str]]) -> li
                 continue
             packets[index] += 1
             payload[index] += int.from_bytes(head[start + 4 : start + 6], "big") - 8
-        # PACKET_STATISTICS: seen and dropped since the tap was opened
+        # The option PACKET_STATISTICS returns the numbers of captured and dropped packets.
         dropped = struct.unpack("II", tap.getsockopt(263, 6, 8))[1]
     if dropped:
         raise OSError(f"{dropped} packets were not counted")

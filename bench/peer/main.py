@@ -46,7 +46,7 @@ def main(quick: bool, only: tuple[str, ...], repeats: int | None, size: int | No
         raise click.ClickException("serf is not installed; on Debian, run `apt-get install serf`")
     if not machine.isolate():
         click.echo("cannot create a network namespace: other agents on this machine may interfere", err=True)
-    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the pools are closed
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # close the pools on SIGTERM, too
     plan = Plan(Poller(), repeats or (1 if quick else 5), size or (30 if quick else None))
     lines, failed = [HEADER], False
     click.echo(HEADER, nl=False)

@@ -40,7 +40,7 @@ class MeasuredAgent:
 
 
 class MeasuredPool(ExitStack):
-    """Running agents that have not joined yet. Leaving the `with` block kills them.
+    """A group of running agents that have not joined each other yet. Leaving the `with` block kills them.
 
     With `fork`, moot agents are forked from a preloaded process. Raises OSError if an agent does not start.
     """
@@ -130,7 +130,7 @@ class MeasuredPool(ExitStack):
         for agent in self.agents:
             agent.rpc.call("monitor", {"LogLevel": "INFO"}, partial(self._on_log, agent.name))
         self.poller.sleep(1.0)
-        self.arrivals.clear()  # the monitor begins with old lines
+        self.arrivals.clear()  # the monitor first replays old log lines
 
     def _on_event(self, observer: str, at: float, record: dict[bytes, Any]) -> None:
         self.arrivals[record[b"Payload"].decode()].setdefault(observer, at)

@@ -1,7 +1,7 @@
 """A client of Serf's RPC that talks to many agents from one thread, and notes when each response arrives.
 
-Requests to an agent that is stopped or dead stay unanswered, and the others continue. `agent.serf_rpc.client` is the
-blocking client of one agent.
+Requests to an agent that is stopped or dead do not block requests to other agents. For a blocking client, see
+`agent.serf_rpc.client`.
 """
 
 import selectors
@@ -80,7 +80,7 @@ class PolledConnection:
                 call.body, call.answered = value, now
             return
         call = self._calls[value[b"Seq"]]
-        if value[b"Error"] and call.command != "join":  # a failed join shows in the time to agree
+        if value[b"Error"] and call.command != "join":  # a failed join is measured as a timeout
             raise OSError(f"{call.command}: {value[b'Error'].decode()}")
         if call.command in WITH_BODY or (call.command in STREAMS and call.answered is not None):
             self._awaiting_body = call

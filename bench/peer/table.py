@@ -10,7 +10,10 @@ HEADER = "|  | moot | serf | ratio | goal |\n| --- | ---: | ---: | ---: | --- |\
 
 @dataclass(frozen=True)
 class BenchGoal:
-    """An upper limit for moot's median, or its maximum if `worst`. `ratio` makes the limit relative to serf."""
+    """An upper limit for moot's median.
+
+    If `worst` is true, the limit applies to the maximum. If `ratio` is true, it is a multiple of serf's median.
+    """
 
     limit: float
     ratio: bool = False
@@ -27,7 +30,7 @@ class BenchGoal:
 
 @dataclass(frozen=True)
 class Row:
-    """One quantity. `samples` has moot's and serf's value for each repeat; infinity stands for a timeout."""
+    """A measured quantity. `samples` contains one (moot, serf) pair per repeat; infinity stands for a timeout."""
 
     title: str
     samples: Sequence[Sequence[float]]
