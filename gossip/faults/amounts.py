@@ -26,8 +26,8 @@ if TYPE_CHECKING:
     Seconds: TypeAlias = float
 else:
 
-    class Seconds(ABC):  # noqa: B024  # only so that a float can be registered as one
-        """A float field that files may also write as a string, such as `5ms`."""
+    class Seconds(ABC):  # noqa: B024  # an ABC lets float be registered as a subclass
+        """A number of seconds. In files it can also be written as a string, such as `5ms`."""
 
         def __new__(cls, value: object) -> float:
             if isinstance(value, str):

@@ -18,11 +18,11 @@ from moot.gossip.record import Transport
 
 Share: TypeAlias = Annotated[float, Meta(ge=0.0, le=1.0)]
 RESEND_FIRST = 0.2
-"""Seconds until TCP sends a lost segment again; doubles each time."""
+"""Seconds until TCP retransmits a lost segment. The delay doubles with each attempt."""
 RESENDS_MAX = 6
 """A stream fails after this many losses in a row. That takes 12.6 s, longer than any stream timeout in a LAN."""
 RETRY_FIRST, RETRY_MAX = 0.2, 1.0
-"""Seconds before a blocked stream is retried. The delay doubles until the caller times out."""
+"""The initial and the maximum delay in seconds before a blocked stream is retried."""
 
 
 class Fault(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
@@ -70,10 +70,10 @@ TRUE_CLOCK = Clock()
 
 
 class SkewedClock:
-    """The time on a member's clock, whose `Clock` may change.
+    """A member's clock, which is subject to changing clock faults.
 
-    It never goes back: after a negative jump it stops until the time is reached again. With `TRUE_CLOCK` it runs at
-    the correct speed again, but keeps its offset. Timers use this clock.
+    The clock never runs backwards. After a negative jump, it stands still for the length of the jump. With
+    `TRUE_CLOCK` it runs at the correct speed again, but keeps its offset. Timers use this clock.
     """
 
     def __init__(self) -> None:
@@ -101,7 +101,7 @@ class SkewedClock:
 
 
 class Conditions(Struct, omit_defaults=True, forbid_unknown_fields=True):
-    """The faults of the network by label, at most one partition, and the faults of members.
+    """All active faults: those of links, those of members, and at most one partition.
 
     A paused member is a stopped process: it processes all messages and timers when it is resumed. A slow member
     processes each message after a delay. A member with a full disk cannot write its snapshot.
@@ -139,7 +139,7 @@ class Conditions(Struct, omit_defaults=True, forbid_unknown_fields=True):
             faulty.clear()
 
     def is_cut(self, source: str, to: str, transport: Transport) -> bool:
-        """Whether the faults block all such messages."""
+        """Whether the faults block every message on this link and transport."""
         return self._is_divided(source, to) or any(
             fault.loss == 1.0 and fault.affects(source, to, transport) for fault in self.faults.values()
         )

@@ -1,8 +1,8 @@
 """Operations on a cluster, such as `loss 10% 1>2 udp`, `partition 1,2 3-5` and `kill 3`.
 
 The command line, scenarios, histories and the API share this grammar, which `FORMS` lists. MEMBERS are selectors. A
-WAY is `a>b` for one direction, `a<>b` for both, or `a` for all links of a. `udp` or `tcp` after it limits a fault to
-that transport.
+WAY is `a>b` for one direction, `a<>b` for both, or `a` for all links to and from that member. A trailing `udp` or
+`tcp` limits a fault to that transport.
 """
 
 import re
@@ -88,7 +88,10 @@ def _pattern(verb: str) -> re.Pattern[str]:
 
 
 class Operation(str):
-    """An operation. `parts` contains the text of each part of its form, empty if omitted. Raises ConfigError."""
+    """A parsed operation. Raises ConfigError if the text is invalid.
+
+    `parts` maps each placeholder in `FORMS` to its text, which is empty if the part was omitted.
+    """
 
     verb: str
     parts: Mapping[str, str]
@@ -124,8 +127,8 @@ class Operation(str):
 def apply(conditions: Conditions, operation: Operation, names: Sequence[str]) -> bool:
     """Apply a fault operation and return True. Return False for other operations, such as `kill`.
 
-    `names` are all members, in order. A fault replaces one with the same verb and way. Raises ConfigError, and
-    changes nothing, if a member does not exist or is in two groups of a partition.
+    `names` lists all members in order. A new fault replaces an active fault of the same kind on the same links.
+    Raises ConfigError, and changes nothing, if a member does not exist or is in two groups of a partition.
     """
     parts = operation.parts
     match operation.verb:
@@ -138,7 +141,7 @@ def apply(conditions: Conditions, operation: Operation, names: Sequence[str]) ->
                 raise ConfigError(f"{twice[0]} is in two groups of the partition")
             conditions.partition(*groups)
         case "slow":
-            _set(conditions.slow, select(parts["MEMBERS"], names), _late(parts["LATE"]), 0.0)
+            _set(conditions.slow, select(parts["MEMBERS"], names), _slowness(parts["LATE"]), 0.0)
         case "clock":
             _set(conditions.clocks, select(parts["MEMBERS"], names), _clock(parts["CLOCK"]), TRUE_CLOCK)
         case "disk-full":
@@ -160,7 +163,7 @@ def active(conditions: Conditions) -> list[str]:
         effect = _effect_of(label.split()[0], fault)
         operations.append(f"{effect} {_way_of(fault) or 'all' * (effect == 'cut')}".strip())
     operations += [f"stop {name}" for name in sorted(conditions.paused)]
-    operations += [f"slow {name} {seconds_text(late)}" for name, late in sorted(conditions.slow.items())]
+    operations += [f"slow {name} {seconds_text(delay)}" for name, delay in sorted(conditions.slow.items())]
     for name, clock in sorted(conditions.clocks.items()):
         offset = f" {_signed(clock.offset, seconds_text)}" if clock.offset else ""
         drift = f" drift {_signed(clock.drift, share_text)}" if clock.drift else ""
@@ -179,7 +182,7 @@ def _set(faulty: dict[str, T], names: Sequence[str], value: T, normal: T) -> Non
 def key_of(name: str) -> bytes:
     """The key derived from a name, as in `key install second`. This keeps secrets out of scenario files.
 
-    Base64 of 16, 24 or 32 bytes is used as the key itself.
+    If the name is a base64-encoded key of 16, 24 or 32 bytes, that key is returned instead.
     """
     try:
         key = b64decode(name, validate=True)
@@ -198,8 +201,8 @@ def _fault(operation: Operation, names: Sequence[str]) -> Fault:
         case "loss" | "duplicate" as verb:
             effects = {verb: share(parts["PERCENT"])}
         case "delay":
-            least, more = _delay(parts["DELAY"])
-            effects = {"delay": least, "jitter": more}
+            minimum, jitter = _delay(parts["DELAY"])
+            effects = {"delay": minimum, "jitter": jitter}
         case "reorder":
             effects = {"reorder": share(parts["PERCENT"]), "reorder_delay": seconds(parts["TIME"])}
         case "cut":
@@ -220,7 +223,7 @@ def _heal(operation: Operation, conditions: Conditions, names: Sequence[str]) ->
     else:
         where = _way_of(_fault(operation, names)) if way or transport else None
         for label, fault in list(conditions.faults.items()):
-            # a loss of 100% is a cut, and can be healed as one
+            # `heal cut` also ends a loss of 100%.
             kinds = (label.split()[0], "cut" if fault.loss == 1.0 else "")
             if kind in kinds and where in (None, _way_of(fault)):
                 del conditions.faults[label]
@@ -233,16 +236,18 @@ def _way_of(fault: Fault) -> str:
         way = to if source == "all" else source
     else:
         way = f"{source}{'<>' if fault.both_ways else '>'}{to}"
-    carried = {"packet": "udp", "stream": "tcp", None: ""}[fault.transport]
-    return f"{'' if way in ('all', 'all>all') else way} {carried}".strip()
+    transport = {"packet": "udp", "stream": "tcp", None: ""}[fault.transport]
+    return f"{'' if way in ('all', 'all>all') else way} {transport}".strip()
 
 
 def _effect_of(verb: str, fault: Fault) -> str:
     """The verb and amount of the operation that caused a fault."""
     match verb:
         case "delay":
-            swing = fault.jitter / 2
-            return f"delay {seconds_text(fault.delay + swing)}{f'±{seconds_text(swing)}' if swing else ''}"
+            variation = fault.jitter / 2
+            return (
+                f"delay {seconds_text(fault.delay + variation)}{f'±{seconds_text(variation)}' if variation else ''}"
+            )
         case "reorder":
             return f"reorder {share_text(fault.reorder)} {seconds_text(fault.reorder_delay)}"
         case _:
@@ -251,14 +256,14 @@ def _effect_of(verb: str, fault: Fault) -> str:
 
 def _delay(text: str) -> tuple[float, float]:
     """Parse `50ms±20ms` into the minimum delay and the additional jitter."""
-    middle, _, swing = text.replace("+-", "±").partition("±")
-    centre, half = seconds(middle), seconds(swing) if swing else 0.0
+    middle, _, variation = text.replace("+-", "±").partition("±")
+    centre, half = seconds(middle), seconds(variation) if variation else 0.0
     if half > centre:
         raise ConfigError(f"a delay of {text} could be negative")
     return round(centre - half, 9), round(2 * half, 9)
 
 
-def _late(text: str) -> float:
+def _slowness(text: str) -> float:
     return 0.0 if text == "off" else seconds(text)
 
 
@@ -297,7 +302,7 @@ _CHECKS: Final[Mapping[str, Callable[[str], object]]] = {
     "PERCENT": share,
     "TIME": seconds,
     "DELAY": _delay,
-    "LATE": _late,
+    "LATE": _slowness,
     "CLOCK": _clock,
 }
 """Functions that raise ConfigError for an invalid part."""

@@ -22,7 +22,7 @@ def check(selector: str) -> str:
 def select(selector: str, names: Sequence[str]) -> list[str]:
     """The selected members, in the order of `names`; numbers count from 1. An exact name takes precedence.
 
-    If all parts exclude members, all others are selected. Raises ConfigError if a part selects no member.
+    A selector that has only exclusions selects all remaining members. Raises ConfigError if a part selects no member.
     """
     parts = check(selector).split(",")
     selected = {name for part in parts if part[0] != "!" for name in _members_of(part, names)}

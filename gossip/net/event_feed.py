@@ -14,11 +14,11 @@ from moot.gossip.serf.messages import Query
 from moot.gossip.swim.events import ProtocolEvent
 
 BUFFER = 1024
-"""Default number of events that a reader may be behind; enough for the join of a large pool."""
+"""Default number of events that a reader may fall behind. This is enough for joining a large pool."""
 REPORT_INTERVAL = 60.0
 """Seconds during which the same error from the same address is not reported again."""
 REPORTS_MAX = 16
-"""Maximum number of errors reported in that time, since source addresses can be forged."""
+"""Maximum number of errors reported per REPORT_INTERVAL, because source addresses can be forged."""
 
 
 class PeerUnreadable(Struct, frozen=True):
@@ -51,7 +51,7 @@ NodeEvent: TypeAlias = ProtocolEvent | EventsLost | SnapshotNote | PeerUnreadabl
 
 
 class ErrorReports:
-    """Passes peers' errors to `publish`: up to `REPORTS_MAX` different ones per minute."""
+    """Publishes errors caused by peers, at most `REPORTS_MAX` per minute."""
 
     def __init__(self, publish: Callable[[NodeEvent], None]) -> None:
         self._publish = publish
@@ -77,12 +77,11 @@ class EventFeed:
         """The number of events that each subscriber has lost since the last one that it received."""
         self._closed = False
         self.listeners: list[Callable[[NodeEvent], object]] = []
-        """Called for every event while the node executes effects. They must be quick and must not raise exceptions.
-        """
+        """Callbacks that receive every event. They must not block or raise exceptions."""
 
     @contextmanager
     def subscribe(self, buffer: int = BUFFER) -> Iterator[trio.MemoryReceiveChannel[NodeEvent]]:
-        """Open a channel of all events from now on. It closes at the end of the block, or with the feed."""
+        """Open a channel of all events from now on. It closes when the block ends or the feed is closed."""
         send, receive = trio.open_memory_channel[NodeEvent](buffer)
         with send, receive:
             if self._closed:

@@ -1,8 +1,9 @@
 """A transport with fault injection, for clusters and chaos tests.
 
 The sender applies the faults to packets, and the client applies them to both directions of a connection. *Passive*
-members, such as Serf agents, cannot apply faults. The receiver does it for their packets and for the connections that
-they open. Each message is therefore affected exactly once, provided that all members have the same conditions.
+members, such as Serf agents, cannot apply faults. For their packets and the connections that they open, the receiver
+applies the faults instead. Each message is therefore affected exactly once, provided that all members have the same
+conditions.
 """
 
 import functools
@@ -18,7 +19,7 @@ import trio
 
 from moot.gossip.counters import Counters
 from moot.gossip.faults.conditions import RETRY_FIRST, RETRY_MAX, TRUE_CLOCK, Conditions, SkewedClock
-from moot.gossip.net.transport import NO_CONTEXT, ByteStream, Handle, Transport, peer_address, to_address
+from moot.gossip.net.transport import NO_CONTEXT, ByteStream, PacketHandler, Transport, peer_address, to_address
 from moot.gossip.record import Address
 
 DELAYED_MAX = 10_000
@@ -32,9 +33,9 @@ delayed together.
 class FaultInjector:
     """The injected faults as they affect the member `me`, and the addresses of all members.
 
-    With `relays`, this process is a proxy for the passive member `me`. It applies faults to that member's packets
-    only if the receiver is passive as well, because other receivers do it themselves. `owner` takes both ends of a
-    connection and returns the name of the passive member that opened it, or None.
+    If `relays` is true, this process is a proxy for the passive member `me`. It applies faults to that member's
+    packets only if the receiver is passive as well, because other receivers do it themselves. `owner` takes both ends
+    of a connection and returns the name of the passive member that opened it, or None.
     """
 
     def __init__(
@@ -60,18 +61,18 @@ class FaultInjector:
     def update(
         self, conditions: Conditions, addresses: Mapping[str, Collection[Address]], passive: frozenset[str]
     ) -> None:
-        """Replace all conditions. `addresses` has the gossip addresses of each member."""
+        """Replace all conditions. `addresses` contains the gossip addresses of each member."""
         self.conditions = conditions
         self._names = {address: name for name, own in addresses.items() for address in own}
         self._members, self.passive = frozenset(addresses), passive
         self.changed()
 
     def name_of(self, address: Address) -> str:
-        """The name of the member at an address, or else the address itself, which only global faults affect."""
+        """The name of the member at an address. An unknown address is returned as text."""
         return self._names.get(address) or str(address)
 
     def is_passive(self, name: str) -> bool:
-        """Whether this sender cannot inject faults, so that the receiver must. True for unknown addresses."""
+        """Whether the receiver must apply the faults for this sender. This is true for unknown senders, too."""
         return name in self.passive or name not in self._members
 
     @property
@@ -142,12 +143,14 @@ class FaultyTransport(Transport):
         else:
             self._apply_faults(injector.me, target, 0.0, data, super().send_packet, to)
 
-    async def receive_packets(self, handle: Handle, context: AbstractContextManager[None] = NO_CONTEXT) -> None:
+    async def receive_packets(
+        self, handle: PacketHandler, context: AbstractContextManager[None] = NO_CONTEXT
+    ) -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._delayed.run)
             await super().receive_packets(handle, context)
 
-    def drain(self, handle: Handle, count_max: int, within: float) -> None:
+    def drain(self, handle: PacketHandler, count_max: int, within: float) -> None:
         super().drain(functools.partial(self._receive, handle), count_max, within)
 
     def report_refusals(self, handle: Callable[[Address], None]) -> None:
@@ -160,20 +163,22 @@ class FaultyTransport(Transport):
 
         super().report_refusals(receive)
 
-    def _receive(self, handle: Handle, data: bytes, source: Address) -> None:
+    def _receive(self, handle: PacketHandler, data: bytes, source: Address) -> None:
         injector = self.injector
-        sender, late = injector.name_of(source), injector.slowness
+        sender, extra_delay = injector.name_of(source), injector.slowness
         if injector.is_passive(sender):
-            self._apply_faults(sender, injector.me, late, data, handle, source)
+            self._apply_faults(sender, injector.me, extra_delay, data, handle, source)
         else:
-            self._deliver(late, data, handle, source)
+            self._deliver(extra_delay, data, handle, source)
 
-    def _apply_faults(self, sender: str, to: str, late: float, data: bytes, handle: Handle, other: Address) -> None:
-        """Pass on the copies of a packet that are not dropped, each with an additional delay of `late` seconds."""
+    def _apply_faults(
+        self, sender: str, to: str, extra_delay: float, data: bytes, handle: PacketHandler, other: Address
+    ) -> None:
+        """Pass on the copies of a packet that are not dropped, adding `extra_delay` seconds to each."""
         for delay in self.injector.conditions.packet(sender, to, self.injector.rng):
-            self._deliver(delay + late, data, handle, other)
+            self._deliver(delay + extra_delay, data, handle, other)
 
-    def _deliver(self, after: float, data: bytes, handle: Handle, other: Address) -> None:
+    def _deliver(self, after: float, data: bytes, handle: PacketHandler, other: Address) -> None:
         if not after:
             handle(data, other)
         elif not self._delayed.add(after, functools.partial(handle, data, other)):
@@ -181,7 +186,7 @@ class FaultyTransport(Transport):
 
     async def accept_streams(self, serve: Callable[[ByteStream], Awaitable[None]], nursery: trio.Nursery) -> None:
         async def serve_with_faults(stream: ByteStream) -> None:
-            async with stream:  # `_client` can be cancelled
+            async with stream:  # close the stream if `_client` is cancelled
                 await serve(FaultyStream(stream, self.injector, await self._client(stream), is_client=False))
 
         await super().accept_streams(serve_with_faults, nursery)
@@ -195,14 +200,14 @@ class FaultyTransport(Transport):
         return await trio.to_thread.run_sync(self.injector.owner, source, local)
 
     async def dial(self, to: Address) -> ByteStream:
-        """Connect to a peer. Waits without a limit while the conditions block the connection. Raises OSError."""
+        """Connect to a peer. Waits for as long as the conditions block the connection. Raises OSError."""
         injector = self.injector
         target = injector.name_of(to)
         await injector.cross_stream(injector.me, target)
         stream = await super().dial(to)
         try:
             await injector.cross_stream(target, injector.me)
-        except BaseException:  # also closes the socket when cancelled
+        except BaseException:  # close the socket on cancellation, too
             stream.socket.close()
             raise
         return FaultyStream(stream, injector, target, is_client=True)
@@ -216,8 +221,8 @@ class FaultyStream(trio.abc.AsyncResource):
         self._injector = injector
         self._peer = peer
         self._is_client = is_client
-        self._ahead = bytearray()
-        self._waiting = True
+        self._buffer = bytearray()
+        self._starts_message = True
         """Whether the next read starts a new request or reply."""
 
     @property
@@ -230,21 +235,21 @@ class FaultyStream(trio.abc.AsyncResource):
             await self._injector.cross_stream(self._injector.me, self._peer)
             if not self._is_client:
                 await trio.sleep(self._injector.conditions.slow.get(self._peer, 0.0))
-        self._waiting = True
+        self._starts_message = True
         await self._stream.send_all(data)
 
     async def receive_some(self, max_bytes: int | None = None) -> bytes | bytearray:
-        """Return received data after its delay; empty at the end of the stream."""
-        if not self._ahead:
-            self._ahead += await self._stream.receive_some(READ_AHEAD)
-            late = self._injector.slowness if self._waiting else 0.0
-            self._waiting = False
-            if self._peer is not None and self._ahead:
+        """Return received data after its delay, or no bytes at the end of the stream."""
+        if not self._buffer:
+            self._buffer += await self._stream.receive_some(READ_AHEAD)
+            extra_delay = self._injector.slowness if self._starts_message else 0.0
+            self._starts_message = False
+            if self._peer is not None and self._buffer:
                 await self._injector.cross_stream(self._peer, self._injector.me)
-            if late:
-                await trio.sleep(late)
-        data = bytes(self._ahead[:max_bytes])
-        del self._ahead[:max_bytes]
+            if extra_delay:
+                await trio.sleep(extra_delay)
+        data = bytes(self._buffer[:max_bytes])
+        del self._buffer[:max_bytes]
         return data
 
     async def aclose(self) -> None:

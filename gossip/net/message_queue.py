@@ -1,4 +1,4 @@
-"""The queue of received messages, which answers pings first."""
+"""A queue of received messages that gives priority to probes."""
 
 from collections import deque
 from collections.abc import Callable, Sequence
@@ -14,9 +14,9 @@ URGENT: Final = frozenset({Ping, IndirectPing, Ack, Nack})
 BATCH_TIME: Final = 0.01
 """Seconds to spend on non-urgent messages before yielding to other tasks."""
 BATCH_STEP: Final = 16
-"""Number of messages between two checks of the time."""
+"""Number of messages to process before checking the clock again."""
 WAITING_MAX: Final = 128
-"""Maximum number of packets with non-urgent messages queued. The oldest are dropped, since gossip repeats them."""
+"""Maximum number of queued packets. Dropping the oldest is safe, because gossip is retransmitted."""
 
 
 class MessageQueue:

@@ -1,6 +1,6 @@
 """Node: a Serf core with sockets, clock and timers.
 
-The core decides, and the node executes its effects without interpreting messages. Events are published when the call
+The core makes all protocol decisions, and the node only performs I/O for it. Events are published when the call
 into the core has returned, because their listeners may call the node.
 """
 
@@ -165,7 +165,7 @@ class Node:
         return self.serf.tags
 
     def coordinate(self, name: str | None = None) -> Coordinate | None:
-        """The coordinate of this member, or the last one received from another; None when there is none."""
+        """The latest known network coordinate of a member, or None. Defaults to the local member."""
         return self.serf.coordinate(name)
 
     def flaps(self, name: str) -> int:
@@ -180,7 +180,7 @@ class Node:
         return self._feed.subscribe(buffer)
 
     def listen(self, listener: Callable[[NodeEvent], object]) -> None:
-        """Call `listener` for every event, without a buffer. It never misses an event, but must be quick."""
+        """Call `listener` for every event, without a buffer. The listener must not block."""
         self._feed.listeners.append(listener)
 
     # commands
@@ -190,9 +190,9 @@ class Node:
     ) -> list[JoinOutcome]:
         """Join through every address of every target `[name/]host[:port]`. Returns one outcome per address, in order.
 
-        With `replay`, a new member also delivers the pool's past user events. With `skip_live`, addresses of live
-        members, including this one, count as joined and receive no request. Raises CommandError during and after a
-        leave, and when the node stops.
+        If `replay` is true, a new member also delivers the pool's past user events. If `skip_live` is true, the
+        addresses of live members, including the local one, count as joined without being contacted. Raises
+        CommandError during and after a leave, and when the node stops.
         """
         resolved = await resolve_targets(targets, self.bind_address.port, self.settings.swim.stream_timeout)
         live = {member.address for member in self.members() if skip_live and member.status is MemberStatus.ALIVE}
@@ -212,13 +212,13 @@ class Node:
     async def leave(self) -> None:
         """Leave the pool. The node continues to answer until `run` is cancelled."""
         if self._snapshotter is not None and self.serf.state is SerfState.ALIVE:
-            # not cancellable, or the snapshot could record a leave that never happened
+            # If this were cancelled, the snapshot could record a leave that never happened.
             with trio.CancelScope(shield=True):
                 await self._snapshotter.leave()
         await self._finish(self.serf.leave)
 
     async def force_leave(self, name: str, *, prune: bool = False) -> None:
-        """Mark a failed member as left, or with `prune` remove it from all member lists.
+        """Mark a failed member as left. If `prune` is true, remove it from all member lists.
 
         Returns when the message has been gossiped. Raises CommandError when that takes too long.
         """
@@ -263,8 +263,8 @@ class Node:
     async def change_keys(self, operation: str, key: bytes = b"") -> KeyReport:
         """Run `install`, `use`, `remove` or `list` on the keyrings of all members.
 
-        `use` makes an installed key the primary one, which encrypts. Raises CommandError only when the request cannot
-        be sent.
+        `use` makes an installed key the primary key, which encrypts outgoing messages. Raises CommandError only when
+        the request cannot be sent.
         """
         done = await self._command(self.serf.sent_queries.key_operation, operation, key)
         assert isinstance(done, KeysDone)
@@ -276,7 +276,7 @@ class Node:
 
         def begin(now: float) -> Ticket:
             ticket = command(now, *args)
-            self._results[ticket] = results  # before the effects run, because they may end the command
+            self._results[ticket] = results  # register now, because the command may already have finished
             return ticket
 
         ticket = self._call(begin)
@@ -297,7 +297,7 @@ class Node:
     def _drive(self, call: Callable[..., T], *args: object) -> T:
         """Call the core, then publish its events, even if it raised an exception.
 
-        A KeyboardInterrupt waits until both are finished.
+        A KeyboardInterrupt is deferred until both steps have finished.
         """
         self._now = self._timers.now()
         try:
@@ -313,7 +313,7 @@ class Node:
         """Open the sockets and run the core until cancelled. Can only be called once.
 
         Raises ConfigError when a setting is invalid or the address is not available, and NameTaken when the first
-        pool has another member of this name.
+        pool that the node joins already has a member with its name.
         """
         if self._transport is not None:
             raise CommandError("a node can only run once")
@@ -353,7 +353,7 @@ class Node:
                     task_status.started()
                     await timers.run(self._catch_up, lambda duration: self._drive(serf.on_slept, duration))
                 finally:
-                    # set here, because a closing nursery accepts no new tasks
+                    # Refuse commands from now on, because a closing nursery accepts no new tasks.
                     self._running = False
         finally:
             transport.close()
@@ -384,12 +384,12 @@ class Node:
             rng=random.Random(settings.seed),
             guard=settings.guard,
             counters=self.counters,
-            # if unencrypted messages are accepted, any host could read and change the keys
+            # Key commands are disabled while plaintext is accepted, because any host could send them.
             keyring=self._keyring if self.encrypted else None,
             contacts=self.contacts,
         )
 
-    # inputs of the core
+    # input for the core
 
     def _on_packet(self, data: bytes, source: Address) -> None:
         refused = self.counters.refused
@@ -417,7 +417,7 @@ class Node:
         await self._streams.serve(stream, self._answer)
 
     def _answer(self, source: Address, message: StreamMessage) -> StreamMessage | None:
-        # the ticket has no meaning, because the core replies during this call or never
+        # Any ticket will do, because the core can only reply during this call.
         self._drive(self.serf.on_stream, source, Ticket(0), message)
         reply, self._effects.reply = self._effects.reply, None
         return reply
@@ -441,7 +441,7 @@ class Node:
             if channel is not None:
                 channel.send_nowait(event)
             if not isinstance(event, End):
-                return  # only for the sender of the query
+                return  # replies go only to the caller that sent the query
         if self._snapshotter is not None:
             self._snapshotter.record(event)
         self._feed.publish(cast(NodeEvent, event))  # all other events of the core are public

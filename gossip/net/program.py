@@ -63,7 +63,7 @@ class RunningMember:
         return self.node.members()  # safe to call from asyncio's thread, because entries are immutable
 
     def events(self) -> EventIterator:
-        """Members that join, leave, fail or change their tags, from now on.
+        """Iterate over future events about members that join, leave, fail or change their tags.
 
         The iteration does not end by itself. No event is lost; unread events accumulate in memory.
         """
@@ -101,7 +101,8 @@ async def member(
     of the region `programs`: its tags `role`, `region`, `build` and `port` are replaced.
 
     Raises TypeError, ConfigError or KeyringError for a bad argument, JoinRefused when the pool does not admit the
-    member, and NameTaken when the pool already has a member of this name. The last two can also interrupt the block.
+    member, and NameTaken when the pool already has a member of this name. JoinRefused and NameTaken can also be
+    raised while the block is running.
     """
     tags = {} if tags is None else tags
     _check_type("name", name, str)
@@ -162,7 +163,7 @@ def _unwrap_group() -> Iterator[None]:
 async def _run(node: Node, join: Sequence[str], publish: Callable[[MemberEvent], object]) -> AsyncIterator[None]:
     """Run the node and keep it joined, in a trio program."""
     node.listen(lambda event: publish(event) if isinstance(event, MemberEvent) else None)
-    running = trio.CancelScope(shield=True)  # so that the node can still leave when the program is cancelled
+    running = trio.CancelScope(shield=True)  # the node must still be able to leave when the program is cancelled
 
     async def run(*, task_status: trio.TaskStatus[None]) -> None:
         with running:

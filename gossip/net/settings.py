@@ -38,10 +38,10 @@ def interface_addresses() -> Iterator[ipaddress.IPv4Address]:
 
 
 def advertised(advertise: tuple[str, int] | None, bound: Address) -> Address:
-    """The address that other members use: `advertise` if set (port 0: the bound port), otherwise the bound address.
+    """The address that other members use. This is `advertise` if it is set, and otherwise the bound address.
 
-    If the bound address is a wildcard, this is the host's first private address, as in Nomad. Raises ConfigError when
-    there is none, or when `advertise` is not an IP address.
+    Port 0 stands for the bound port. A wildcard bind address is replaced by the host's first private address, as in
+    Nomad. Raises ConfigError when there is none, or when `advertise` is not an IP address.
     """
     if advertise is not None:
         try:
@@ -70,19 +70,19 @@ class NodeSettings:
     serf: SerfConfig = field(default_factory=SerfConfig)
     wire: WireConfig = field(default_factory=WireConfig)
     keys: Sequence[bytes] = field(default=(), repr=False)
-    """Encryption keys, the primary one first. Empty disables encryption."""
+    """Encryption keys, the primary one first. Without keys, encryption is disabled."""
     keyring_file: Path | None = None
     """File that stores the keys. If it exists, its contents replace `keys`; otherwise it is created with them."""
     snapshot: Path | None = None
-    """File that lists the pool's members, so that the node can join again after a restart. Has Serf's format."""
+    """File in Serf's format that lists the pool's members, so that the node can rejoin after a restart."""
     rejoin_after_leave: bool = False
     """Rejoin from the snapshot even after a graceful leave."""
     versions: bytes = VERSIONS
     guard: MergeGuard | None = None
     seed: int | None = None
-    """Seed for random numbers, for tests; None uses the system's random numbers."""
+    """A fixed random seed for tests."""
     injector: FaultInjector | None = None
-    """Injected faults; None runs without fault injection."""
+    """The source of injected faults, or None to disable fault injection."""
 
     def transport(self, counters: Counters) -> Transport:
         """Open the sockets. Raises ConfigError."""
@@ -99,7 +99,7 @@ class NodeSettings:
         return timers
 
     def keyring(self) -> Keyring | None:
-        """Load or create the keyring; None without encryption. Raises ConfigError for an unusable keyring file.
+        """Load or create the keyring, if encryption is on. Raises ConfigError for an unusable keyring file.
 
         Changes are saved in the file before they take effect, so that acknowledged changes survive a crash.
         """
@@ -123,7 +123,7 @@ class NodeSettings:
         return keyring
 
     def snapshotter(self, report: Callable[[str], None]) -> Snapshotter | None:
-        """Create the snapshotter, None without a snapshot file. It calls `report` with messages for the log."""
+        """Create the snapshotter, if a snapshot file is set. It calls `report` with messages for the log."""
         if self.snapshot is None:
             return None
         injector = self.injector

@@ -2,7 +2,7 @@
 
 Lines are collected for 500 ms and then appended. Appended lines survive a crash of the process. After a crash of the
 machine up to about 30 s of them may be missing, because only `leave` and compacted files are synced to disk, as in
-Serf. This saves the latency of the disk, and the first member that answers after a restart provides the missing
+Serf. This avoids waiting for the disk, and the first member that answers after a restart provides the missing
 information.
 
 After a failed append the file may end with an incomplete line, so nothing more is appended. Instead the file is
@@ -29,11 +29,11 @@ from moot.gossip.serf.snapshot import Restored, SnapshotRecorder, replay
 
 READ_SIZE = 64 * 1024
 READ_MAX = 64 * 1024 * 1024
-"""Only the tail of a larger file is read. Even the largest pool is compacted at a third of this size."""
+"""Maximum number of bytes read from the end of the file. Compaction keeps files below a third of this size."""
 MODE = 0o644
-"""Mode of a new file before the umask, as in Serf. It contains no secrets."""
+"""Mode of a new file before the umask is applied, as in Serf. Snapshots contain no secrets."""
 MODE_KEPT = 0o664
-"""The bits of the old file's mode that a compacted file keeps. Serf's compacted files are executable."""
+"""The permission bits that compaction preserves. This drops the executable bits that Serf sets."""
 FLUSH_INTERVAL = 0.5
 CLOCK_INTERVAL = 10.0
 """Seconds between writes of the clocks when there are no other lines to write."""
@@ -122,7 +122,7 @@ class Snapshotter:
         self._file.truncate(self._size)
 
     def record(self, event: object) -> None:
-        """Record an event of Serf, without accessing the disk."""
+        """Record a Serf event without accessing the disk."""
         if self._is_open:
             lines = self._recorder.record(event, self.clocks()[0])
             if lines:
@@ -140,7 +140,7 @@ class Snapshotter:
                 await self._save()
 
     async def leave(self) -> None:
-        """Record that the agent leaves, and sync the file. Afterwards only clocks are recorded."""
+        """Record that the agent is leaving, and sync the file. Afterwards only clocks are recorded."""
         async with self._lock:
             if not self._is_open:
                 return

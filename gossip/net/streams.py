@@ -1,6 +1,6 @@
 """Streams: TCP connections with one request and at most one reply.
 
-Each step has a timeout, and each read a size limit. An invalid request or a stalled peer only affects its own
+Each step has a timeout, and each read has a size limit. An invalid request or a stalled peer only affects its own
 connection.
 """
 
@@ -45,7 +45,7 @@ _KINDS: dict[type, str] = {}
 """The names of message classes in snake case, such as `push_pull`, for the metrics."""
 
 Responder: TypeAlias = Callable[[Address, StreamMessage], StreamMessage | None]
-"""Takes the peer's address and request; returns the reply, or None to close the connection without one."""
+"""A function that takes a peer's address and request, and returns the reply or None to close the connection."""
 
 
 class _OtherProtocol(StreamError):
@@ -57,12 +57,12 @@ class _OtherProtocol(StreamError):
 
 
 @dataclass(slots=True, eq=False)
-class _Served:
+class _Incoming:
     """A connection that is being served. Cancelling `scope` closes it."""
 
     source: bytes
     size: int = 0
-    """The bytes of its incomplete request or unsent reply."""
+    """The size in bytes of the incomplete request or the unsent reply."""
     is_large: bool = False
     scope: trio.CancelScope = field(default_factory=trio.CancelScope)
 
@@ -86,10 +86,10 @@ class Streams:
         self._timeout = timeout
         self._counters = counters
         self._refused = ErrorReports(publish)
-        self._served: list[_Served] = []
-        """Oldest first."""
+        self._served: list[_Incoming] = []
+        """The incoming connections, oldest first."""
         self._parsing = trio.Lock()
-        """Held while parsing one slice, so that other tasks wait for one slice at most, not one per connection."""
+        """Lets only one connection parse data per iteration of the event loop, to keep other tasks responsive."""
         self._last_push_pull: StreamMessage | None = None
         self._last_content = b""
 
@@ -159,7 +159,7 @@ class Streams:
                     break
 
     async def serve(self, stream: ByteStream, answer: Responder) -> None:
-        """Serve one connection until it ends. Errors of the peer are counted, not raised."""
+        """Serve one connection until it ends. Errors caused by the peer are counted, not raised."""
         counters = self._counters
         counters.streams_in += 1
         source = peer_address(stream)
@@ -167,7 +167,7 @@ class Streams:
             counters.streams_broken += 1
             stream.socket.close()
             return
-        served = _Served(source.ip)
+        served = _Incoming(source.ip)
         self._served.append(served)
         self._limit(STREAMS_MAX, lambda served: 1)
         try:
@@ -184,7 +184,7 @@ class Streams:
             if served in self._served:
                 self._served.remove(served)
 
-    async def _serve(self, stream: ByteStream, source: Address, served: _Served, answer: Responder) -> None:
+    async def _serve(self, stream: ByteStream, source: Address, served: _Incoming, answer: Responder) -> None:
         def track_memory(size: int) -> None:
             served.is_large = True
             self._limit(PUSH_PULLS_MAX, lambda served: served.is_large)
@@ -199,7 +199,7 @@ class Streams:
                 await refuse_protocol(stream, GOSSIP)
             raise
         except WireError as error:
-            # as in memberlist, only errors of decryption and decompression get a reply
+            # As in memberlist, only decryption and decompression errors get a reply.
             if reader.kind is None and error.kind != "label":
                 await self._send(stream, served, ErrorReply(error_text(error)), reader.label)
             raise
@@ -209,15 +209,15 @@ class Streams:
         if reply is not None:
             await self._send(stream, served, reply, reader.label)
 
-    def _set_size(self, served: _Served, size: int) -> None:
+    def _set_size(self, served: _Incoming, size: int) -> None:
         served.size = size
         self._limit(MEMORY_MAX, lambda served: served.size)
 
-    def _limit(self, maximum: int, weight: Callable[[_Served], int]) -> None:
+    def _limit(self, maximum: int, weight: Callable[[_Incoming], int]) -> None:
         """Close connections until the sum of their weights is at most `maximum`.
 
-        The address with the largest share loses its largest connection, or among equal ones the oldest, so that no
-        host can block others by keeping connections open. The oldest is most likely to be stalled.
+        The address with the largest share loses its largest connection, so that no host can block others by keeping
+        connections open. In a tie the oldest connection is closed, because it is the most likely to be stalled.
         """
         while sum(map(weight, self._served)) > maximum:
             shares: Counter[bytes] = Counter()
@@ -228,7 +228,7 @@ class Streams:
             largest.scope.cancel()
             self._counters.streams_refused += 1
 
-    async def _send(self, stream: ByteStream, served: _Served, message: StreamMessage, label: bytes) -> None:
+    async def _send(self, stream: ByteStream, served: _Incoming, message: StreamMessage, label: bytes) -> None:
         data = self._frame(message, replace(self._wire, label=label), dialer=False)
         self._set_size(served, len(data))
         with trio.fail_after(self._timeout):
@@ -237,8 +237,8 @@ class Streams:
     def _frame(self, message: StreamMessage, wire: WireConfig, *, dialer: bool) -> bytes:
         """Encode a message, with compression, encryption and label.
 
-        A push/pull that equals the previous one is not encoded again. The member table rarely changes between two,
-        and for a large table a comparison is a hundred times as fast as encoding.
+        A push/pull that equals the previous one is not encoded again. The member table rarely changes, and comparing
+        a large table is a hundred times as fast as encoding it.
         """
         count_messages(self._counters.messages_out, (message,))
         if not isinstance(message, PushPull):
@@ -265,7 +265,7 @@ def wrong_port(response: bytes, address: object, remedy: str) -> str:
 
 
 def count_messages(counts: Counter[str], messages: Iterable[PacketMessage | StreamMessage]) -> None:
-    """Count messages by type, and Serf's by the type inside the user message. Called for every packet."""
+    """Count messages by type. A user message counts as the Serf message that it contains."""
     for message in messages:
         kind = type(message.body if isinstance(message, User) else message)
         if kind not in _KINDS:

@@ -11,7 +11,7 @@ from moot.gossip.record import Address
 
 
 class ResolveError(ValueError):
-    """A join target cannot be resolved. The text is only the cause."""
+    """A join target cannot be resolved. The message gives the cause, but not the target."""
 
 
 class PortError(ResolveError):
@@ -21,8 +21,8 @@ class PortError(ResolveError):
 class JoinOutcome(Struct, frozen=True):
     """The result for one address of a join target.
 
-    `target` is the caller's text, `address` the address tried, None if the target could not be resolved. `cause` is
-    the reason for a failure, None for success.
+    `target` is the text that the caller passed. `address` is None if the target could not be resolved. `cause` is the
+    reason for a failure, or None on success.
     """
 
     target: str
@@ -36,7 +36,7 @@ class JoinOutcome(Struct, frozen=True):
 
     @property
     def error(self) -> str | None:
-        """The error message in Nomad's format, None for success."""
+        """The error message in Nomad's format, or None on success."""
         if self.cause is None:
             return None
         if self.address is None:
@@ -88,7 +88,7 @@ async def resolve_target(text: str, default_port: int, within: float) -> Sequenc
     except trio.TooSlowError as error:
         raise ResolveError(f"lookup {host}: i/o timeout") from error
     except (OSError, ValueError) as error:
-        # ValueError: invalid names, for example with a label that is too long or a NUL byte
+        # Invalid names raise ValueError, for example if they contain a NUL byte.
         reason = error.strerror if isinstance(error, OSError) and error.strerror else str(error)
         raise ResolveError(f"lookup {host}: {reason.lower()}") from error
     return list(dict.fromkeys(Address.parse(str(entry[4][0]).partition("%")[0], port) for entry in results))

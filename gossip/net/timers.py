@@ -23,11 +23,11 @@ def asleep() -> float:
 
 
 class Timers:
-    """Calls `fire` once for each timer and never early; simultaneous ones in the order in which they were set.
+    """Calls `fire` once for each timer, never early. Timers with equal deadlines fire in the order they were set.
 
     One task sleeps until the next timer is due, so that an idle node wakes up only for its probes. Timers for which
-    `awaited` returns False do not wake it. Packets are processed in a `with` block of this object. Timers that are
-    due at the end of the block fire there, without waking the task.
+    `awaited` returns False do not wake it. The node uses this object as a context manager around each batch of
+    packets. Timers that are due at the end of the block fire there, without waking the task.
     """
 
     def __init__(
@@ -54,7 +54,7 @@ class Timers:
             self.update_sleep()
 
     def update_sleep(self) -> None:
-        """Sleep until the next timer is due. Must also be called after a change of the clock."""
+        """Make the task wake up when the next timer is due. Call this whenever the clock changes."""
         if self._sleep is not None and self._sleep.deadline != (wake_at := self._wake_at()):
             self._sleep.deadline = wake_at
 
@@ -82,7 +82,7 @@ class Timers:
         return self.wakes_at(self._heap[0][0]) if self._heap else inf
 
     async def run(self, catch_up: Callable[[], None], slept: Callable[[float], None]) -> None:
-        """Fire timers until cancelled. Timers that are added meanwhile fire in the next round.
+        """Fire timers until cancelled. Timers that are set by other timers fire in the next round.
 
         After the process was paused or the machine overloaded, `catch_up` is called first to read the waiting
         packets. Otherwise a probe could time out although the ack has already arrived. After the machine slept,

@@ -30,7 +30,7 @@ DRAIN_MAX = 64
 DRAIN_TIME = 0.005
 """Time limit for one batch in seconds. Finishing the last packet can take a few milliseconds more."""
 CATCH_UP_MAX = 4096
-"""Number of packets to process after the process was paused; more than the kernel's buffer contains."""
+"""Number of packets to process after a pause of the process. This is more than the kernel's buffer can hold."""
 CATCH_UP_TIME = 0.1
 """Time limit for catching up, in seconds. Only a flood takes that long."""
 BIND_ATTEMPTS = 64
@@ -48,12 +48,12 @@ _IP_RECVERR, _IPV6_RECVERR = 11, 25
 _ERROR = struct.Struct("=IBBBBII")
 """struct sock_extended_err: errno, origin, type, code, padding, info, data. The sender's sockaddr follows."""
 _FROM_ICMP: Final = frozenset({2, 3})
-"""Origins ICMP and ICMPv6; others are local errors."""
+"""The origin codes for ICMP and ICMPv6. All other codes stand for local errors."""
 ERRORS_MAX = 64
 """Number of errors to read in one batch, so that a flood of forged ones does not delay other tasks."""
 
-Handle: TypeAlias = Callable[[bytes, Address], None]
-"""Takes a datagram and its source address."""
+PacketHandler: TypeAlias = Callable[[bytes, Address], None]
+"""A function that takes a datagram and its source address."""
 NO_CONTEXT: Final = contextlib.nullcontext()
 
 
@@ -94,14 +94,15 @@ class Transport:
         except (OSError, UnicodeError) as error:
             raise ConfigError(f"bind address must be an IP address, got {host!r}") from error
         family, sockaddr = info[0], info[4]
-        for attempt in range(1, BIND_ATTEMPTS + 1):
+        attempt = 0
+        while True:
+            attempt += 1
             try:
                 return cls(*_bind_pair(family, sockaddr), counters, *options)
             except OSError as error:
                 if port != 0 or error.errno != errno.EADDRINUSE or attempt == BIND_ATTEMPTS:
                     where = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
                     raise ConfigError(f"cannot listen on {where}: {(error.strerror or '').lower()}") from error
-        raise AssertionError("the loop above returns or raises")
 
     def report_refusals(self, handle: Callable[[Address], None]) -> None:
         """Call `handle` with the destination of each packet whose port was unreachable, if the system reports it."""
@@ -136,14 +137,16 @@ class Transport:
                 counters.bytes_out += len(data)
                 return
 
-    async def receive_packets(self, handle: Handle, context: AbstractContextManager[None] = NO_CONTEXT) -> None:
-        """Pass non-empty datagrams to `handle` until cancelled, each batch inside `context`."""
+    async def receive_packets(
+        self, handle: PacketHandler, context: AbstractContextManager[None] = NO_CONTEXT
+    ) -> None:
+        """Pass non-empty datagrams to `handle` until cancelled. `context` is entered around each batch."""
         while True:
             await trio.lowlevel.wait_readable(self._udp)
             with context:
                 self.drain(handle, DRAIN_MAX, DRAIN_TIME)
 
-    def drain(self, handle: Handle, count_max: int, within: float) -> None:
+    def drain(self, handle: PacketHandler, count_max: int, within: float) -> None:
         """Pass up to `count_max` waiting datagrams to `handle`, stopping after `within` seconds."""
         udp, counters = self._udp, self._counters
         until = trio.current_time() + within
@@ -155,7 +158,7 @@ class Transport:
             except BlockingIOError:
                 break
             except OSError as error:
-                # an ICMP error for a sent packet; the next call reads the next datagram
+                # This is an ICMP error for a packet sent earlier, so reading can continue.
                 counters.unsent[errno.errorcode.get(error.errno or 0, "EUNKNOWN")] += 1
                 self._has_errors = True
                 continue
@@ -198,7 +201,7 @@ class Transport:
         sock = trio.socket.socket(socket.AF_INET6 if ":" in to.host else socket.AF_INET, socket.SOCK_STREAM)
         try:
             await sock.connect((to.host, to.port))
-        except BaseException:  # also closes the socket when cancelled
+        except BaseException:  # close the socket on cancellation, too
             sock.close()
             raise
         return trio.SocketStream(sock)
@@ -211,7 +214,7 @@ class Transport:
 
 
 def refused_packets(udp: socket.socket) -> Iterator[Address]:
-    """Read the error queue; yields the destinations of packets that were refused because the port is closed.
+    """Read the error queue and yield the destinations of packets that were refused because the port is closed.
 
     Only errors from the destination itself count. Those from a router do not show whether the process is running.
     """
@@ -231,7 +234,7 @@ def refused_packets(udp: socket.socket) -> Iterator[Address]:
 
 
 def peer_address(stream: ByteStream) -> Address | None:
-    """The address of the peer, None when it has disconnected."""
+    """The address of the peer, or None if it has disconnected."""
     try:
         name = stream.socket.getpeername()
     except OSError:

@@ -1,4 +1,4 @@
-"""The protocol in virtual time: discrete events and one seed, but no clock and no socket. Start with `SimCluster`."""
+"""A deterministic discrete-event simulator that runs the protocol in virtual time. Start with `SimCluster`."""
 
 from moot.gossip.sim.cluster import SimCluster
 

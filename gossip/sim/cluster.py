@@ -2,7 +2,6 @@
 
 import dataclasses
 import gc
-import hashlib
 from collections.abc import Callable, Mapping, Sequence
 from random import Random
 from typing import Final, TypeVar
@@ -31,11 +30,11 @@ COMMANDS_WAIT: Final = 60.0
 
 
 class SimCluster:
-    """`n` simulated members with the names `n0`, `n1` and so on, or `names`.
+    """A pool of `n` simulated members, which are called `n0`, `n1` and so on unless `names` is given.
 
-    Without `serf` they run only memberlist's protocol. With `wire`, messages are encoded and decoded; the history is
-    the same. Members with different `labels` ignore each other. With `keys` each member has a keyring, and with
-    `snapshots` a disk. Both survive a restart.
+    If `serf` is None, they run only memberlist's protocol. If `wire` is true, messages are encoded and decoded, which
+    does not change the history. Members with different `labels` ignore each other. Keyrings and snapshots survive a
+    restart.
     """
 
     host_type = Host
@@ -63,9 +62,9 @@ class SimCluster:
         self.keyrings: dict[str, Keyring] = {}
         self.disks: dict[str, Disk] = {}
         self.history: list[tuple[float, str, object]] = []
-        """Every event of every member: time, name, event."""
+        """The events of all members as (time, name, event) tuples."""
         self.listeners: list[Callable[[float, str, object], None]] = []
-        """Called with each event. They must not call the cluster."""
+        """Callbacks that receive each event. They must not call back into the cluster."""
         self._labels = labels or {}
         self._keys = keys
         self._nonces = self.random("nonces")
@@ -79,7 +78,7 @@ class SimCluster:
         self._serf = serf
         self._name_indexes = NameIndex(shared=True), NameIndex(shared=True)
         if keys:
-            # so that messages are put into the same packets with and without `wire`
+            # Reserve space in each packet for encryption, even if messages are not encoded.
             overhead = PacketCodec(WireConfig(), Keyring(keys, lambda: bytes(NONCE_SIZE))).overhead
             self._swim = dataclasses.replace(swim, packet_overhead=overhead)
         self.network = Network(self.random("network"), wire=wire, overhead=self._swim.packet_overhead)
@@ -104,7 +103,7 @@ class SimCluster:
             self.queue.after(spread * stagger.random(), self.start, name, [first])
 
     def boot_converged(self) -> None:
-        """Start all members now. Each knows all others. The history starts empty."""
+        """Start all members with complete member lists, and clear the history."""
         for name in self.names:
             self.start(name)
         first, *others = self.hosts.values()
@@ -125,7 +124,7 @@ class SimCluster:
         self.addresses[name] = Address(bytes((10, number >> 16, number >> 8 & 255, number & 255)), PORT)
 
     def start(self, name: str, join: Sequence[str] = ()) -> None:
-        """Start a member, which then joins others. It only knows the members in its snapshot."""
+        """Start a member from its snapshot, if it has one, and make it join the given members."""
         assert name not in self.hosts, f"{name} is running"
         self.starts[name] = self.starts.get(name, 0) + 1
         if self._keys and name not in self.keyrings:
@@ -173,7 +172,7 @@ class SimCluster:
         )
 
     def crash(self, name: str, *, dark: bool = False) -> None:
-        """Kill a member's process, or with `dark` its machine, so that connections to it time out."""
+        """Kill a member's process. If `dark` is true, its machine goes down too, so that connections time out."""
         self.network.detach(self.hosts.pop(name), dark=dark)
 
     def restart(self, name: str, join: Sequence[str]) -> None:
@@ -187,7 +186,7 @@ class SimCluster:
         self.conditions.paused.add(name)
 
     def resume(self, name: str) -> None:
-        """Continue a stopped process. It first processes the messages and timers that waited."""
+        """Continue a stopped process. It first processes the messages and timers that are pending."""
         self.conditions.paused.discard(name)
         self.hosts[name].catch_up()
 
@@ -217,7 +216,7 @@ class SimCluster:
         self.crash(name)
 
     def force_leave(self, name: str, gone: str, *, prune: bool = False) -> None:
-        """Make `name` force-leave `gone`, and run until the command finishes."""
+        """Issue a force-leave on the member `name`, and run until the command finishes."""
         self.finish(name, self.serf(name).force_leave(self.hosts[name].now, gone, prune))
 
     def finish(self, name: str, ticket: Ticket) -> Done:
@@ -252,22 +251,22 @@ class SimCluster:
             if was_enabled:
                 gc.enable()
 
-    def run_until(self, holds: Callable[[], bool], deadline: float, *, step: float = 0.1) -> float:
+    def run_until(self, condition: Callable[[], bool], timeout: float, *, step: float = 0.1) -> float:
         """Run until a condition holds, checking it every `step` seconds. Returns the seconds that it took.
 
-        Raises TimeoutError after `deadline` seconds.
+        Raises TimeoutError after `timeout` seconds.
         """
         began = self.now
-        while not holds():
-            if self.now - began >= deadline:
-                raise TimeoutError(f"not reached within {deadline} virtual seconds (seed {self.seed})")
+        while not condition():
+            if self.now - began >= timeout:
+                raise TimeoutError(f"not reached within {timeout} virtual seconds (seed {self.seed})")
             self.run_for(step)
         return self.now - began
 
     # views and events
 
     def view(self, name: str) -> dict[str, str]:
-        """The status of each member as `name` sees it, in Serf's terms, or without Serf in memberlist's."""
+        """The status of each member as the given member sees it."""
         core = self.hosts[name].core
         if isinstance(core, Serf):
             return {member.name: member.status.value for member in core.members()}
@@ -287,19 +286,8 @@ class SimCluster:
         )
 
     def events_of(self, kind: type[E]) -> list[tuple[float, str, E]]:
-        """All events of one type: time, name, event."""
+        """All events of one type as (time, name, event) tuples."""
         return [(when, name, event) for when, name, event in self.history if isinstance(event, kind)]
-
-    def digest(self) -> str:
-        """A hash of the history and of the numbers of packets and calls.
-
-        It only depends on the seed, with and without `wire`.
-        """
-        total = hashlib.blake2b(digest_size=16)
-        for when, name, event in self.history:
-            total.update(f"{when!r} {name} {event!r}\n".encode(errors="surrogateescape"))
-        total.update(f"{self.network.packet_count} {self.queue.event_count}".encode())
-        return total.hexdigest()
 
     def _observe(self, name: str, event: object) -> None:
         self.history.append((self.now, name, event))

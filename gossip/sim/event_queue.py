@@ -15,7 +15,8 @@ TICKS_PER_SECOND = 10_000
 class EventQueue:
     """Runs calls in chronological order, first in, first out within each tick.
 
-    `now` is in seconds, from 0. Times are rounded up to the next tick of 0.1 ms, so that no call is early.
+    `now` is the time in seconds since the start. Times are rounded up to the next tick of 0.1 ms, so that no call is
+    early.
     """
 
     def __init__(self) -> None:
@@ -61,7 +62,7 @@ class EventQueue:
             tick = self._tick = ticks[0]
             self.now = tick / TICKS_PER_SECOND
             slot = slots[tick]
-            for call, args in slot:  # the list can grow meanwhile
+            for call, args in slot:  # calls may append to this list
                 call(*args)
             self.event_count += len(slot)
             heapq.heappop(ticks)

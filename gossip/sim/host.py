@@ -45,9 +45,9 @@ class Disk:
 
 
 class Host:
-    """A member from its start to its end. Implements `swim.effects.Effects`.
+    """The simulated process of a member. Implements `swim.effects.Effects`.
 
-    In the pool, a clone has the name of the original: `n1~2` is another `n1`.
+    A clone such as `n1~2` announces itself under the name of the original, `n1`.
     """
 
     core: Swim | Serf
@@ -81,12 +81,12 @@ class Host:
         self._queue = network.queue
         self._conditions = network.conditions
         self._observe = observe
-        self._missed: list[tuple[Callable[..., None], tuple[object, ...]]] = []
+        self._deferred: list[tuple[Callable[..., None], tuple[object, ...]]] = []
         """Calls deferred while the process is paused."""
         self._dialled: set[Ticket] = set()
         self._reply: StreamMessage | None = None
         self._clock: SkewedClock | None = None
-        """None as long as the clock is correct."""
+        """The member's own clock, which is created at its first clock fault."""
 
     @property
     def now(self) -> float:
@@ -103,7 +103,7 @@ class Host:
         return self.core.swim if isinstance(self.core, Serf) else self.core
 
     def status_of(self, name: str) -> str | None:
-        """The status of a member as this one sees it, None if it is not listed."""
+        """The status of a member as this host sees it, or None if it is not listed."""
         if isinstance(self.core, Serf):
             member = self.core.member(name)
             return member.status.value if member else None
@@ -133,27 +133,27 @@ class Host:
             self.disk.append(lines, is_full=self.name in self._conditions.disk_full)
         self._observe(self.name, event)
 
-    # calls of the engine
+    # calls into the engine
 
     def receive(self, call: Callable[..., None], *args: object) -> None:
         """Process a message, after a delay if the member is slow."""
-        late = self._conditions.slow.get(self.name)
-        if late is None:
+        delay = self._conditions.slow.get(self.name)
+        if delay is None:
             self.process(call, *args)
         else:
-            self._queue.after(late, self.process, call, *args)
+            self._queue.after(delay, self.process, call, *args)
 
     def process(self, call: Callable[..., None], *args: object) -> None:
         """Call a function with the time and `args`. If the process is stopped, the call waits until it continues."""
         if self.name in self._conditions.paused:
-            self._missed.append((call, args))
+            self._deferred.append((call, args))
         elif self.alive:
             call(self.now, *args)
 
     def catch_up(self) -> None:
         """Process the calls that waited while the process was stopped: first messages, then timers."""
-        missed, self._missed = self._missed, []
-        for call, args in sorted(missed, key=lambda entry: entry[0] == self.core.on_timer):
+        deferred, self._deferred = self._deferred, []
+        for call, args in sorted(deferred, key=lambda entry: entry[0] == self.core.on_timer):
             self.process(call, *args)
 
     def on_request(self, now: float, stream: RequestStream, message: StreamMessage) -> None:
@@ -191,5 +191,5 @@ class Host:
     def on_timer(self, kind: Timer, token: int, _due: float) -> None:
         if self._conditions.paused:
             self.process(self.core.on_timer, kind, token)
-        elif self.alive:  # an inlined `process`, because most events are timers
+        elif self.alive:  # `process` is inlined for speed, because most events are timers
             self.core.on_timer(self.now, kind, token)

@@ -33,7 +33,7 @@ class Traffic:
 
 
 class RequestStream(NamedTuple):
-    """A connection for a request and its reply, which must arrive before the deadline. The ticket is the client's."""
+    """A connection for one request and its reply. The client identifies it by its ticket."""
 
     client: "Host"
     server: "Host"
@@ -44,14 +44,13 @@ class RequestStream(NamedTuple):
 class Network:
     """Delivers messages by address, unless a fault in `conditions` stops them.
 
-    With `wire`, messages are encoded and decoded. Random draws do not depend on the contents of messages, so that
-    runs are the same without it. Encryption adds `overhead` bytes to a packet.
+    If `wire` is true, messages are encoded and decoded, which does not change the course of a run. Encryption adds
+    `overhead` bytes to a packet.
     """
 
     def __init__(self, rng: Random, *, wire: bool, overhead: int) -> None:
         self.queue = EventQueue()
         self.conditions = Conditions()
-        self.packet_count = 0
         self.traffic: dict[str, Traffic] | None = None
         """The traffic that each member has sent. Assign a dict to start counting."""
         self.trace: Callable[[Sent], None] | None = None
@@ -63,7 +62,7 @@ class Network:
         """The latest host at each address."""
 
     def detach(self, host: "Host", *, dark: bool) -> None:
-        """End a member's process. Its machine then refuses packets and resets streams, unless it is `dark`."""
+        """End a member's process. Its machine then refuses packets and resets streams, unless `dark` is true."""
         host.alive, host.dark = False, dark
         for stream in host.unanswered:
             self._reset(stream)
@@ -72,7 +71,6 @@ class Network:
 
     def send_packet(self, source: "Host", to: Address, messages: Sequence[PacketMessage], crc: bool) -> None:
         """Send a datagram."""
-        self.packet_count += 1
         self._count(source, messages, self._overhead + (2 + 2 * len(messages) if len(messages) > 1 else 0))
         target = self.hosts.get(to)
         if target is None or not target.alive:
@@ -157,7 +155,7 @@ class Network:
             if self._wire:
                 data = frame(message, WIRE, source.keyring, dialer=not is_reply)
                 received = StreamReader(WIRE, target.keyring, expect_label=not is_reply).feed(data)
-                assert received is not None, "a frame is complete"
+                assert received is not None, "incomplete frame"
                 message = received
             if is_reply:
                 self.queue.after(delay, client.receive, client.on_stream_end, ticket, message, "")
@@ -172,7 +170,7 @@ class Network:
             self._reset(stream)
 
     def _reset(self, stream: RequestStream) -> None:
-        """Reset a stream whose server's process has ended, unless the machine is down."""
+        """Reset a stream after the server process has exited, unless the machine is down."""
         if not self._is_dark(stream.server.address):
             delay = self._cross_stream(stream.server.name, stream.client.name)
             if delay is not None:

@@ -1,4 +1,4 @@
-"""Traces: the messages between simulated members as text."""
+"""Describes the messages between simulated members, for `moot lab trace`."""
 
 from collections.abc import Sequence
 from typing import Final, Literal
@@ -14,10 +14,10 @@ _HIDDEN: Final = ("source", "source_node", "filters", "flags", "relay_factor", "
 
 
 class Sent(Struct, frozen=True):
-    """A packet or stream message, sent at time `at`.
+    """A packet or stream message, with the time at which it was sent.
 
-    `to` is the member that has or last had the address, or else the address. `delays` are the times that its copies
-    take to arrive; if none does, `fate` is `lost`, `refused`, `unreadable` or `host down`.
+    `to` is the name of the receiver, or its address if no member ever used that address. `delays` contains the travel
+    time of each copy of the message. If no copy arrives, `fate` is `lost`, `refused`, `unreadable` or `host down`.
     """
 
     at: float
@@ -31,10 +31,10 @@ class Sent(Struct, frozen=True):
     def __str__(self) -> str:
         copies = f", {len(self.delays)} copies" if len(self.delays) > 1 else ""
         end = f"{seconds_text(round(min(self.delays), 6))}{copies}" if self.delays else self.fate
-        return f"{'; '.join(map(words, self.messages))} ({self.protocol}, {end})"
+        return f"{'; '.join(map(describe, self.messages))} ({self.protocol}, {end})"
 
 
-def words(message: Message) -> str:
+def describe(message: Message) -> str:
     """Describe a message by its kind and its non-empty fields."""
     match message:
         case Alive(member=member):
