@@ -1,4 +1,4 @@
-"""Settings of the engine. They are validated when created and must not change afterwards.
+"""Settings of the engine. They are validated on creation and are immutable.
 
 The defaults and the three profiles match config.go in memberlist and Serf. Durations are in seconds.
 """
@@ -12,8 +12,7 @@ CRASH_EVIDENCE_MODES = ("off", "suspect", "fail")
 USER_EVENT_SIZE_MAX = 9216
 """Serf's upper limit for `user_event_size_max`."""
 EVENT_SLOTS_MAX = 1 << 16
-"""Maximum number of slots in Serf's event buffer; decoding refuses more. The default is 512; Nomad's servers have
-2,048."""
+"""Maximum number of slots in Serf's event buffer; Serf uses 512, and Nomad 2,048."""
 META_MAX = 512
 """Maximum size of a member's meta in bytes, as in memberlist. Serf stores the encoded tags there."""
 
@@ -63,22 +62,22 @@ class SwimConfig:
     gossip_to_the_dead_time: float = 30.0
     push_pull_interval: float = 30.0
     extra_push_pulls_max: int = 6
-    """Maximum number of extra push/pulls per minute while many members join; 0 for none."""
+    """Maximum number of extra push/pulls per minute while many members join; 0 disables them."""
     stream_timeout: float = 10.0
     dead_node_reclaim_time: float = 0.0
-    """After this time the name of a dead member may be used at another address; 0 for never."""
+    """Time after which a dead member's name may be reused at another address; 0 means never."""
     packet_size_max: int = 1400
     """Maximum size of a packet in bytes, before label, encryption and checksum (memberlist's UDPBufferSize)."""
     packet_overhead: int = 0
-    """Bytes that label and encryption add to a packet. Set it to `PacketCodec.overhead`."""
+    """Bytes that the label and encryption add to a packet. Set it to `PacketCodec.overhead`."""
     join_parallel_max: int = 8
-    """Addresses of one join that are tried at the same time."""
+    """Maximum number of addresses that a join tries concurrently."""
     crash_evidence: str = "fail"
     """Reaction when a member's host reports twice, over UDP and TCP, that nothing listens at its address: "fail"
     declares the member dead, "suspect" starts a suspicion, "off" does nothing."""
     validate_addresses: bool = False
-    """Send only pings to a new host until one of its members has answered. Agents enable this without encryption,
-    since strangers can then announce members."""
+    """Send only pings to a new host until one of its members has answered. Agents enable this in unencrypted pools,
+    where an attacker can announce members."""
 
     def __post_init__(self) -> None:
         durations = ("probe_interval", "probe_timeout", "gossip_interval", "stream_timeout")
@@ -129,13 +128,12 @@ class SerfConfig:
     reap_interval: float = 15.0
     reconnect_interval: float = 30.0
     reconnect_timeout: float = 24 * 3600.0
-    """After this time a failed member is removed."""
+    """How long a failed member stays listed."""
     tombstone_timeout: float = 24 * 3600.0
-    """After this time a member that left is removed."""
+    """How long a member that left stays listed."""
     recent_intent_timeout: float = 300.0
     prune_memory: float = 24 * 3600.0
-    """For this long, push/pulls cannot bring back a pruned member unless it answers directly. Members that missed the
-    prune may list it until then."""
+    """How long a prune is remembered. During this time the member is listed again only if it answers directly."""
     relist_timeout: float = 120.0
     """A pruned member that is still alive after this time is listed again."""
     queue_check_interval: float = 30.0
@@ -148,8 +146,7 @@ class SerfConfig:
     """A member that returns within this time after a failure counts as flapping."""
     query_timeout_mult: int = 16
     user_event_size_max: int = 512
-    """Maximum size of an outgoing user event, in bytes. It applies to name and payload, and also to the encoded
-    event."""
+    """Maximum size of an outgoing user event in bytes, both before and after encoding."""
     query_size_max: int = 1024
     query_response_size_max: int = 1024
     conflict: str = "exit"
@@ -180,16 +177,15 @@ class WireConfig:
     """How packets and streams are encoded, and which are accepted."""
 
     compress: bool = False
-    """Deviation: off by default. LZW in pure Python takes 134 µs for a full packet, and all peers accept uncompressed
-    ones."""
+    """Deviation: off by default, because LZW is slow in Python and all peers accept uncompressed packets."""
     label: bytes = b""
     verify_label: bool = True
     """Reject packets and streams with a different label. Otherwise any label is accepted."""
     encryption_version: int = 1
     verify_incoming: bool = True
-    """With a keyring: reject unencrypted packets and streams."""
+    """Reject unencrypted packets and streams if there is a keyring."""
     verify_outgoing: bool = True
-    """With a keyring: encrypt packets and streams."""
+    """Encrypt packets and streams if there is a keyring."""
 
     def __post_init__(self) -> None:
         _require(len(self.label) <= 255, "label must not exceed 255 bytes")

@@ -1,4 +1,4 @@
-"""Counters of the engine as plain numbers, so that it does not depend on a metrics library."""
+"""The engine's counters. They are plain numbers, so that the engine needs no metrics library."""
 
 from bisect import bisect_left
 from collections import Counter

@@ -9,7 +9,7 @@ class GossipError(Exception):
 
 
 class ConfigError(GossipError, ValueError):
-    """An invalid setting. The text names the setting and the problem.
+    """An invalid setting. The message names the setting and the problem.
 
     It is a ValueError so that msgspec adds the position in the file.
     """
@@ -25,7 +25,7 @@ class WireError(GossipError):
 
 
 class CryptoError(WireError):
-    """Decryption failed: wrong key, no key, or unencrypted input where encryption is required."""
+    """Decryption failed: the key is wrong or missing, or the input is not encrypted although it must be."""
 
 
 class LimitExceeded(WireError):
@@ -33,15 +33,15 @@ class LimitExceeded(WireError):
 
 
 class KeyringError(GossipError):
-    """The key operation is not allowed: wrong size, key not installed, or it is the primary key."""
+    """A key operation was rejected, for example because the key has the wrong size or is not installed."""
 
 
 class StreamError(GossipError):
-    """A TCP exchange with a peer failed; the text says how."""
+    """A TCP exchange with a peer failed."""
 
 
 class CommandError(GossipError):
-    """The command is not allowed in the present state, for example a join after a leave."""
+    """The command is not allowed in the current state, for example a join after a leave."""
 
 
 class LeaveUnderWay(CommandError):
@@ -52,7 +52,7 @@ class LeaveUnderWay(CommandError):
 
 
 class JoinRefused(GossipError):
-    """The pool does not admit the member. The text gives the reason and a remedy."""
+    """The pool does not admit the member. The message gives the reason and a remedy."""
 
 
 class NameTaken(GossipError):

@@ -1,11 +1,11 @@
 """Regular expressions in Go's syntax, for the tag filters of queries and the member filters of the client RPC.
 
-Serf uses Go's regexp package: RE2's syntax, and time linear in the sizes of expression and text. Python's `re` has
-another syntax and can take exponential time, so this module uses RE2 itself (google-re2). RE2 blocks the event loop
-while it runs. Therefore `price` estimates the time to compile an expression from its text, and `MEMORY_MAX` limits
-the time of one search. `serf.queries` limits the sum over all searches.
+Serf uses Go's regexp package, which has RE2's syntax and runs in linear time. Python's `re` has a different syntax
+and can take exponential time, so this module uses RE2 itself (google-re2). RE2 blocks the event loop while it runs.
+Therefore `price` estimates the time to compile an expression from its text, and `MEMORY_MAX` limits the time of one
+search. `serf.received_queries` limits the total.
 
-RE2 and Go's package differ in some points:
+RE2 and Go's package differ in a few ways:
 
 - `\\C` (any single byte) exists only in RE2. It is refused, as in Go.
 - Invalid UTF-8 matches `.` in Go and nothing in RE2. In the searched text each such byte becomes U+FFFD, as in Go.
@@ -47,7 +47,7 @@ _ESCAPE = re.compile(rb"\\Q.*?(?:\\E|\Z)|\\.", re.DOTALL)
 
 
 class ExpressionError(GossipError):
-    """An invalid or too expensive expression. The text gives the reason and may quote the expression."""
+    """The expression is invalid or too expensive. The message gives the reason and may quote the expression."""
 
 
 class Expression(NamedTuple):
@@ -93,7 +93,7 @@ def _compiled(text: str) -> Expression | str:
         return "invalid UTF-8"
     if rb"\C" in _ESCAPE.findall(encoded):
         return r"invalid escape sequence: \C"
-    import re2  # takes a megabyte, and most agents never filter by an expression
+    import re2  # imported late because it takes a megabyte of memory and most agents never need it
 
     options = re2.Options()
     options.max_mem = MEMORY_MAX

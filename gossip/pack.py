@@ -1,17 +1,17 @@
 """msgpack as Go's libraries write and read it.
 
 Encoding: structures become maps with sorted keys, strings and byte strings become "raw" (never str8 or bin, which old
-peers refuse), unsigned integers take the shortest form, and floats always have 64 bits.
+peers refuse), unsigned integers take the shortest form, and floats are always 64 bits wide.
 
 Decoding accepts what both generations of go-msgpack accept: strings and byte strings of either type, integers of any
 type and width, structures as maps or as arrays in declaration order, and nil or a missing field as zero. Field names
 and strings are bytes on the wire. Strings are decoded as UTF-8 with surrogateescape, so that they encode to the same
 bytes again.
 
-Any input gives a value or a WireError, in time proportional to its size. The C decoder blocks all threads, and
-allocates an array as soon as it reads its header, at every level of nesting. Therefore arrays are limited to
-`ARRAY_MAX`, and the decoder receives at most 64 KiB per call: use `unpack` for the contents of a packet, and
-`Cursor` to split larger input into small objects.
+Decoding any input returns a value or raises WireError, in time proportional to its size. The C decoder blocks all
+threads, and allocates an array as soon as it reads its header, at every level of nesting. Therefore arrays are
+limited to `ARRAY_MAX`, and the decoder receives at most 64 KiB per call: use `unpack` for the contents of a packet,
+and `Cursor` to split larger input into small objects.
 """
 
 from collections.abc import Callable, Generator, Mapping, Sequence
@@ -38,7 +38,7 @@ PIECE: Final = 16 * 1024
 SLICE_OBJECTS: Final = 1024
 """Objects that a cursor reads per slice."""
 READ_SIZE: Final = 4096
-"""Initial buffer of a cursor's decoder. The default of 1 MiB would be allocated for every open stream."""
+"""Initial buffer size of a cursor's decoder. The default of 1 MiB would be allocated for every open stream."""
 
 _MAP_TYPES: Final = frozenset({*range(0x80, 0x90), 0xDE, 0xDF})
 _ARRAY_TYPES: Final = frozenset({*range(0x90, 0xA0), 0xDC, 0xDD})
@@ -203,7 +203,7 @@ class DecodeCache(dict[bytes, T]):
 
     def __missing__(self, data: bytes) -> T:
         value = self[data] = self._decode(data)
-        self._size += 3 * len(data) + 400  # the key, its copies in the value, and Python's objects
+        self._size += 3 * len(data) + 400  # this estimate covers the key, the value and object headers
         if self._size > self._size_max:
             self.clear()
             self._size = 0
@@ -223,8 +223,9 @@ def run_slices(work: Slices[T]) -> T:
 class Cursor:
     """Reads one object after another, in slices. The methods that read raise WireError.
 
-    A scanner first finds the end of an object without building it, so its size is known before it is decoded. With
-    `waits`, the end of the input is not an error: the method sets `needs_data` and yields until `feed` is called.
+    A scanner first finds the end of an object without building it, so its size is known before it is decoded. If
+    `waits` is set, the end of the input is not an error: the method sets `needs_data` and yields until `feed` is
+    called.
     """
 
     def __init__(self, data: bytes = b"", *, waits: bool = False) -> None:
@@ -310,7 +311,7 @@ class Cursor:
         return fields
 
     def length(self, count_max: int, *, pairs: bool = False) -> Slices[int]:
-        """Read the header of an array, or with `pairs` of a map. Returns the number of entries; 0 for nil."""
+        """Read an array header, or a map header if `pairs` is set. Returns the number of entries, or 0 for nil."""
         count, is_map = yield from self._header(count_max)
         if is_map is not pairs and count:
             raise WireError("field", "array instead of map" if pairs else "map instead of array")
@@ -319,7 +320,7 @@ class Cursor:
     def for_each(
         self, count: int, handle: Callable[[bytes], None], overhead: int = 0, *, pairs: bool = False
     ) -> Slices[None]:
-        """Call `handle` with the bytes of each of the next objects, or with `pairs` of each key and its value.
+        """Call `handle` with the bytes of each of the next `count` objects, or map entries if `pairs` is set.
 
         `overhead` is the memory in bytes that a decoded entry takes in addition to its encoded size.
         """
@@ -327,7 +328,7 @@ class Cursor:
         window, start = self._peek(self._fed - self._start), 0  # the scanner's input, and the next entry in it
         for number in range(1, count * width + 1):
             try:
-                skip()  # most objects need no further input, and a generator for each would double the time
+                skip()  # try without `_scan` first, because a generator per object would double the time
             except msgpack.OutOfData:
                 self._advance(start)
                 yield from self._scan(skip)

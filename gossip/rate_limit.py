@@ -1,8 +1,8 @@
-"""RateLimiter: limits how often something happens, with short bursts."""
+"""A rate limiter that allows short bursts."""
 
 
 class RateLimiter:
-    """Allows `rate` actions per second on average, and up to `burst` at once after a quiet time."""
+    """Allows `rate` actions per second on average, and bursts of up to `burst` actions after an idle period."""
 
     def __init__(self, rate: float, burst: int) -> None:
         self._interval = 1 / rate
@@ -19,7 +19,7 @@ class RateLimiter:
         self._paid_until = max(now, self._paid_until) + cost * self._interval
 
     def allow(self, now: float, cost: int = 1) -> bool:
-        """Count an action if the limit permits it now. Returns whether it does."""
+        """Count an action and return True if the limit permits it now. Otherwise return False."""
         ahead = max(now, self._paid_until) - now
         if ahead / self._interval + cost > self._burst + 0.001:  # a tolerance for rounding errors
             return False

@@ -14,7 +14,7 @@ Ticket = NewType("Ticket", int)
 class Address(NamedTuple):
     """Where a member listens: the IP address in network byte order, **exactly as received**, and the port.
 
-    `ip` has 4 or 16 bytes. An IPv4 address may arrive in the 16-byte form and is then gossiped in that form.
+    `ip` is 4 or 16 bytes long. An IPv4 address may arrive in the 16-byte form and is then gossiped in that form.
     memberlist compares the bytes, so a normalised address would look like a name conflict.
     """
 
@@ -28,7 +28,7 @@ class Address(NamedTuple):
 
     @property
     def host(self) -> str:
-        """The IP address as text, in dotted form also for a mapped IPv4 address. Empty if `ip` is invalid."""
+        """The IP address as text, or an empty string if it is invalid. Mapped IPv4 addresses are in dotted form."""
         if len(self.ip) == 4:
             return ".".join(map(str, self.ip))
         if len(self.ip) != 16:
@@ -38,7 +38,7 @@ class Address(NamedTuple):
 
     @property
     def plain(self) -> "Address":
-        """The same address with an IPv4 address in 4 bytes, as the kernel reports it."""
+        """This address with a mapped IPv4 address reduced to 4 bytes, the form that the kernel reports."""
         if len(self.ip) == 16 and self.ip.startswith(MAPPED_IPV4):
             return Address(self.ip[len(MAPPED_IPV4) :], self.port)
         return self

@@ -16,8 +16,7 @@ JOIN_HINTS: Final = {
     "eof|connection reset|connection broken|broken pipe": "check --label and --encrypt, and the"
     " log of the other agent",
 }
-"""Hints for failed joins, keyed by a regular expression for the error. Order matters, because a host name can contain
-any word."""
+"""Hints for failed joins, by error pattern. DNS errors come first, since a host name may match other patterns."""
 
 
 def printable(text: str) -> str:

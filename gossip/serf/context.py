@@ -32,8 +32,7 @@ class BroadcastQueues:
         A message replaces an older one with the same `name`, if given.
 
         Deviation: a message that does not fit into any packet is not queued; Serf keeps it without sending it. A
-        queue never exceeds twice its limit; Serf checks the limit only every 30 s, so that a flood can fill its
-        memory.
+        queue never exceeds twice its limit; Serf checks the limit only every 30 s, so a flood can fill its memory.
         """
         if not self._context.swim.gossip.fits(user):
             if done is not None:
@@ -48,7 +47,7 @@ class BroadcastQueues:
         self._context.swim.gossip.schedule(now)
 
     def get_broadcasts(self, now: float, overhead: int, limit: int) -> list[User]:
-        """The messages for one packet. Each takes `overhead` bytes plus its size, all together at most `limit`."""
+        """The messages for one packet. Each takes `overhead` bytes plus its size, up to a total of `limit`."""
         messages: list[User] = []
         for queue in self._by_name.values():
             if queue:

@@ -2,8 +2,8 @@
 
 Every direct probe of a member returns its coordinate and a round-trip time. As if a spring connected the two members,
 the local coordinate then moves to where the distance fits the time. This makes `distance` a good estimate even for
-members that have never probed each other. All values are seconds. The arithmetic matches Serf's coordinate package to
-the last bit, so that mixed pools agree on their coordinates.
+members that have never probed each other. All values are in seconds. The arithmetic matches Serf's coordinate package
+to the last bit, so that mixed pools agree on their coordinates.
 
 Deviation: Serf accepts every finite coordinate. One member that sends 1e308 makes the distance overflow and moves the
 prober to an extreme position, and the adjustment window repeats the effect for 20 probes. A negative error or height
@@ -41,9 +41,7 @@ ZERO = 1e-6
 """Smaller values count as zero."""
 RTT_MAX = 10.0
 PART_MAX = 1000.0
-"""Bound for each part of a coordinate. Normal values stay near RTT_MAX. From 45,000 on, gravity, which grows with
-the square of the distance, would overshoot the origin.
-"""
+"""Limit for each component of a coordinate. Above 45,000, gravity would pull a coordinate past the origin."""
 NANO = 1_000_000_000
 DURATION_MAX = 2**63 / NANO
 """The longest distance, 292 years: Serf stores it as nanoseconds in an int64."""
@@ -107,7 +105,7 @@ class CoordinateClient:
         """The last coordinate and round-trip times of each member. Coordinates are encoded to save memory."""
 
     def coordinate_of(self, name: str) -> Coordinate | None:
-        """The last coordinate received from a member, None when there is none."""
+        """The last coordinate received from a member, or None."""
         return decode_coordinate(self._probed[name][0]) if name in self._probed else None
 
     def forget(self, name: str) -> None:

@@ -122,7 +122,7 @@ class Serf(Delegate):
     def join(self, now: float, addresses: Sequence[Address], replay: bool = False) -> Ticket:
         """Join a pool; ends in JoinDone. Raises CommandError during and after a leave.
 
-        With `replay`, a new member also delivers the pool's past user events.
+        If `replay` is set, a new member also delivers the pool's past user events.
         """
         if self.state is not SerfState.ALIVE:
             raise CommandError("Serf can't Join after Leave or Shutdown")
@@ -163,7 +163,7 @@ class Serf(Delegate):
         return ticket
 
     def force_leave(self, now: float, name: str, prune: bool = False) -> Ticket:
-        """Declare that a member has left, and with `prune` remove it from all member lists; ends in CommandDone.
+        """Declare that a member has left, and optionally remove it from all member lists; ends in CommandDone.
 
         A member that is alive refutes this. The intent is gossiped even if the name is unknown here. Raises
         CommandError when the name is invalid.
@@ -310,7 +310,7 @@ class Serf(Delegate):
         state, members = remote.state, remote.members
         if not isinstance(state, SerfPushPull):
             return
-        # a reconnect proves no conflict, since an attacker may have invented the failed member
+        # only requested joins can prove a conflict; in a reconnect, an attacker may have invented the failed member
         self._name_check.check(members, joining=join in self._joins)
         queries = self.received_queries.recent.clock
         if join in self._joins:
@@ -327,11 +327,11 @@ class Serf(Delegate):
         self._prune_recovery.check(now, peer, reply)
 
     def guard_merge(self, members: Collection[Member], /) -> str | None:
-        """The reason to refuse a push/pull with these members, None to accept it."""
+        """The reason to refuse a push/pull with these members, or None to accept it."""
         return self._guard(members) if self._guard is not None else None
 
     def guard_alive(self, member: Member, /) -> str | None:
-        """The reason to reject an alive message, None to accept it: the guard, a prune or a full table."""
+        """The reason to reject an alive message, or None to accept it."""
         if member.name == self.name:
             return None
         if self._guard is not None:
@@ -377,11 +377,10 @@ class Serf(Delegate):
             self._effects.notify(event)
 
     def _broadcast_leave(self, now: float, name: str, prune: bool, then: OnBroadcastEnd) -> None:
-        """Apply and gossip a leave intent, then call `then(now, timed_out)`; immediately if there are no live peers.
+        """Apply a leave intent, gossip it if there are live peers, and finally call `then(now, timed_out)`.
 
         Deviation: Serf does not gossip the intent if all other members are leaving. One of them may be alive and
-        leaving only because of an operator's force-leave. It must receive the intent to refute it, or it stays
-        leaving.
+        leaving only because of an operator's force-leave. That member can refute only if it receives the intent.
         """
         clock, timers = self.membership.clock, self._context.timers
         intent = LeaveIntent(clock.time, name, prune)
@@ -393,7 +392,7 @@ class Serf(Delegate):
         timeout = timers.set(self._config.broadcast_timeout, lambda at: then(at, True))
 
         def on_sent(at: float) -> None:
-            # Swim is building a packet now, so continue after that
+            # this runs while Swim builds a packet, so defer the next step
             if timers.cancel(timeout):
                 timers.set(0.0, lambda later: then(later, False))
 

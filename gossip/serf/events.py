@@ -23,7 +23,7 @@ class MemberChange(enum.Enum):
 
 
 class MemberEvent(ProtocolEvent, frozen=True):
-    """A change of a member. `member` is its new state, or for REAP the last one.
+    """A change of a member. `member` is its new state, or its last state if it was reaped.
 
     `source` is the member that declared this one dead. It is empty if the change follows from an intent, which has
     no sender.
@@ -119,7 +119,7 @@ class NameInUse(ProtocolEvent, frozen=True):
 
 
 class CommandDone(ProtocolEvent, frozen=True):
-    """The end of a leave, force-leave or change of tags. `error` is a readable message, None for success."""
+    """The end of a leave, force-leave or change of tags. `error` is a readable message, or None for success."""
 
     ticket: Ticket
     error: str | None
@@ -132,7 +132,7 @@ QUIESCENCE = 1.0
 WAITING_MAX = 4096
 """Maximum number of waiting members, and of waiting user events; if exceeded, all are delivered immediately.
 
-Deviation: Serf has no limit, so that a flood can fill its memory during a period.
+Deviation: Serf has no limit, so a flood can fill its memory during a period.
 """
 
 
@@ -147,7 +147,7 @@ _GONE = {MemberStatus.FAILED: MemberChange.FAILED, MemberStatus.LEFT: MemberChan
 
 
 def _difference(reported: SerfMember | None, current: SerfMember) -> MemberChange | None:
-    """The change of a member since its last reported state, None when there is none."""
+    """The change of a member since its last reported state, or None."""
     before = _GONE.get(reported.status) if reported else None
     if gone := _GONE.get(current.status):
         return None if gone is before else gone
@@ -158,7 +158,7 @@ def _difference(reported: SerfMember | None, current: SerfMember) -> MemberChang
 
 
 class _Window:
-    """When waiting events are due on the driver's clock: after a quiet time, or a period after the first one."""
+    """Tracks when waiting events are due: after a quiet interval, but at most one period after the first event."""
 
     def __init__(self, period: float, quiescence: float) -> None:
         self._period = period
@@ -195,7 +195,7 @@ class Coalescer:
 
     @property
     def due(self) -> float | None:
-        """When to call `flush`, None while no event is waiting. Each `add` and `flush` may change it."""
+        """When to call `flush`, or None while no event is waiting. Each `add` and `flush` may change it."""
         due = min(self._members_window.due, self._events_window.due)
         return due if due < inf else None
 

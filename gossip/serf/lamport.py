@@ -17,7 +17,7 @@ class LamportClock:
         self.time = 1
 
     def is_plausible(self, ltime: int) -> bool:
-        """Whether a pool can have reached this time without forged messages."""
+        """Whether a pool could have reached this time without forged messages."""
         return 0 <= ltime <= min(max(2**63, self.time) + JUMP_MAX, LTIME_MAX)
 
     def increment(self) -> None:
@@ -49,7 +49,7 @@ class Slot(Generic[K]):
 class RecentMessages(Generic[K]):
     """A Lamport clock and the keys of the messages received within its window of `size` Lamport times.
 
-    Deviation: Serf limits the number of slots but not their size, so that a peer can fill the memory and every
+    Deviation: Serf limits the number of slots but not their size, so a peer can fill the memory and every
     push/pull with messages of one Lamport time. Here `budget` limits the whole buffer in bytes. When it is exceeded,
     the oldest slots are dropped and their Lamport times rejected, because missing a late message is better than
     delivering one twice. A slot accepts at most `slot_keys` keys and `slot_budget` bytes, so that peers with such
@@ -66,7 +66,7 @@ class RecentMessages(Generic[K]):
         self._slot_budget = min(slot_budget, budget)
         self._cost = 0
         self._slots: dict[int, Slot[K]] = {}
-        """By Lamport time modulo size. Slots are created when needed, because most members never receive an event."""
+        """The slots by Lamport time modulo `size`. They are created on demand to save memory."""
 
     def __iter__(self) -> Iterator[Slot[K]]:
         """The slots in use, in no particular order."""

@@ -94,7 +94,7 @@ ENTRY_BYTES = 16
 
 
 def entry_size(name: str) -> int:
-    """The most bytes that a push/pull needs to list a name once."""
+    """The maximum number of bytes that a push/pull needs to list a name once."""
     return ENTRY_BYTES + text_size(name)
 
 
@@ -138,8 +138,8 @@ class _Items(ItemsView[str, int]):
 class SerfTable(PagedTable[SerfMember]):
     """All known members of any status, including the local one, with lists of the failed and left ones.
 
-    Keeps lists and counts consistent with the members. Rows are as in Swim's table, but numbered by a separate
-    index, because members stay here for longer.
+    Keeps lists and counts consistent with the members. It has its own name index, because members stay listed for
+    longer than in Swim's table.
     """
 
     def __init__(self, name_index: NameIndex | None = None) -> None:
@@ -151,9 +151,8 @@ class SerfTable(PagedTable[SerfMember]):
         self.alive_count = 0
         """Number of members with the status ALIVE, not counting LEAVING ones."""
         self.size = 0
-        """The most bytes that all members take in a push/pull. Failed and left members count twice: a left member is
-        listed in two places, and a failed one may become left at any time.
-        """
+        """Maximum size of all members in a push/pull, in bytes. Members that left count twice because they are listed
+        twice, and so do failed members, which a force-leave can mark as left."""
         self.live_size = 0
         """The part of `size` for ALIVE and LEAVING members."""
         self.version = 0

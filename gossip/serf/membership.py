@@ -122,7 +122,7 @@ class Membership:
         self._recent: dict[str, tuple[JoinIntent | LeaveIntent, float]] = {}
         """The newest intent about each unknown name, and its arrival time. Intents can overtake alive messages."""
         self._prune_timers: dict[str, int] = {}
-        """Prunes that wait so that a leaving member can refute, by name."""
+        """Timers that delay a prune to give the member time to refute, by name."""
         self._refuting = False
         self._context = context
         self._name = context.name
@@ -162,8 +162,8 @@ class Membership:
     def on_gone(self, now: float, record: Member, source: str) -> None:
         """Mark a member as left or failed (serf.go handleNodeLeave).
 
-        A LEAVING member has left, any other has failed, whatever Swim's status is. `source` is the member that
-        declared it dead.
+        A LEAVING member becomes LEFT and any other becomes FAILED, regardless of Swim's status. `source` is the
+        member that declared it dead.
         """
         known = self._table.get(record.name)
         if known is None:
@@ -234,7 +234,7 @@ class Membership:
     def _refute(self) -> None:
         """Refute a leave intent about the local member after one gossip interval.
 
-        Deviation: Serf sends a join intent for each leave intent immediately, so that a flood of leave intents causes
+        Deviation: Serf sends a join intent for each leave intent immediately, so a flood of leave intents causes
         a flood of join intents. Here one join intent with a higher Lamport time refutes all that arrived during the
         interval.
         """
@@ -258,9 +258,9 @@ class Membership:
     def _store_intent(self, now: float, intent: JoinIntent | LeaveIntent) -> bool:
         """Store an intent about an unlisted name. Returns whether it is new and should be gossiped.
 
-        Deviation: the number of stored intents is limited, unlike Serf's. New names are then rejected, instead of old
-        ones dropped. A dropped intent would count as new when it arrives again, so that members would gossip a flood
-        of invented names indefinitely.
+        Deviation: the number of stored intents is limited, unlike Serf's. At the limit, new names are rejected and
+        old ones are kept. A dropped intent would count as new when it arrives again, so members would gossip a
+        flood of invented names indefinitely.
         """
         name, ltime, leave = intent.node, intent.ltime, isinstance(intent, LeaveIntent)
         pruned = self.pruned.get(name)
@@ -298,7 +298,7 @@ class Membership:
             self._witness(remote.ltime - 1)
         ltimes, left, get = remote.status_ltimes, remote.left_members, self._table.get
         relevant = {*self._table.failed, self._name}
-        # intents about more unknown names would not be stored
+        # only RECENT_MAX intents about unknown names can be stored
         unknown = islice((name for name in left if get(name) is None), RECENT_MAX)
         for name in (*dict.fromkeys(filter(relevant.__contains__, left)), *unknown):
             self.apply_leave_intent(now, LeaveIntent(ltimes.get(name, 0) + 1, name))
@@ -319,15 +319,14 @@ class Membership:
             self._repeat_prunes(now, missed, members)
 
     def _repeat_prunes(self, now: float, missed: Sequence[LeaveIntent], members: Collection[Member]) -> None:
-        """Gossip prunes again that a peer with these members has missed.
+        """Repeat the prunes that a peer has missed. `members` is that peer's table.
 
         Deviation: Serf does not gossip after a push/pull, so peers that missed the prune keep the member, and spread
         it, until they reap it.
         """
         living = {member.name for member in members if member.is_live}
         for intent in missed:
-            # do not gossip the prune if the member may have restarted, because Serf agents would then remove a live
-            # member
+            # skip members that may have restarted, because Serf agents would remove them although they are alive
             is_back = intent.node in living and self._context.live_record(intent.node) is None
             if not is_back and intent.node not in self.pruned.checking:
                 self._context.queues.put(now, User(intent), name=intent.node)

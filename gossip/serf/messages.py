@@ -11,7 +11,7 @@ from moot.gossip.record import Address
 class LeaveIntent(Struct, frozen=True):
     """`node` is about to leave, or an operator declares that it has left (force-leave).
 
-    With `prune`, receivers also remove it from their member list.
+    If `prune` is set, receivers also remove it from their member list.
     """
 
     ltime: int
@@ -27,7 +27,7 @@ class JoinIntent(Struct, frozen=True):
 
 
 class UserEvent(Struct, frozen=True):
-    """A user event. With `coalesce`, receivers may deliver only the newest event of each name."""
+    """A user event. If `coalesce` is set, receivers may deliver only the newest event of each name."""
 
     ltime: int
     name: str
@@ -100,8 +100,8 @@ class Query(Struct, frozen=True):
 class Question(Struct, frozen=True):
     """The contents of a query. `nodes` and `tags` restrict the receivers; `tags` maps names to RE2 expressions.
 
-    `timeout` is in seconds, 0 for the default, which grows with the pool. With `relay_factor`, members also send each
-    reply through that many other members.
+    `timeout` is in seconds; 0 selects a default that grows with the pool. `relay_factor` is the number of other
+    members through which each reply is also sent.
     """
 
     name: str
@@ -114,7 +114,7 @@ class Question(Struct, frozen=True):
 
 
 class QueryResponse(Struct, frozen=True):
-    """A response to a query, or with the flag `RESPONSE_ACK` the acknowledgement that the query arrived."""
+    """A response to a query, or an acknowledgement if the flag `RESPONSE_ACK` is set."""
 
     ltime: int
     id: int
@@ -137,7 +137,7 @@ class ConflictMember(Struct, frozen=True):
 
 
 class ConflictResponse(Struct, frozen=True):
-    """The responder's entry for the name in question, None if it has none."""
+    """The responder's entry for the name in question, or None if it has none."""
 
     member: ConflictMember | None
 
@@ -169,7 +169,7 @@ Finite: TypeAlias = Annotated[float, Meta(ge=-1e308, le=1e308)]
 
 
 class Coordinate(Struct, frozen=True, rename="pascal"):
-    """A Vivaldi network coordinate, as sent in ack payloads. All values are seconds; `vec` has eight dimensions."""
+    """A Vivaldi network coordinate, as sent in ack payloads. All values are in seconds."""
 
     vec: Annotated[Sequence[Finite], Meta(min_length=8, max_length=8)]
     error: Finite = 0.0

@@ -49,7 +49,7 @@ FILTER_EFFORT = 5000
 NAME_EFFORT = 400
 """Additional steps per byte of a node filter, since each byte can be a name."""
 ANSWERABLE_MAX = 1024
-"""Maximum number of queries that the program can respond to; beyond it, responses to the oldest count as too late."""
+"""Maximum number of queries awaiting the program's response. Beyond this limit the oldest expire early."""
 RELAY_PROTOCOL_MIN = 5
 """Lowest memberlist protocol version that supports relayed messages."""
 
@@ -156,7 +156,7 @@ class ReceivedQueries:
         """Forward a relayed message if its destination is a known member."""
         destination = self._context.swim.members.find(relay.destination_name, relay.destination)
         if relay.inner and destination is not None:
-            # decoded for simulated networks, which carry messages instead of bytes
+            # the message is decoded for simulated networks, which carry messages instead of bytes
             self._send(now, destination, User(decode_payload(relay.inner), relay.inner))
 
     # delivery
@@ -219,9 +219,9 @@ class ReceivedQueries:
         return len(encode_serf(response)) <= self._context.config.query_response_size_max
 
     def _sender(self, query: Query) -> Member | None:
-        """The member that sent a query, None if it is unknown.
+        """The member that sent a query, or None if it is unknown.
 
-        Deviation: Serf responds to any address, so that one forged query makes the whole pool flood a victim.
+        Deviation: Serf responds to any address, so one forged query makes the whole pool flood a victim.
         """
         return self._context.swim.members.find(query.source_node, query.source)
 
@@ -282,7 +282,7 @@ class ReceivedQueries:
         self._answer(now, query, ConflictResponse(entry))
 
     def _answer_key_operation(self, now: float, query: Query, operation: str) -> None:
-        if operation == "list":  # with any payload, as in Serf
+        if operation == "list":  # the payload is ignored, as in Serf
             self._answer_key_list(now, query, apply_key_operation(self._keyring, operation, b""))
             return
         request = decode_payload(query.payload)

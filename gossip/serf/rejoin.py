@@ -40,7 +40,7 @@ class Rejoin:
         self._try_next(now)
 
     def on_join_finished(self, now: float, ticket: Ticket, *, stop: bool) -> bool:
-        """Process the end of a join, and try the next members unless `stop`. Returns False for other joins."""
+        """After a rejoin attempt, try the next members unless `stop` is set. Returns False for other joins."""
         if ticket != self._ticket:
             return False
         self._ticket = None
@@ -67,9 +67,9 @@ class Rejoin:
             self._ticket = context.swim.join(now, context.rng.sample(addresses, min(count, len(addresses))))
 
     def on_left(self, names: Sequence[str]) -> None:
-        """Stop looking for members that a peer lists as left: their addresses may now belong to another pool.
+        """Stop looking for members that a peer lists as left, since their addresses may now belong to another pool.
 
-        A member that is listed here has appeared, whatever the peer says, and stays in the snapshot.
+        A member that is listed here stays in the snapshot, regardless of the peer's view.
         """
         if self._missing:
             for name in names:
@@ -120,8 +120,7 @@ class NameCheck:
 
 
 REANNOUNCE_DELAY = 0.2
-"""Seconds between the dead and the alive message. If both came together, a peer could process them in reverse order.
-"""
+"""Seconds between the dead and the alive message, so that the peer processes them in that order."""
 RECOVERY_INTERVAL = 10.0
 """Minimum number of seconds between two attempts to recover from a prune."""
 
@@ -150,7 +149,7 @@ class PruneRecovery:
         ):
             return
         me = context.swim.me
-        # sent first, so that the peer does not apply an old leave intent when it lists this member again
+        # the intent goes first, so that the peer does not apply an old leave intent when it lists this member again
         intent = JoinIntent(self._membership.clock.time, me.name)
         self._membership.broadcast_join(now)
         context.swim.send(peer.address, User(intent), Dead(me.incarnation, me.name, me.name))

@@ -1,4 +1,4 @@
-"""Queries that this member sends: for the program, and key operations on all members."""
+"""Outgoing queries: the program's own queries, and key operations."""
 
 import math
 from collections.abc import Collection, Iterable, Mapping
@@ -34,9 +34,7 @@ PING = "_serf_ping"
 OPEN_MAX = 1024
 """Maximum number of open queries."""
 PROGRAM_MAX = 960
-"""Maximum number of open queries sent by the program. The rest is reserved for the agent, for example for key
-queries.
-"""
+"""Maximum number of open queries sent by the program. The rest are reserved for key operations."""
 UNKNOWN_SENDERS_MAX = 64
 """Maximum number of responses per query from unknown names: members that have just joined, or invented ones."""
 SEARCH_EFFORT_MAX = 30_000_000
@@ -221,7 +219,7 @@ class SentQueries:
         return sorted((member for member in members if member.is_live), key=lambda member: member.name)
 
     def _matching(self, question: Question) -> list[str] | None:
-        """Names of the members that match the filters, None when it would take too long to determine them."""
+        """Names of the members that match the filters, or None if it would take too long to determine them."""
         members = [member for member in self._live_members() if not question.nodes or member.name in question.nodes]
         effort = 0
         for tag, text in question.tags.items():

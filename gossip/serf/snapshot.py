@@ -15,7 +15,7 @@ It lets an agent that restarts during an outage look for the failed members. Any
 replaces it.
 
 Names are written as the bytes that are on the wire. Members whose names contain a line break or a NUL byte are not
-written, because they could inject lines, and escaped they would be different names for Serf.
+written, because they could inject lines, and Serf would not understand escapes.
 
 After a crash of the machine, a file may contain NUL bytes instead of the last data written. Text after them is read
 as a separate line.
@@ -40,7 +40,7 @@ COMPACT_BYTES_PER_MEMBER = 256
 LINE_MAX = 128 * 1024
 """Longer lines are skipped. An address and the longest name that fits into a packet take half of that."""
 LISTED_BYTES_MAX = 8 * 1024 * 1024
-"""Maximum size of the members in bytes; the oldest are dropped. Serf's table accepts fewer."""
+"""Maximum size of the members in bytes; the oldest are dropped. The member table has a lower limit."""
 LINE_COST = 64
 """Maximum size of a line without the name."""
 WARNINGS_MAX = 10
@@ -68,7 +68,7 @@ _NUMBER = re.compile(rb"0*([0-9]{1,20})")
 class Restored:
     """The contents of a snapshot.
 
-    The clocks are the last Lamport times received, 0 for none; events up to them must not be delivered again.
+    The clocks are the last Lamport times received, or 0; events up to them must not be delivered again.
     `warnings` are messages for the log.
     """
 
@@ -83,9 +83,8 @@ class Restored:
     torn_size: int = 0
     """Size in bytes of an incomplete last line, which was ignored. It must be removed before lines are appended."""
     ignored_leave: bool = False
-    """Whether a `leave` line was ignored because of `rejoin_after_leave`. It must be removed, or a later start may
-    apply it.
-    """
+    """Whether a `leave` line was ignored because of `rejoin_after_leave`. The line must be removed so that a later
+    start cannot apply it."""
 
 
 class _AddressBook:

@@ -16,16 +16,15 @@ BUDGET_BYTES = 4736 * 1024
 Push/pulls contain the buffer and must stay below 20 MiB together with the members of Swim and Serf.
 """
 SLOT_EVENTS_MAX = 1000
-"""Maximum number of events with one Lamport time. Our decoder of push/pulls accepts arrays of up to 1,024 elements.
-"""
+"""Maximum number of events with one Lamport time. The push/pull decoder accepts up to 1,024."""
 SLOT_BUDGET_BYTES = 400 * 1024
-"""Maximum size of the events with one Lamport time. Our decoder of push/pulls accepts slots of up to 512 KiB."""
+"""Maximum size of the events with one Lamport time. The push/pull decoder accepts slots of up to 512 KiB."""
 COST_BYTES = 64
 """Size of an event in memory without its name and payload; push/pulls need less than half of that."""
 EVENTS_MAX = BUDGET_BYTES // COST_BYTES
 """Maximum number of events in the buffer, and of events accepted from one push/pull, which takes 50 ms.
 
-Deviation: Serf accepts any number. An empty event takes one byte on the wire, so that a state of one megabyte could
+Deviation: Serf accepts any number. An empty event takes one byte on the wire, so a state of one megabyte could
 block the agent for half a second.
 """
 WAITING_MAX = 512
@@ -36,7 +35,7 @@ class UserEvents:
     """The event clock and the recent events.
 
     A new member ignores the events that the pool sent before it joined, unless `replay` is set. Only a push/pull
-    shows which ones these are, so during a join gossiped events wait for it.
+    shows which ones these are, so events gossiped during a join are delayed until the push/pull arrives.
     """
 
     def __init__(self, context: SerfContext) -> None:
@@ -76,7 +75,7 @@ class UserEvents:
             self._context.queues.put(now, user)
 
     def begin_join(self, replay: bool) -> None:
-        """The program has requested a join. With `replay`, past events are delivered from now on."""
+        """Note that a join has started. If `replay` is set, past events are delivered from now on."""
         self._joining = True
         self.ignore_old &= not replay
 
@@ -111,7 +110,7 @@ class UserEvents:
         if not alone:
             self._merged = True
             if state.event_ltime > 1 or not self._joining:
-                self.ignore_old = False  # otherwise the peer may be new, too
+                self.ignore_old = False  # a peer without events may itself be new, so it does not count in a join
             self._process_waiting(now)
 
     def _process_waiting(self, now: float) -> None:

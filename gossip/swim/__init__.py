@@ -1,8 +1,8 @@
 """memberlist's protocol: SWIM with Lifeguard's extensions, without a clock or a socket.
 
-**Failure detection** (`probe`). Once per interval each member pings one other member, in random order and each once
-per pass. If no ack arrives, neither directly nor through other members nor over TCP, the target becomes *suspect*. It
-may still be alive, since the fault may be on our side.
+**Failure detection** (`probe`). Once per interval each member pings one other member, visiting all of them in random
+order. If no ack arrives directly, through other members or over TCP, the target becomes *suspect*. It may still be
+alive, since the fault may be on our side.
 
 **Suspicion** (`member_state`). The suspicion is broadcast. A suspect that is alive *refutes* it with an alive message
 and a higher *incarnation*, a number that only the member itself raises. Otherwise it is declared dead after a

@@ -57,7 +57,7 @@ class Swim(SwimState):
     # inputs
 
     def start(self, now: float) -> None:
-        """Add ourselves to the table and start the timers. Called once, before anything else."""
+        """Add ourselves to the table and start the timers. Call this once, before any other method."""
         self.incarnation = self.member.incarnation
         self.members.put(now, self.member)
         self.gossip.broadcast(now, Alive(self.member), self.name)
@@ -73,7 +73,7 @@ class Swim(SwimState):
         has_ping = False
         for message in messages:
             match message:
-                case Ping() if not has_ping:  # members send one per datagram; a compressed one could contain hundreds
+                case Ping() if not has_ping:  # answer only one ping per datagram, to prevent amplification
                     has_ping = True
                     self.prober.on_ping(source, message)
                 case IndirectPing() if not has_ping:
@@ -125,12 +125,12 @@ class Swim(SwimState):
         self.end_stream(now, ticket, None, reason)
 
     def on_refused(self, now: float, to: Address, transport: Transport) -> None:
-        """A host reported that nothing listens at `to`, after we sent a packet or tried to connect."""
+        """Handle a report that nothing listens at `to`, after we sent a packet or tried to connect."""
         self._detect_pause(now)
         self._unreachable_ports.on_refused(now, to, transport)
 
     def on_slept(self, now: float, seconds: float) -> None:
-        """The machine slept, or this process was paused, for `seconds`: discard the probes and extend the suspicions.
+        """Discard the probes and extend the suspicions after the machine slept or this process was paused.
 
         `now` need not include the time asleep.
         """
@@ -147,7 +147,7 @@ class Swim(SwimState):
         return self.push_pulls.join(now, addresses)
 
     def leave(self, now: float, timeout: float, done: OnBroadcastEnd) -> None:
-        """Broadcast that we leave. Calls `done` when the broadcast is complete, or after `timeout` seconds.
+        """Broadcast that we are leaving. Calls `done` when the broadcast is complete, or after `timeout` seconds.
 
         From now on we do not refute messages about us, but still answer pings until the driver stops.
         """

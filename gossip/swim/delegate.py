@@ -26,7 +26,7 @@ class Delegate:
         """Called for each user message, from a packet or a stream (memberlist NotifyMsg)."""
 
     def get_broadcasts(self, now: float, overhead: int, limit: int, /) -> list[User]:
-        """User messages to gossip now. Each takes `overhead` bytes plus its size, all together at most `limit`."""
+        """User messages to gossip now. Each takes `overhead` bytes plus its size, up to a total of `limit`."""
         return []
 
     def local_state(self) -> object | None:

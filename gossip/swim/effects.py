@@ -4,16 +4,15 @@ The driver must follow these rules:
 
 1. Make one call into the core at a time. Perform its effects in order, without calling back into the core.
 2. Pass `now` in seconds of one monotonic clock that never goes back.
-3. Fire every timer once, never early. Late is fine. The core ignores timers that it has cancelled; to avoid needless
-   wake-ups a driver may ask `awaits(kind, token)` and drop them.
-4. Packets may be lost, duplicated and reordered. Do not change messages after passing them to the core.
-5. End every ticket of `open_stream` with exactly one call of `on_stream_reply` or `on_stream_failed`.
-6. Pass a stream that a peer opened to `on_stream`, with a new ticket. The core calls `reply_stream` during that call
-   or never; without a reply, close the stream.
-7. If possible, call `on_refused` when a host reports that nothing listens at an address: by ICMP "port unreachable"
-   for a packet, or by refusing a connection. In the second case call it before `on_stream_failed`.
-8. If possible, call `on_slept` when the machine has slept while the clock stood still.
-9. After a pause (the process was stopped or the machine was busy) pass on waiting packets before firing timers.
+3. Fire every timer once, possibly late but never early. The core ignores timers that it has cancelled; to avoid
+needless wake-ups a driver may ask `awaits(kind, token)` and drop them. 4. Packets may be lost, duplicated and
+reordered. Do not change messages after passing them to the core. 5. End every ticket of `open_stream` with exactly
+one call of `on_stream_reply` or `on_stream_failed`. 6. Pass a stream that a peer opened to `on_stream`, with a new
+ticket. The core calls `reply_stream` during that call or never; without a reply, close the stream. 7. If possible,
+call `on_refused` when a host reports that nothing listens at an address: by ICMP "port unreachable" for a packet, or
+by refusing a connection. In the second case call it before `on_stream_failed`. 8. If possible, call `on_slept` when
+the machine has slept while the clock stood still. 9. After a pause (the process was stopped or the machine was busy)
+pass on waiting packets before firing timers.
 """
 
 import enum
@@ -55,7 +54,7 @@ class Effects(Protocol):
     """Requests from the core to its driver. Implementations must not call back into the core."""
 
     def send_packet(self, to: Address, messages: Sequence[PacketMessage], crc: bool, /) -> None:
-        """Send one datagram: a single message as it is, several as a compound. Add a checksum if `crc` is set."""
+        """Send the messages in one datagram, as a compound if there are several. Add a checksum if `crc` is set."""
 
     def open_stream(self, to: Address, first: StreamMessage, ticket: Ticket, timeout: float, /) -> None:
         """Connect, send `first` and wait for one reply. `timeout` applies to each step, in seconds."""

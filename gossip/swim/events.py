@@ -38,7 +38,7 @@ class MemberSuspected(ProtocolEvent, frozen=True):
 
 
 class SuspicionLifted(ProtocolEvent, frozen=True):
-    """A suspect member refuted."""
+    """A member has refuted a suspicion."""
 
     member: Member
 
@@ -78,13 +78,13 @@ class CrashProven(ProtocolEvent, frozen=True):
 
 
 class Paused(ProtocolEvent, frozen=True):
-    """This process was paused for `seconds`, so its probes were discarded and suspicions extended."""
+    """This process was paused, so its probes were discarded and suspicions extended."""
 
     seconds: float
 
 
 class StreamPingOnly(ProtocolEvent, frozen=True):
-    """A member answers TCP pings but not UDP pings: check its firewall."""
+    """A member answers TCP pings but not UDP pings, which usually indicates a firewall problem."""
 
     member: Member
 
@@ -97,7 +97,7 @@ class NameConflict(ProtocolEvent, frozen=True):
 
 
 class MergeRefused(ProtocolEvent, frozen=True):
-    """A push/pull was not merged: versions are incompatible, or the layer above refused."""
+    """A push/pull was not merged, because the versions are incompatible or the delegate refused it."""
 
     peer: Address
     reason: str
@@ -111,7 +111,7 @@ class PushPullFailed(ProtocolEvent, frozen=True):
 
 
 class JoinDone(ProtocolEvent, frozen=True):
-    """The end of a join. `results` has each address in the given order, with the error or None."""
+    """The end of a join. `results` pairs each address, in the given order, with its error or None for success."""
 
     ticket: Ticket
     results: tuple[tuple[Address, str | None], ...]

@@ -75,7 +75,7 @@ class BroadcastQueue(Generic[M]):
             replaced.done(now)
 
     def get_broadcasts(self, now: float, overhead: int, limit: int) -> list[M]:
-        """Messages for one packet. Each takes `overhead` bytes plus its size, all together at most `limit`.
+        """Messages for one packet. Each takes `overhead` bytes plus its size, up to a total of `limit`.
 
         Each returned message counts as sent once.
         """
@@ -84,7 +84,7 @@ class BroadcastQueue(Generic[M]):
         taken: list[Broadcast[M]] = []
         sent = 0
         while queue and room > 0:
-            # the longest message that fits, of those with this number of transmissions
+            # among the messages that were sent equally often, find the longest that fits
             at = bisect_left(queue, (sent, -room))
             if at == len(queue):
                 break
@@ -140,10 +140,10 @@ class Gossip:
     """Gossips membership messages and the broadcasts of the layer above.
 
     Rounds run only while something is queued, so an idle member does not wake up for them. The first round starts
-    immediately. Later ones are paced to memberlist's budget of one round of full packets per interval: always in
-    bytes, and on average in packets. A few short messages thus spread faster, and a whole table at the usual rate.
+    immediately. Later rounds never send more bytes than memberlist can, and on average no more packets. A few short
+    messages therefore spread faster than in memberlist, while a whole table spreads at the usual rate.
 
-    Deviation: memberlist sends at fixed intervals and only to random peers, so that a message may miss some
+    Deviation: memberlist sends at fixed intervals and only to random peers, so a message may miss some
     members. Here one peer of each round comes from a ring of all members: first the next member on it, then the
     one after, and so on, for as many rounds as a message is sent. Without packet loss, a message that reaches one
     member thus reaches all.
@@ -166,7 +166,7 @@ class Gossip:
         return COMPOUND_OVERHEAD + size_of(message) <= self._room
 
     def broadcast(self, now: float, message: StateMessage, about: str, done: Action | None = None) -> None:
-        """Queue a message about the member `about`, in place of an older one.
+        """Queue a message, replacing any older message about the same member.
 
         `done(now)` is called when the message reaches its retransmit limit or is replaced.
 
@@ -201,7 +201,7 @@ class Gossip:
             messages = self.get_broadcasts(now, self._room)
             if not messages:
                 break
-            # the queue knows the size of its own messages; those of the layer above are few
+            # `fetched_bytes` does not include the delegate's messages
             sent += self.queue.fetched_bytes + sum(size_of(user) for user in messages if type(user) is User)
             state.send(peer.address, *messages, crc=peer.protocol_max >= CRC_PROTOCOL_MIN)
         if sent:

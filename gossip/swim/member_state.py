@@ -1,6 +1,6 @@
 """Applies alive, suspect and dead messages to the member table.
 
-The `decide_*` functions decide what a message does, without state or clock; `MemberStates` acts. At equal
+The `decide_*` functions decide what a message does, and `MemberStates` carries out the decision. At equal
 incarnations dead overrides suspect, and suspect overrides alive. Only a higher incarnation revives a member, and only
 the member itself raises its incarnation, when it refutes.
 """
@@ -32,8 +32,7 @@ from moot.gossip.swim.messages import Alive, Dead, Suspect
 from moot.gossip.swim.state import UINT32_MAX, SwimState
 
 NAME_MAX = 256
-"""Maximum length of a name in bytes without encryption, since every ping to the member contains it. Serf allows 128.
-"""
+"""Maximum name size in bytes in unencrypted pools, where long names could inflate pings. Serf allows 128."""
 
 
 def suspicion_timeout(mult: int, n: int, interval: float) -> float:
@@ -65,7 +64,7 @@ def suspicion_remaining(confirmed: int, wanted: int, elapsed: float, shortest: f
 class Suspicion:
     """The suspicion of one member, with Lifeguard's dynamic timeout (memberlist suspicion.go).
 
-    The timeout shrinks from the longest to the shortest value as `wanted` further members confirm the suspicion.
+    The timeout shrinks from the longest to the shortest value as other members confirm the suspicion.
     """
 
     def __init__(self, now: float, source: str, n: int, config: SwimConfig) -> None:
@@ -96,23 +95,23 @@ class Decision(enum.Enum):
     """The effect of a message."""
 
     STALE = enum.auto()
-    """Ignore it: it is outdated, repeated or about an unknown member."""
+    """Ignore the message, which is outdated, repeated or about an unknown member."""
     APPLY = enum.auto()
     """Change the member and broadcast the message."""
     CONFIRM = enum.auto()
-    """Count it as a confirmation of the suspicion."""
+    """Count the message as a confirmation of the suspicion."""
     REFUTE = enum.auto()
-    """Refute it: it is about us and wrong."""
+    """Refute the message, which makes a false claim about us."""
     CONFLICT = enum.auto()
     """The name belongs to a member at another address."""
 
 
 def decide_alive(known: Member | None, received: Member, me: str, reclaimable: bool) -> Decision:
-    """Classify an alive message (memberlist aliveNode). `reclaimable`: the name of a dead member is free again.
+    """Classify an alive message (memberlist aliveNode).
 
-    A member that died or left may then return at another address with any incarnation above 0. Deviation: messages
-    with incarnation 0, which no live member sends, are ignored. memberlist stores an invisible dead record for an
-    unknown member, and may revive one that left.
+    If `reclaimable` is set, a member that died or left may return at another address with any incarnation above 0.
+    Deviation: messages with incarnation 0, which no live member sends, are ignored. memberlist stores an invisible
+    dead record for an unknown member, and may revive one that left.
     """
     if received.incarnation == 0:
         return Decision.STALE
@@ -156,7 +155,7 @@ class MemberStates:
         self._state = state
         self._gossip = gossip
         self.suspicions: dict[str, Suspicion] = {}
-        """By the name of the suspect."""
+        """Current suspicions, by the name of the suspect."""
         self._next_check: dict[str, float] = {}
         """Time of the next timer of each suspect. If a suspicion ends later, that timer sets the next one."""
         self.on_new: Action = lambda now: None
@@ -165,11 +164,11 @@ class MemberStates:
         """Called when an alive message gives a known member a new address. Returns whether the old one is checked."""
 
     def apply_alive(self, now: float, message: Alive, vacated: bool = False) -> None:
-        """Apply an alive message. `vacated`: nothing listens at the member's old address any more."""
+        """Apply an alive message. Set `vacated` if nothing listens at the member's old address any more."""
         state = self._state
         received = message.member
         if not received.address.port:
-            # as in memberlist, port 0 stands for the receiver's own
+            # as in memberlist, port 0 stands for the receiver's own port
             received = replace(received, address=Address(received.address.ip, state.me.address.port))
         if (received.name == state.name and state.leaving) or not versions_valid(received.versions):
             return
@@ -251,7 +250,7 @@ class MemberStates:
     def announce_self(
         self, now: float, *, above: int = 0, meta: bytes | None = None, done: Action | None = None
     ) -> None:
-        """Broadcast an alive message about us with a new incarnation greater than `above`, and new meta if given."""
+        """Broadcast an alive message about us with a new incarnation, which exceeds `above`. May change the meta."""
         state = self._state
         state.incarnation = min(max(state.incarnation, above) + 1, UINT32_MAX)
         me = state.me

@@ -34,7 +34,7 @@ VERSIONS = bytes((1, 5, 2, 2, 5, 5))
 
 
 class Member(Struct, frozen=True):
-    """A member as one node sees it. Immutable, so that tables can share it: changes create a new object.
+    """A member as one node sees it. Immutable, so that tables can share it.
 
     `name` is decoded as UTF-8 with surrogateescape, so that any name encodes to the same bytes again. `meta` is at
     most 512 bytes (Serf stores its tags there). `versions` normally has the six bytes of `VERSIONS`; received vectors
@@ -148,7 +148,7 @@ class NameIndex:
         """Names in ring order. Created on first use, since Serf's tables do not need it."""
 
     def acquire(self, name: str, times: int = 1) -> int:
-        """The row of a name, created if necessary. Adds `times` references; `release` drops one."""
+        """The row of a name, created if necessary. Raises its reference count by `times`."""
         row = self.rows.get(name)
         if row is None:
             if self._free:
@@ -264,7 +264,7 @@ class PagedTable(Generic[N]):
         for other in others:
             for member in other:
                 self._name_index.release(member.name)
-            for attribute, value in vars(self).items():  # including the totals of the subclass
+            for attribute, value in vars(self).items():  # this also copies the subclass's totals
                 setattr(other, attribute, value.copy() if isinstance(value, dict | Pages) else value)
         for member in self:
             self._name_index.acquire(member.name, len(others))

@@ -1,4 +1,4 @@
-"""memberlist's messages as data. `core` handles them, `gossip.wire` encodes them."""
+"""memberlist's messages as data. `core` handles them, and `gossip.wire` encodes them."""
 
 from collections.abc import Collection
 from typing import TypeAlias
@@ -23,12 +23,12 @@ class Ping(Struct, frozen=True):
 
 
 def short_ping(seq: int, node: str) -> Ping:
-    """A ping without our address. The dummy port is padding: agents ignore pings that are shorter than the ack."""
+    """A ping without our address. The dummy port pads it, because agents ignore pings shorter than the ack."""
     return Ping(seq, node, Address(b"", 1))
 
 
 class IndirectPing(Struct, frozen=True):
-    """Asks a member to ping `target` for the sender, and with `nack` to report when the target does not answer."""
+    """Asks a member to ping `target` for the sender. If `nack` is set, the member also reports a timeout."""
 
     seq: int
     target: Address

@@ -1,11 +1,10 @@
 """Port-unreachable detection: a member has crashed if its host reports that nothing listens at its address.
 
 A host answers a UDP packet to a closed port with ICMP "port unreachable", and refuses TCP connections. One such
-report may be late, forged, or about one transport only. It starts a check: we probe the member at once and try the
-other transport. If both refuse, we ask other members to ping it, and try both again after a pause, in which a quick
-restart would begin to listen. If both refuse again, the crash is proven. Any ack ends the check, even through
-another member, so that a firewall that rejects only us, or an attacker who can forge packets only to us, cannot
-remove a member.
+report may be late, forged, or about one transport only. It starts a check: we probe the member immediately and try
+the other transport. If both refuse, we ask other members to ping it, and try both again after a pause that allows for
+a quick restart. If both refuse again, the crash is proven. Any ack ends the check, even through another member, so
+that a firewall that rejects only us, or an attacker who can forge packets only to us, cannot remove a member.
 
 An alive message that moves a name to another address starts a check, too. It is accepted if nothing listens at the
 old address, or if the member left and does not answer there. If the member is recorded as dead or left, an ack
@@ -41,15 +40,13 @@ CHECKS_MAX = 32
 MOVES_MAX = 256
 """The same limit for announced moves. Push/pulls repeat the messages that were ignored."""
 REPORTS_MAX = 32
-"""Maximum number of reports per second that are examined. Each requires a search of the table, and reports can be
-forged."""
+"""Maximum number of reports examined per second. Reports can be forged, and each requires a table search."""
 IGNORE_AFTER_RELAY = 60.0
 """Seconds for which reports about an address are ignored after other members reached it although it refused us."""
 REFUTE_TIME = 3.0
 """Seconds that a member has to refute its recorded death or leave before its name may move."""
 IGNORE_AFTER_CRASH = 10.0
-"""Seconds after a proven crash for which reports about the address are ignored, so that forged ones cannot make a
-member flap."""
+"""Seconds to ignore reports about an address after a crash, so that forged reports cannot make a member flap."""
 
 
 class Stage(enum.Enum):
@@ -95,7 +92,7 @@ class UnreachablePorts:
         member_states.on_moved = self.on_moved
 
     def on_refused(self, now: float, to: Address, transport: Transport) -> None:
-        """A host reported that nothing listens at `to`, after we sent a packet or tried to connect."""
+        """Handle a report that nothing listens at `to`, after we sent a packet or tried to connect."""
         if self._state.config.crash_evidence == "off" or self._state.leaving:
             return
         to = to.plain
@@ -119,7 +116,7 @@ class UnreachablePorts:
             self._report_crash(now, check)
 
     def on_moved(self, now: float, known: Member, received: Member) -> bool:
-        """`known` was announced at the address of `received`. Returns whether its old address is being checked."""
+        """Handle a member that was announced at a new address. Returns whether its old address is being checked."""
         if self._state.leaving or (known.status is not Status.LEFT and self._state.config.crash_evidence != "fail"):
             return False
         address = known.address.plain
@@ -162,13 +159,13 @@ class UnreachablePorts:
         return False
 
     def on_packet(self, now: float, source: Address) -> None:
-        """A packet arrived from this address: end its check, unless that is about a move."""
+        """End the check of an address from which a packet arrived, unless the check concerns a move."""
         check = self.checks.get(source.plain)
         if check is not None and check.moved is None:
             self._end(now, check, self._state.config.probe_interval)
 
     def _on_stream_end(self, address: Address, now: float, reply: StreamMessage | None, reason: str) -> None:
-        """A TCP ping ended. If the connection was refused, `on_refused` was called before."""
+        """Handle the result of a TCP ping. Refused connections have already been reported to `on_refused`."""
         check = self.checks.get(address)
         if reply is not None and check is not None:
             self._on_answer(now, check, self._state.config.probe_interval)
@@ -179,7 +176,7 @@ class UnreachablePorts:
             return None
         under_way = sum(check.moved is None for check in self.checks.values())
         if under_way >= CHECKS_MAX or self._prober.relays_to(to):
-            return None  # the member that requested our ping checks it; otherwise checks would cause further checks
+            return None  # relays leave the check to the requester, so that checks do not trigger further checks
         member = next(self._members_at(to), None)
         if member is None:
             self._ignore(now, to, self._state.config.probe_interval)
@@ -199,7 +196,7 @@ class UnreachablePorts:
         return check
 
     def _ping(self, check: PortCheck, *transports: Transport) -> None:
-        """Ping the address. A dead or left member also gets the dead message by UDP, to refute it."""
+        """Ping the address. A dead or left member also gets the dead message over UDP, so that it can refute."""
         state, member = self._state, check.member
         self._set_timer(check, max(PAUSE, state.config.probe_timeout))
         if "packet" in transports:
@@ -212,7 +209,7 @@ class UnreachablePorts:
             state.ping_by_stream(member, check.seq, state.config.probe_timeout, on_end)
 
     def _report_crash(self, now: float, check: PortCheck) -> None:
-        """Both transports refused twice: nothing listens at the address."""
+        """Report the members at an address as crashed, after both transports were refused twice."""
         state, me = self._state, self._state.name
         for member in list(self._members_at(check.address)):
             state.counters.crashes_proven += 1

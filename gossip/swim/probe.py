@@ -1,7 +1,7 @@
 """Failure detection: probes one member at a time, and relays probes for others.
 
 A probe starts with a ping. Without an ack within the probe timeout, we ask other members to ping the target, and ping
-it over TCP. Without any ack until the deadline, the target becomes suspect. As in Lifeguard, relays answer with a
+it over TCP. If no ack arrives by the deadline, the target becomes suspect. As in Lifeguard, relays answer with a
 nack if the target is silent. Missing nacks suggest that our own network is at fault, so they worsen our health score,
 which lengthens the following probes.
 """
@@ -70,7 +70,7 @@ class Prober:
         self.tick_due = inf
         """When the next probe is due."""
         self.late_at = inf
-        """An input after this time shows that the process was paused. Infinite from then until the next tick."""
+        """An input after this time shows that the process was paused. A pause resets it to infinity."""
 
     def start(self, now: float) -> None:
         """Start at a random time within the first interval, so that members do not probe in lockstep."""
@@ -91,7 +91,7 @@ class Prober:
             self._end()
 
     def discard(self) -> None:
-        """Discard all probes after a pause: answers may be waiting unread, and requesters have given up."""
+        """Discard all probes after a pause, since answers may be waiting unread, and requesters have given up."""
         self._end()
         self._relays.clear()
         self.late_at = inf
@@ -108,7 +108,7 @@ class Prober:
         """Answer a ping, unless it names another member, such as a former owner of our address.
 
         Deviation: memberlist sends the ack to any address that the ping names, and adds gossip and a coordinate.
-        Strangers can use up its broadcasts that way, or flood a third party. Here the ack goes to the sender of the
+        An attacker can use up its broadcasts that way, or flood a third party. Here the ack goes to the sender of the
         packet, without gossip, and only acks to validated members are longer than the ping.
         """
         state = self._state
@@ -142,7 +142,7 @@ class Prober:
         return any(request.target == to for _, request, _ in self._relays.values())
 
     def _end_relay(self, seq: int) -> None:
-        """The target of a relayed ping did not answer: send a nack if requested."""
+        """End a relayed ping that timed out, and send a nack if one was requested."""
         if seq in self._relays:
             requester, request, _ = self._relays.pop(seq)
             if request.nack:
@@ -171,12 +171,12 @@ class Prober:
             state.delegate.on_rtt(now, probe.target, rtt, ack.payload)
 
     def on_nack(self, nack: Nack) -> None:
-        """A relay reports that the target did not answer it."""
+        """Count a relay's report that the target did not answer."""
         if self._probe is not None and nack.seq == self._probe.seq:
             self._probe.nacks_received += 1
 
     def on_timeout(self, now: float) -> None:
-        """The target did not answer directly in time: send indirect pings and a TCP ping."""
+        """Send indirect pings and a TCP ping, because the direct ping has timed out."""
         probe = self._probe
         assert probe is not None
         probe.indirect = True
@@ -201,14 +201,14 @@ class Prober:
         return expected
 
     def on_stream_end(self, now: float, reply: StreamMessage | None, reason: str) -> None:
-        """A TCP ping ended. The result counts only at the deadline, since a UDP ack may still arrive."""
+        """Record the result of a TCP ping. It counts only at the deadline, since a UDP ack may still arrive."""
         probe = self._probe
         if probe is not None and isinstance(reply, Ack) and reply.seq == probe.seq:
             probe.stream_answered = True
             self._gossip.validation.answered(now, probe.target.address)
 
     def on_deadline(self, now: float) -> None:
-        """End the probe: the target answered over TCP only, or becomes suspect."""
+        """End the probe, and suspect the target unless it answered over TCP."""
         state, probe = self._state, self._probe
         assert probe is not None
         self._end()
@@ -247,7 +247,7 @@ class Prober:
             state.send(target.address, ping, suspicion, crc=target.protocol_max >= CRC_PROTOCOL_MIN)
         else:
             self._gossip.piggyback(now, target, ping)
-        # not stretched by the health score: late acks still count, and indirect pings cost little
+        # the health score does not extend this timeout, because late acks still count and indirect pings are cheap
         timeout = state.timers.set(config.probe_timeout, self.on_timeout, Timer.PROBE_TIMEOUT)
         deadline = state.timers.set(duration, self.on_deadline, Timer.PROBE_DEADLINE)
         self._probe = Probe(target, seq, now, now + duration, (timeout, deadline))

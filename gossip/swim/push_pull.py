@@ -31,8 +31,8 @@ DOUBLINGS_MAX = 5
 JOIN_TIMEOUT_MIN = 10.0
 """Minimum seconds that a join waits for the response.
 
-Deviation: memberlist waits for the stream timeout, 1 s in its local profile. When a whole pool joins one member at
-once on a busy machine, responses take longer, and most agents would stay alone."""
+Deviation: memberlist waits for the stream timeout, 1 s in its local profile. When a whole pool joins one member
+simultaneously on a busy machine, responses take longer, and most agents would stay alone."""
 
 MERGE_MAX = 1024
 """Maximum number of members merged in one batch. That takes up to 0.1 s if all are new."""
@@ -153,7 +153,7 @@ class PushPullSync:
         return ticket
 
     def on_request(self, now: float, source: Address, ticket: Ticket, request: PushPull) -> None:
-        """A peer sent its table: reply with the local one, then merge."""
+        """Reply to a peer's push/pull with the local table, then merge the peer's table."""
         self._state.counters.push_pulls += 1
         self._state.effects.reply_stream(ticket, self._local_state(join=request.join))
         self._merge(now, source, request, request.join, None)
@@ -213,14 +213,14 @@ class PushPullSync:
     def _differing(self, remote: Collection[Member]) -> Sequence[Member]:
         """The members of a remote table that differ from our records.
 
-        If they take several batches, known members come first: the layer above merges its own state after the first
-        batch, and must know by then which members are gone. Unknown members that are not alive are left out, since
-        older agents send every member that ever left.
+        If they take several batches, known members come first, because the delegate merges its own state after the
+        first batch, and must know by then which members are gone. Unknown members that are not alive are left out,
+        since older agents send every member that ever left.
         """
         members = self._state.members
         found = members.differing(remote)
         if len(found) > MERGE_MAX and isinstance(remote, TableSnapshot):
-            found = members.differing(found)  # compare by value: a TableSnapshot is compared by identity
+            found = members.differing(found)  # the first pass compared by identity; now compare by value
         if len(found) <= MERGE_MAX:
             return found
         known = [member for member in found if member.name in members]

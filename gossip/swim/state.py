@@ -83,9 +83,10 @@ class SwimState:
         self.members = MemberTable(self.name_index or NameIndex())
         self.timers = Scheduler(self.effects)
         self.health_score = 0
-        """0 is healthy. Probes take `health_score + 1` times as long; nothing else depends on it."""
+        """Lifeguard's score; 0 is healthy. Probes take `health_score + 1` times as long; nothing else depends on
+        it."""
         self.leaving = False
-        """Set by `leave` and never reset: we no longer refute."""
+        """Set by `leave` and never reset. A leaving member does not refute."""
         self.incarnation = 0
         """The highest incarnation that we have used."""
         self._seq = 0
@@ -129,7 +130,7 @@ class SwimState:
     def open_stream(
         self, to: Address, first: StreamMessage, timeout: float, on_end: OnStreamEnd, name: str = ""
     ) -> None:
-        """Send `first` over TCP and pass the reply to `on_end`. With `name`, also record the result in `contacts`."""
+        """Send `first` over TCP and pass the reply to `on_end`. If the peer is named, update `contacts`."""
         ticket = self.new_ticket()
         self._streams[ticket] = on_end, name
         self.effects.open_stream(to, first, ticket, timeout)

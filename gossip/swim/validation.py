@@ -1,7 +1,7 @@
 """Address validation: a new host receives only pings until one of its members has answered.
 
-Without encryption, strangers can announce members at any address. Deviation: memberlist immediately sends gossip
-and responses to such an address, up to a hundred times the bytes that the stranger sent.
+Without encryption, an attacker can announce members at any address. Deviation: memberlist immediately sends gossip
+and responses to such an address, up to a hundred times the bytes that the attacker sent.
 """
 
 from collections import deque
@@ -28,8 +28,8 @@ class Validation:
         self._state = state
         self._on_valid = on_valid
         self._hosts: dict[bytes, tuple[int, float]] = {}
-        """By IP address: the sequence number of the last ping, and when the next may be sent; infinity if the host
-        has answered."""
+        """The last ping's sequence number and the time to retry, by IP address. The time is infinite for valid
+        hosts."""
         self._waiting: deque[tuple[Member, User]] = deque(maxlen=WAITING_MAX)
 
     def is_valid(self, member: Member) -> bool:
@@ -63,7 +63,7 @@ class Validation:
             self.answered(now, source)
 
     def answered(self, now: float, address: Address) -> None:
-        """A member at that address has answered us directly."""
+        """Mark a host as valid after it answered directly, and send the messages that were waiting for it."""
         ip = address.plain.ip
         if not self._state.config.validate_addresses or self._hosts.get(ip, (0, 0.0))[1] == inf:
             return

@@ -3,7 +3,7 @@
 `codec` handles memberlist's messages and `serf_codec` the Serf messages inside them; both declare their fields with
 `layout`. `packet` adds the layers of a datagram, and `stream` those of a TCP stream. `limits` lists the size limits.
 
-Any input gives messages or a WireError. Lengths are checked before they are used, and the decompressed size is
-limited to 16 KiB for a packet and 20 MiB for a stream. Streams are decoded in slices, so that large ones do not
-block other tasks, and report how much memory they use.
+Decoding returns messages or raises WireError. Lengths are checked before they are used, and the decompressed size is
+limited to 16 KiB for a packet and 20 MiB for a stream. Streams are decoded in slices, so that large ones do not block
+other tasks.
 """

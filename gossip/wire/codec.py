@@ -1,7 +1,7 @@
 """memberlist's messages as bytes.
 
-A message is a type byte and a msgpack structure. A user message is a type byte and a message of Serf.
-`packet` and `stream` have the layers around messages.
+A message is a type byte and a msgpack structure. A user message is a type byte and a Serf message.
+`packet` and `stream` add the outer layers.
 """
 
 from typing import Final
@@ -129,7 +129,7 @@ def _encode_payload(body: object) -> bytes:
 
 
 def _encode_push_pull(message: PushPull) -> bytes:
-    """A header, one structure per member, and Serf's state."""
+    """Encode a header, one structure per member, and Serf's state."""
     state = b"" if message.state is None else _encode_payload(message.state)
     header = {b"Join": message.join, b"Nodes": len(message.members), b"UserStateLen": len(state)}
     parts = [bytes((PUSH_PULL,)), pack(header)]

@@ -21,10 +21,10 @@ OVERHEAD: Final = {0: 1 + NONCE_SIZE + BLOCK_SIZE + TAG_SIZE, 1: 1 + NONCE_SIZE 
 
 
 class Keyring:
-    """The keys for packets and streams; at least one.
+    """One or more keys for packets and streams.
 
     `nonce` returns 12 random bytes at each call (`os.urandom` in an agent, a seeded generator in a simulation). A
-    nonce must never repeat under the same key. The texts of KeyringError match memberlist's.
+    nonce must never repeat under the same key. The error messages match memberlist's.
     """
 
     save: Callable[[list[bytes]], None] | None = None
@@ -38,7 +38,7 @@ class Keyring:
 
         self._new_cipher, self._wrong_key = AESGCM, InvalidTag
         self._nonce = nonce
-        self._ciphers: dict[bytes, AESGCM] = {}  # by key, the primary first; decryption tries them in this order
+        self._ciphers: dict[bytes, AESGCM] = {}  # decryption tries the keys in this order, the primary first
         for key in keys:
             self.add(key)
 
@@ -81,7 +81,7 @@ class Keyring:
     def encrypt(self, plaintext: bytes, aad: bytes = b"", version: int = 1) -> bytes:
         """Encrypt with the primary key.
 
-        Returns version byte, nonce, ciphertext and tag. Version 0 pads to whole blocks.
+        Returns the version byte, nonce, ciphertext and tag. Version 0 pads to whole blocks.
         """
         nonce = self._nonce()
         assert len(nonce) == NONCE_SIZE, f"a nonce of {len(nonce)} bytes"

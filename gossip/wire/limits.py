@@ -17,7 +17,7 @@ REQUESTS_MAX: Final = 8
 PACKET_FAULTS_MAX: Final = 8
 """Invalid messages in a packet before the rest is ignored. Rejecting a message costs as much as decoding one."""
 PART_MAX: Final = 0xFFFF
-"""Size of a message in a compound, whose length field has two bytes."""
+"""Size of a message in a compound, whose length field is two bytes long."""
 GOSSIP_CACHE_MAX: Final = 2 * 1024 * 1024
 """Cache of decoded gossip. Each message arrives about a dozen times, in identical bytes."""
 CACHED_MESSAGE_MAX: Final = 768
@@ -30,7 +30,7 @@ STREAM_FRAMING_MAX: Final = 1024
 NODES_MAX: Final = 1 << 20
 """Number of members in a push/pull. memberlist has the same limit."""
 NODE_MIN: Final = 20
-"""Minimum size of an encoded member, to check the announced number. The keys alone have 42 bytes."""
+"""Minimum size of an encoded member, to check the announced number. The keys alone take 42 bytes."""
 MEMBER_SIZE: Final = 400
 """Memory for a decoded member in addition to its encoded size."""
 ENTRY_SIZE: Final = 200
@@ -46,15 +46,14 @@ USER_MAX: Final = PACKET_MAX
 NAME_MAX: Final = 1024
 """Size of a member's name. The protocol has no limit, but a longer name would not fit into a packet."""
 FILTER_NAMES_MAX: Final = 2048
-"""Number of names in the filter of a query. By default, a whole query has at most 1,024 bytes."""
+"""Number of names in the filter of a query. By default, a whole query is at most 1,024 bytes."""
 VERSIONS_MAX: Final = 16
 """Size of the version vector: six bytes, and room for extensions."""
 ERROR_TEXT_MAX: Final = 4096
 """Size of an error reply's text, which is logged. Longer texts are truncated."""
 
 EVENT_SLOT_MAX: Final = 512 * 1024
-"""Size of an encoded slot of the event buffer: all events with the same Lamport time. An event is under 10 KiB,
-and few share a time."""
+"""Size of an encoded event slot. A slot holds the few events that share a Lamport time, each under 10 KiB."""
 SLOT_EVENTS_MAX: Final = 1024
 """Number of events in one slot of the event buffer."""
 EVENTS_MAX: Final = 80_000
@@ -65,5 +64,5 @@ KEY_SIZES: Final = (16, 24, 32)
 KEYS_MAX: Final = 256
 """Number of keys in a keyring. An undecryptable packet is tried with every key. memberlist has no limit."""
 TRIED_BYTES_MAX: Final = 4 * STREAM_MAX
-"""Bytes that are decrypted to find the key of one message: 4 keys for the largest push/pull, all keys for messages
-below 320 KiB. memberlist tries every key, so strangers can block an agent with many keys for seconds."""
+"""Total bytes decrypted while searching for a message's key. This allows 4 keys for the largest push/pull, and all
+keys below 320 KiB. memberlist tries every key, so an attacker can block it for seconds."""

@@ -54,7 +54,7 @@ def decompress_chunks(data: bytes, limit: int) -> Iterator[bytes]:
     bit_count = len(data) << 3
     width, last = WIDTH_MIN, b""  # last: the previous string; empty after a clear code and while the table is full
     while True:
-        # codes get wider as the table grows, so unpack only those that still have the present width
+        # codes get wider as the table grows, so unpack only those that still have the current width
         count = 1 if len(table) == _FIRST and not last else _BATCH
         if last:
             count = min(count, (1 << width) - len(table))

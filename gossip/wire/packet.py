@@ -46,7 +46,7 @@ def lzw_data(value: object) -> bytes:
 
 
 def _response_size(request: Ping | IndirectPing) -> int:
-    """The most bytes that this member sends in response to a request from an unknown sender."""
+    """The maximum number of bytes that this member sends in response to a request from an unknown sender."""
     if isinstance(request, Ping):
         return size_of(Ack(request.seq))
     return size_of(short_ping(0xFFFF_FFFF, request.node)) + (size_of(Nack(request.seq)) if request.nack else 0)
@@ -121,12 +121,12 @@ class PacketCodec:
         self._keyring = keyring
         self._header = label_header(config.label)
         self.overhead = len(self._header)
-        """Maximum number of bytes that label and encryption add to a packet; as in memberlist, not the checksum."""
+        """Maximum number of bytes that label and encryption add to a packet. The checksum is not counted."""
         if keyring is not None and config.verify_outgoing:
             self.overhead += OVERHEAD[config.encryption_version]
 
     def encode(self, messages: Sequence[PacketMessage], crc: bool) -> bytes:
-        """Encode one datagram: a single message as it is, up to 255 as a compound.
+        """Encode one datagram: either a single message, or a compound of up to 255.
 
         Raises LimitExceeded if they do not fit into a compound. The size of the datagram is not checked.
         """

@@ -1,4 +1,4 @@
-"""TCP streams: an incremental parser, and functions that encode. A stream carries one message in each direction.
+"""TCP streams: an incremental parser and an encoder. A stream carries one message in each direction.
 
 From outside to inside: label (sent only by the client), encryption, compression, message. Only encrypted frames have
 a length; otherwise the end follows from the structure of the message.
@@ -28,8 +28,8 @@ member_cache = DecodeCache(lambda data: codec.MEMBER.read(unpack_small(data)), l
 class StreamReader:
     """Parses the message that a stream carries in one direction.
 
-    `expect_label`: the peer is the client, which sends the label first. The input and its decompressed content are
-    limited to 20 MiB each. The decoded message may take several times as much memory, see `memory_used`.
+    Set `expect_label` if the peer is the client, which sends the label first. The input and its decompressed content
+    are limited to 20 MiB each. The decoded message may take several times as much memory, see `memory_used`.
     """
 
     def __init__(self, config: WireConfig, keyring: Keyring | None, *, expect_label: bool) -> None:
@@ -44,7 +44,7 @@ class StreamReader:
         self.kind: int | None = None
         """The type byte of the message, once label, encryption and compression have been removed."""
         self.errors: list[WireError] = []
-        """Errors that did not invalidate the message: members or events left out, or an unreadable state."""
+        """Errors in parts of the message that were skipped, such as a member, an event or Serf's state."""
 
     @property
     def memory_used(self) -> int:
@@ -163,7 +163,7 @@ class StreamReader:
     def _state(self, size: int) -> Slices[SerfPushPull | None]:
         """Read Serf's state. An invalid state is recorded as an error, but does not invalidate the members."""
         yield from self._cursor.end_after(size)
-        self._cursor.overhead += size  # for the strings decoded from it
+        self._cursor.overhead += size  # the decoded strings take about as much again
         try:
             return (yield from read_state(self._cursor, self._add_error))
         except WireError as error:
