@@ -63,7 +63,7 @@ class Counters:
     """Port-unreachable errors that led to a check of a member."""
     crashes_proven: int = 0
     """Members declared crashed because their host refused both UDP and TCP."""
-    holdups: int = 0
+    pauses: int = 0
     """Times this process was paused for so long that its probes were discarded."""
     flaps: int = 0
     """How often members returned shortly after a failure."""

@@ -45,7 +45,7 @@ COUNTERS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
         "refutations": ("gossip_refutations", "Times this agent refuted a suspicion."),
         "refusals": ("gossip_refusals", "Members checked because their host refused a packet or a connection."),
         "crashes_proven": ("gossip_proven_crashes", "Members whose host refused packets and connections twice."),
-        "holdups": ("gossip_holdups", "Times this agent was paused for so long that its probes were invalid."),
+        "pauses": ("gossip_pauses", "Times this agent was paused for so long that its probes were invalid."),
         "flaps": ("member_flaps", "Members that came back soon after they failed."),
         "gossip_rounds": ("gossip_rounds", "Rounds of gossip with messages to send."),
         "push_pulls": ("gossip_push_pulls", "Full exchanges of state with another member."),

@@ -431,9 +431,9 @@ class Node:
                 self._unreadable.add(PeerUnreadable(to), to)
             if isinstance(error.__cause__, ConnectionRefusedError):
                 self._drive(self.serf.on_refused, to, "stream")
-            self._drive(self.serf.on_stream_failed, ticket, str(error))
+            self._drive(self.serf.on_stream_end, ticket, None, str(error))
         else:
-            self._drive(self.serf.on_stream_reply, ticket, reply)
+            self._drive(self.serf.on_stream_end, ticket, reply)
 
     def _publish(self, event: object) -> None:
         if isinstance(event, End | QueryAcked | QueryAnswered | QueryDone):

@@ -28,10 +28,11 @@ class LamportClock:
         """Advance to the clock of the pool being joined, even if `is_plausible` rejects its time."""
         self.time = max(self.time, min(ltime, LTIME_MAX))
 
-    def witness(self, ltime: int) -> None:
-        """Advance beyond a received time, unless `is_plausible` rejects it."""
-        if ltime >= self.time and self.is_plausible(ltime):
-            self.time = min(ltime + 1, LTIME_MAX)
+    def witness(self, ltime: int) -> bool:
+        """Advance beyond a received time. Returns False, and does nothing, if the time is implausible."""
+        if is_plausible := self.is_plausible(ltime):
+            self.catch_up(ltime + 1)
+        return is_plausible
 
 
 K = TypeVar("K", bound=Hashable)
@@ -79,10 +80,7 @@ class RecentMessages(Generic[K]):
 
     def add(self, ltime: int, key: K, cost: int) -> bool:
         """Witness the time and add the key. Returns False if the key is too old, a duplicate or too large."""
-        if not self.clock.is_plausible(ltime):
-            return False
-        self.clock.witness(ltime)
-        if ltime < self.minimum or ltime < self.clock.time - self._size:
+        if not self.clock.witness(ltime) or ltime < self.minimum or ltime < self.clock.time - self._size:
             return False
         index = ltime % self._size
         slot = self._slots.get(index)

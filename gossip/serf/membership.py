@@ -249,10 +249,9 @@ class Membership:
 
     def _witness(self, ltime: int) -> bool:
         """Advance the clock beyond a received time. Returns False if the time is implausible."""
-        if not self.clock.is_plausible(ltime):
+        if not self.clock.witness(ltime):
             self._context.counters.refused["lamport-time"] += 1
             return False
-        self.clock.witness(ltime)
         return True
 
     def _store_intent(self, now: float, intent: JoinIntent | LeaveIntent) -> bool:

@@ -168,10 +168,7 @@ class Host:
         if ticket not in self._dialled:
             return
         self._dialled.remove(ticket)
-        if reply is None:
-            self.core.on_stream_failed(now, ticket, reason)
-        else:
-            self.core.on_stream_reply(now, ticket, reply)
+        self.core.on_stream_end(now, ticket, reply, reason)
 
     # timers
 

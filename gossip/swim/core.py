@@ -114,15 +114,13 @@ class Swim(SwimState):
         elif isinstance(message, User):
             self.delegate.on_user(now, message)
 
-    def on_stream_reply(self, now: float, ticket: Ticket, message: StreamMessage) -> None:
-        """Handle the reply on a stream that we opened."""
+    def on_stream_end(self, now: float, ticket: Ticket, reply: StreamMessage | None, reason: str = "") -> None:
+        """Handle the reply on a stream that we opened. If the stream failed, pass None and the reason."""
         self._detect_pause(now)
-        self.end_stream(now, ticket, message, "")
-
-    def on_stream_failed(self, now: float, ticket: Ticket, reason: str) -> None:
-        """Handle the failure of a stream that we opened."""
-        self._detect_pause(now)
-        self.end_stream(now, ticket, None, reason)
+        on_end, name = self._streams.pop(ticket)
+        if self.contacts is not None and name in self.members:  # entries for other names would never be removed
+            self.contacts.record(now, name, "stream", reply is not None, reason=reason)
+        on_end(now, reply, reason)
 
     def on_refused(self, now: float, to: Address, transport: Transport) -> None:
         """Handle a report that nothing listens at `to`, after we sent a packet or tried to connect."""
@@ -137,7 +135,7 @@ class Swim(SwimState):
         self.prober.discard()
         self._unreachable_ports.discard()
         self.member_states.extend_suspicions(now, seconds)
-        self.counters.holdups += 1
+        self.counters.pauses += 1
         self.delegate.on_event(now, Paused(seconds))
 
     # commands

@@ -7,10 +7,10 @@ The driver must follow these rules:
 3. Fire every timer once, possibly late but never early. The core ignores timers that it has cancelled; to avoid
 needless wake-ups a driver may ask `awaits(kind, token)` and drop them. 4. Packets may be lost, duplicated and
 reordered. Do not change messages after passing them to the core. 5. End every ticket of `open_stream` with exactly
-one call of `on_stream_reply` or `on_stream_failed`. 6. Pass a stream that a peer opened to `on_stream`, with a new
+one call of `on_stream_end`. 6. Pass a stream that a peer opened to `on_stream`, with a new
 ticket. The core calls `reply_stream` during that call or never; without a reply, close the stream. 7. If possible,
 call `on_refused` when a host reports that nothing listens at an address: by ICMP "port unreachable" for a packet, or
-by refusing a connection. In the second case call it before `on_stream_failed`. 8. If possible, call `on_slept` when
+by refusing a connection. In the second case call it before `on_stream_end`. 8. If possible, call `on_slept` when
 the machine has slept while the clock stood still. 9. After a pause (the process was stopped or the machine was busy)
 pass on waiting packets before firing timers.
 """

@@ -140,10 +140,3 @@ class SwimState:
         if self.config.stream_pings and member.protocol_max >= STREAM_PING_PROTOCOL_MIN:
             ping = Ping(seq, member.name, self.me.address, self.name)
             self.open_stream(member.address, ping, timeout, on_end, member.name)
-
-    def end_stream(self, now: float, ticket: Ticket, reply: StreamMessage | None, reason: str) -> None:
-        """Pass the end of a stream that we opened to its callback."""
-        on_end, name = self._streams.pop(ticket)
-        if self.contacts is not None and name in self.members:  # other names would never be forgotten
-            self.contacts.record(now, name, "stream", reply is not None, reason=reason)
-        on_end(now, reply, reason)

@@ -10,8 +10,6 @@ COMPOUND_MAX: Final = 255
 """Number of messages in a compound, whose count is one byte."""
 PARTS_MAX: Final = COMPOUND_MAX
 """Number of messages in a packet, over all compounds. Real senders do not nest them."""
-COMPRESS_MAX: Final = 1
-"""Compressed layers in a packet. Real senders compress the whole packet; each layer costs as much as a packet."""
 REQUESTS_MAX: Final = 8
 """Number of pings in a packet. Real senders send one; answering many would amplify an attack."""
 PACKET_FAULTS_MAX: Final = 8

@@ -61,7 +61,8 @@ class DecodedPacket:
     def __init__(self, data: bytes) -> None:
         self.messages: list[PacketMessage] = []
         self.errors: list[WireError] = []
-        self._parts = self._compresses = self._requests = 0
+        self._parts = self._requests = 0
+        self._was_compressed = False
         self._add(data, 0)
 
     def _add(self, data: bytes, depth: int) -> None:
@@ -82,9 +83,9 @@ class DecodedPacket:
         elif depth >= limits.DEPTH_MAX:
             raise LimitExceeded("depth", f"more than {limits.DEPTH_MAX} layers")
         elif kind == COMPRESS:
-            self._compresses += 1
-            if self._compresses > limits.COMPRESS_MAX:
+            if self._was_compressed:  # each layer would cost as much as a whole packet
                 raise LimitExceeded("compress", "compressed more than once")
+            self._was_compressed = True
             self._add(lzw.decompress(lzw_data(unpack(data[1:])), limits.PACKET_MAX), depth + 1)
         else:
             self._add_compound(data, depth + 1)

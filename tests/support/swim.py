@@ -147,11 +147,11 @@ class Driver:
         return self._replies.pop(Ticket(-1), None)
 
     def reply(self, stream: Opened, message: StreamMessage) -> None:
-        self.core.on_stream_reply(self.now, stream.ticket, message)
+        self.core.on_stream_end(self.now, stream.ticket, message)
 
     def fail(self, *streams: Opened) -> None:
         for stream in streams:
-            self.core.on_stream_failed(self.now, stream.ticket, "refused")
+            self.core.on_stream_end(self.now, stream.ticket, None, "refused")
 
     def fire(self, timer: Armed) -> None:
         """Fire one timer, and advance the clock if the timer is not due yet."""
