@@ -166,9 +166,9 @@ class SerfTable(PagedTable[SerfMember]):
         """The entries of a peer's `status_ltimes` that may be newer, with at most `unknown_max` unknown names."""
         if isinstance(remote, LamportTimes):
             return ((member.name, member.ltime) for member in remote.rows.differing(self.rows))
-        found = []
+        found, indexed = [], self._name_index.rows
         for name, ltime in remote.items():
-            known = self.get(name)
+            known = self.get(name) if name in indexed else None  # a flood of unknown names must stay cheap
             if known is None and unknown_max > 0:
                 unknown_max -= 1
                 found.append((name, ltime))
