@@ -4,6 +4,7 @@
 that has them disabled. Some durations are nanoseconds, others strings, as documented. Secrets are never included.
 """
 
+import functools
 import os
 import platform
 import time
@@ -174,12 +175,15 @@ def start_facts(agent: "Agent") -> dict[str, str]:
     return {title: str(value) for title, value in facts.items() if value}
 
 
+_cpu_count = functools.cache(os.cpu_count)  # it reads a file, and clients poll the statistics
+
+
 def runtime() -> dict[str, str]:
     """Facts about the process in the statistics of both APIs. `goroutines` counts trio's tasks."""
     machine = platform.machine()
     return {
         "arch": {"x86_64": "amd64", "aarch64": "arm64", "i686": "386"}.get(machine, machine),
-        "cpu_count": str(os.cpu_count() or 1),
+        "cpu_count": str(_cpu_count() or 1),
         "goroutines": str(trio.lowlevel.current_statistics().tasks_living),
         "max_procs": str(len(os.sched_getaffinity(0))),
     }
