@@ -26,7 +26,7 @@ from moot.http.agent_api import LEADER_TIMEOUT
 from moot.http.app import Route
 from moot.http.routes import build_app
 from moot.http.server import Limits
-from tests.api.scripted import ScriptedAgent, identity
+from tests.api.fakes import ScriptedAgent, identity
 
 ROOT = Path(__file__).parents[1]
 HTTP, CONFIGURATION = (ROOT / "docs" / name for name in ("http-api.md", "configuration.md"))

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from tests.conftest import require_tool
-from tests.support.launching import DEADLINE, Net
+from tests.support.processes import DEADLINE, Net
 
 pytestmark = pytest.mark.live
 DOCS = Path(__file__).parents[1] / "docs"

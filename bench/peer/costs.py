@@ -23,7 +23,7 @@ from moot.gossip.swim.messages import Ping
 from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.packet import PacketCodec
 from moot.http.client import ApiClient, ApiError
-from tests.support.launching import GOSSIP_PORT, SERF_RPC_PORT
+from tests.support.processes import GOSSIP_PORT, SERF_RPC_PORT
 
 PINGS = 20_000
 PINGS_UNANSWERED = 32

@@ -15,8 +15,8 @@ from typing import Any
 
 from bench.peer import machine
 from bench.peer.rpc import PendingCall, PolledConnection, Poller
-from tests.support.launching import GOSSIP_PORT, MOOT_AGENT, SERF_AGENT, SERF_RPC_PORT, Net, start
 from tests.support.pids import Process, identify
+from tests.support.processes import GOSSIP_PORT, MOOT_AGENT, SERF_AGENT, SERF_RPC_PORT, Net, start
 
 PROGRAMS = ("moot", "serf")
 START_TIMEOUT = 60.0

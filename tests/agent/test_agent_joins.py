@@ -12,8 +12,8 @@ from moot.agent import joining
 from moot.agent.agent import SIGNALS, Agent
 from moot.agent.config.files import load
 from moot.agent.logs import Logs
-from tests.support.launching import Net
 from tests.support.pool import ScriptedResolver, until
+from tests.support.processes import Net
 
 SETTINGS = {"moot.pool": "serf", "moot.profile": "local", "ports.serf": 4648, "ports.http": 0, "ports.rpc": 0}
 

@@ -13,8 +13,8 @@ import pytest
 
 from moot.agent.keyring import key_id
 from moot.http.client import ApiClient
-from tests.cli.running import MOOT, PATIENCE, RunningAgent, agrees, all_see, launched, moot, pool, until
-from tests.support.launching import Net
+from tests.cli.commands import MOOT, PATIENCE, RunningAgent, agrees, all_see, launched, moot, pool, until
+from tests.support.processes import Net
 
 pytestmark = pytest.mark.live
 

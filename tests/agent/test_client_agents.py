@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from moot.http.client import ApiError
-from tests.api.stage import PATIENCE, Agent, Stage, staged
-from tests.cli.running import moot
+from tests.api.situations import PATIENCE, Agent, Stage, staged
+from tests.cli.commands import moot
 from tests.support.certificates import Authority
-from tests.support.launching import HTTP_PORT
+from tests.support.processes import HTTP_PORT
 
 pytestmark = pytest.mark.live
 

@@ -11,8 +11,8 @@ from moot.agent.nomad_rpc.client import NomadRpcClient, NomadRpcError
 from moot.gossip.serf.members import MemberStatus
 from moot.http.agent import ApiSettings
 from moot.http.agent_api import MembersResponse
-from tests.api.live import Server, serving_rpc
-from tests.api.scripted import fake_member, server_tags
+from tests.api.fakes import fake_member, server_tags
+from tests.api.servers import Server, serving_rpc
 from tests.support.pool import until
 from tests.support.rpc import RecordingLog
 

@@ -36,11 +36,11 @@ from moot.gossip.serf.events import (
 )
 from moot.gossip.serf.members import SerfMember
 from moot.gossip.serf.messages import Query
-from tests.cli.running import MOOT, PATIENCE, agrees, launched, running
-from tests.cli.running import until as wait_until
-from tests.support.launching import Net
+from tests.cli.commands import MOOT, PATIENCE, agrees, launched, running
+from tests.cli.commands import until as wait_until
+from tests.interop.pools import agents
 from tests.support.pool import until
-from tests.support.processes import agents
+from tests.support.processes import Net
 from tests.support.rpc import query_event, serf_member, user_event
 
 SOON = 20.0

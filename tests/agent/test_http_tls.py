@@ -18,9 +18,9 @@ from moot.http.client import ApiClient, ApiError, Unreachable
 from moot.http.messages import Request, Response
 from moot.http.routes import build_app
 from moot.http.server import App, Limits
-from tests.api.live import GET, HOST, Live, exchange, read_to_end, serving
-from tests.api.scripted import dev
-from tests.cli.running import moot
+from tests.api.fakes import dev
+from tests.api.servers import GET, HOST, Live, exchange, read_to_end, serving
+from tests.cli.commands import moot
 from tests.support.certificates import DAY, NOW, Authority, Pair
 from tests.support.pool import PATIENCE, until
 

@@ -12,7 +12,7 @@ import trio
 
 from moot.agent.nomad_rpc.client import NomadRpcClient, NomadRpcError
 from moot.http.client import ApiClient, ApiError
-from tests.cli.running import PATIENCE, RunningAgent, launched
+from tests.cli.commands import PATIENCE, RunningAgent, launched
 from tests.support.certificates import Authority
 
 pytestmark = pytest.mark.live

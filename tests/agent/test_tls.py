@@ -13,7 +13,7 @@ from moot.agent.config import Tls, tls
 from moot.agent.config.tls import TlsContexts, build_contexts
 from moot.agent.nomad_rpc.client import NomadRpcClient, NoResponse
 from moot.gossip.errors import ConfigError
-from tests.api.live import Server, serving_rpc
+from tests.api.servers import Server, serving_rpc
 from tests.support.certificates import DAY, NOW, Authority, Pair
 
 EC_KEY = b"\x2a\x86\x48\xce\x3d\x02\x01"

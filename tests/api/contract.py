@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from tests.api.live import Answer
+from tests.api.servers import Answer
 
 VECTORS = Path(__file__).parent.parent / "vectors" / "http"
 CASES: dict[str, dict[str, Any]] = {

@@ -15,9 +15,9 @@ from moot.gossip.serf.members import MemberStatus
 from moot.http.agent import ApiSettings
 from moot.http.agent_api import MembersResponse
 from moot.http.metrics import COUNTERS
-from tests.api.live import serving_api
-from tests.api.scripted import ScriptedAgent, dev, fake_member, identity, server_tags, three
-from tests.api.stage import server, staged
+from tests.api.fakes import ScriptedAgent, dev, fake_member, identity, server_tags, three
+from tests.api.servers import serving_api
+from tests.api.situations import server, staged
 
 
 async def test_the_member_list_is_encoded_once_per_change() -> None:

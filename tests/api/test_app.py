@@ -8,8 +8,8 @@ from moot.http.app import check_query, configured_headers, encode, sent_token
 from moot.http.hosts import check_host, check_origin, host_pattern, own_names
 from moot.http.messages import HttpError, Parameters, Request
 from moot.http.routes import build_app
-from tests.api.live import serving_api
-from tests.api.scripted import ScriptedAgent, dev, identity, three
+from tests.api.fakes import ScriptedAgent, dev, identity, three
+from tests.api.servers import serving_api
 
 TOKEN = "c69af909-9ad4-4dc1-a098-90e50bf82496"
 OPEN = {

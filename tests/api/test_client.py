@@ -9,8 +9,8 @@ import trio
 
 from moot.http.client import ApiClient, ApiError, Unreachable
 from moot.http.messages import Request, Response
-from tests.api.live import Live, serving, serving_api
-from tests.api.scripted import three
+from tests.api.fakes import three
+from tests.api.servers import Live, serving, serving_api
 from tests.support.pool import until
 from tests.support.rpc import answering
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from tests.api.contract import CASES, check
-from tests.api.stage import SITUATIONS, Agent, Stage, staged
+from tests.api.situations import SITUATIONS, Agent, Stage, staged
 
 pytestmark = pytest.mark.live
 

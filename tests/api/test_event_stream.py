@@ -20,8 +20,8 @@ from moot.http.event_stream import LOG_FRAME, EventRing, LogTail, pieces
 from moot.http.messages import Request
 from moot.http.moot_api import MootApi
 from moot.http.server import Limits
-from tests.api.live import Live, serving_api
-from tests.api.scripted import NODE_ID, RUN, ScriptedAgent, identity, three
+from tests.api.fakes import NODE_ID, RUN, ScriptedAgent, identity, three
+from tests.api.servers import Live, serving_api
 from tests.support.pool import PATIENCE, open_pool, settings_of, until
 
 EVENTS = "/v1/moot/events"

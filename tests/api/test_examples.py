@@ -11,8 +11,8 @@ import pytest
 
 from moot.http.routes import build_app
 from tests.api.contract import paths
-from tests.api.scripted import dev
-from tests.api.stage import OTHER_KEY, Stage, staged
+from tests.api.fakes import dev
+from tests.api.situations import OTHER_KEY, Stage, staged
 from tests.conftest import require_tool
 
 PAGE = (Path(__file__).parents[2] / "docs" / "http-api.md").read_text()

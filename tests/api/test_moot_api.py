@@ -12,8 +12,8 @@ from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.events import QueryAcked, QueryAnswered, QueryDone
 from moot.gossip.serf.members import MemberStatus
 from moot.gossip.serf.messages import Query, Question
-from tests.api.live import Answer, Live, serving_api
-from tests.api.scripted import ScriptedAgent, identity, three
+from tests.api.fakes import ScriptedAgent, identity, three
+from tests.api.servers import Answer, Live, serving_api
 from tests.support.pool import until
 
 

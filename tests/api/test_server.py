@@ -15,8 +15,8 @@ from hypothesis import strategies as st
 from moot.http.messages import JSON, Parameters, Request, Response, Send, Stream, accepts_gzip, parse_target
 from moot.http.routes import build_app
 from moot.http.server import HttpServer, Limits
-from tests.api.live import GET, HOST, Reader, exchange, read_to_end, serving
-from tests.api.scripted import dev
+from tests.api.fakes import dev
+from tests.api.servers import GET, HOST, Reader, exchange, read_to_end, serving
 from tests.support.counting import memory_below
 from tests.support.pool import until
 

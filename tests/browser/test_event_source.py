@@ -4,7 +4,7 @@ import trio
 
 from moot.http.routes import build_app
 from moot.http.server import HttpServer
-from tests.api.scripted import three
+from tests.api.fakes import three
 from tests.browser.chromium import Chromium
 from tests.support.pool import until
 

@@ -13,7 +13,7 @@ import trio
 
 from moot.http.client import ApiClient
 from moot.http.routes import build_app
-from tests.api.scripted import ScriptedAgent, fake_member, identity, server_tags
+from tests.api.fakes import ScriptedAgent, fake_member, identity, server_tags
 from tests.browser.chromium import Chromium
 from tests.browser.sites import ELSEWHERE, EVIL, RELAY, TRY, Site, any_page, start
 

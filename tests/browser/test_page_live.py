@@ -12,7 +12,7 @@ from moot.agent.cluster.model import ClusterConfig
 from moot.agent.scenario import Step, load
 from tests.browser.chromium import Chromium
 from tests.browser.pages import ERROR_EVENTS, shows, text, until
-from tests.cli.running import PATIENCE, running
+from tests.cli.commands import PATIENCE, running
 
 pytestmark = pytest.mark.live
 

@@ -6,7 +6,7 @@ import trio
 
 from tests.browser.chromium import Chromium
 from tests.browser.sites import ELSEWHERE, TRY, any_page, start
-from tests.cli.running import launched, until
+from tests.cli.commands import launched, until
 
 
 async def test_a_page_can_neither_join_agents_nor_make_a_failed_one_leave(browser: Chromium) -> None:

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.running import moot
+from tests.cli.commands import moot
 
 
 @pytest.fixture

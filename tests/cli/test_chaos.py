@@ -11,7 +11,7 @@ from moot.agent.cluster.client import Cluster
 from moot.agent.cluster.model import ClusterConfig, ClusterError
 from moot.agent.commands.chaos import VERBS
 from moot.gossip.faults.operations import FORMS
-from tests.cli.running import MOOT, PATIENCE, moot, until
+from tests.cli.commands import MOOT, PATIENCE, moot, until
 
 pytestmark = pytest.mark.live
 

@@ -25,7 +25,7 @@ from moot.agent.commands.cluster_tables import majority, matrix, status_json, ta
 from moot.agent.scenario import Step, load
 from moot.gossip.errors import ConfigError
 from moot.http.client import ApiClient
-from tests.cli.running import MOOT, PATIENCE, moot, running, until
+from tests.cli.commands import MOOT, PATIENCE, moot, running, until
 
 pytestmark = pytest.mark.usefixtures("own_runtime_dir")
 

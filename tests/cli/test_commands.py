@@ -18,7 +18,7 @@ from moot.agent.commands.console import STOPPING, Interrupted, exit_on_signal, m
 from moot.agent.commands.events import event_line, reply_text
 from moot.gossip.text import join_hint
 from moot.http.client import ApiClient
-from tests.cli.running import MOOT, launched, moot
+from tests.cli.commands import MOOT, launched, moot
 
 UNREACHABLE = "http://127.0.0.1:9"
 NEEDLESS = {

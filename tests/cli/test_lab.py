@@ -22,7 +22,7 @@ from moot.agent.scenario import RandomFaults, load
 from moot.gossip.errors import ConfigError
 from moot.gossip.serf.membership import Membership
 from moot.gossip.swim.core import Swim
-from tests.cli.running import MOOT, PATIENCE, moot, running, until
+from tests.cli.commands import MOOT, PATIENCE, moot, running, until
 
 SOUND = """
 name = "sound"

@@ -15,7 +15,7 @@ from moot.agent.lab import processes as lab
 from moot.agent.lab.library import history_of
 from moot.agent.lab.results import Trial
 from moot.agent.scenario import load
-from tests.cli.running import MOOT, PATIENCE, moot, running, until
+from tests.cli.commands import MOOT, PATIENCE, moot, running, until
 
 pytestmark = [pytest.mark.live, pytest.mark.usefixtures("own_runtime_dir")]
 QUICK = """

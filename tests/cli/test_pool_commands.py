@@ -14,8 +14,8 @@ import pytest
 from moot.agent.cluster.client import find
 from moot.agent.keyring import key_id
 from moot.http.client import ApiClient
-from tests.cli.running import MOOT, PATIENCE, RunningAgent, agrees, launched, moot, pool, until
-from tests.support.launching import Net
+from tests.cli.commands import MOOT, PATIENCE, RunningAgent, agrees, launched, moot, pool, until
+from tests.support.processes import Net
 
 pytestmark = pytest.mark.live
 NAMES = ["n1.global", "n2.global", "n3.global"]

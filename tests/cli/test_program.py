@@ -13,7 +13,7 @@ import pytest
 import moot
 from moot.gossip.errors import ConfigError, JoinRefused, NameTaken
 from moot.testing import BlockingCluster
-from tests.support.launching import Net
+from tests.support.processes import Net
 
 PAGE = Path(__file__).parents[2] / "docs" / "program.md"
 EXAMPLES = re.findall(r"^```python\n(.*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from moot.agent.cluster.client import find
-from tests.cli.running import PATIENCE, moot
+from tests.cli.commands import PATIENCE, moot
 from tests.cli.test_terminal import on_terminal
 
 pytestmark = pytest.mark.live

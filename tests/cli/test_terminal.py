@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.running import MOOT, PATIENCE, complete, moot, running
+from tests.cli.commands import MOOT, PATIENCE, complete, moot, running
 
 pytestmark = pytest.mark.live
 GREEN = "\x1b[32m"

@@ -21,8 +21,8 @@ import pytest
 from moot import __version__
 from moot.agent.cluster.client import Cluster
 from moot.agent.cluster.model import ClusterConfig
-from tests.cli.running import MOOT, PATIENCE
-from tests.cli.running import until as eventually
+from tests.cli.commands import MOOT, PATIENCE
+from tests.cli.commands import until as eventually
 from tests.support.runs import history
 
 

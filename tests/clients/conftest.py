@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.running import RunningAgent, agrees, launched, until
+from tests.cli.commands import RunningAgent, agrees, launched, until
 from tests.support.certificates import Authority, Pair
 
 KEY = base64.b64encode(bytes(range(32))).decode()

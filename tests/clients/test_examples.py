@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.running import PATIENCE
+from tests.cli.commands import PATIENCE
 from tests.clients.conftest import Federation
 
 PAGE = Path(__file__).parents[2] / "docs" / "http-api.md"

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 from nomadpy import Client, Config, QueryOptions, TLSConfig, UnexpectedResponseError
 
-from tests.cli.running import RunningAgent, until
+from tests.cli.commands import RunningAgent, until
 from tests.clients.conftest import Federation, Guarded
 
 pytestmark = pytest.mark.live

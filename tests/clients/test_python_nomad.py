@@ -7,7 +7,7 @@ import nomad
 import pytest
 from nomad.api import exceptions
 
-from tests.cli.running import PATIENCE, RunningAgent, until
+from tests.cli.commands import PATIENCE, RunningAgent, until
 from tests.clients.conftest import Federation, Guarded
 
 pytestmark = pytest.mark.live

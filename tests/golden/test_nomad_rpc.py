@@ -11,7 +11,7 @@ from moot.agent.nomad_rpc import EMPTY, Header, MessageReader, Mode, encode_requ
 from moot.agent.nomad_rpc.client import RESPONSE_MAX, decode_result
 from moot.gossip import pack
 from moot.http.agent_api import MembersResponse
-from tests.api.live import serving_rpc
+from tests.api.servers import serving_rpc
 
 RECORDED: dict[str, Any] = json.loads((Path(__file__).parent / "nomad_rpc.json").read_text())
 PLAIN = bytes.fromhex(RECORDED["plain"])

@@ -15,8 +15,8 @@ from moot.gossip.wire.codec import encode
 from moot.gossip.wire.packet import compound, compressed
 from moot.gossip.wire.serf_codec import encode_filter
 from tests.hostile.test_costs import FILLERS, repeated
-from tests.support.launching import GOSSIP_PORT
-from tests.support.processes import agents
+from tests.interop.pools import agents
+from tests.support.processes import GOSSIP_PORT
 
 RATE = 50_000
 SECONDS = 30.0

@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 
 from moot.http.routes import build_app
-from tests.api.scripted import ScriptedAgent, identity
-from tests.cli.running import PATIENCE, RunningAgent, launched, moot
+from tests.api.fakes import ScriptedAgent, identity
+from tests.cli.commands import PATIENCE, RunningAgent, launched, moot
 
 GOSSIP_KEY, OTHER_KEY = (
     base64.b64encode(text).decode()

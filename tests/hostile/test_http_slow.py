@@ -13,7 +13,7 @@ import trio
 
 from moot.http.messages import Request, Response
 from moot.http.server import Limits
-from tests.api.live import Live, serving
+from tests.api.servers import Live, serving
 from tests.support.certificates import Authority
 from tests.support.pool import until
 

@@ -15,8 +15,8 @@ from hypothesis import strategies as st
 from moot.agent.nomad_rpc import EMPTY, Header, Mode, encode_request
 from moot.agent.nomad_rpc.client import NomadRpcClient, NomadRpcError, NoResponse
 from moot.agent.nomad_rpc.server import REQUEST_MAX, RpcLimits
-from tests.api.live import Server, serving_rpc
-from tests.api.scripted import fake_member, server_tags
+from tests.api.fakes import fake_member, server_tags
+from tests.api.servers import Server, serving_rpc
 from tests.support.counting import memory_below
 from tests.support.pool import PATIENCE, until
 

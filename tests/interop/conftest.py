@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.processes import Pool, agents
+from tests.interop.pools import Pool, agents
 
 
 @pytest.fixture

@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from moot.agent.serf_rpc.client import RpcClient, RpcClosed, RpcError
-from tests.support.launching import SERF_RPC_PORT, until
-from tests.support.processes import Agent, Pool, agents
+from tests.interop.pools import Agent, Pool, agents
+from tests.support.processes import SERF_RPC_PORT, until
 
 pytestmark = [pytest.mark.live, pytest.mark.peer]
 

@@ -18,9 +18,9 @@ from moot.gossip.swim.members import Member, Status
 from moot.gossip.swim.messages import Alive, PushPull
 from moot.gossip.wire.codec import encode
 from moot.gossip.wire.stream import StreamReader, frame
-from tests.cli.running import moot
-from tests.support.launching import GOSSIP_PORT, until
-from tests.support.processes import Agent, Pool
+from tests.cli.commands import moot
+from tests.interop.pools import Agent, Pool
+from tests.support.processes import GOSSIP_PORT, until
 
 pytestmark = [pytest.mark.live, pytest.mark.peer]
 

@@ -1,180 +1,170 @@
-"""Pools of real agents, moot's and serf's, each at an address of its own."""
+"""Processes on loopback addresses of their own: how tests start them, wait for them and end them."""
 
-import json
+import multiprocessing
 import os
-import re
+import random
+import signal
+import socket
 import subprocess
-import tempfile
-from collections.abc import Iterator, Sequence
-from contextlib import closing, contextmanager
+import sys
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Any
 
-from moot.agent.serf_rpc.client import RpcClient, RpcError
-from moot.gossip.errors import GossipError
-from moot.http.client import ApiClient
-from tests.support.launching import GOSSIP_PORT, HTTP_PORT, KINDS, SERF_RPC_PORT, Net, Process, View, until
+DEADLINE = 90.0
+"""Default timeout in seconds."""
+GOSSIP_PORT = 7946
+HTTP_PORT = 4646
+SERF_RPC_PORT = 7373
 
-STARTED = re.compile(r"agent started!|Log data will now stream in")
-"""The line that an agent prints once it is listening and has joined its `-join` addresses."""
-USER_EVENT = re.compile(r"(?:user event: name=|user-event: )(\S+)")
+MOOT = (sys.executable, "-m", "moot")
+Program = tuple[str, ...]
+"""The command line of an agent, with `{host}` for its address. Options that both kinds know follow."""
+MOOT_AGENT: Program = (
+    *(*MOOT, "agent", "--pool=serf", "--bind={host}", f"--serf-port={GOSSIP_PORT}"),
+    *(f"--ipc-addr={{host}}:{SERF_RPC_PORT}", "--log-level=info,serf=debug"),
+)
+SERF_AGENT: Program = ("serf", "agent", f"-bind={{host}}:{GOSSIP_PORT}", f"-rpc-addr={{host}}:{SERF_RPC_PORT}")
+KINDS = {"moot": MOOT_AGENT, "serf": SERF_AGENT}
 
-
-class Agent(Process):
-    """An agent of the kind `moot` or `serf` in a serf pool. Both kinds know `options` such as `-tag=a=b`."""
-
-    def __init__(self, kind: str, name: str, host: str, folder: Path, options: Sequence[str] = ()) -> None:
-        super().__init__(name, host, folder)
-        self.kind = kind
-        self.options = list(options)
-        self.address = f"{host}:{GOSSIP_PORT}"
-        self.rpc = f"{host}:{SERF_RPC_PORT}"
-        self.api = ApiClient(f"http://{host}:{HTTP_PORT}", timeout=30)
-        """The HTTP API, which only our agents have."""
-        self._logged_before = 0
-
-    def command(self) -> list[str]:
-        return [*(word.format(host=self.host) for word in KINDS[self.kind]), f"-node={self.name}", *self.options]
-
-    def launch(self) -> None:
-        self._logged_before = self.log.stat().st_size if self.log.exists() else 0
-        super().launch()
-
-    def restart_as(self, kind: str, *options: str) -> None:
-        """Start it again as this kind, with a new log. Options, if given, replace the old ones."""
-        self.kind = kind
-        self.options = list(options) or self.options
-        self.log.unlink(missing_ok=True)
-        self.start()
-
-    def answers(self) -> bool:
-        return STARTED.search(self.log.read_bytes()[self._logged_before :].decode(errors="replace")) is not None
-
-    def user_events(self) -> list[str]:
-        """Names of the user events in the log."""
-        return USER_EVENT.findall(self.log_text())
-
-    # by Serf's client RPC
-
-    def call(self, command: str, **arguments: object) -> dict[Any, Any]:
-        """The response to one request. Raises RpcError."""
-        with RpcClient(self.rpc) as client:
-            return dict(client.call(command, **arguments))
-
-    def view(self) -> View:
-        """Member name to status; empty while the agent does not respond."""
-        try:
-            with RpcClient(self.rpc) as client:
-                return {member.name: member.status for member in client.members()}
-        except (OSError, GossipError):
-            return {}
-
-    def join(self, other: "Agent") -> None:
-        """Join with retries, because serf's local profile has a timeout of one second."""
-
-        def joined() -> bool:
-            try:
-                return bool(self.call("join", Existing=[other.address], Replay=False))
-            except RpcError:
-                return False
-
-        until(f"{self.name} joins {other.name}", joined, logs=[self])
-
-    def leave(self) -> None:
-        self.call("leave")
-        self.process.wait(30)
-
-    # by the `serf` command
-
-    def ask(self, *args: str) -> subprocess.CompletedProcess[str]:
-        """Run a `serf` command on this agent."""
-        return subprocess.run(
-            ["serf", *args],
-            capture_output=True,
-            stdin=subprocess.DEVNULL,
-            timeout=60,
-            check=False,
-            encoding="utf-8",
-            errors="replace",
-            env=os.environ | {"SERF_RPC_ADDR": self.rpc},
-        )
-
-    def output(self, *args: str) -> str:
-        """The output of a `serf` command that must succeed."""
-        done = self.ask(*args)
-        assert (done.returncode, done.stderr) == (0, ""), (self.name, args, done)
-        return done.stdout
-
-    def listing(self) -> dict[str, dict[str, Any]]:
-        """Every member as in the JSON of `serf members`, by name."""
-        members: list[dict[str, Any]] = json.loads(self.output("members", "-format=json"))["members"]
-        found = {str(member["name"]): member for member in members or []}
-        assert len(found) == len(members or []), f"{self.name} lists a name twice: {members}"
-        return found
+View = dict[str, str]
+"""Member name to status, as one agent sees it."""
 
 
-class Pool:
-    """Starts agents, and ends them all. They get `options` before their own."""
+class Net:
+    """A /24 of loopback chosen at random, 127.x.y.0, whose first address has the agent's ports free."""
 
-    def __init__(self, folder: Path, *options: str) -> None:
-        self.folder = folder
-        self.agents: dict[str, Agent] = {}
-        self._options = options
-        self._net = Net()
+    def __init__(self) -> None:
+        rng = random.Random(os.urandom(8))
+        while True:
+            self._prefix = f"127.{rng.randrange(16, 240)}.{rng.randrange(256)}"
+            if all(self._free(f"{self._prefix}.1", port) for port in (GOSSIP_PORT, HTTP_PORT, SERF_RPC_PORT)):
+                break
+        self._last = 0
 
     def host(self) -> str:
-        """An address that nothing else in this pool has."""
-        return self._net.host()
+        """The next address."""
+        self._last += 1
+        return f"{self._prefix}.{self._last}"
 
-    def begin(self, kind: str, name: str, *options: str) -> Agent:
-        """Start an agent without waiting."""
-        agent = self.agents[name] = Agent(kind, name, self.host(), self.folder, (*self._options, *options))
-        agent.launch()
-        return agent
-
-    def start(self, kind: str, name: str, *options: str) -> Agent:
-        """Start an agent and wait until it listens."""
-        agent = self.begin(kind, name, *options)
-        agent.wait()
-        return agent
-
-    def gather(self) -> None:
-        """Wait for all agents, let them join the first one, and wait until they see each other."""
-        first, *others = self.agents.values()
-        for agent in (first, *others):
-            agent.wait()
-        for agent in others:
-            agent.join(first)
-        self.settle(self.whole)
-
-    @property
-    def whole(self) -> View:
-        """The view in which all agents are alive."""
-        return dict.fromkeys(self.agents, "alive")
-
-    @property
-    def running(self) -> list[Agent]:
-        return [agent for agent in self.agents.values() if agent.process.poll() is None]
-
-    def settle(self, expected: View) -> None:
-        """Wait until every running agent has this view. All must then list the same addresses, tags and versions."""
-        running = self.running
-        until(
-            f"all of {[agent.name for agent in running]} see {expected}",
-            lambda: all(agent.view() == expected for agent in running),
-            logs=running,
-        )
-        listings = [sorted(agent.call("members")[b"Members"], key=str) for agent in running]
-        assert all(listing == listings[0] for listing in listings), listings
-
-    def close(self) -> None:
-        """End every process by its pid."""
-        for agent in self.running:
-            agent.kill()
+    @staticmethod
+    def _free(host: str, port: int) -> bool:
+        with socket.socket() as probe:
+            try:
+                probe.bind((host, port))
+            except OSError:
+                return False
+        return True
 
 
-@contextmanager
-def agents(*options: str) -> Iterator[Pool]:
-    """A pool whose agents and files are removed after the block."""
-    with tempfile.TemporaryDirectory(prefix="moot-test-") as folder, closing(Pool(Path(folder), *options)) as pool:
-        yield pool
+def until(
+    what: str, condition: Callable[[], bool], deadline: float = DEADLINE, logs: Sequence["Process"] = ()
+) -> float:
+    """Wait for a condition and return the seconds that it took. After a timeout, fail with the agents' logs."""
+    begun = time.monotonic()
+    while not condition():
+        if time.monotonic() - begun > deadline:
+            tails = "\n".join(f"--- {agent.name} ---\n{agent.log_text()[-3000:]}" for agent in logs)
+            raise AssertionError(f"not within {deadline:g} s: {what}\n{tails}")
+        time.sleep(0.05)
+    return time.monotonic() - begun
+
+
+FORKS = multiprocessing.get_context("forkserver")
+"""Starts a process that loads the agent's modules once, and forks the agents: that takes a tenth of the time."""
+FORKS.set_forkserver_preload(["moot.agent.commands.agent", "tests.support.processes"])
+
+
+class Fork:
+    """A forked `moot` command, with the methods of Popen."""
+
+    def __init__(self, arguments: Sequence[str], log: Path) -> None:
+        self._process = FORKS.Process(target=_run, args=(arguments, dict(os.environ), log), daemon=True)
+        self._process.start()
+        assert self._process.pid is not None
+        self.pid = self._process.pid
+
+    def poll(self) -> int | None:
+        return self._process.exitcode
+
+    def wait(self, timeout: float = DEADLINE) -> int:
+        self._process.join(timeout)
+        code = self.poll()
+        assert code is not None, f"the process does not end within {timeout:g} s"
+        return code
+
+    def send_signal(self, number: int) -> None:
+        if self.poll() is None:
+            os.kill(self.pid, number)
+
+    def kill(self) -> None:
+        self.send_signal(signal.SIGKILL)
+
+
+def _run(arguments: Sequence[str], environment: Mapping[str, str], log: Path) -> None:
+    """Run a command in the forked process."""
+    os.environ.clear()
+    os.environ.update(environment)
+    with log.open("ab") as output:
+        for descriptor in (1, 2):
+            os.dup2(output.fileno(), descriptor)
+    from moot.agent.main import main
+
+    main(arguments)
+
+
+Running = Fork | subprocess.Popen[bytes]
+
+
+def start(command: Sequence[str], log: Path) -> Running:
+    """Start a command that writes to the end of this file."""
+    log.touch()
+    if tuple(command[: len(MOOT)]) == MOOT:
+        return Fork(command[len(MOOT) :], log)
+    with log.open("ab") as output:
+        return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT)
+
+
+class Process(ABC):
+    """An agent's process and its log."""
+
+    def __init__(self, name: str, host: str, folder: Path) -> None:
+        self.name = name
+        self.host = host
+        self.log = folder / f"{name}.log"
+        self.process: Running
+
+    @abstractmethod
+    def command(self) -> list[str]:
+        """The command line."""
+
+    @abstractmethod
+    def answers(self) -> bool:
+        """Whether the agent is ready for requests."""
+
+    def launch(self) -> None:
+        """Start or restart the process without waiting."""
+        self.process = start(self.command(), self.log)
+
+    def wait(self) -> None:
+        """Wait until the agent is ready."""
+        until(f"{self.name} answers", self._answers_or_died)
+
+    def start(self) -> None:
+        """Start or restart the process, and wait until it is ready."""
+        self.launch()
+        self.wait()
+
+    def _answers_or_died(self) -> bool:
+        if self.process.poll() is not None:
+            raise AssertionError(f"{self.name} ended with {self.process.poll()}:\n{self.log_text()[-3000:]}")
+        return self.answers()
+
+    def log_text(self) -> str:
+        return self.log.read_text(errors="replace")
+
+    def kill(self) -> None:
+        """Send SIGKILL and wait for the exit."""
+        self.process.kill()
+        self.process.wait(10)

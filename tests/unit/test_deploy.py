@@ -19,7 +19,7 @@ from moot.agent.logs import LEVELS
 from moot.gossip.counters import RpcCounters
 from moot.http.messages import Parameters, Request
 from moot.http.metrics import respond
-from tests.api.scripted import dev
+from tests.api.fakes import dev
 from tests.conftest import require_tool
 
 ROOT = Path(__file__).parents[2]

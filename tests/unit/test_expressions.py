@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from moot.agent.serf_rpc.client import RpcClient, RpcClosed
 from moot.gossip import expressions
 from moot.gossip.expressions import PRICE_MAX, ExpressionError, price
-from tests.support.processes import agents
+from tests.interop.pools import agents
 
 TEXTS = ("hello", "", "\udcff", "h\udce2\udc82", "two\nlines", "ελληνικά", "a\0b", "-a_", "C", "\ufffd")
 """Values of a tag: plain, empty, broken UTF-8, cut UTF-8, a newline, Greek, a NUL."""

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.interop.matrix.pools import Pools, Variant
+from tests.interop.matrix.variants import Pools, Variant
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:

@@ -3,9 +3,9 @@
 import re
 
 from moot.agent.serf_rpc.client import RpcClient
-from tests.interop.matrix.pools import LETTER, Variant, asked, other
-from tests.interop.matrix.tap import tap
-from tests.support.launching import GOSSIP_PORT, until
+from tests.interop.matrix.proxy import tap
+from tests.interop.matrix.variants import LETTER, Variant, asked, other
+from tests.support.processes import GOSSIP_PORT, until
 
 
 def test_tags_change_on_a_running_agent(variant: Variant) -> None:

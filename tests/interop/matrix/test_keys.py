@@ -3,7 +3,7 @@
 import base64
 import os
 
-from tests.interop.matrix.pools import KEY, Variant
+from tests.interop.matrix.variants import KEY, Variant
 
 REFUSALS = {
     "-install": "No keyring to modify (encryption not enabled)",

@@ -4,8 +4,8 @@ import json
 import re
 import subprocess
 
-from tests.interop.matrix.pools import LETTER, QUERY_TIMEOUT, ROLES, Variant, asked
-from tests.support.launching import GOSSIP_PORT, until
+from tests.interop.matrix.variants import LETTER, QUERY_TIMEOUT, ROLES, Variant, asked
+from tests.support.processes import GOSSIP_PORT, until
 
 KINDS = {letter: kind for kind, letter in LETTER.items()}
 

@@ -2,9 +2,9 @@
 
 import signal
 
-from tests.interop.matrix.pools import Variant, other
-from tests.support.launching import until
-from tests.support.processes import Agent, Pool
+from tests.interop.matrix.variants import Variant, other
+from tests.interop.pools import Agent, Pool
+from tests.support.processes import until
 
 
 def receive(pool: Pool, event: str) -> None:

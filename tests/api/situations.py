@@ -16,8 +16,8 @@ from typing import Any
 
 from moot.agent.client_mode import NEVER
 from moot.http.client import ApiClient, ApiError
-from tests.api.live import Answer
-from tests.support.launching import HTTP_PORT, Net, Process, until
+from tests.api.servers import Answer
+from tests.support.processes import HTTP_PORT, Net, Process, until
 
 KEY, OTHER_KEY = "cg8StVXbQJ0gPvMd9o7yrg==", "HS5lJ+XuTlYKWaeGYyG+/A=="
 PATIENCE = 60.0

@@ -2,8 +2,8 @@
 
 import re
 
-from tests.interop.matrix.pools import LETTER, Variant, other
-from tests.support.launching import until
+from tests.interop.matrix.variants import LETTER, Variant, other
+from tests.support.processes import until
 
 
 def test_a_member_joins_fails_and_is_forgotten(variant: Variant) -> None:

@@ -15,12 +15,12 @@ from click.testing import CliRunner
 
 from moot.agent import main
 from moot.http.client import ApiClient, ApiError
-from tests.support import launching
+from tests.support import processes
 from tests.support.pids import started_at
 
-PATIENCE = launching.DEADLINE
+PATIENCE = processes.DEADLINE
 """Seconds after which a live test gives up; generous, the machine may be busy."""
-MOOT = launching.MOOT
+MOOT = processes.MOOT
 
 
 @dataclass(frozen=True)
@@ -53,7 +53,7 @@ def complete(line: str, **environment: str) -> list[str]:
 
 def until(holds: Callable[[], bool], what: str) -> None:
     """Wait for a condition; fails the test with `what` after a timeout."""
-    launching.until(what, holds, PATIENCE)
+    processes.until(what, holds, PATIENCE)
 
 
 def running(pid: int) -> bool:
@@ -64,7 +64,7 @@ def running(pid: int) -> bool:
 class RunningAgent:
     """One `moot agent` with JSON logs. `started` is its machine-readable line."""
 
-    def __init__(self, process: launching.Running, output: Path) -> None:
+    def __init__(self, process: processes.Running, output: Path) -> None:
         self.process = process
         self._output = output
         self.started: dict[str, Any] = {}
@@ -113,7 +113,7 @@ def launched(*arguments: str, ready: bool = True) -> Iterator[RunningAgent]:
     with tempfile.NamedTemporaryFile() as output:
         ports = ["--http-port", "0", "--rpc-port", "0", "--serf-port", "0"]
         log = Path(output.name)
-        process = launching.start([*MOOT, "agent", "--log-json", *ports, *arguments], log)
+        process = processes.start([*MOOT, "agent", "--log-json", *ports, *arguments], log)
         agent = RunningAgent(process, log)
         try:
             if ready:

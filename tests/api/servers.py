@@ -16,7 +16,7 @@ from moot.gossip.record import Address
 from moot.http.routes import build_app
 from moot.http.server import App, HttpServer, Limits
 from moot.http.tls import HandshakeFailed
-from tests.api.scripted import ScriptedAgent, fake_member, identity, server_tags
+from tests.api.fakes import ScriptedAgent, fake_member, identity, server_tags
 from tests.support.pool import PATIENCE
 from tests.support.rpc import RecordingLog
 

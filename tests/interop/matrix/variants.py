@@ -13,8 +13,8 @@ from pathlib import Path
 from subprocess import CompletedProcess
 from typing import TypeVar
 
-from tests.support.launching import until
-from tests.support.processes import Agent, Pool
+from tests.interop.pools import Agent, Pool
+from tests.support.processes import until
 
 KEY = base64.b64encode(bytes(range(200, 232))).decode()
 """The key that encrypted pools start with."""
