@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from tests.conftest import require_tool
-from tests.support.processes import DEADLINE, Net
+from tests.support.processes import TIMEOUT, Net
 
 pytestmark = pytest.mark.live
 DOCS = Path(__file__).parents[1] / "docs"
@@ -27,7 +27,7 @@ def run(script: str, shown: str) -> str:
     """Run a command, and repeat it until the pool has settled and it prints the first line that the page shows."""
     pattern = ".+".join(map(re.escape, VARIABLE.split(" ".join(shown.partition("\n")[0].split()))))
     expected_code = 1 if re.search("^moot: |violated", shown, re.MULTILINE) else 0
-    deadline = time.monotonic() + DEADLINE
+    deadline = time.monotonic() + TIMEOUT
     while True:
         code, output = subprocess.getstatusoutput(script)
         if code == expected_code and re.search(pattern, re.sub("[ \t]+", " ", output)):

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import trio
 
-from tests.support.pids import Process
+from tests.support.processes import Process
 
 STEPS = 10_000
 CPUCLOCK_SCHED = 2

@@ -15,8 +15,7 @@ from typing import Any
 
 from bench.peer import machine
 from bench.peer.rpc import PendingCall, PolledConnection, Poller
-from tests.support.pids import Process, identify
-from tests.support.processes import GOSSIP_PORT, MOOT_AGENT, SERF_AGENT, SERF_RPC_PORT, Net, start
+from tests.support.processes import GOSSIP_PORT, MOOT_AGENT, SERF_AGENT, SERF_RPC_PORT, Net, Process, identify, start
 
 PROGRAMS = ("moot", "serf")
 START_TIMEOUT = 60.0

@@ -1,11 +1,9 @@
 """`moot agent` as a process: its start, joins that fail, signals, restarts, and exit codes."""
 
 import base64
-import json
 import re
 import signal
 import socket
-import subprocess
 import uuid
 from pathlib import Path
 
@@ -13,31 +11,28 @@ import pytest
 
 from moot.agent.keyring import key_id
 from moot.http.client import ApiClient
-from tests.cli.commands import MOOT, PATIENCE, RunningAgent, agrees, all_see, launched, moot, pool, until
-from tests.support.processes import Net
+from tests.cli.commands import moot
+from tests.support.agents import FREE_PORTS, KEY, Agent, run_agent, run_pool, wait_until_joined
+from tests.support.processes import MOOT, TIMEOUT, Net, Piped, until
 
 pytestmark = pytest.mark.live
 
 INT, TERM = signal.SIGINT, signal.SIGTERM
 SERF = ("--pool", "serf")
-KEY = "cg8StVXbQJ0gPvMd9o7yrg=="
 
 
 def refused_start(*options: str) -> str:
     """The output of an agent that must end with 1 instead of starting."""
-    with launched(*options, ready=False) as agent:
-        assert agent.process.wait(PATIENCE) == 1
-        return agent.text()
+    with run_agent(*options, wait=False) as agent:
+        assert agent.process.wait(TIMEOUT) == 1
+        return agent.log_text()
 
 
 # ---- start
 
 
 def test_an_agent_prints_its_addresses_and_outlives_the_reader_of_its_output() -> None:
-    ports = ("--http-port", "0", "--rpc-port", "0", "--serf-port", "0")
-    process = subprocess.Popen([*MOOT, "agent", "--node", "a", *ports], stdout=subprocess.PIPE, text=True)
-    assert process.stdout is not None
-    try:
+    with Piped(*MOOT, "agent", "--node", "a", *FREE_PORTS) as process:
         block = "".join(iter(process.stdout.readline, "==> moot agent started! Log data will stream in below:\n"))
         process.stdout.close()
         for title in ("Gossip: 127.0.0.1:", "Region (DC): global (dc1)", "Name: a"):
@@ -47,14 +42,12 @@ def test_an_agent_prints_its_addresses_and_outlives_the_reader_of_its_output() -
         client = ApiClient(found[1])
         client.join(["127.0.0.1:9"])  # is logged
         client.leave()
-        assert process.wait(PATIENCE) == 0
-    finally:
-        process.kill()
+        assert process.wait(TIMEOUT) == 0
 
 
 def test_a_dev_agent_has_the_tags_versions_and_settings_of_a_nomad_server() -> None:
-    with launched("--node", "a", "--region", "eu", "--dc", "north", "--dev", "--tag", "rack=7") as agent:
-        (member,) = agent.client.members()["Members"]
+    with run_agent("--node", "a", "--region", "eu", "--dc", "north", "--dev", "--tag", "rack=7") as agent:
+        (member,) = agent.api.members()["Members"]
         assert member["Name"] == agent.started["name"] == "a.eu"
         tags = member["Tags"]
         assert uuid.UUID(tags.pop("id"))
@@ -65,16 +58,16 @@ def test_a_dev_agent_has_the_tags_versions_and_settings_of_a_nomad_server() -> N
         }  # fmt: skip
         versions = [member[layer + kind] for layer in ("Protocol", "Delegate") for kind in ("Min", "Max", "Cur")]
         assert versions == [1, 5, 2, 2, 5, 4]
-        config = agent.client.self_()["config"]
+        config = agent.api.self_()["config"]
         assert (config["DevMode"], config["EnableDebug"], config["LogLevel"]) == (True, True, "DEBUG")
 
 
 def test_http_listens_at_several_addresses() -> None:
-    with launched("--http-addr", "127.0.0.1 127.0.0.2") as agent:
-        first, second = agent.client.agent()["http_addresses"]
+    with run_agent("--http-addr", "127.0.0.1 127.0.0.2") as agent:
+        first, second = agent.api.agent()["http_addresses"]
         assert first == agent.started["http"]
         assert second.startswith("127.0.0.2:")
-        assert ApiClient(second).self_()["config"] == agent.client.self_()["config"]
+        assert ApiClient(second).self_()["config"] == agent.api.self_()["config"]
 
 
 @pytest.mark.parametrize("option", ["--serf-port", "--http-port", "--rpc-port", "--ipc-addr"])
@@ -88,26 +81,26 @@ def test_a_port_in_use_is_an_error_that_names_the_option(option: str) -> None:
 def test_a_data_directory_keeps_the_node_id_and_belongs_to_one_agent(tmp_path: Path) -> None:
     ids = set()
     for _ in range(2):
-        with launched("--data-dir", str(tmp_path)) as agent:
-            ids.add(agent.client.members()["Members"][0]["Tags"]["id"])
+        with run_agent("--data-dir", str(tmp_path)) as agent:
+            ids.add(agent.api.members()["Members"][0]["Tags"]["id"])
             refused = refused_start("--data-dir", str(tmp_path))
             assert f"data directory {tmp_path}: another agent is using it" in refused
     assert ids == {(tmp_path / "node-id").read_text().strip()}
 
 
-def test_an_rpc_port_that_other_servers_cannot_reach_is_reported(tmp_path: Path) -> None:
-    file = tmp_path / "a.json"
-    file.write_text(json.dumps({"addresses": {"rpc": "127.0.0.2"}}))
-    with launched("--config", str(file)) as elsewhere, launched() as agent:
-        assert "RPC listens on 127.0.0.2 only, but other servers call it at the gossip address" in elsewhere.text()
-        assert "RPC listens on" not in agent.text()
+def test_an_rpc_port_that_other_servers_cannot_reach_is_reported() -> None:
+    with run_agent(config={"addresses": {"rpc": "127.0.0.2"}}) as elsewhere, run_agent() as agent:
+        assert (
+            "RPC listens on 127.0.0.2 only, but other servers call it at the gossip address" in elsewhere.log_text()
+        )
+        assert "RPC listens on" not in agent.log_text()
 
 
 def test_scripts_do_not_inherit_secrets(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("MOOT_ENCRYPT", KEY)
     monkeypatch.setenv("MOOT_TOKEN", "s3cret")
     seen = tmp_path / "seen"
-    with launched(*SERF, "--event-handler", f"member-join=env > {seen}; echo end >> {seen}"):
+    with run_agent(*SERF, "--event-handler", f"member-join=env > {seen}; echo end >> {seen}"):
         until(lambda: seen.exists() and seen.read_text().endswith("end\n"), "the handler")
     assert not [secret for secret in (KEY, "s3cret") if secret in seen.read_text()]
 
@@ -118,12 +111,12 @@ def test_scripts_do_not_inherit_secrets(tmp_path: Path, monkeypatch: pytest.Monk
 def test_a_join_at_start_needs_one_address_that_works() -> None:
     unreachable = ("--join", "127.0.0.1:9")
     with (
-        launched("--node", "a") as first,
-        launched("--node", "b", *unreachable, "--join", first.started["gossip"]) as second,
+        run_agent("--node", "a") as first,
+        run_agent("--node", "b", *unreachable, "--join", first.started["gossip"]) as second,
     ):
         assert second.wait_for("not joined")["target"] == "127.0.0.1:9"
         assert second.wait_for("joined")["target"] == first.started["gossip"]
-        assert agrees(second, "alive", 2)
+        assert second.statuses() == {"a.global": "alive", "b.global": "alive"}
     refused = refused_start(*unreachable, "--join", "no-such-host.invalid")
     assert (
         "could not join any address: Failed to join 127.0.0.1: dial tcp 127.0.0.1:9: connect: connection refused"
@@ -146,7 +139,7 @@ def test_an_agent_ends_after_its_last_retry() -> None:
     ],
 )
 def test_a_join_of_an_incompatible_pool_fails_with_a_hint(options: list[str], hint: str) -> None:
-    with launched("--node", "a") as plain, launched("--node", "b", *options) as other:
+    with run_agent("--node", "a") as plain, run_agent("--node", "b", *options) as other:
         refused = moot("join", other.started["gossip"], "--address", plain.url)
         assert refused.returncode == 1
         assert hint in refused.stderr
@@ -155,11 +148,11 @@ def test_a_join_of_an_incompatible_pool_fails_with_a_hint(options: list[str], hi
 
 @pytest.mark.parametrize("security", [(), ("--encrypt", KEY), ("--label", "blue")])
 def test_a_wrong_port_is_named_together_with_the_right_one(security: tuple[str, ...]) -> None:
-    with launched("--node", "a", *security) as agent:
+    with run_agent("--node", "a", *security) as agent:
         http, rpc, gossip = (agent.started[service] for service in ("http", "rpc", "gossip"))
         with (
-            launched("--client", "--node", "c", "--servers", http) as one,
-            launched("--client", "--node", "d", "--servers", gossip) as two,
+            run_agent("--client", "--node", "c", "--servers", http) as one,
+            run_agent("--client", "--node", "d", "--servers", gossip) as two,
         ):
             assert f"{http} is an HTTP port; RPC uses 4647" in one.wait_for("no server responds")["reason"]
             assert f"{gossip} is a gossip port; RPC uses 4647" in two.wait_for("no server responds")["reason"]
@@ -176,40 +169,40 @@ def test_a_wrong_port_is_named_together_with_the_right_one(security: tuple[str, 
 
 @pytest.mark.parametrize(("number", "code"), [(INT, 1), (TERM, 0)])
 def test_a_signal_ends_an_agent_which_leaves_only_if_that_is_configured(number: signal.Signals, code: int) -> None:
-    with pool(2, "--leave-on-terminate") as (first, second):
+    with run_pool(2, "--leave-on-terminate") as (first, second):
         assert second.signal(number) == code
         if code == 0:
-            until(lambda: first.statuses()["n2.global"] == "left", "left in the other's view")
+            first.wait_for_status("n2.global", "left")
         else:
             assert first.statuses()["n2.global"] != "left"
 
 
 def test_a_second_signal_cuts_the_leave_short() -> None:
-    with pool(2, "--leave-on-interrupt") as (_, second):
+    with run_pool(2, "--leave-on-interrupt") as (_, second):
         assert second.signal(INT, TERM) == 1
         assert second.lines("Gracefully shutting down agent...")
 
 
 def test_a_signal_lets_a_leave_finish_that_a_client_requested() -> None:
-    with pool(2, "--leave-on-terminate") as (first, second):
+    with run_pool(2, "--leave-on-terminate") as (first, second):
         host, _, port = second.started["http"].partition(":")
-        with socket.create_connection((host, int(port)), timeout=PATIENCE) as client:
+        with socket.create_connection((host, int(port)), timeout=TIMEOUT) as client:
             client.sendall(b"PUT /v1/moot/leave HTTP/1.1\r\nHost: localhost\r\n\r\n")
-            until(lambda: second.statuses()["n2.global"] == "leaving", "the leave began")
+            second.wait_for_status("n2.global", "leaving")
             assert second.signal(TERM) == 0
             assert client.recv(4096).startswith(b"HTTP/1.1 200 ")
-        until(lambda: first.statuses()["n2.global"] == "left", "left in the other's view")
+        first.wait_for_status("n2.global", "left")
 
 
 def test_a_signal_during_the_join_at_start_ends_it_without_an_error() -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
         target = f"127.0.0.1:{silent.getsockname()[1]}"
-        with launched("--join", target, ready=False) as agent:
-            silent.settimeout(PATIENCE)
+        with run_agent("--join", target, wait=False) as agent:
+            silent.settimeout(TIMEOUT)
             connection, _ = silent.accept()
             with connection:
                 assert agent.signal(TERM) == 1
-            assert "moot: " not in agent.text()
+            assert "moot: " not in agent.log_text()
 
 
 # ---- restarts and names
@@ -224,38 +217,40 @@ def test_a_killed_pool_forms_again_with_its_rotated_key(tmp_path: Path) -> None:
 
     encrypt = ("--encrypt", KEY)
     with (
-        launched(*options("a"), *encrypt) as first,
-        launched(*options("b"), *encrypt, "--join", first.started["gossip"]) as second,
+        run_agent(*options("a"), *encrypt) as first,
+        run_agent(*options("b"), *encrypt, "--join", first.started["gossip"]) as second,
     ):
-        until(lambda: agrees(first, "alive", 2) and agrees(second, "alive", 2), "a pool of two")
+        wait_until_joined(first, second)
         assert moot("keys", "rotate", "--address", first.url).returncode == 0
-        (key,) = first.client.keys()["keys"]
+        (key,) = first.api.keys()["keys"]
         snapshot = tmp_path / "b" / "serf" / "local.snapshot"
         until(lambda: first.started["gossip"] in snapshot.read_text(), "the other one in the snapshot")
         for agent, name in ((first, "a"), (second, "b")):
             places[name] += ["--serf-port", agent.started["gossip"].rpartition(":")[2]]
             agent.signal(signal.SIGKILL)
-    with launched(*options("a"), *encrypt) as first, launched(*options("b")) as second:
-        until(lambda: agrees(first, "alive", 2) and agrees(second, "alive", 2), "the pool after the restart")
-        assert [entry["id"] for entry in second.client.keys()["keys"]] == [key["id"]]
+    with run_agent(*options("a"), *encrypt) as first, run_agent(*options("b")) as second:
+        wait_until_joined(first, second)
+        assert [entry["id"] for entry in second.api.keys()["keys"]] == [key["id"]]
         warning = f"the configured key {key_id(base64.b64decode(KEY))} is not used, because "
-        assert warning in first.text()
-        assert warning not in second.text()
+        assert warning in first.log_text()
+        assert warning not in second.log_text()
 
 
-def address_of(agent: RunningAgent, name: str) -> str:
+def address_of(agent: Agent, name: str) -> str:
     """Where the agent sees a member."""
-    (member,) = [member for member in agent.client.members()["Members"] if member["Name"] == name]
+    (member,) = [member for member in agent.api.members()["Members"] if member["Name"] == name]
     return f"{member['Addr']}:{member['Port']}"
 
 
 def test_the_second_agent_of_a_name_ends_or_is_a_warning() -> None:
-    with pool(3, *SERF) as agents:
+    with run_pool(3, *SERF) as agents:
         join = ("--node", "n2", *SERF, "--join", agents[0].started["gossip"])
-        with launched(*join) as second:
-            assert second.process.wait(PATIENCE) == 1
-            assert "moot: the pool has another member 'n2'; give this one another name with --node" in second.text()
-        with launched(*join, "--conflict", "warn") as third:
+        with run_agent(*join) as second:
+            assert second.process.wait(TIMEOUT) == 1
+            assert (
+                "moot: the pool has another member 'n2'; give this one another name with --node" in second.log_text()
+            )
+        with run_agent(*join, "--conflict", "warn") as third:
             line = agents[0].wait_for("two members have the same name; the first is kept")
             assert (line["name"], line["kept"]) == ("n2", agents[1].started["gossip"])
             assert third.process.poll() is None
@@ -263,9 +258,9 @@ def test_the_second_agent_of_a_name_ends_or_is_a_warning() -> None:
 
 
 def test_a_failed_members_name_can_be_used_elsewhere_after_a_while() -> None:
-    with pool(2, *SERF, "--reclaim-after", "1s") as (first, second):
+    with run_pool(2, *SERF, "--reclaim-after", "1s") as (first, second):
         second.signal(signal.SIGKILL)
-        until(lambda: all_see([first], "n2", "failed"), "the failure")
-        with launched("--node", "n2", *SERF, "--profile", "local", "--retry-join", first.started["gossip"]) as again:
+        first.wait_for_status("n2", "failed")
+        with run_agent("--node", "n2", *SERF, "--profile", "local", "--retry-join", first.started["gossip"]) as again:
             until(lambda: address_of(first, "n2") == again.started["gossip"], "the name at its new address")
-            until(lambda: all_see([first, again], "n2", "alive"), "n2 alive")
+            wait_until_joined(first, again)

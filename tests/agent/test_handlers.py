@@ -36,11 +36,11 @@ from moot.gossip.serf.events import (
 )
 from moot.gossip.serf.members import SerfMember
 from moot.gossip.serf.messages import Query
-from tests.cli.commands import MOOT, PATIENCE, agrees, launched, running
-from tests.cli.commands import until as wait_until
-from tests.interop.pools import agents
+from tests.interop.pools import SerfPool
+from tests.support.agents import run_agent
 from tests.support.pool import until
-from tests.support.processes import Net
+from tests.support.processes import MOOT, TIMEOUT, Net, is_running
+from tests.support.processes import until as wait_until
 from tests.support.rpc import query_event, serf_member, user_event
 
 SOON = 20.0
@@ -165,13 +165,13 @@ class Harness:
     async def handle(self, *events: NodeEvent) -> None:
         """Publish events, and wait until the scripts have ended."""
         self.publish(*events)
-        await self.settle()
+        await self.wait_for_view()
 
     def publish(self, *events: NodeEvent) -> None:
         for event in events:
             self.delivery.publish(event)
 
-    async def settle(self) -> None:
+    async def wait_for_view(self) -> None:
         await wait_all_tasks_blocked()
         waiting = [worker.events.statistics for worker in self.handlers._workers]
         await until(lambda: all(statistics().tasks_waiting_receive for statistics in waiting))
@@ -271,7 +271,7 @@ async def test_endless_output_costs_little_time_and_is_ended(harness: Harness) -
     await harness.start("yes", limit=1.0)
     harness.publish(user_event("a"))
     begun = time.process_time()
-    await harness.settle()
+    await harness.wait_for_view()
     assert harness.logged("event handler took too long")
     assert time.process_time() - begun < 0.7  # 0.1; all of it without a pause between reads
 
@@ -282,7 +282,7 @@ async def test_a_script_that_takes_too_long_is_ended_with_all_its_processes(harn
     await harness.handle(user_event("a"))
     pids = harness.pids(3)
     assert pids
-    await until(lambda: not any(map(running, pids)))
+    await until(lambda: not any(map(is_running, pids)))
 
 
 async def test_a_daemon_that_keeps_the_pipe_does_not_delay_the_agent_and_lives_on(harness: Harness) -> None:
@@ -292,7 +292,7 @@ async def test_a_daemon_that_keeps_the_pipe_does_not_delay_the_agent_and_lives_o
     assert time.monotonic() - begun < SOON / 2
     assert harness.responses == [("load", b"answer\n")]
     (pid,) = harness.pids(1)
-    assert running(pid)
+    assert is_running(pid)
     os.kill(pid, 9)
 
 
@@ -318,7 +318,7 @@ async def test_handlers_that_are_not_replaced_keep_their_queue(harness: Harness)
     harness.handlers.replace([parse_handler(stays), parse_handler("user:b=echo new >>$D/out3")])
     harness.publish(user_event("b"))
     (harness.folder / "go").touch()
-    await harness.settle()
+    await harness.wait_for_view()
     assert (harness.read("out"), harness.read("out3")) == ("stays\nstays\n", "new\n")
     await until(lambda: harness.read("out2") == "goes\n")  # the script that ran ends by itself, its queue is gone
 
@@ -340,7 +340,7 @@ async def test_running_scripts_finish_after_a_stop_unless_they_are_cancelled(
             harness.handlers.stop()
             harness.delivery.close()
             (tmp_path / "go").touch()
-    assert not any(map(running, harness.pids(2)))
+    assert not any(map(is_running, harness.pids(2)))
     assert harness.read("out") == "y\n" * (0 if is_cancelled else 2)
     assert harness.logged("event handler was terminated at shutdown") is is_cancelled
 
@@ -358,9 +358,9 @@ def test_handlers_are_listed_as_in_serfs_statistics() -> None:
 @pytest.mark.live
 def test_the_agents_own_leave_is_the_last_event_of_a_handler(tmp_path: Path) -> None:
     seen = tmp_path / "seen"
-    with launched("--node", "a", *POOL, "--event-handler", f"member-leave=sleep 0.2; cut -f1 >> {seen}") as agent:
-        agent.client.leave()
-        assert agent.process.wait(PATIENCE) == 0
+    with run_agent("--node", "a", *POOL, "--event-handler", f"member-leave=sleep 0.2; cut -f1 >> {seen}") as agent:
+        agent.api.leave()
+        assert agent.process.wait(TIMEOUT) == 0
         assert seen.read_text() == "a\n"
 
 
@@ -370,11 +370,11 @@ def test_members_that_failed_or_left_disappear_after_their_timeouts(tmp_path: Pa
     handler = f"member-reap=cut -f1 >> {seen}"
     settings = {"reconnect_timeout": "2s", "tombstone_timeout": "2s", "event_handlers": [handler]}
     file.write_text(json.dumps({"moot": settings}))
-    with launched("--node", "a", *POOL, "--config", str(file)) as agent:
+    with run_agent("--node", "a", *POOL, "--config", str(file)) as agent:
         join = ("--join", agent.started["gossip"])
-        with launched("--node", "b", *POOL, *join), launched("--node", "c", *POOL, *join) as leaver:
-            wait_until(lambda: agrees(agent, "alive", 3), "a pool that is whole")
-            leaver.client.leave()
+        with run_agent("--node", "b", *POOL, *join), run_agent("--node", "c", *POOL, *join) as leaver:
+            wait_until(lambda: agent.statuses() == dict.fromkeys("abc", "alive"), "a complete pool")
+            leaver.api.leave()
             wait_until(lambda: agent.statuses()["c"] == "left", "the leave")
         wait_until(lambda: agent.statuses() == {"a": "alive"}, "a list without those that are gone")
         wait_until(lambda: seen.exists() and sorted(seen.read_text().split()) == ["b", "c"], "both at the handler")
@@ -385,7 +385,7 @@ def test_members_that_failed_or_left_disappear_after_their_timeouts(tmp_path: Pa
 def test_a_script_can_end_its_agent_and_then_start_the_next_one(end: str, tmp_path: Path) -> None:
     script, log = tmp_path / "script", tmp_path / "next"
     options = ["--node", "a", *POOL, "--data-dir", str(tmp_path / "data")]
-    with launched(*options, "--event-handler", f"user=sh {script}") as agent:
+    with run_agent(*options, "--event-handler", f"user=sh {script}") as agent:
         http, gossip = (agent.started[key].rpartition(":")[2] for key in ("http", "gossip"))
         again = shlex.join([*MOOT, "agent", *options, "--http-port", http, "--serf-port", gossip, "--rpc-port", "0"])
         end = end.replace("moot", shlex.join(MOOT)).replace("$pid", str(agent.process.pid))
@@ -393,8 +393,8 @@ def test_a_script_can_end_its_agent_and_then_start_the_next_one(end: str, tmp_pa
             f"{end.replace('$http', agent.started['http'])}\nsleep 3\n{again} >{log} &\n"
             f"until grep -q 'agent started' {log}; do sleep 0.1; done\nkill $!; echo restarted >{script}.done\n"
         )
-        agent.client.event("x")
-        agent.process.wait(PATIENCE)
+        agent.api.event("x")
+        agent.process.wait(TIMEOUT)
         assert (tmp_path / "script.done").exists()
 
 
@@ -423,7 +423,7 @@ async def test_a_script_receives_the_same_from_our_agent_and_from_a_real_one(
             "\t".join([*line.split("\t")[:-1], ",".join(sorted(line.split("\t")[-1].split(",")))]) for line in lines
         )
 
-    with agents("-profile=local") as pool:
+    with SerfPool("-profile=local") as pool:
         tags = [f"-tag={key}={value}" for key, value in TAGS.items()]
         real = pool.start("serf", "go-agent", *(f"-event-handler={spec}" for spec in specs), *tags)
         gone = pool.start("serf", "gone", *tags)

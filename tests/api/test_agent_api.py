@@ -2,9 +2,7 @@
 
 import dataclasses
 import gzip
-import signal
 from collections import Counter
-from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -17,7 +15,6 @@ from moot.http.agent_api import MembersResponse
 from moot.http.metrics import COUNTERS
 from tests.api.fakes import ScriptedAgent, dev, fake_member, identity, server_tags, three
 from tests.api.servers import serving_api
-from tests.api.situations import server, staged
 
 
 async def test_the_member_list_is_encoded_once_per_change() -> None:
@@ -93,21 +90,6 @@ async def test_a_client_agent_sends_the_token_to_its_servers() -> None:
     async with serving_api(agent) as live:
         await live.ask("GET", "/v1/agent/members", [("X-Nomad-Token", "t")])
     assert sent == [(["127.0.0.2:4647"], "Status.Members", "t")]
-
-
-@pytest.mark.live
-def test_a_reload_changes_the_access_token(tmp_path: Path) -> None:
-    with staged(tmp_path, server(moot={"token": "old"})) as stage:
-        (agent,) = stage.agents
-
-        def status(token: str) -> int:
-            return agent.ask("GET", "/v1/agent/members", {"X-Nomad-Token": token}).status
-
-        assert (status("old"), status("new")) == (200, 403)
-        (tmp_path / "s1.json").write_text('{"moot": {"token": "new"}}')
-        agent.process.send_signal(signal.SIGHUP)
-        stage.wait(lambda: status("new") == 200)
-        assert status("old") == 403
 
 
 # ---- metrics

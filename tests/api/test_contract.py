@@ -1,19 +1,19 @@
 """Real agents respond as recorded in tests/vectors/http."""
 
-from functools import partial
-from pathlib import Path
+import json
 from typing import Any
 
 import pytest
 
 from tests.api.contract import CASES, check
-from tests.api.situations import SITUATIONS, Agent, Stage, staged
+from tests.api.situations import SITUATIONS
+from tests.support.agents import Agent, Pool
 
 pytestmark = pytest.mark.live
 
 
 def groups() -> dict[str, list[str]]:
-    """Cases that can share their agents. Those that may change a pool have one of their own."""
+    """Group the cases that can share a pool. A case that may change its pool runs alone."""
     found: dict[str, list[str]] = {}
     for name, case in CASES.items():
         for agent in case["agent"].split("|"):
@@ -23,28 +23,26 @@ def groups() -> dict[str, list[str]]:
 
 
 @pytest.mark.parametrize("group", groups())
-def test_responses_are_as_recorded(group: str, tmp_path: Path) -> None:
+def test_responses_are_as_recorded(group: str) -> None:
     failures = []
-    with staged(tmp_path, SITUATIONS[group.partition(": ")[0]]) as stage:
+    with Pool() as pool:
+        SITUATIONS[group.partition(": ")[0]](pool)
         for name in groups()[group]:
+            # move the addresses to this pool's network, also in regular expressions
+            case = json.dumps(CASES[name]).replace("127.0.0.", pool.net.prefix)
+            case = case.replace(r"127\\.0\\.0\\.", pool.net.prefix.replace(".", r"\\."))
             try:
-                run(stage, stage.place.moved(CASES[name]))
+                replay(json.loads(case), *pool.agents)
             except AssertionError as failure:
                 failures.append(f"{name}: {failure}")
     assert not failures, "\n".join(failures)
 
 
-def run(stage: Stage, case: dict[str, Any]) -> None:
-    """Ask the first agent, and look at what has changed."""
-    asked, *others = stage.agents
-    check(case["response"], asked.ask(**case["request"]))
+def replay(case: dict[str, Any], first: Agent, *others: Agent) -> None:
+    """Send a case's request to the first agent, and check the response and its effects."""
+    check(case["response"], first.request(**case["request"]))
     if "then_servers" in case:
-        assert asked.ask("GET", "/v1/agent/servers").json() == case["then_servers"]
-    for agent, key in ((asked, "then_status"), *((other, "then_status_others") for other in others)):
-        stage.wait(partial(sees, agent, case.get(key, {})))
-
-
-def sees(agent: Agent, statuses: dict[str, str | None]) -> bool:
-    """Whether an agent sees members with these statuses; those without one must be absent."""
-    seen = agent.statuses() if statuses else {}
-    return all(seen.get(name) == status for name, status in statuses.items())
+        assert first.request("GET", "/v1/agent/servers").json() == case["then_servers"]
+    for agent in (first, *others):
+        for name, status in case.get("then_status" if agent is first else "then_status_others", {}).items():
+            agent.wait_for_status(name, status)

@@ -1,4 +1,4 @@
-"""docs/http-api.md: it has all endpoints, each with an example that works."""
+"""docs/http-api.md lists all endpoints, each with an example that works."""
 
 import contextlib
 import json
@@ -12,8 +12,8 @@ import pytest
 from moot.http.routes import build_app
 from tests.api.contract import paths
 from tests.api.fakes import dev
-from tests.api.situations import OTHER_KEY, Stage, staged
 from tests.conftest import require_tool
+from tests.support.agents import OTHER_KEY, Pool
 
 PAGE = (Path(__file__).parents[2] / "docs" / "http-api.md").read_text()
 ENDPOINT = re.compile(r"^\| `(GET|PUT) (/\S+)` \|", re.MULTILINE)
@@ -38,20 +38,17 @@ def values_of(text: str) -> list[object]:
     return values
 
 
-def three_agents(stage: Stage) -> None:
-    roles = ("--server", "--client", "--servers", stage.place.host(1))
-    stage.start("moot-1", 1, *roles, "--encrypt", OTHER_KEY)
-    for number in (2, 3):
-        stage.start(f"moot-{number}", number, "--encrypt", OTHER_KEY)
-    stage.join()
-
-
 @pytest.mark.live
-def test_the_examples_work(tmp_path: Path) -> None:
+def test_the_examples_work() -> None:
     require_tool("curl", "Debian's package curl")
-    with staged(tmp_path, three_agents) as stage:
-        url = f"http://{stage.place.host(1)}:4646"
-        examples = EXAMPLE.findall(PAGE.replace("127.77.0.", stage.place.host(0)[:-1]))
+    with Pool() as pool:
+        url = pool.start(
+            "moot-1", 1, "--server", "--client", "--servers", pool.net.host(1), "--encrypt", OTHER_KEY
+        ).url
+        for number in (2, 3):
+            pool.start(f"moot-{number}", number, "--encrypt", OTHER_KEY)
+        pool.join()
+        examples = EXAMPLE.findall(PAGE.replace("127.77.0.", pool.net.prefix))
         examples.sort(key=lambda example: "/v1/moot/leave" in example[0])  # ends the agent
         for command, method, _, documented in examples:
             endless = "-sN" in command and not method

@@ -8,11 +8,11 @@ import pytest
 import trio
 
 from moot.agent.cluster.client import Cluster
-from moot.agent.cluster.model import ClusterConfig
 from moot.agent.scenario import Step, load
 from tests.browser.chromium import Chromium
 from tests.browser.pages import ERROR_EVENTS, shows, text, until
-from tests.cli.commands import PATIENCE, running
+from tests.support.agents import run_cluster
+from tests.support.processes import is_running
 
 pytestmark = pytest.mark.live
 
@@ -20,9 +20,7 @@ pytestmark = pytest.mark.live
 @pytest.fixture
 def cluster(tmp_path: object, monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster]:
     monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path))
-    with Cluster.start(ClusterConfig(size=3, name="dash")) as cluster:
-        cluster.start_agents()
-        assert cluster.wait("agreed", PATIENCE, starting=True) is not None
+    with run_cluster(size=3, name="dash") as cluster:
         yield cluster
 
 
@@ -47,7 +45,7 @@ async def test_keys_kill_and_revive_an_agent_and_other_operations_appear(browser
     await shows(browser, "#member", "region=global")
     await browser.key("k")
     await shows(browser, ".verdict", "2 alive, dash-2 failed")
-    assert not running(status.agents[1].pid)
+    assert not is_running(status.agents[1].pid)
     await shows(browser, "#member", "all 2 knew")
     await browser.key("u")
     await shows(browser, ".verdict", "3 alive")

@@ -6,13 +6,14 @@ import trio
 
 from tests.browser.chromium import Chromium
 from tests.browser.sites import ELSEWHERE, TRY, any_page, start
-from tests.cli.commands import launched, until
+from tests.support.agents import run_agent
+from tests.support.processes import until
 
 
 async def test_a_page_can_neither_join_agents_nor_make_a_failed_one_leave(browser: Chromium) -> None:
     with (
-        launched("--node", "one", "--profile", "local") as one,
-        launched("--node", "two", "--profile", "local") as two,
+        run_agent("--node", "one", "--profile", "local") as one,
+        run_agent("--node", "two", "--profile", "local") as two,
     ):
         async with trio.open_nursery() as nursery:
             page = await start(nursery, ELSEWHERE, any_page)
@@ -27,15 +28,15 @@ async def test_a_page_can_neither_join_agents_nor_make_a_failed_one_leave(browse
             gossip = two.started["gossip"]
             await attack(f"/v1/agent/join?address={gossip}")
             assert one.statuses() == {"one.global": "alive"}
-            assert one.client.join([gossip]) == (1, "")
+            assert one.api.join([gossip]) == (1, "")
             until(lambda: one.statuses() == two.statuses() != {"one.global": "alive"}, "a pool of two")
 
             two.process.kill()
-            until(lambda: one.statuses().get("two.global") == "failed", "the failure is known")
+            one.wait_for_status("two.global", "failed")
             await attack("/v1/agent/force-leave?node=two.global")
             assert one.statuses()["two.global"] == "failed"
             await attack("/v1/moot/leave")
             assert one.statuses()["one.global"] == "alive"
-            one.client.force_leave("two.global")
+            one.api.force_leave("two.global")
             assert one.statuses()["two.global"] == "left"
             nursery.cancel_scope.cancel()

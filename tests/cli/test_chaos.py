@@ -1,17 +1,18 @@
 """`moot chaos` and `moot cluster` with a cluster of moot agents and real serf agents."""
 
 import signal
-import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from moot.agent.cluster.client import Cluster
-from moot.agent.cluster.model import ClusterConfig, ClusterError
+from moot.agent.cluster.model import ClusterError
 from moot.agent.commands.chaos import VERBS
 from moot.gossip.faults.operations import FORMS
-from tests.cli.commands import MOOT, PATIENCE, moot, until
+from tests.cli.commands import moot
+from tests.support.agents import KEY, run_cluster
+from tests.support.processes import MOOT, TIMEOUT, Piped, until
 
 pytestmark = pytest.mark.live
 
@@ -21,15 +22,12 @@ def mixed(serf_binary: str, tmp_path_factory: pytest.TempPathFactory) -> Iterato
     """Two moot agents and two real serf agents. Each test leaves all running and without faults."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("XDG_RUNTIME_DIR", str(tmp_path_factory.mktemp("chaos")))
-        key = "q9Wz4VxjWnHyYtBRw9XqQx1w6vG6sI8p8OGd2rYpN5s="
-        with Cluster.start(ClusterConfig(size=4, serf=2, pool="serf", keys=[key])) as cluster:
-            cluster.start_agents()
-            assert cluster.wait("agreed", PATIENCE, starting=True) is not None
+        with run_cluster(size=4, serf=2, pool="serf", keys=[KEY]) as cluster:
             yield cluster
 
 
 def reach(cluster: Cluster, goal: str) -> None:
-    assert cluster.wait(goal, PATIENCE) is not None, cluster.status().views
+    assert cluster.wait(goal, TIMEOUT) is not None, cluster.status().views
 
 
 def test_every_operation_is_a_command() -> None:
@@ -86,29 +84,23 @@ def test_random_faults_are_undone_at_the_end_and_on_ctrl_c(mixed: Cluster) -> No
     done = moot("chaos", "random", "--for", "3s", *drawn)
     assert done.returncode == 0, done.stderr
     assert len([line for line in done.stdout.splitlines() if line.split()[1] in ("kill", "stop", "slow", "cut")]) >= 3
-    with subprocess.Popen([*MOOT, "chaos", "random", "--for", "300s", *drawn], stdout=subprocess.PIPE) as running:
-        assert running.stdout is not None
-        running.stdout.readline()
-        running.send_signal(signal.SIGINT)
-        running.communicate(timeout=PATIENCE)
-    assert running.returncode == 130
+    with Piped(*MOOT, "chaos", "random", "--for", "300s", *drawn) as chaos:
+        chaos.stdout.readline()
+        assert chaos.finish(signal.SIGINT)[0] == 130
     assert mixed.status().faults == []
     assert {agent.state for agent in mixed.status().agents} == {"running"}
     reach(mixed, "agreed")
 
 
-def test_logs_are_printed_by_member_and_followed(mixed: Cluster, tmp_path: Path) -> None:
+def test_logs_are_printed_by_member_and_followed(mixed: Cluster) -> None:
     lines = moot("cluster", "logs", "3-4", "-n", "2").stdout.splitlines()
     assert [line.split(":")[0] for line in lines] == ["moot-3"] * 2 + ["moot-4"] * 2
     assert moot("cluster", "logs", "9").returncode == 2
-    output = tmp_path / "followed"
-    command = [*MOOT, "cluster", "logs", "1", "-f", "-n", "1"]
-    with output.open("w") as file, subprocess.Popen(command, stdout=file) as tail:
-        until(lambda: output.read_text() != "", "the last line")
+    with Piped(*MOOT, "cluster", "logs", "1", "-f", "-n", "1") as tail:
+        assert tail.stdout.readline()
         mixed.do("restart 1")
-        until(lambda: "moot agent started" in output.read_text(), "new lines")
-        tail.send_signal(signal.SIGINT)
-        assert tail.wait(PATIENCE) == 130
+        assert any("moot agent started" in line for line in tail.stdout)
+        assert tail.finish(signal.SIGINT)[0] == 130
     reach(mixed, "agreed")
 
 

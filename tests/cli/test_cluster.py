@@ -25,7 +25,9 @@ from moot.agent.commands.cluster_tables import majority, matrix, status_json, ta
 from moot.agent.scenario import Step, load
 from moot.gossip.errors import ConfigError
 from moot.http.client import ApiClient
-from tests.cli.commands import MOOT, PATIENCE, moot, running, until
+from tests.cli.commands import moot
+from tests.support.agents import run_cluster
+from tests.support.processes import MOOT, TIMEOUT, Piped, is_running, until
 
 pytestmark = pytest.mark.usefixtures("own_runtime_dir")
 
@@ -139,7 +141,7 @@ def test_without_a_cluster_commands_say_how_to_start_one() -> None:
 
 # real clusters
 
-Attached: TypeAlias = "tuple[subprocess.Popen[str], list[int]]"
+Attached: TypeAlias = tuple[Piped, list[int]]
 
 
 def detached(*options: str) -> dict[str, Any]:
@@ -173,7 +175,7 @@ def test_a_detached_cluster_serves_the_documented_endpoints_at_every_address() -
     until(partial(knows_servers, client), "the list of servers after a restart")
     assert "cluster moot is running; `moot cluster down --name moot`" in moot("cluster", "up", "1").stderr
     assert moot("cluster", "down").stdout == "cluster moot: 3 agents ended\n"
-    assert not any(running(agent["pid"]) for agent in agents)
+    assert not any(is_running(agent["pid"]) for agent in agents)
 
 
 @pytest.mark.live
@@ -194,26 +196,19 @@ def test_of_two_clusters_a_command_needs_the_name_of_one(serf_binary: str) -> No
 @pytest.fixture
 def attached() -> Iterator[Attached]:
     """`moot cluster up 3` when the cluster is ready, and the pids of its agents."""
-    command = [*MOOT, "cluster", "up", "3"]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as up:
-        assert up.stdout is not None
+    with Piped(*MOOT, "cluster", "up", "3") as up:
         lines = [up.stdout.readline() for _ in range(5)]
         assert lines[0].startswith("cluster moot is ready: 3 agents, ")
         yield up, [int(line.split()[-1]) for line in lines[2:]]
-        up.kill()
 
 
 @pytest.mark.live
 def test_a_cluster_reports_changes_until_a_signal_ends_it(attached: Attached) -> None:
     up, pids = attached
     os.kill(pids[2], signal.SIGKILL)
-    assert up.stdout is not None
-    while "moot-3: failed (seen by 2 of 2)" not in up.stdout.readline():
-        assert up.poll() is None
-    up.send_signal(signal.SIGHUP)
-    _, errors = up.communicate(timeout=PATIENCE)
-    assert (up.returncode, errors) == (0, "ending 3 agents\n")
-    assert not any(map(running, pids))
+    assert any("moot-3: failed (seen by 2 of 2)" in line for line in up.stdout)
+    assert up.finish(signal.SIGHUP) == (0, "ending 3 agents\n")
+    assert not any(map(is_running, pids))
     assert running_clusters() == []
 
 
@@ -221,7 +216,7 @@ def test_a_cluster_reports_changes_until_a_signal_ends_it(attached: Attached) ->
 def test_no_agent_outlives_the_command_that_started_it(attached: Attached, own_runtime_dir: Path) -> None:
     up, pids = attached
     up.kill()
-    until(lambda: not any(map(running, pids)), "the end of all agents")
+    until(lambda: not any(map(is_running, pids)), "the end of all agents")
     until(lambda: list(own_runtime_dir.iterdir()) == [], "the end of their directory")
 
 
@@ -252,9 +247,7 @@ def sockets_of(agents: list[ClusterAgent]) -> set[str]:
 @pytest.mark.live
 @pytest.mark.parametrize("victim", ["supervisor", "fork server"])
 def test_no_process_and_no_port_remains_after_kill_9(victim: str, serf_binary: str) -> None:
-    with Cluster.start(ClusterConfig(size=3, serf=1, pool="serf")) as cluster:
-        cluster.start_agents()
-        assert cluster.wait("agreed", PATIENCE) is not None
+    with run_cluster(size=3, serf=1, pool="serf") as cluster:
         cluster.do("stop 1")
         status = cluster.status()
         fork_server = int(Path(f"/proc/{status.pid}/task/{status.pid}/children").read_text())
@@ -262,7 +255,7 @@ def test_no_process_and_no_port_remains_after_kill_9(victim: str, serf_binary: s
         sockets = sockets_of(status.agents)
         assert sockets
         os.kill(status.pid if victim == "supervisor" else fork_server, signal.SIGKILL)
-        until(lambda: not any(map(running, pids)), "the end of all processes")
+        until(lambda: not any(map(is_running, pids)), "the end of all processes")
         until(lambda: sockets.isdisjoint(sockets_of(status.agents)), "free ports")
         with pytest.raises(ConfigError, match="no cluster is running"):
             find()
@@ -274,16 +267,14 @@ def test_a_real_serf_agent_restarts_at_the_same_address(serf_binary: str) -> Non
     with Cluster.start(ClusterConfig(size=2, serf=2, pool="serf")) as cluster:
         cluster.start_agents()
         cluster.do("restart 2")
-        assert cluster.wait("agreed", PATIENCE) is not None
+        assert cluster.wait("agreed", TIMEOUT) is not None
 
 
 @pytest.mark.live
 def test_a_signal_during_the_start_is_the_exit_code(hanging_serf: None) -> None:
-    with subprocess.Popen([*MOOT, "cluster", "up", "1", "--with-serf", "1"], stderr=subprocess.PIPE, text=True) as up:
+    with Piped(*MOOT, "cluster", "up", "1", "--with-serf", "1") as up:
         until(lambda: len(running_clusters()) == 1, "a supervisor")
-        up.send_signal(signal.SIGTERM)
-        _, errors = up.communicate(timeout=PATIENCE)
-    assert (up.returncode, errors) == (143, "moot: interrupted by SIGTERM; the cluster has ended\n")
+        assert up.finish(signal.SIGTERM) == (143, "moot: interrupted by SIGTERM; the cluster has ended\n")
     assert running_clusters() == []
 
 
@@ -304,9 +295,7 @@ def test_a_cluster_that_does_not_become_ready_ends_and_says_why(hanging_serf: No
 @pytest.mark.live
 def test_a_command_gets_the_address_of_a_cluster_that_ends_with_it() -> None:
     script = 'echo "$NOMAD_ADDR $MOOT_ADDR"; exec sleep 600'
-    command = [*MOOT, "cluster", "run", "2", "--", "sh", "-c", script]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as run:
-        assert run.stdout is not None
+    with Piped(*MOOT, "cluster", "run", "2", "--", "sh", "-c", script) as run:
         url, again = run.stdout.readline().split()
         assert url == again
         assert moot("members", MOOT_ADDR=url).stdout.startswith(f"moot-1 ({url}) sees 2 alive")
@@ -316,7 +305,7 @@ def test_a_command_gets_the_address_of_a_cluster_that_ends_with_it() -> None:
             arguments = [shell, "-c", 'eval "$1"; printenv NOMAD_ADDR MOOT_ADDR', shell, exported]
             assert subprocess.run(arguments, env=plain, capture_output=True, text=True).stdout == f"{url}\n{url}\n"
         run.send_signal(signal.SIGTERM)
-        rest, errors = run.communicate(timeout=PATIENCE)
+        rest, errors = run.communicate(timeout=TIMEOUT)
     assert (run.returncode, rest) == (128 + signal.SIGTERM, "")
     assert errors.startswith("cluster moot is ready: 2 agents, ")
     assert running_clusters() == []

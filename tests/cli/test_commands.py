@@ -18,7 +18,9 @@ from moot.agent.commands.console import STOPPING, Interrupted, exit_on_signal, m
 from moot.agent.commands.events import event_line, reply_text
 from moot.gossip.text import join_hint
 from moot.http.client import ApiClient
-from tests.cli.commands import MOOT, launched, moot
+from tests.cli.commands import moot
+from tests.support.agents import run_agent
+from tests.support.processes import MOOT
 
 UNREACHABLE = "http://127.0.0.1:9"
 NEEDLESS = {
@@ -93,9 +95,7 @@ def test_the_address_comes_from_the_option_then_moot_addr_then_nomad_addr() -> N
 @pytest.mark.live
 def test_commands_send_the_access_token_of_the_environment(tmp_path: Path) -> None:
     (tmp_path / "token").write_text("s3cret\n")
-    file = tmp_path / "agent.hcl"
-    file.write_text(f'moot {{ token_file = "{tmp_path / "token"}" }}')
-    with launched("--config", str(file)) as agent:
+    with run_agent(config={"moot": {"token_file": str(tmp_path / "token")}}) as agent:
         command = ("members", "--address", agent.url)
         for variable in ("MOOT_TOKEN", "NOMAD_TOKEN"):
             assert moot(*command, **{variable: "s3cret"}).returncode == 0

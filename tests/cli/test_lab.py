@@ -3,7 +3,6 @@
 import json
 import os
 import signal
-import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -22,7 +21,8 @@ from moot.agent.scenario import RandomFaults, load
 from moot.gossip.errors import ConfigError
 from moot.gossip.serf.membership import Membership
 from moot.gossip.swim.core import Swim
-from tests.cli.commands import MOOT, PATIENCE, moot, running, until
+from tests.cli.commands import moot
+from tests.support.processes import MOOT, TIMEOUT, Child, Piped, is_running, start, until
 
 SOUND = """
 name = "sound"
@@ -274,30 +274,28 @@ def workers_of(pid: int) -> list[int]:
 @pytest.mark.live
 @pytest.mark.parametrize("target", ["interrupted search", "killed search", "killed worker"])
 def test_a_search_and_its_workers_end_together(target: str) -> None:
-    command = [*MOOT, "lab", "explore", "random-faults", "--seeds", "10000", "--jobs", "2"]
-    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as search:
+    with Piped(*MOOT, "lab", "explore", "random-faults", "--seeds", "10000", "--jobs", "2") as search:
         until(lambda: len([pid for pid in workers_of(search.pid) if cpu_ticks(pid) > 100]) == 2, "two busy workers")
         workers = workers_of(search.pid)
         number = signal.SIGINT if target == "interrupted search" else signal.SIGKILL
         os.kill(workers[0] if target == "killed worker" else search.pid, number)
-        _, errors = search.communicate(timeout=PATIENCE)
+        code, errors = search.finish()
     expected = {"interrupted search": 130, "killed search": -signal.SIGKILL, "killed worker": 1}
-    assert search.returncode == expected[target]
+    assert code == expected[target]
     assert "Traceback" not in errors
     if target == "killed worker":
         assert errors == "moot: a worker process died; if memory ran out, try fewer --jobs\n"
-    until(lambda: not any(map(running, workers)), "the end of all workers")
+    until(lambda: not any(map(is_running, workers)), "the end of all workers")
 
 
 # Dask
 
 
 @contextmanager
-def dask(log: Path, module: str, *options: str) -> Iterator["subprocess.Popen[bytes]"]:
+def dask(log: Path, module: str, *options: str) -> Iterator[Child]:
     """A scheduler or a worker."""
     command = [sys.executable, "-m", f"distributed.cli.{module}", "--no-dashboard", "--host", "127.88.0.1", *options]
-    with log.open("wb") as output:
-        process = subprocess.Popen(command, stdout=output, stderr=output)
+    process = start(command, log)
     try:
         yield process
     finally:
@@ -317,11 +315,11 @@ def test_a_killed_dask_worker_only_delays_the_result(tmp_path: Path) -> None:
     ):
         until(lambda: all("Registered to" in log.read_text() for log in logs), "two workers")
         address = json.loads(note.read_text())["address"]
-        with subprocess.Popen([*MOOT, *sweep, "--dask", address], stdout=subprocess.PIPE) as child:
+        with Piped(*MOOT, *sweep, "--dask", address) as child:
             idle = cpu_ticks(first.pid)
             until(lambda: cpu_ticks(first.pid) > idle + 50, "a worker that is busy")
             first.kill()
-            found, _ = child.communicate(timeout=PATIENCE)
+            found, _ = child.communicate(timeout=TIMEOUT)
     assert child.returncode == 0
     assert json.loads(found) == json.loads(moot(*sweep, "--jobs", "1").stdout)
 

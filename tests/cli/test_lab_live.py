@@ -2,7 +2,6 @@
 
 import json
 import signal
-import subprocess
 import time
 from pathlib import Path
 
@@ -15,7 +14,8 @@ from moot.agent.lab import processes as lab
 from moot.agent.lab.library import history_of
 from moot.agent.lab.results import Trial
 from moot.agent.scenario import load
-from tests.cli.commands import MOOT, PATIENCE, moot, running, until
+from tests.cli.commands import moot
+from tests.support.processes import MOOT, Piped, is_running, until
 
 pytestmark = [pytest.mark.live, pytest.mark.usefixtures("own_runtime_dir")]
 QUICK = """
@@ -145,21 +145,17 @@ def test_a_kept_cluster_has_all_agents_also_those_that_were_restarted(tmp_path: 
     agents = cluster.status().agents
     assert [agent.state for agent in agents] == ["running"] * 3
     cluster.end()
-    assert not any(running(agent.pid) for agent in agents)
+    assert not any(is_running(agent.pid) for agent in agents)
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
 def test_no_agent_outlives_a_run(number: signal.Signals, tmp_path: Path) -> None:
     file = tmp_path / "long.toml"
     file.write_text('name = "long"\nsettle = "300s"\n[cluster]\nsize = 2\n')
-    child = subprocess.Popen([*MOOT, "lab", "run", str(file)], stderr=subprocess.PIPE, text=True)
-    assert child.stderr is not None
-    while "observing" not in child.stderr.readline():
-        assert child.poll() is None
-    pids = [agent.pid for agent in find().status().agents]
-    assert all(map(running, pids))
-    child.send_signal(number)
-    child.communicate(timeout=PATIENCE)
-    assert child.returncode == (130 if number == signal.SIGINT else -number)
-    until(lambda: not any(map(running, pids)), "the end of all agents")
+    with Piped(*MOOT, "lab", "run", str(file)) as child:
+        assert any("observing" in line for line in child.stderr)
+        pids = [agent.pid for agent in find().status().agents]
+        assert all(map(is_running, pids))
+        assert child.finish(number)[0] == (130 if number == signal.SIGINT else -number)
+    until(lambda: not any(map(is_running, pids)), "the end of all agents")
     until(lambda: not running_clusters(), "the end of the supervisor")

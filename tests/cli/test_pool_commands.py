@@ -4,7 +4,6 @@ import base64
 import json
 import os
 import signal
-import subprocess
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
@@ -14,21 +13,22 @@ import pytest
 from moot.agent.cluster.client import find
 from moot.agent.keyring import key_id
 from moot.http.client import ApiClient
-from tests.cli.commands import MOOT, PATIENCE, RunningAgent, agrees, launched, moot, pool, until
-from tests.support.processes import Net
+from tests.cli.commands import moot
+from tests.support.agents import KEY, OTHER_KEY, Agent, Pool, run_agent, run_pool
+from tests.support.processes import MOOT, TIMEOUT, Piped, until
 
 pytestmark = pytest.mark.live
 NAMES = ["n1.global", "n2.global", "n3.global"]
 
 
 @pytest.fixture(scope="module")
-def three() -> Iterator[list[RunningAgent]]:
+def three() -> Iterator[list[Agent]]:
     """A pool that stays together."""
-    with pool(3, "--tag", "rack=7") as agents:
+    with run_pool(3, "--tag", "rack=7") as agents:
         yield agents
 
 
-def ask(agent: RunningAgent, *arguments: str, code: int = 0, stdin: str | bytes = "") -> str:
+def ask(agent: Agent, *arguments: str, code: int = 0, stdin: str | bytes = "") -> str:
     """Run a command against an agent. Returns stdout, or stderr if `code` is not 0."""
     done = moot(*arguments, "--address", agent.url, stdin=stdin)
     assert done.returncode == code, done
@@ -38,7 +38,7 @@ def ask(agent: RunningAgent, *arguments: str, code: int = 0, stdin: str | bytes 
 # ---- members
 
 
-def test_members_are_listed_with_the_observer(three: list[RunningAgent]) -> None:
+def test_members_are_listed_with_the_observer(three: list[Agent]) -> None:
     caption, head, *rows = ask(three[1], "members").splitlines()
     assert caption == f"n2 ({three[1].url}) sees 3 alive"
     assert head.split() == ["Name", "Address", "Status", "Build", "Datacenter", "Region"]
@@ -59,20 +59,20 @@ def test_members_are_listed_with_the_observer(three: list[RunningAgent]) -> None
         (["--tag", "missing=.+"], []),
     ],
 )
-def test_filters_match_whole_values(three: list[RunningAgent], options: list[str], names: list[str]) -> None:
+def test_filters_match_whole_values(three: list[Agent], options: list[str], names: list[str]) -> None:
     found = json.loads(ask(three[0], "members", "--json", *options))
     assert [member["Name"] for member in found["members"]] == names
     assert found["observer"] == {"name": "n1", "region": "global", "datacenter": "dc1", "address": three[0].url}
 
 
-def test_info_shows_the_agent_and_its_figures(three: list[RunningAgent]) -> None:
+def test_info_shows_the_agent_and_its_figures(three: list[Agent]) -> None:
     output = ask(three[0], "info")
     assert {"agent", "  gossip_name = n1.global", "  members = 3"} <= set(output.splitlines())
     assert " = 0\n" not in output.partition("counters\n")[2].partition("\nhttp")[0]
     assert json.loads(ask(three[0], "info", "--json"))["agent"]["pid"] == three[0].process.pid
 
 
-def test_a_view_shows_which_members_answer_and_how_fast(three: list[RunningAgent]) -> None:
+def test_a_view_shows_which_members_answer_and_how_fast(three: list[Agent]) -> None:
     def row() -> list[str]:
         return ask(three[0], "view", "n2").splitlines()[2].split()
 
@@ -80,19 +80,19 @@ def test_a_view_shows_which_members_answer_and_how_fast(three: list[RunningAgent
     assert ask(three[0], "view").startswith("n1.global sees 3 members, and is ")
 
 
-def test_a_round_trip_time_is_estimated_after_the_first_probes(three: list[RunningAgent]) -> None:
+def test_a_round_trip_time_is_estimated_after_the_first_probes(three: list[Agent]) -> None:
     until(lambda: moot("rtt", "n2", "--address", three[0].url).returncode == 0, "a coordinate of the other member")
     found = json.loads(ask(three[0], "rtt", "n1", "n2.global", "--json"))
     assert (found["from"], found["to"]) == ("n1.global", "n2.global")
     assert 0 < found["seconds"] < 5
 
 
-def test_tags_change_for_the_whole_pool(three: list[RunningAgent]) -> None:
+def test_tags_change_for_the_whole_pool(three: list[Agent]) -> None:
     output = ask(three[2], "tags", "--set", "note=a=b", "--delete", "note2").splitlines()
     assert {"note=a=b", "rack=7", "role=nomad"} <= set(output)
 
     def seen() -> list[str]:
-        tags = next(row["Tags"] for row in three[1].client.members()["Members"] if row["Name"] == NAMES[2])
+        tags = next(row["Tags"] for row in three[1].api.members()["Members"] if row["Name"] == NAMES[2])
         return [f"{key}={value}" for key, value in sorted(tags.items())]
 
     until(lambda: seen() == output, "the tags in the other's view")
@@ -112,17 +112,17 @@ def test_tags_change_for_the_whole_pool(three: list[RunningAgent]) -> None:
         (["events", "--kind", "x"], "there is no kind x"),
     ],
 )
-def test_a_refusal_has_its_reason(three: list[RunningAgent], arguments: list[str], message: str) -> None:
+def test_a_refusal_has_its_reason(three: list[Agent], arguments: list[str], message: str) -> None:
     assert message in ask(three[0], *arguments, code=1)
 
 
-def test_force_leave_with_an_address_names_the_member(three: list[RunningAgent]) -> None:
+def test_force_leave_with_an_address_names_the_member(three: list[Agent]) -> None:
     address = three[1].started["gossip"]
     for argument in (address, address.rpartition(":")[0]):
         assert "n2.global" in ask(three[0], "force-leave", argument, code=1)
 
 
-def test_join_prints_a_result_for_each_address(three: list[RunningAgent]) -> None:
+def test_join_prints_a_result_for_each_address(three: list[Agent]) -> None:
     known = three[1].started["gossip"]
     first, second = ask(three[0], "join", known, "127.0.0.1:9").splitlines()
     assert first == f"{known}: joined"
@@ -133,7 +133,7 @@ def test_join_prints_a_result_for_each_address(three: list[RunningAgent]) -> Non
 # ---- events and queries
 
 
-def test_events_and_queries_are_shown_by_every_agent(three: list[RunningAgent]) -> None:
+def test_events_and_queries_are_shown_by_every_agent(three: list[Agent]) -> None:
     first, second, third = three
     sent = json.loads(ask(first, "event", "odd", "-", "--json", stdin=b"\xff"))
     assert sent == {"name": "odd", "size": 1, "coalesce": False}
@@ -152,7 +152,7 @@ def test_events_and_queries_are_shown_by_every_agent(three: list[RunningAgent]) 
         assert line in output
 
 
-def test_a_query_asks_the_members_that_match(three: list[RunningAgent]) -> None:
+def test_a_query_asks_the_members_that_match(three: list[Agent]) -> None:
     def acks(*filters: str) -> list[str]:
         first, *received, last = ask(three[0], "query", "load", "--timeout", "1", *filters).splitlines()
         assert first == "waiting up to 1 s for responses"
@@ -163,41 +163,32 @@ def test_a_query_asks_the_members_that_match(three: list[RunningAgent]) -> None:
     until(lambda: acks("--tag", "role=oma", "--node", "n2") == ["n2.global received the query"], "one ack")
 
 
-def test_ctrl_c_ends_a_query(three: list[RunningAgent]) -> None:
-    command = [*MOOT, "query", "load", "--timeout", "60", "--address", three[1].url]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as query:
-        assert query.stdout is not None
+def test_ctrl_c_ends_a_query(three: list[Agent]) -> None:
+    with Piped(*MOOT, "query", "load", "--timeout", "60", "--address", three[1].url) as query:
         assert query.stdout.readline().startswith("waiting")
-        query.send_signal(signal.SIGINT)
-        _, errors = query.communicate(timeout=PATIENCE)
-    assert (query.returncode, errors.strip()) == (130, "")
+        code, errors = query.finish(signal.SIGINT)
+    assert (code, errors.strip()) == (130, "")
 
 
 def test_a_paused_member_is_suspected_and_refutes_when_it_is_back() -> None:
-    with pool(2, "--profile", "lan") as (first, second):
+    with run_pool(2, "--profile", "lan") as (first, second):
         second.process.send_signal(signal.SIGSTOP)
-        try:
-            ask(first, "events", "--kind", "suspected", "--member", "n2", "--since", "start", "--count", "1")
-            assert "n2.global is suspected by n1.global" in ask(first, "view")
-        finally:
-            second.process.send_signal(signal.SIGCONT)
+        ask(first, "events", "--kind", "suspected", "--member", "n2", "--since", "start", "--count", "1")
+        assert "n2.global is suspected by n1.global" in ask(first, "view")
+        second.process.send_signal(signal.SIGCONT)
         for agent in (first, second):
             ask(agent, "events", "--kind", "refuted", "--member", "n2", "--since", "start", "--count", "1")
 
 
 def test_a_follower_returns_to_a_restarted_agent_and_reports_the_gap() -> None:
-    place = ("--node", "n1", "--bind", Net().host())  # where no other agent takes the port meanwhile
-    with launched(*place) as agent:
-        command = [*MOOT, "events", "--json", "--since", "start", "--address", agent.url, "--count", "3"]
-        follow = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
-        assert follow.stdout is not None
-        first = json.loads(follow.stdout.readline())
-        assert (first["kind"], first["member"]["name"]) == ("joined", "n1.global")
-    try:
-        with launched(*place, "--http-port", agent.url.rpartition(":")[2]):
-            output, errors = follow.communicate(timeout=PATIENCE)
-    finally:
-        follow.kill()
+    with Pool() as pool:
+        agent = pool.start("n1", 1)
+        with Piped(*MOOT, "events", "--json", "--since", "start", "--address", agent.url, "--count", "3") as follow:
+            first = json.loads(follow.stdout.readline())
+            assert (first["kind"], first["member"]["name"]) == ("joined", "n1.global")
+            agent.signal(signal.SIGKILL)
+            pool.start("n1", 1)
+            output, errors = follow.communicate(timeout=TIMEOUT)
     gap, joined = map(json.loads, output.splitlines())
     assert (gap["kind"], gap["reason"], gap["lost"]) == ("gap", "restart", None)
     assert joined["kind"] == "joined"
@@ -208,17 +199,17 @@ def test_a_follower_returns_to_a_restarted_agent_and_reports_the_gap() -> None:
 
 
 def test_a_failed_member_is_made_to_leave_and_pruned_and_another_leaves() -> None:
-    with pool(3) as (first, second, third):
+    with run_pool(3) as (first, second, third):
         third.process.kill()
-        until(lambda: first.statuses().get("n3.global") == "failed", "the failure")
+        first.wait_for_status("n3.global", "failed")
         assert ask(first, "force-leave", "n3") == "n3.global: failed -> left, as n1.global sees it\n"
-        until(lambda: second.statuses()["n3.global"] == "left", "left in the other's view")
+        second.wait_for_status("n3.global", "left")
         (result,) = json.loads(ask(first, "force-leave", "n3", "--prune", "--json"))["results"]
         assert (result["before"], result["after"]) == ("left", "gone")
         until(lambda: "n3.global" not in second.statuses(), "gone in the other's view")
         assert ask(second, "leave") == "n2.global has left\n"
-        assert second.process.wait(PATIENCE) == 0
-        until(lambda: first.statuses()["n2.global"] == "left", "left in the other's view")
+        assert second.process.wait(TIMEOUT) == 0
+        first.wait_for_status("n2.global", "left")
 
 
 # ---- keys
@@ -230,7 +221,7 @@ OLD_ID, NEW_ID = (key_id(base64.b64decode(key)) for key in (OLD, NEW))
 
 def test_keys_are_listed_changed_and_rotated() -> None:
     # members have twice the time to list their keys as with the local profile
-    with pool(3, "--encrypt", OLD, "--profile", "lan") as (first, second, third):
+    with run_pool(3, "--encrypt", OLD, "--profile", "lan") as (first, second, third):
 
         def installed() -> dict[str, list[str]]:
             """The ids of the keys of each member."""
@@ -252,11 +243,11 @@ def test_keys_are_listed_changed_and_rotated() -> None:
         assert [line.split()[0] for line in steps] == ["check", "install", "use", "remove", "remove", "rotated"]
         ((fresh,),) = {tuple(ids) for ids in installed().values()}
         assert fresh not in (OLD_ID, NEW_ID)
-        assert all(agrees(agent, "alive", 3) for agent in (first, second, third))
+        assert all(agent.statuses() == dict.fromkeys(NAMES, "alive") for agent in (first, second, third))
 
 
 def test_a_change_of_keys_that_could_cut_a_member_off_is_refused_by_name() -> None:
-    with pool(3, "--encrypt", OLD, "--profile", "lan") as (first, second, third):
+    with run_pool(3, "--encrypt", OLD, "--profile", "lan") as (first, second, third):
         refused = ask(first, "keys", "remove", OLD_ID, code=1)
         assert refused.startswith(f"moot: key {OLD_ID} not removed: it is the primary key of n1.global, n2.global")
         ask(first, "keys", "install", NEW)
@@ -298,7 +289,7 @@ def test_halves_that_forced_each_other_to_leave_are_joined_by_the_command(own_ru
 
 
 def test_wrong_ports_are_named() -> None:
-    with launched("--node", "a") as first, launched("--node", "b", "--retry-join", first.started["rpc"]) as second:
+    with run_agent("--node", "a") as first, run_agent("--node", "b", "--retry-join", first.started["rpc"]) as second:
         second.wait_for("not joined")
         done = moot("why", "--address", second.url)
         assert done.returncode == 1
@@ -309,15 +300,12 @@ def test_wrong_ports_are_named() -> None:
 
 
 def test_a_paused_member_and_a_wrong_key_are_found(monkeypatch: pytest.MonkeyPatch) -> None:
-    key, other = "cGVlbGVkIG9yYW5nZXMhIQ==", "T9jncgl9mbLus+baTTa7q7nPSUrXwbDi2dhbtqir37s="
-    with pool(2, "--profile", "wan", "--encrypt", key) as (first, second):
-        with launched("--node", "n3", "--encrypt", other, "--retry-join", first.started["gossip"]) as stranger:
+    with run_pool(2, "--profile", "wan", "--encrypt", KEY) as (first, second):
+        with run_agent("--node", "n3", "--encrypt", OTHER_KEY, "--retry-join", first.started["gossip"]) as stranger:
             stranger.wait_for("not joined")
         os.kill(second.process.pid, signal.SIGSTOP)  # the other agent suspects it only later
-        try:
-            done = moot("why", "--address", first.url)
-        finally:
-            os.kill(second.process.pid, signal.SIGCONT)
+        done = moot("why", "--address", first.url)
+        os.kill(second.process.pid, signal.SIGCONT)
         assert "127.0.0.1: using another key" in done.stdout
         assert "n2.global: alive, but not answering" in done.stdout
         until(lambda: "no problem with n2" in moot("why", "n2", "--address", first.url).stdout, "an answer")

@@ -13,23 +13,21 @@ import pytest
 import moot
 from moot.gossip.errors import ConfigError, JoinRefused, NameTaken
 from moot.testing import BlockingCluster
-from tests.support.processes import Net
+from tests.support.processes import Net, Piped
 
 PAGE = Path(__file__).parents[2] / "docs" / "program.md"
 EXAMPLES = re.findall(r"^```python\n(.*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)
 both_libraries = pytest.mark.parametrize("library", ["trio", "asyncio"])
 
 
-def start(example: str, pool: BlockingCluster) -> subprocess.Popen[str]:
+def start(example: str, pool: BlockingCluster) -> Piped:
     program = example.replace('"127.77.0.1"', repr(pool.agents[0].gossip))
-    command = [sys.executable, "-u", "-W", "error", "-c", program]
-    return subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+    return Piped(sys.executable, "-u", "-W", "error", "-c", program)
 
 
 @pytest.mark.live
 def test_the_programs_of_the_page_join_follow_and_leave(own_runtime_dir: Path) -> None:
     with BlockingCluster(1, pool="nomad") as pool, start(EXAMPLES[0], pool) as follower:
-        assert follower.stdout is not None
         assert follower.stdout.readline().startswith("api-1 alive {")
         outputs = []
         for example in EXAMPLES[1:]:
@@ -37,10 +35,8 @@ def test_the_programs_of_the_page_join_follow_and_leave(own_runtime_dir: Path) -
                 outputs.append(program.communicate(timeout=60))
         assert outputs[0] == ("the team is complete\n", "")
         assert sorted(outputs[1][0].splitlines()) == ["api-3 answers 0.7", "event deploy v7"]
-        while follower.stdout.readline() != "member-leave api-3\n":
-            assert follower.poll() is None
-        follower.send_signal(signal.SIGINT)
-        assert follower.communicate(timeout=60)[1].endswith("\nKeyboardInterrupt\n")
+        assert "member-leave api-3\n" in follower.stdout
+        assert follower.finish(signal.SIGINT)[1].endswith("\nKeyboardInterrupt\n")
         assert pool.views()["moot-1"] == {"moot-1": "alive", "api-1": "left", "api-2": "left", "api-3": "left"}
 
 

@@ -10,8 +10,9 @@ from pathlib import Path
 import pytest
 
 from moot.agent.cluster.client import find
-from tests.cli.commands import PATIENCE, moot
+from tests.cli.commands import moot
 from tests.cli.test_terminal import on_terminal
+from tests.support.processes import TIMEOUT
 
 pytestmark = pytest.mark.live
 DOCS = Path(__file__).parents[2] / "docs"
@@ -43,10 +44,10 @@ def test_the_pool_does_what_the_lesson_says(own_runtime_dir: Path) -> None:
         command = command.replace("--open", "--detach")
         subprocess.run(command, shell=True, env=os.environ | {"PATH": path}, check=True, stdout=subprocess.DEVNULL)
         if command == "moot chaos stop 3":
-            assert find().wait("3 failed", PATIENCE) is not None
+            assert find().wait("3 failed", TIMEOUT) is not None
         elif command == "moot chaos cont 3":
-            assert find().wait("agreed", PATIENCE) is not None
-    assert find().wait("4 failed", PATIENCE) is not None
+            assert find().wait("agreed", TIMEOUT) is not None
+    assert find().wait("4 failed", TIMEOUT) is not None
     statuses = dict.fromkeys(["moot-1", "moot-2", "moot-3", "moot-6"], "alive")
     assert find().status().views["moot-1"] == statuses | {"moot-4": "failed", "moot-5": "left"}
     lines = moot("events", "--since", "start", "--no-follow", "--member", "moot-3", "--json").stdout.splitlines()

@@ -13,7 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.commands import MOOT, PATIENCE, complete, moot, running
+from tests.cli.commands import complete, moot
+from tests.support.processes import MOOT, TIMEOUT, is_running
 
 pytestmark = pytest.mark.live
 GREEN = "\x1b[32m"
@@ -29,7 +30,7 @@ class Terminal:
 
     def read_until(self, text: str) -> None:
         """Read until the text appears; fails the test after a timeout."""
-        deadline = time.monotonic() + PATIENCE
+        deadline = time.monotonic() + TIMEOUT
         while text not in self.screen:
             assert time.monotonic() < deadline, f"{text!r} is not on the screen:\n{self.screen}"
             self._read()
@@ -93,7 +94,7 @@ def test_ctrl_c_on_a_live_cluster_ends_all_agents_cleanly(own_runtime_dir: Path)
         terminal.read_until("live page: ")
         pids = [int(pid) for pid in re.findall(r"http://\S+ +(\d+)", terminal.screen)]
         assert len(set(pids)) == 2
-        assert all(map(running, pids))
+        assert all(map(is_running, pids))
         with on_terminal("cluster", "views") as coloured:
             assert coloured.finish() == 0
             assert GREEN + "+" in coloured.screen
@@ -104,7 +105,7 @@ def test_ctrl_c_on_a_live_cluster_ends_all_agents_cleanly(own_runtime_dir: Path)
         terminal.press(b"\x03")
         assert terminal.finish() == 0
         assert "ending 2 agents" in terminal.screen
-    assert not any(map(running, pids))
+    assert not any(map(is_running, pids))
     assert moot("cluster", "status").stdout.startswith("no cluster is running")
 
 

@@ -1,50 +1,41 @@
 """The pools that the clients ask."""
 
-import base64
-import contextlib
-import json
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
 
-from tests.cli.commands import RunningAgent, agrees, launched, until
+from tests.support.agents import KEY, Agent, Pool, run_agent
 from tests.support.certificates import Authority, Pair
-
-KEY = base64.b64encode(bytes(range(32))).decode()
 
 
 @dataclass
 class Federation:
     """Two servers of the region global, one of europe, and a client of the first one."""
 
-    g1: RunningAgent
-    g2: RunningAgent
-    e1: RunningAgent
-    c1: RunningAgent
+    g1: Agent
+    g2: Agent
+    e1: Agent
+    c1: Agent
 
 
 @pytest.fixture(scope="package")
-def federation(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Federation]:
+def federation() -> Iterator[Federation]:
     """Shared by all tests of this folder, which leave the pool as it is."""
-    file = tmp_path_factory.mktemp("federation") / "agent.json"
-    file.write_text(json.dumps({"telemetry": {"prometheus_metrics": True}, "server": {"encrypt": KEY}}))
-    common = ["--profile", "local", "--config", str(file)]
-    with contextlib.ExitStack() as stack:
-        g1 = stack.enter_context(launched("--node", "g1", *common))
-        seed = ["--join", g1.started["gossip"]]
-        g2 = stack.enter_context(launched("--node", "g2", *common, *seed))
-        e1 = stack.enter_context(launched("--node", "e1", "--region", "europe", "--dc", "fra", *common, *seed))
-        until(lambda: all(agrees(agent, "alive", 3) for agent in (g1, g2, e1)), "a pool of three")
-        c1 = stack.enter_context(launched("--node", "c1", "--client", "--servers", g1.started["rpc"]))
+    config = {"telemetry": {"prometheus_metrics": True}, "server": {"encrypt": KEY}}
+    with Pool() as pool:
+        g1, g2 = pool.start("g1", 1, config=config), pool.start("g2", 2, config=config)
+        e1 = pool.start("e1", 3, "--region", "europe", "--dc", "fra", config=config)
+        pool.join()
+        c1 = pool.start("c1", 4, "--client", "--servers", g1.started["rpc"])
         yield Federation(g1, g2, e1, c1)
 
 
 @pytest.fixture
-def pair() -> Iterator[tuple[RunningAgent, RunningAgent]]:
+def pair() -> Iterator[tuple[Agent, Agent]]:
     """Two servers, `a` and `b`, that are not joined."""
-    with launched("--node", "a", "--profile", "local") as a, launched("--node", "b", "--profile", "local") as b:
+    with run_agent("--node", "a", "--profile", "local") as a, run_agent("--node", "b", "--profile", "local") as b:
         yield a, b
 
 
@@ -68,7 +59,5 @@ def guarded(tmp_path: Path) -> Iterator[Guarded]:
     authority = Authority(tmp_path)
     pair = authority.issue("agent", ips=["127.0.0.1"], names=["server.global.nomad"])
     tls = authority.block(pair, http=True, verify_https_client=True)
-    file = tmp_path / "agent.json"
-    file.write_text(json.dumps({"tls": tls, "moot": {"token": Guarded.token}}))
-    with launched("--node", "s", "--config", str(file)) as agent:
+    with run_agent("--node", "s", config={"tls": tls, "moot": {"token": Guarded.token}}) as agent:
         yield Guarded(f"https://{agent.started['http']}", authority.ca_file, pair)

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.commands import PATIENCE
 from tests.clients.conftest import Federation
+from tests.support.processes import TIMEOUT
 
 PAGE = Path(__file__).parents[2] / "docs" / "http-api.md"
 PROGRAMS = re.findall(r"^```python\n(.*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)
@@ -20,7 +20,7 @@ PROGRAMS = re.findall(r"^```python\n(.*?)^```$", PAGE.read_text(), re.MULTILINE 
 def test_an_example_runs_and_finds_the_pool(federation: Federation, program: str) -> None:
     environment = os.environ | {"NOMAD_ADDR": federation.g1.url}
     command = [sys.executable, "-c", program]
-    done = subprocess.run(command, capture_output=True, text=True, env=environment, timeout=PATIENCE)
+    done = subprocess.run(command, capture_output=True, text=True, env=environment, timeout=TIMEOUT)
     assert (done.returncode, done.stderr) == (0, "")
     assert [line.split()[:2] for line in done.stdout.splitlines()[:3]] == [
         ["e1.europe", "alive"],

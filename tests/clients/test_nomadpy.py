@@ -13,13 +13,14 @@ from typing import Any
 import pytest
 from nomadpy import Client, Config, QueryOptions, TLSConfig, UnexpectedResponseError
 
-from tests.cli.commands import RunningAgent, until
 from tests.clients.conftest import Federation, Guarded
+from tests.support.agents import Agent
+from tests.support.processes import until
 
 pytestmark = pytest.mark.live
 
 
-def client(agent: RunningAgent, **options: Any) -> Client:
+def client(agent: Agent, **options: Any) -> Client:
     return Client(Config(address=agent.url, **options))
 
 
@@ -76,7 +77,7 @@ def test_parameters_that_a_configuration_adds_to_each_call_do_no_harm(federation
     assert len(api.agent.members(waiting).members) == 3
 
 
-def test_members_join_fail_and_are_pruned(pair: tuple[RunningAgent, RunningAgent]) -> None:
+def test_members_join_fail_and_are_pruned(pair: tuple[Agent, Agent]) -> None:
     a, b = pair
     agent = client(a).agent
     with pytest.raises(
@@ -85,7 +86,7 @@ def test_members_join_fail_and_are_pruned(pair: tuple[RunningAgent, RunningAgent
         agent.join("127.0.0.1:1")
     assert agent.join(b.started["gossip"], "127.0.0.1:1") == (1, "")
     b.process.kill()
-    until(lambda: a.statuses()["b.global"] == "failed", "the failure")
+    a.wait_for_status("b.global", "failed")
     agent.force_leave("b.global", prune=True)
     until(lambda: [member.name for member in agent.members().members] == ["a.global"], "the end of the member")
 

@@ -7,14 +7,15 @@ import nomad
 import pytest
 from nomad.api import exceptions
 
-from tests.cli.commands import PATIENCE, RunningAgent, until
 from tests.clients.conftest import Federation, Guarded
+from tests.support.agents import Agent
+from tests.support.processes import TIMEOUT
 
 pytestmark = pytest.mark.live
 
 
-def client(agent: RunningAgent, **options: str) -> nomad.Nomad:
-    return nomad.Nomad(address=agent.url, timeout=PATIENCE, **options)
+def client(agent: Agent, **options: str) -> nomad.Nomad:
+    return nomad.Nomad(address=agent.url, timeout=TIMEOUT, **options)
 
 
 def refused(call: Callable[[], object], kind: type[Exception] = exceptions.BaseNomadException) -> tuple[int, str]:
@@ -65,7 +66,7 @@ def test_leaders_peers_and_regions(federation: Federation) -> None:
     assert refused(nowhere.leader.get_leader) == (500, "No path to region")
 
 
-def test_a_member_joins_fails_and_is_forced_to_leave(pair: tuple[RunningAgent, RunningAgent]) -> None:
+def test_a_member_joins_fails_and_is_forced_to_leave(pair: tuple[Agent, Agent]) -> None:
     a, b = pair
     agent = client(a).agent
     missed = agent.join_agent("127.0.0.1:1")
@@ -73,9 +74,9 @@ def test_a_member_joins_fails_and_is_forced_to_leave(pair: tuple[RunningAgent, R
     assert "Failed to join 127.0.0.1: dial tcp 127.0.0.1:1: connect: connection refused" in missed["error"]
     assert agent.join_agent([b.started["gossip"], "127.0.0.1:1"]) == {"num_joined": 1, "error": ""}
     b.process.kill()
-    until(lambda: a.statuses()["b.global"] == "failed", "the failure")
+    a.wait_for_status("b.global", "failed")
     assert agent.force_leave("b.global") == 200
-    until(lambda: a.statuses()["b.global"] == "left", "left")
+    a.wait_for_status("b.global", "left")
 
 
 def test_each_kind_of_error_has_its_class(federation: Federation) -> None:
@@ -87,7 +88,7 @@ def test_each_kind_of_error_has_its_class(federation: Federation) -> None:
 
 def test_tokens_and_certificates_are_sent(guarded: Guarded, monkeypatch: pytest.MonkeyPatch) -> None:
     cert = (guarded.pair.cert_file, guarded.pair.key_file)
-    stranger = nomad.Nomad(address=guarded.url, verify=guarded.ca_file, cert=cert, timeout=PATIENCE)
+    stranger = nomad.Nomad(address=guarded.url, verify=guarded.ca_file, cert=cert, timeout=TIMEOUT)
     denied = exceptions.URLNotAuthorizedNomadException
     assert refused(stranger.agent.get_members, denied) == (403, "Permission denied")
     with pytest.raises(exceptions.BaseNomadException):

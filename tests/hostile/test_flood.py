@@ -15,7 +15,7 @@ from moot.gossip.wire.codec import encode
 from moot.gossip.wire.packet import compound, compressed
 from moot.gossip.wire.serf_codec import encode_filter
 from tests.hostile.test_costs import FILLERS, repeated
-from tests.interop.pools import agents
+from tests.interop.pools import SerfPool
 from tests.support.processes import GOSSIP_PORT
 
 RATE = 50_000
@@ -50,9 +50,9 @@ def datagrams() -> Iterator[bytes]:
 
 @pytest.mark.live
 def test_no_member_is_declared_failed_while_one_is_flooded() -> None:
-    with agents("-profile=lan") as pool, socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as stranger:
-        victim, *_ = [pool.begin("moot", name) for name in ("victim", "b", "c")]
-        pool.gather()
+    with SerfPool("-profile=lan") as pool, socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as stranger:
+        victim, *_ = [pool.start("moot", name) for name in ("victim", "b", "c")]
+        pool.join_all()
         begun, sent = time.monotonic(), 0
         for datagram in datagrams():
             now = time.monotonic()
@@ -65,4 +65,4 @@ def test_no_member_is_declared_failed_while_one_is_flooded() -> None:
         for agent in pool.agents.values():
             assert agent.process.poll() is None
             assert "member failed" not in agent.log_text()
-            assert agent.view() == pool.whole
+            assert agent.view() == pool.all_alive

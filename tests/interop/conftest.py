@@ -4,10 +4,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.interop.pools import Pool, agents
+from tests.interop.pools import SerfPool
 
 
 @pytest.fixture
-def pool(serf_binary: str) -> Iterator[Pool]:
-    with agents("-profile=local") as running:
+def pool(serf_binary: str) -> Iterator[SerfPool]:
+    with SerfPool("-profile=local") as running:
         yield running

@@ -1,67 +1,86 @@
-"""Pools of real agents, moot's and serf's, each at an address of its own."""
+"""Serf pools of moot agents and real serf agents, each on its own address."""
 
 import json
 import os
 import re
 import subprocess
+import sys
 import tempfile
-from collections.abc import Iterator, Sequence
-from contextlib import closing, contextmanager
+from collections.abc import Sequence
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
 from moot.agent.serf_rpc.client import RpcClient, RpcError
 from moot.gossip.errors import GossipError
 from moot.http.client import ApiClient
-from tests.support.processes import GOSSIP_PORT, HTTP_PORT, KINDS, SERF_RPC_PORT, Net, Process, View, until
+from tests.support.processes import (
+    GOSSIP_PORT,
+    HTTP_PORT,
+    MOOT_AGENT,
+    SERF_AGENT,
+    SERF_RPC_PORT,
+    TIMEOUT,
+    Net,
+    start,
+    until,
+)
 
 STARTED = re.compile(r"agent started!|Log data will now stream in")
 """The line that an agent prints once it is listening and has joined its `-join` addresses."""
 USER_EVENT = re.compile(r"(?:user event: name=|user-event: )(\S+)")
 
 
-class Agent(Process):
-    """An agent of the kind `moot` or `serf` in a serf pool. Both kinds know `options` such as `-tag=a=b`."""
+class SerfAgent:
+    """An agent of the kind `moot` or `serf` in a serf pool. Both kinds accept options such as `-tag=a=b`."""
 
     def __init__(self, kind: str, name: str, host: str, folder: Path, options: Sequence[str] = ()) -> None:
-        super().__init__(name, host, folder)
+        self.name = name
+        self.host = host
+        self.log = folder / f"{name}.log"
         self.kind = kind
         self.options = list(options)
         self.address = f"{host}:{GOSSIP_PORT}"
         self.rpc = f"{host}:{SERF_RPC_PORT}"
         self.api = ApiClient(f"http://{host}:{HTTP_PORT}", timeout=30)
-        """The HTTP API, which only our agents have."""
-        self._logged_before = 0
-
-    def command(self) -> list[str]:
-        return [*(word.format(host=self.host) for word in KINDS[self.kind]), f"-node={self.name}", *self.options]
-
-    def launch(self) -> None:
-        self._logged_before = self.log.stat().st_size if self.log.exists() else 0
-        super().launch()
-
-    def restart_as(self, kind: str, *options: str) -> None:
-        """Start it again as this kind, with a new log. Options, if given, replace the old ones."""
-        self.kind = kind
-        self.options = list(options) or self.options
-        self.log.unlink(missing_ok=True)
+        """The HTTP API, which only moot agents have."""
         self.start()
 
-    def answers(self) -> bool:
-        return STARTED.search(self.log.read_bytes()[self._logged_before :].decode(errors="replace")) is not None
+    def start(self) -> None:
+        """Start or restart the process, and wait until it is listening or has exited."""
+        program = [
+            argument.format(host=self.host) for argument in (MOOT_AGENT if self.kind == "moot" else SERF_AGENT)
+        ]
+        before = len(self.log_text()) if self.log.exists() else 0
+        self.process = start([*program, f"-node={self.name}", *self.options], self.log)
+        until(lambda: bool(STARTED.search(self.log_text(), before)) or self.process.poll() is not None, "the start")
+
+    def restart_as(self, kind: str, *options: str) -> None:
+        """Start the agent again as this kind, with additional options and a new log."""
+        self.kind = kind
+        self.options += options
+        self.log.unlink()
+        self.start()
+
+    def kill(self) -> None:
+        self.process.kill()
+        self.process.wait(TIMEOUT)
+
+    def log_text(self) -> str:
+        return self.log.read_text(errors="replace")
 
     def user_events(self) -> list[str]:
         """Names of the user events in the log."""
         return USER_EVENT.findall(self.log_text())
 
-    # by Serf's client RPC
+    # through Serf's client RPC
 
     def call(self, command: str, **arguments: object) -> dict[Any, Any]:
         """The response to one request. Raises RpcError."""
         with RpcClient(self.rpc) as client:
             return dict(client.call(command, **arguments))
 
-    def view(self) -> View:
+    def view(self) -> dict[str, str]:
         """Member name to status; empty while the agent does not respond."""
         try:
             with RpcClient(self.rpc) as client:
@@ -69,7 +88,7 @@ class Agent(Process):
         except (OSError, GossipError):
             return {}
 
-    def join(self, other: "Agent") -> None:
+    def join(self, other: "SerfAgent") -> None:
         """Join with retries, because serf's local profile has a timeout of one second."""
 
         def joined() -> bool:
@@ -78,30 +97,24 @@ class Agent(Process):
             except RpcError:
                 return False
 
-        until(f"{self.name} joins {other.name}", joined, logs=[self])
+        until(joined, f"{self.name} joins {other.name}")
 
     def leave(self) -> None:
         self.call("leave")
         self.process.wait(30)
 
-    # by the `serf` command
+    # through the `serf` command
 
-    def ask(self, *args: str) -> subprocess.CompletedProcess[str]:
+    def serf(self, *args: str) -> subprocess.CompletedProcess[str]:
         """Run a `serf` command on this agent."""
+        env = os.environ | {"SERF_RPC_ADDR": self.rpc}
         return subprocess.run(
-            ["serf", *args],
-            capture_output=True,
-            stdin=subprocess.DEVNULL,
-            timeout=60,
-            check=False,
-            encoding="utf-8",
-            errors="replace",
-            env=os.environ | {"SERF_RPC_ADDR": self.rpc},
+            ["serf", *args], input="", capture_output=True, timeout=TIMEOUT, errors="replace", env=env
         )
 
     def output(self, *args: str) -> str:
         """The output of a `serf` command that must succeed."""
-        done = self.ask(*args)
+        done = self.serf(*args)
         assert (done.returncode, done.stderr) == (0, ""), (self.name, args, done)
         return done.stdout
 
@@ -113,68 +126,47 @@ class Agent(Process):
         return found
 
 
-class Pool:
-    """Starts agents, and ends them all. They get `options` before their own."""
+class SerfPool(ExitStack):
+    """Agents that share some options. They end with the `with` block."""
 
-    def __init__(self, folder: Path, *options: str) -> None:
-        self.folder = folder
-        self.agents: dict[str, Agent] = {}
+    def __init__(self, *options: str) -> None:
+        super().__init__()
+        self.folder = Path(self.enter_context(tempfile.TemporaryDirectory(prefix="moot-test-")))
+        self.agents: dict[str, SerfAgent] = {}
+        self.net = Net()
         self._options = options
-        self._net = Net()
+        self.callback(self.print_logs)
 
-    def host(self) -> str:
-        """An address that nothing else in this pool has."""
-        return self._net.host()
-
-    def begin(self, kind: str, name: str, *options: str) -> Agent:
-        """Start an agent without waiting."""
-        agent = self.agents[name] = Agent(kind, name, self.host(), self.folder, (*self._options, *options))
-        agent.launch()
+    def start(self, kind: str, name: str, *options: str) -> SerfAgent:
+        """Start an agent on the next address, and wait until it is listening."""
+        agent = self.agents[name] = SerfAgent(kind, name, self.net.host(), self.folder, (*self._options, *options))
+        self.callback(agent.kill)
         return agent
 
-    def start(self, kind: str, name: str, *options: str) -> Agent:
-        """Start an agent and wait until it listens."""
-        agent = self.begin(kind, name, *options)
-        agent.wait()
-        return agent
-
-    def gather(self) -> None:
-        """Wait for all agents, let them join the first one, and wait until they see each other."""
+    def join_all(self) -> None:
+        """Join all agents to the first one, and wait until they see each other."""
         first, *others = self.agents.values()
-        for agent in (first, *others):
-            agent.wait()
         for agent in others:
             agent.join(first)
-        self.settle(self.whole)
+        self.wait_for_view(self.all_alive)
 
     @property
-    def whole(self) -> View:
+    def all_alive(self) -> dict[str, str]:
         """The view in which all agents are alive."""
         return dict.fromkeys(self.agents, "alive")
 
     @property
-    def running(self) -> list[Agent]:
+    def running(self) -> list[SerfAgent]:
         return [agent for agent in self.agents.values() if agent.process.poll() is None]
 
-    def settle(self, expected: View) -> None:
+    def wait_for_view(self, expected: dict[str, str]) -> None:
         """Wait until every running agent has this view. All must then list the same addresses, tags and versions."""
         running = self.running
-        until(
-            f"all of {[agent.name for agent in running]} see {expected}",
-            lambda: all(agent.view() == expected for agent in running),
-            logs=running,
-        )
+        until(lambda: all(agent.view() == expected for agent in running), f"all see {expected}")
         listings = [sorted(agent.call("members")[b"Members"], key=str) for agent in running]
         assert all(listing == listings[0] for listing in listings), listings
 
-    def close(self) -> None:
-        """End every process by its pid."""
-        for agent in self.running:
-            agent.kill()
-
-
-@contextmanager
-def agents(*options: str) -> Iterator[Pool]:
-    """A pool whose agents and files are removed after the block."""
-    with tempfile.TemporaryDirectory(prefix="moot-test-") as folder, closing(Pool(Path(folder), *options)) as pool:
-        yield pool
+    def print_logs(self) -> None:
+        """Print the end of each log. pytest shows the output if the test fails."""
+        for agent in self.agents.values():
+            sys.stderr.write(f"--- {agent.name} ---\n{agent.log_text()[-3000:]}")

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from moot.agent.serf_rpc.client import RpcClient, RpcClosed, RpcError
-from tests.interop.pools import Agent, Pool, agents
+from tests.interop.pools import SerfAgent, SerfPool
 from tests.support.processes import SERF_RPC_PORT, until
 
 pytestmark = [pytest.mark.live, pytest.mark.peer]
@@ -71,11 +71,11 @@ def converse(address: str) -> list[Any]:
 def test_a_real_agent_and_ours_give_the_same_responses(serf_binary: str) -> None:
     said = []
     for kind in ("moot", "serf"):
-        with agents() as pool:
+        with SerfPool() as pool:
             marker = pool.folder / "joined"
             handler = f"-event-handler=member-join=touch {marker}"
             agent = pool.start(kind, "a1", "-tag=role=web", "-tag=idx=1", handler)
-            until("its own join is delivered", marker.exists)  # it would hide a change of tags
+            until(marker.exists, "its own join is delivered")  # it would hide a change of tags
             said.append(converse(agent.rpc))
     assert said[0] == said[1]
 
@@ -94,19 +94,19 @@ def connect(monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[..., Any]]:
 
     with ExitStack() as stack:
 
-        def to(agent: Agent, **options: object) -> Any:  # noqa: ANN401 - serfclient has no types
+        def to(agent: SerfAgent, **options: object) -> Any:  # noqa: ANN401 - serfclient has no types
             made = client(agent.host, SERF_RPC_PORT, timeout=20, **options)
             return stack.enter_context(closing(made))
 
         yield to
 
 
-def test_serfclient_works(pool: Pool, connect: Callable[..., Any], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_serfclient_works(pool: SerfPool, connect: Callable[..., Any], monkeypatch: pytest.MonkeyPatch) -> None:
     first, second = (pool.start("moot", name, "-tag=role=web", f"-tag=idx={name[1]}") for name in ("a1", "b2"))
     client = connect(first)
     assert client.join(second.address).body == {"Num": 1}
     assert client.join("127.0.0.1:1").head["Error"].startswith("1 error occurred:")
-    pool.settle(pool.whole)
+    pool.wait_for_view(pool.all_alive)
     for filters, names in (
         ({}, ["a1", "b2"]),
         ({"name": "a.*"}, ["a1"]),
@@ -129,6 +129,6 @@ def test_serfclient_works(pool: Pool, connect: Callable[..., Any], monkeypatch: 
     guarded = pool.start("moot", "c3")
     assert len(connect(guarded, rpc_auth="sekret").members().body["Members"]) == 1
     assert connect(guarded).event("e").head["Error"] == "Authentication required"
-    assert guarded.ask("members", "-rpc-auth=wrong").stdout == (
+    assert guarded.serf("members", "-rpc-auth=wrong").stdout == (
         "Error connecting to Serf agent: Invalid authentication token\n"
     )

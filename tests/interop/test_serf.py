@@ -19,7 +19,7 @@ from moot.gossip.swim.messages import Alive, PushPull
 from moot.gossip.wire.codec import encode
 from moot.gossip.wire.stream import StreamReader, frame
 from tests.cli.commands import moot
-from tests.interop.pools import Agent, Pool
+from tests.interop.pools import SerfAgent, SerfPool
 from tests.support.processes import GOSSIP_PORT, until
 
 pytestmark = [pytest.mark.live, pytest.mark.peer]
@@ -28,29 +28,29 @@ OLD, NEW = (base64.b64encode(bytes(range(start, start + 32))).decode() for start
 NEW_ID = key_id(base64.b64decode(NEW))
 
 
-def two_and_two(pool: Pool, *options: str) -> list[Agent]:
+def two_and_two(pool: SerfPool, *options: str) -> list[SerfAgent]:
     """Two agents of ours and two of serf's, `m0 m1 s0 s1`, that see each other."""
     for name in ("m0", "m1", "s0", "s1"):
-        pool.begin("moot" if name[0] == "m" else "serf", name, *options)
-    pool.gather()
+        pool.start("moot" if name[0] == "m" else "serf", name, *options)
+    pool.join_all()
     return list(pool.agents.values())
 
 
-def ask(agent: Agent, *words: str, code: int = 0, said: str = "") -> str:
+def ask(agent: SerfAgent, *words: str, code: int = 0, said: str = "") -> str:
     """The output of a command of ours about an agent of ours."""
     done = moot(*words, "--address", agent.api.url, stdin=said)
     assert done.returncode == code, done
     return done.stdout + done.stderr
 
 
-def test_http_lists_real_agents_and_explains_why_a_member_stays_or_fails(pool: Pool) -> None:
+def test_http_lists_real_agents_and_explains_why_a_member_stays_or_fails(pool: SerfPool) -> None:
     ours, _, theirs, lost = two_and_two(pool, "-tag=rack=7")
     six = ("ProtocolMin", "ProtocolMax", "ProtocolCur", "DelegateMin", "DelegateMax", "DelegateCur")
     for member in ours.api.members()["Members"]:
         assert f"{member['Addr']}:{member['Port']}" == pool.agents[member["Name"]].address
         assert (member["Status"], member["Tags"]) == ("alive", {"rack": "7"})
         assert tuple(member[key] for key in six) == (1, 5, 2, 2, 5, 5)
-    until("all answer", lambda: moot("why", "--address", ours.api.url).returncode == 0, logs=[ours])
+    until(lambda: moot("why", "--address", ours.api.url).returncode == 0, "all answer")
     (result,) = ours.api.call("PUT", "/v1/moot/force-leave", {"name": ["s0"]})["results"]
     assert (result["before"], result["after"], result["done"]) == ("alive", "alive", False)
 
@@ -58,30 +58,30 @@ def test_http_lists_real_agents_and_explains_why_a_member_stays_or_fails(pool: P
         theirs.output("force-leave", "m1")  # repeated, because a refutation that overtakes the intent is not logged
         return "member is no longer leaving: name=m1" in ours.log_text()
 
-    until("m1 refutes", sees_refutation, logs=[ours])
+    until(sees_refutation, "m1 refutes")
     lost.kill()
-    pool.settle(pool.whole | {"s1": "failed"})
+    pool.wait_for_view(pool.all_alive | {"s1": "failed"})
     for address in (ours.api.url, theirs.rpc):
         done = moot("why", "--json", "--address", address)
         assert "failed" in [it["situation"] for it in json.loads(done.stdout)["findings"]]
 
 
-def test_serf_learns_from_us_of_a_crash_that_the_host_confirms(pool: Pool) -> None:
+def test_serf_learns_from_us_of_a_crash_that_the_host_confirms(pool: SerfPool) -> None:
     for name in ("m0", "m1", "m2"):
-        pool.begin("moot", name)
-    serf = pool.begin("serf", "s", "-profile=wan")  # in which serf itself would need more than half a minute
-    pool.gather()
+        pool.start("moot", name)
+    serf = pool.start("serf", "s", "-profile=wan")  # in which serf itself would need more than half a minute
+    pool.join_all()
     pool.agents["m2"].kill()
-    pool.settle(pool.whole | {"m2": "failed"})
+    pool.wait_for_view(pool.all_alive | {"m2": "failed"})
     assert any("member has crashed, its port is closed: name=m2" in agent.log_text() for agent in pool.running)
     assert "Marking m2 as failed" not in serf.log_text()
 
 
-def test_a_member_that_real_agents_prune_while_it_is_alive_comes_back(pool: Pool) -> None:
+def test_a_member_that_real_agents_prune_while_it_is_alive_comes_back(pool: SerfPool) -> None:
     """Real agents forget it although it refutes. Our agent notices that at a push/pull, and announces itself."""
-    ours = pool.begin("moot", "m")
-    others = [pool.begin("serf", f"s{number}") for number in range(3)]
-    pool.gather()
+    ours = pool.start("moot", "m")
+    others = [pool.start("serf", f"s{number}") for number in range(3)]
+    pool.join_all()
 
     def is_forgotten() -> bool:
         others[0].call("force-leave", Node="m", Prune=True)
@@ -91,18 +91,18 @@ def test_a_member_that_real_agents_prune_while_it_is_alive_comes_back(pool: Pool
                 return True
         return False
 
-    until("a real agent forgets it", is_forgotten, logs=pool.running)
-    pool.settle(pool.whole)
+    until(is_forgotten, "a real agent forgets it")
+    pool.wait_for_view(pool.all_alive)
     assert ours.process.poll() is None
 
 
-def test_a_name_that_is_too_long_for_us_does_not_hide_the_state_of_a_real_agent(pool: Pool) -> None:
+def test_a_name_that_is_too_long_for_us_does_not_hide_the_state_of_a_real_agent(pool: SerfPool) -> None:
     theirs = pool.start("serf", "s")
     at = (theirs.host, GOSSIP_PORT)
     long = Member("x" * 1100, Address(bytes((127, 0, 0, 9)), GOSSIP_PORT), 1, Status.ALIVE)
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as packets:
         packets.sendto(encode(Alive(long)), at)
-    until("serf lists it", lambda: long.name in theirs.view())
+    until(lambda: long.name in theirs.view(), "serf lists it")
     reader = StreamReader(WireConfig(), None, expect_label=False)
     with socket.create_connection(at, timeout=10) as stream:
         stream.sendall(frame(PushPull(False, (), None), WireConfig(), None, dialer=True))
@@ -117,18 +117,18 @@ def test_a_name_that_is_too_long_for_us_does_not_hide_the_state_of_a_real_agent(
 # ---- keys
 
 
-def test_keys_of_a_mixed_pool_are_rotated_when_no_member_lacks_the_new_one(pool: Pool) -> None:
+def test_keys_of_a_mixed_pool_are_rotated_when_no_member_lacks_the_new_one(pool: SerfPool) -> None:
     # with the timing of a LAN serf sends messages twice as often as locally, and waits longer for answers
     ours, _, theirs, forgetful = two_and_two(pool, "-profile=lan", f"-encrypt={OLD}")
     ask(ours, "keys", "install", "-", said=NEW)
     until(
-        "the query is no longer passed on",
         lambda: all(agent.call("stats")[b"serf"][b"query_queue"] == b"0" for agent in pool.running),
+        "the query is no longer passed on",
     )
     forgetful.kill()
     forgetful.start()  # without a keyring file it has forgotten the new key
     forgetful.join(ours)
-    pool.settle(pool.whole)
+    pool.wait_for_view(pool.all_alive)
     assert f"s1 lacks {NEW_ID}" in ask(ours, "keys", "list")
     refused = ask(ours, "keys", "use", NEW_ID, code=1)
     assert f"key {NEW_ID} not used, as it could cut off 1 of 4 members: s1 lacks {NEW_ID}\n" in refused
@@ -137,10 +137,10 @@ def test_keys_of_a_mixed_pool_are_rotated_when_no_member_lacks_the_new_one(pool:
     keys = theirs.output("keys", "-list")
     assert NEW in keys
     assert OLD not in keys
-    pool.settle(pool.whole)
+    pool.wait_for_view(pool.all_alive)
 
 
-def test_agents_with_other_keys_are_refused_with_a_reason(pool: Pool) -> None:
+def test_agents_with_other_keys_are_refused_with_a_reason(pool: SerfPool) -> None:
     ours = pool.start("moot", "m", f"-encrypt={OLD}")
     plain, other = pool.start("serf", "p"), pool.start("serf", "o", f"-encrypt={NEW}")
     for peer, reason in (
@@ -150,14 +150,14 @@ def test_agents_with_other_keys_are_refused_with_a_reason(pool: Pool) -> None:
         joined, error = ours.api.join([peer.address])
         assert joined == 0
         assert reason in error
-        assert peer.ask("join", ours.address).returncode == 1
+        assert peer.serf("join", ours.address).returncode == 1
 
 
-def all_see(pool: Pool, name: str) -> bool:
+def all_see(pool: SerfPool, name: str) -> bool:
     return all(agent.view().get(name) == "alive" for agent in pool.running)
 
 
-def restart(pool: Pool, names: str, settings: Mapping[str, object]) -> None:
+def restart(pool: SerfPool, names: str, settings: Mapping[str, object]) -> None:
     """Restart these agents of ours one after the other, each with this configuration, and let it join another one."""
     file = Path(pool.folder) / "agent.json"
     file.write_text(json.dumps({"server": {"encrypt": OLD}, "moot": settings}))
@@ -167,19 +167,19 @@ def restart(pool: Pool, names: str, settings: Mapping[str, object]) -> None:
         agent.options = ["-profile=local", f"-config={file}"]
         agent.start()
         agent.join(next(other for other in pool.running if other.kind == "moot" and other is not agent))
-        until("all see it", partial(all_see, pool, name))
+        until(partial(all_see, pool, name), "all see it")
 
 
-def joins_seen(pool: Pool, observer: str, name: str) -> int:
+def joins_seen(pool: SerfPool, observer: str, name: str) -> int:
     """How often an agent saw another one join; after a false failure there would be one more."""
     text = pool.agents[observer].log_text()
     return text.count(f"member joined: name={name} ") + text.count(f"EventMemberJoin: {name} ")
 
 
-def test_a_running_pool_gets_a_key_and_a_label_one_agent_at_a_time(pool: Pool) -> None:
+def test_a_running_pool_gets_a_key_and_a_label_one_agent_at_a_time(pool: SerfPool) -> None:
     for name in "abc":
-        pool.begin("moot", name)
-    pool.gather()
+        pool.start("moot", name)
+    pool.join_all()
     lenient = {"label_verify_incoming": False, "encrypt_verify_incoming": False}
     for settings in (
         {**lenient, "encrypt_verify_outgoing": False},
@@ -187,26 +187,26 @@ def test_a_running_pool_gets_a_key_and_a_label_one_agent_at_a_time(pool: Pool) -
         {"label": "blue"},
     ):
         restart(pool, "abc", settings)
-        pool.settle(pool.whole)
+        pool.wait_for_view(pool.all_alive)
     # one join at first, and one after each restart of either side
     assert {joins_seen(pool, observer, name) for observer in "abc" for name in "abc" if name != observer} == {7}
     joined, _ = pool.start("moot", "stranger").api.join([pool.agents["a"].address])
     assert joined == 0
 
 
-def test_a_mixed_pool_is_encrypted_while_its_serf_agents_are_stopped(pool: Pool) -> None:
+def test_a_mixed_pool_is_encrypted_while_its_serf_agents_are_stopped(pool: SerfPool) -> None:
     for name in "ab":
-        pool.begin("moot", name)
-    theirs = pool.begin("serf", "s")
-    pool.gather()
+        pool.start("moot", name)
+    theirs = pool.start("serf", "s")
+    pool.join_all()
     restart(pool, "ab", {"encrypt_verify_incoming": False, "encrypt_verify_outgoing": False})
-    pool.settle(pool.whole)
+    pool.wait_for_view(pool.all_alive)
     theirs.leave()
     restart(pool, "ab", {"encrypt_verify_incoming": False})
     theirs.options.append(f"-encrypt={OLD}")
     theirs.start()
     theirs.join(pool.agents["a"])
-    pool.settle(pool.whole)
+    pool.wait_for_view(pool.all_alive)
     restart(pool, "ab", {})
-    pool.settle(pool.whole)
+    pool.wait_for_view(pool.all_alive)
     assert [joins_seen(pool, *pair) for pair in ("ab", "ba", "sa", "sb")] == [7, 7, 4, 4]

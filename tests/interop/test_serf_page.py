@@ -11,11 +11,11 @@ import pytest
 
 from moot.agent.serf_rpc.client import RpcClient
 from moot.gossip.errors import GossipError
-from tests.support import processes
+from tests.support.agents import KEY
+from tests.support.processes import MOOT, SERF_RPC_PORT, Child, Net, start, until
 
 pytestmark = [pytest.mark.live, pytest.mark.peer]
 PAGE = (Path(__file__).parents[2] / "docs" / "serf.md").read_text()
-KEY = "cGVlbGVkIG9yYW5nZXMhIQ=="
 
 
 def test_all_options_and_keys_of_serf_are_on_the_page(serf_binary: str) -> None:
@@ -30,19 +30,19 @@ def test_all_options_and_keys_of_serf_are_on_the_page(serf_binary: str) -> None:
 
 def statuses(host: str) -> dict[str, str]:
     try:
-        with RpcClient(f"{host}:{processes.SERF_RPC_PORT}") as client:
+        with RpcClient(f"{host}:{SERF_RPC_PORT}") as client:
             return {member.name: member.status for member in client.members()}
     except (OSError, GossipError):
         return {}
 
 
 def test_an_agent_is_replaced_and_comes_back_as_the_page_says(serf_binary: str, tmp_path: Path) -> None:
-    net = processes.Net()
+    net = Net()
     own, other = net.host(), net.host()
     (serf,) = re.findall(r"^\$ (serf agent .*)", PAGE, re.MULTILINE)
     (moot,) = re.findall(r"^\$ (moot agent --pool serf --node web1(?:.*\\\n)*.*)", PAGE, re.MULTILINE)
 
-    def run(command: str, host: str = own, seed: str = other, name: str = "web1") -> processes.Running:
+    def run(command: str, host: str = own, seed: str = other, name: str = "web1") -> Child:
         folder = tmp_path / name
         folder.mkdir(exist_ok=True)
         keyring = folder / "keyring"
@@ -53,13 +53,13 @@ def test_an_agent_is_replaced_and_comes_back_as_the_page_says(serf_binary: str, 
         for place, actual in places.items():
             command = command.replace(place, actual)
         program, *arguments = shlex.split(command.replace("\\\n", " "))
-        words = [*processes.MOOT, *arguments] if program == "moot" else [program, *arguments]
-        return processes.start(words, tmp_path / f"{name}.log")
+        words = [*MOOT, *arguments] if program == "moot" else [program, *arguments]
+        return start(words, tmp_path / f"{name}.log")
 
     def await_status(status: str) -> None:
         everywhere = (own, other) if status == "alive" else (other,)
         wanted = {"web1": status, "web2": "alive"}
-        processes.until(f"web1 is {status}", lambda: all(statuses(host) == wanted for host in everywhere))
+        until(lambda: all(statuses(host) == wanted for host in everywhere), f"web1 is {status}")
 
     serf += " -rpc-addr=127.0.0.1:7373"
     with ExitStack() as stack:

@@ -1,5 +1,6 @@
-"""Processes on loopback addresses of their own: how tests start them, wait for them and end them."""
+"""Start processes on loopback addresses, wait for them, and end them."""
 
+import itertools
 import multiprocessing
 import os
 import random
@@ -8,71 +9,60 @@ import socket
 import subprocess
 import sys
 import time
-from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
 from pathlib import Path
+from typing import IO, Any
 
-DEADLINE = 90.0
-"""Default timeout in seconds."""
+TIMEOUT = 90.0
+"""Seconds until a test gives up waiting. This is generous because the machine may be busy."""
 GOSSIP_PORT = 7946
 HTTP_PORT = 4646
 SERF_RPC_PORT = 7373
 
 MOOT = (sys.executable, "-m", "moot")
-Program = tuple[str, ...]
-"""The command line of an agent, with `{host}` for its address. Options that both kinds know follow."""
-MOOT_AGENT: Program = (
+# command lines of agents in a serf pool; `{host}` stands for the address
+MOOT_AGENT = (
     *(*MOOT, "agent", "--pool=serf", "--bind={host}", f"--serf-port={GOSSIP_PORT}"),
     *(f"--ipc-addr={{host}}:{SERF_RPC_PORT}", "--log-level=info,serf=debug"),
 )
-SERF_AGENT: Program = ("serf", "agent", f"-bind={{host}}:{GOSSIP_PORT}", f"-rpc-addr={{host}}:{SERF_RPC_PORT}")
-KINDS = {"moot": MOOT_AGENT, "serf": SERF_AGENT}
-
-View = dict[str, str]
-"""Member name to status, as one agent sees it."""
+SERF_AGENT = ("serf", "agent", f"-bind={{host}}:{GOSSIP_PORT}", f"-rpc-addr={{host}}:{SERF_RPC_PORT}")
 
 
 class Net:
-    """A /24 of loopback chosen at random, 127.x.y.0, whose first address has the agent's ports free."""
+    """A random /24 loopback network, which keeps the agents of concurrent tests apart."""
 
     def __init__(self) -> None:
-        rng = random.Random(os.urandom(8))
+        rng = random.SystemRandom()
+        self._numbers = itertools.count(1)
         while True:
-            self._prefix = f"127.{rng.randrange(16, 240)}.{rng.randrange(256)}"
-            if all(self._free(f"{self._prefix}.1", port) for port in (GOSSIP_PORT, HTTP_PORT, SERF_RPC_PORT)):
+            self.prefix = f"127.{rng.randrange(100, 240)}.{rng.randrange(256)}."  # local clusters use 127.77
+            if all(_is_free(self.host(1), port) for port in (GOSSIP_PORT, HTTP_PORT, SERF_RPC_PORT)):
                 break
-        self._last = 0
 
-    def host(self) -> str:
-        """The next address."""
-        self._last += 1
-        return f"{self._prefix}.{self._last}"
+    def host(self, number: int = 0) -> str:
+        """The address that ends in `number`, by default the next one."""
+        return f"{self.prefix}{number or next(self._numbers)}"
 
-    @staticmethod
-    def _free(host: str, port: int) -> bool:
-        with socket.socket() as probe:
-            try:
-                probe.bind((host, port))
-            except OSError:
-                return False
+
+def _is_free(host: str, port: int) -> bool:
+    with suppress(OSError), socket.create_server((host, port)):
         return True
+    return False
 
 
-def until(
-    what: str, condition: Callable[[], bool], deadline: float = DEADLINE, logs: Sequence["Process"] = ()
-) -> float:
-    """Wait for a condition and return the seconds that it took. After a timeout, fail with the agents' logs."""
-    begun = time.monotonic()
+def until(condition: Callable[[], bool], description: str) -> None:
+    """Poll a condition until it is true. Fails the test after TIMEOUT."""
+    deadline, pause = time.monotonic() + TIMEOUT, 0.01
     while not condition():
-        if time.monotonic() - begun > deadline:
-            tails = "\n".join(f"--- {agent.name} ---\n{agent.log_text()[-3000:]}" for agent in logs)
-            raise AssertionError(f"not within {deadline:g} s: {what}\n{tails}")
-        time.sleep(0.05)
-    return time.monotonic() - begun
+        assert time.monotonic() < deadline, f"timed out: {description}"
+        time.sleep(pause)
+        pause = min(pause * 1.3, 0.1)
 
 
 FORKS = multiprocessing.get_context("forkserver")
-"""Starts a process that loads the agent's modules once, and forks the agents: that takes a tenth of the time."""
+"""Forking an agent from a process that has imported its modules is ten times faster than starting Python."""
 FORKS.set_forkserver_preload(["moot.agent.commands.agent", "tests.support.processes"])
 
 
@@ -88,10 +78,10 @@ class Fork:
     def poll(self) -> int | None:
         return self._process.exitcode
 
-    def wait(self, timeout: float = DEADLINE) -> int:
+    def wait(self, timeout: float = TIMEOUT) -> int:
         self._process.join(timeout)
         code = self.poll()
-        assert code is not None, f"the process does not end within {timeout:g} s"
+        assert code is not None, f"the process did not exit within {timeout:g} s"
         return code
 
     def send_signal(self, number: int) -> None:
@@ -114,11 +104,11 @@ def _run(arguments: Sequence[str], environment: Mapping[str, str], log: Path) ->
     main(arguments)
 
 
-Running = Fork | subprocess.Popen[bytes]
+Child = Fork | subprocess.Popen[bytes]
 
 
-def start(command: Sequence[str], log: Path) -> Running:
-    """Start a command that writes to the end of this file."""
+def start(command: Sequence[str], log: Path) -> Child:
+    """Start a command and append its output to `log`."""
     log.touch()
     if tuple(command[: len(MOOT)]) == MOOT:
         return Fork(command[len(MOOT) :], log)
@@ -126,45 +116,65 @@ def start(command: Sequence[str], log: Path) -> Running:
         return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT)
 
 
-class Process(ABC):
-    """An agent's process and its log."""
+class Piped(subprocess.Popen[str]):
+    """A process whose output the test reads. Leaving its `with` block kills it."""
 
-    def __init__(self, name: str, host: str, folder: Path) -> None:
-        self.name = name
-        self.host = host
-        self.log = folder / f"{name}.log"
-        self.process: Running
+    stdout: IO[str]
+    stderr: IO[str]
 
-    @abstractmethod
-    def command(self) -> list[str]:
-        """The command line."""
+    def __init__(self, *command: str) -> None:
+        super().__init__(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 
-    @abstractmethod
-    def answers(self) -> bool:
-        """Whether the agent is ready for requests."""
+    def finish(self, number: int = 0) -> tuple[int, str]:
+        """Send a signal, if given, and wait for the exit. Returns the exit code and stderr."""
+        self.send_signal(number)
+        _, errors = self.communicate(timeout=TIMEOUT)
+        return self.returncode, errors
 
-    def launch(self) -> None:
-        """Start or restart the process without waiting."""
-        self.process = start(self.command(), self.log)
+    def __exit__(self, *error: Any) -> None:
+        self.kill()
+        super().__exit__(*error)
 
-    def wait(self) -> None:
-        """Wait until the agent is ready."""
-        until(f"{self.name} answers", self._answers_or_died)
 
-    def start(self) -> None:
-        """Start or restart the process, and wait until it is ready."""
-        self.launch()
-        self.wait()
+def is_running(pid: int) -> bool:
+    """Whether the process exists and is not a zombie."""
+    return started_at(pid) is not None
 
-    def _answers_or_died(self) -> bool:
-        if self.process.poll() is not None:
-            raise AssertionError(f"{self.name} ended with {self.process.poll()}:\n{self.log_text()[-3000:]}")
-        return self.answers()
 
-    def log_text(self) -> str:
-        return self.log.read_text(errors="replace")
+@dataclass(frozen=True)
+class Process:
+    """A process, whose start time distinguishes it from a later one with the same pid."""
 
-    def kill(self) -> None:
-        """Send SIGKILL and wait for the exit."""
-        self.process.kill()
-        self.process.wait(10)
+    pid: int
+    started: int
+
+    def alive(self) -> bool:
+        return started_at(self.pid) == self.started
+
+    def kill(self, number: signal.Signals) -> bool:
+        """Send a signal. Returns False if the process has already exited."""
+        if alive := self.alive():
+            os.kill(self.pid, number)
+        return alive
+
+
+def started_at(pid: int) -> int | None:
+    """When the process started, in clock ticks since boot; None if it has exited.
+
+    A killed process is a zombie as soon as its first thread exits, but keeps its ports until the last one does.
+    """
+    try:
+        state, *fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
+    except OSError:
+        return None
+    if state == b"X" or (state == b"Z" and int(fields[16]) <= 1):
+        return None
+    return int(fields[18])
+
+
+def identify(pid: int) -> Process:
+    """The process that runs under a pid now. Raises ProcessLookupError if there is none."""
+    started = started_at(pid)
+    if started is None:
+        raise ProcessLookupError(pid)
+    return Process(pid, started)

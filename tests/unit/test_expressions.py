@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from moot.agent.serf_rpc.client import RpcClient, RpcClosed
 from moot.gossip import expressions
 from moot.gossip.expressions import PRICE_MAX, ExpressionError, price
-from tests.interop.pools import agents
+from tests.interop.pools import SerfPool
 
 TEXTS = ("hello", "", "\udcff", "h\udce2\udc82", "two\nlines", "ελληνικά", "a\0b", "-a_", "C", "\ufffd")
 """Values of a tag: plain, empty, broken UTF-8, cut UTF-8, a newline, Greek, a NUL."""
@@ -114,7 +114,7 @@ def test_any_expression_is_compiled_or_refused_and_any_text_can_be_searched(expr
 @pytest.mark.peer
 def test_a_real_agent_finds_and_refuses_the_same(serf_binary: str) -> None:
     different = []
-    with agents() as running:
+    with SerfPool() as running:
         address = running.start("serf", "judge").rpc
         client = RpcClient(address)
         for text in TEXTS:

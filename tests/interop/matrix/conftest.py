@@ -1,18 +1,11 @@
 """Runs the tests with either kind of agent acting, in plain and in encrypted pools."""
 
-import tempfile
-from collections.abc import Generator, Iterator
-from pathlib import Path
+from collections.abc import Iterator
 
 import pytest
 
-from tests.interop.matrix.variants import Pools, Variant
-
-
-def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
-    acting = ["serf"] if metafunc.module.__name__.endswith("test_rpc") else ["moot", "serf"]
-    metafunc.parametrize("encryption", ["plain", "encrypted"])
-    metafunc.parametrize("kind", acting)
+from tests.interop.matrix.variants import KEY, SharedPool, Variant
+from tests.interop.pools import SerfPool
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
@@ -20,25 +13,32 @@ def pytest_itemcollected(item: pytest.Item) -> None:
         item.add_marker(mark)
 
 
-@pytest.hookimpl(wrapper=True)
-def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    report = yield
-    pools = item.funcargs.get("pools") if isinstance(item, pytest.Function) else None
-    if report.failed and isinstance(pools, Pools):
-        pools.drop_shared()  # the test may have left anything in them
-    return report
+@pytest.fixture(params=["moot", "serf"])
+def kind(request: pytest.FixtureRequest) -> str:
+    return str(request.param)
 
 
-@pytest.fixture(scope="package")
-def pools(serf_binary: str) -> Iterator[Pools]:
-    with tempfile.TemporaryDirectory(prefix="moot-test-") as folder:
-        pools = Pools(Path(folder))
-        try:
-            yield pools
-        finally:
-            pools.drop_shared()
+@pytest.fixture(scope="module", params=["plain", "encrypted"])
+def encryption(request: pytest.FixtureRequest, serf_binary: str) -> list[str]:
+    """The agents' encryption options."""
+    return [f"-encrypt={KEY}"] if request.param == "encrypted" else []
 
 
 @pytest.fixture
-def variant(pools: Pools, kind: str, encryption: str) -> Variant:
-    return Variant(pools, kind, encryption)
+def pool(encryption: list[str]) -> Iterator[SerfPool]:
+    """An empty pool, for tests that start and end agents."""
+    with SerfPool(*encryption) as pool:
+        yield pool
+
+
+@pytest.fixture(scope="module")
+def shared_pool(encryption: list[str]) -> Iterator[SharedPool]:
+    with SharedPool(*encryption) as pool:
+        pool.build()
+        yield pool
+
+
+@pytest.fixture
+def variant(shared_pool: SharedPool, kind: str) -> Iterator[Variant]:
+    yield Variant(shared_pool, kind)
+    shared_pool.print_logs()

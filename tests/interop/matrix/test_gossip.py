@@ -5,6 +5,7 @@ import re
 from moot.agent.serf_rpc.client import RpcClient
 from tests.interop.matrix.proxy import tap
 from tests.interop.matrix.variants import LETTER, Variant, asked, other
+from tests.interop.pools import SerfPool
 from tests.support.processes import GOSSIP_PORT, until
 
 
@@ -34,7 +35,7 @@ def test_a_burst_of_events_is_coalesced_to_the_last(variant: Variant) -> None:
         assert all(len(payloads) < len(sent) and sorted(payloads) == payloads for payloads in heard)
         return all(sent[-1] in payloads for payloads in heard)
 
-    until("all receive the last of the burst", all_heard_the_last, logs=[*pool.agents.values()])
+    until(all_heard_the_last, "all receive the last of the burst")
 
 
 def test_a_query_for_some_nodes_reaches_only_them(variant: Variant) -> None:
@@ -51,30 +52,29 @@ def test_a_query_for_some_tags_reaches_only_matching_members(variant: Variant) -
     variant.all_answer(second, f"-tag=kind={theirs[1:]}", "-tag=n=[1-9]")
 
 
-def test_an_answer_whose_direct_way_is_cut_comes_through_another_agent(variant: Variant) -> None:
-    with variant.pools.fresh(variant.encryption) as pool:
-        answers = "-event-handler=query:ask=echo heard"
-        outside = pool.host()
-        answerer = pool.begin(other(variant.kind), "answerer", answers)
-        pool.begin(variant.kind, "relay", answers)
-        asker = pool.begin(variant.kind, "asker", f"-advertise={outside}:{GOSSIP_PORT}")
-        with tap(outside, asker.host) as tapped:
-            pool.gather()
-            tapped.cut(answerer.host)
-            args = ("-node=answerer", "ask")
-            assert asked(asker, *args) == (set(), {}), "the direct way is cut"
+def test_an_answer_whose_direct_way_is_cut_comes_through_another_agent(pool: SerfPool, kind: str) -> None:
+    answers = "-event-handler=query:ask=echo heard"
+    outside = pool.net.host()
+    answerer = pool.start(other(kind), "answerer", answers)
+    pool.start(kind, "relay", answers)
+    asker = pool.start(kind, "asker", f"-advertise={outside}:{GOSSIP_PORT}")
+    with tap(outside, asker.host) as tapped:
+        pool.join_all()
+        tapped.cut(answerer.host)
+        args = ("-node=answerer", "ask")
+        assert asked(asker, *args) == (set(), {}), "the direct way is cut"
 
-            def arrived() -> bool:
-                return asked(asker, "-relay-factor=2", *args) == ({"answerer"}, {"answerer": "heard\n"})
+        def arrived() -> bool:
+            return asked(asker, "-relay-factor=2", *args) == ({"answerer"}, {"answerer": "heard\n"})
 
-            until("the answer comes by way of the relay", arrived, logs=pool.running)
+        until(arrived, "the answer comes by way of the relay")
 
 
 def test_all_ack_a_query_that_wants_acks(variant: Variant) -> None:
     def all_ack() -> bool:
         return asked(variant.actor, "nobody-answers") == (set(variant.pool.agents), {})
 
-    until("all ack", all_ack, logs=[*variant.pool.agents.values()])
+    until(all_ack, "all ack")
     assert asked(variant.actor, "-no-ack", "nobody-answers") == (set(), {})
 
 
@@ -82,7 +82,7 @@ def test_an_agent_of_the_other_kind_knows_how_far_away_it_is(variant: Variant) -
     estimate = rf"Estimated {variant.actor.name} <-> {variant.observer.name} rtt: \d+\.\d{{3}} ms\n"
 
     def known() -> bool:
-        return re.fullmatch(estimate, variant.observer.ask("rtt", variant.actor.name).stdout) is not None
+        return re.fullmatch(estimate, variant.observer.serf("rtt", variant.actor.name).stdout) is not None
 
-    until("the coordinate is known", known, logs=[variant.actor, variant.observer])
-    assert variant.observer.ask("rtt", "nobody").returncode == 1
+    until(known, "the coordinate is known")
+    assert variant.observer.serf("rtt", "nobody").returncode == 1

@@ -32,9 +32,11 @@ def all_have_keys(variant: Variant, *keys: str) -> None:
         assert counts == dict.fromkeys(keys, "[4/4]")
 
 
-def test_keys_are_installed_used_and_removed_on_all_members_or_refused(variant: Variant) -> None:
+def test_keys_are_installed_used_and_removed_on_all_members_or_refused(
+    variant: Variant, encryption: list[str]
+) -> None:
     fresh = base64.b64encode(os.urandom(32)).decode()
-    if variant.encryption == "plain":
+    if not encryption:
         for option, reason in REFUSALS.items():
             refused(variant, option if option == "-list" else f"{option}={fresh}", reason=reason)
         return

@@ -3,41 +3,40 @@
 import re
 
 from tests.interop.matrix.variants import LETTER, Variant, other
+from tests.interop.pools import SerfPool
 from tests.support.processes import until
 
 
-def test_a_member_joins_fails_and_is_forgotten(variant: Variant) -> None:
-    with variant.pools.fresh(variant.encryption) as pool:
-        actor, observer = pool.begin(variant.kind, "actor"), pool.begin(other(variant.kind), "observer")
-        pool.gather()
-        visitor = pool.start(variant.kind, "visitor")
-        assert visitor.output("join", observer.address) == "Successfully joined cluster by contacting 1 nodes.\n"
-        pool.settle(pool.whole)
-        visitor.kill()
-        pool.settle(pool.whole | {"visitor": "failed"})
-        actor.output("force-leave", "visitor")
-        pool.settle(pool.whole | {"visitor": "left"})
+def test_a_member_joins_fails_and_is_forgotten(pool: SerfPool, kind: str) -> None:
+    actor, observer = pool.start(kind, "actor"), pool.start(other(kind), "observer")
+    pool.join_all()
+    visitor = pool.start(kind, "visitor")
+    assert visitor.output("join", observer.address) == "Successfully joined cluster by contacting 1 nodes.\n"
+    pool.wait_for_view(pool.all_alive)
+    visitor.kill()
+    pool.wait_for_view(pool.all_alive | {"visitor": "failed"})
+    actor.output("force-leave", "visitor")
+    pool.wait_for_view(pool.all_alive | {"visitor": "left"})
 
-        def prune() -> bool:
-            actor.output("force-leave", "-prune", "visitor")
-            # serf's prune counts as old if a push/pull has just raised the member's Lamport time
-            return variant.kind == "moot" or "visitor" not in observer.view()
+    def prune() -> bool:
+        actor.output("force-leave", "-prune", "visitor")
+        # serf's prune counts as old if a push/pull has just raised the member's Lamport time
+        return kind == "moot" or "visitor" not in observer.view()
 
-        until("the prune arrives", prune, logs=[observer])
-        pool.settle({"actor": "alive", "observer": "alive"})
-        visitor.start()
-        visitor.join(observer)
-        pool.settle(pool.whole)
-        assert visitor.output("leave") == "Graceful leave complete\n"
-        assert visitor.process.wait(30) == 0
-        pool.settle(pool.whole | {"visitor": "left"})
+    until(prune, "the prune arrives")
+    pool.wait_for_view({"actor": "alive", "observer": "alive"})
+    visitor.start()
+    visitor.join(observer)
+    pool.wait_for_view(pool.all_alive)
+    assert visitor.output("leave") == "Graceful leave complete\n"
+    assert visitor.process.wait(30) == 0
+    pool.wait_for_view(pool.all_alive | {"visitor": "left"})
 
 
-def test_a_second_agent_of_a_name_ends(variant: Variant) -> None:
+def test_a_second_agent_of_a_name_ends(variant: Variant, pool: SerfPool) -> None:
     before = variant.actor.listing()
-    with variant.pools.fresh(variant.encryption) as outside:
-        second = outside.begin(variant.kind, LETTER[other(variant.kind)] + "1", f"-join={variant.actor.address}")
-        until("the second one ends", lambda: second.process.poll() is not None, logs=[second])
-        assert re.search("minority in name conflict|another member of this name; exiting", second.log_text())
-    variant.pool.settle(variant.pool.whole)
+    second = pool.start(variant.kind, LETTER[other(variant.kind)] + "1", f"-join={variant.actor.address}")
+    until(lambda: second.process.poll() is not None, "the second one ends")
+    assert re.search("minority in name conflict|another member of this name; exiting", second.log_text())
+    variant.pool.wait_for_view(variant.pool.all_alive)
     assert variant.actor.listing() == variant.observer.listing() == before

@@ -4,9 +4,12 @@ import json
 import re
 import subprocess
 
+import pytest
+
 from tests.interop.matrix.variants import LETTER, QUERY_TIMEOUT, ROLES, Variant, asked
 from tests.support.processes import GOSSIP_PORT, until
 
+pytestmark = pytest.mark.parametrize("kind", ["serf"])  # so the observer is a moot agent
 KINDS = {letter: kind for kind, letter in LETTER.items()}
 
 
@@ -76,29 +79,29 @@ def test_acks_and_responses_are_printed(variant: Variant) -> None:
         "Total Responses: 1",
     ]
     args = ("query", QUERY_TIMEOUT, f"-node={variant.actor.name}", "ask", "x")
-    until("the response is printed", lambda: variant.observer.output(*args).splitlines() == expected)
+    until(lambda: variant.observer.output(*args).splitlines() == expected, "the response is printed")
 
 
-def test_an_agent_reports_its_statistics(variant: Variant) -> None:
+def test_an_agent_reports_its_statistics(variant: Variant, encryption: list[str]) -> None:
     ours, theirs = (json.loads(agent.output("info", "-format=json")) for agent in (variant.observer, variant.actor))
     assert {section: set(facts) for section, facts in theirs.items()}.items() <= {
         section: set(facts) for section, facts in ours.items()
     }.items()
     assert ours["agent"] == {"name": variant.observer.name}
-    encrypted = str(variant.encryption == "encrypted").lower()
+    encrypted = "true" if encryption else "false"
     assert ours["serf"].items() >= {"members": "4", "failed": "0", "encrypted": encrypted}.items()
     assert ours["tags"] == variant.observer.listing()[variant.observer.name]["tags"]
 
 
 def test_an_agent_reaches_all(variant: Variant) -> None:
     def reached() -> bool:
-        done = variant.observer.ask("reachability", "-verbose")
+        done = variant.observer.serf("reachability", "-verbose")
         assert "Total members: 4, live members: 4\n" in done.stdout
         acks = [line for line in done.stdout.splitlines() if line.startswith("\tAck from ")]
         assert set(acks) <= {f"\tAck from '{name}'" for name in variant.pool.agents}
         return "Successfully contacted all live nodes\n" in done.stdout and (done.returncode, len(acks)) == (0, 4)
 
-    until("all are reached", reached)
+    until(reached, "all are reached")
 
 
 def test_an_agent_streams_its_log_and_events(variant: Variant) -> None:
@@ -113,17 +116,17 @@ def test_an_agent_streams_its_log_and_events(variant: Variant) -> None:
         command = ["serf", "monitor", f"-rpc-addr={variant.observer.rpc}", "-log-level=debug"]
         monitor = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=file, stderr=subprocess.STDOUT)
     try:
-        until("the log so far is shown", lambda: shows("user event: name=past"))
+        until(lambda: shows("user event: name=past"), "the log so far is shown")
         variant.actor.output("event", "-coalesce=false", "seen", "for the monitor")
         payload = ", ".join(f"0x{byte:x}" for byte in b"for the monitor")
-        until("the event is shown", lambda: shows('Name: "seen"', f"Payload: []byte{{{payload}}}"))
-        until("the log goes on", lambda: shows("user event: name=seen"))
+        until(lambda: shows('Name: "seen"', f"Payload: []byte{{{payload}}}"), "the event is shown")
+        until(lambda: shows("user event: name=seen"), "the log goes on")
 
         def question_is_shown() -> bool:
             asked(variant.actor, "question")
             return shows('Name: "question"', 'Event: "query"')
 
-        until("the query is shown", question_is_shown)
+        until(question_is_shown, "the query is shown")
     finally:
         monitor.kill()
         monitor.wait(10)
