@@ -439,9 +439,9 @@ async def test_a_script_receives_the_same_from_our_agent_and_from_a_real_one(
             assert [outcome.error for outcome in outcomes] == [None, None]
             await until(lambda: len(node.members()) == 3)
             words = ("query", "-format=json", "-timeout=5s", "load", "pay\nload")
-            done = await trio.to_thread.run_sync(real.ask, *words)
+            done = await trio.to_thread.run_sync(real.serf, *words)
             gone.kill()  # not before the query, which serf sends to a dead member, too
-            await trio.to_thread.run_sync(real.ask, "event", "deploy", "v2")
+            await trio.to_thread.run_sync(real.serf, "event", "deploy", "v2")
             await until(
                 lambda: all(
                     (tmp_path / f"{name}.{kind}").exists() for name in ("py-agent", "go-agent") for kind in kinds
