@@ -1,19 +1,30 @@
 """Options and fixtures for the whole suite."""
 
+import gc
 import os
+import re
 import shutil
 import signal
+import sys
+from collections.abc import Generator, Iterator
+from pathlib import Path
 from typing import NoReturn
 
 import pytest
 from hypothesis import HealthCheck, settings
 
+from tests.cli.commands import moot
+
 # no deadlines: they would only measure the machine's load
 settings.register_profile("moot", settings.default, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("moot")
 
-# slow tests run first, so that all workers finish at about the same time
-LONG_FIRST = ("interop", "cli", "agent", "api", "net", "property", "sim")
+# Long files start first, so that all workers finish at about the same time. Files that mostly wait alternate with
+# files that compute, to keep the cores busy.
+LONG_FIRST = """
+    test_examples sim/test_library interop/test_serf.py cli/test_swim_page hostile/test_flood sim/test_pool
+    api/test_contract interop/matrix/test_gossip cli/test_lab interop property cli agent browser net sim hostile api
+"""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -24,12 +35,26 @@ def pytest_configure() -> None:
     # background jobs ignore SIGINT, nohup ignores SIGHUP, and child processes would inherit that
     signal.signal(signal.SIGINT, signal.default_int_handler)
     signal.signal(signal.SIGHUP, signal.SIG_DFL)
+    os.environ["PATH"] = f"{Path(sys.executable).parent}:{os.environ['PATH']}"  # shell examples call `moot`
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Generator[None, object, object]:
+    """Keep the garbage collector from scanning the imported modules and collected tests again and again."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.enable()
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    prefixes = LONG_FIRST.split()
+
     def rank(item: pytest.Item) -> int:
-        ranks = (index for index, folder in enumerate(LONG_FIRST) if item.nodeid.startswith(f"tests/{folder}/"))
-        return next(ranks, len(LONG_FIRST))
+        ranks = (index for index, prefix in enumerate(prefixes) if item.nodeid.startswith(f"tests/{prefix}"))
+        return next(ranks, len(prefixes))
 
     items.sort(key=rank)
 
@@ -38,6 +63,20 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 def serf_binary() -> str:
     """The path of the real serf agent."""
     return require_tool("serf", "Debian's package serf")
+
+
+@pytest.fixture
+def own_runtime_dir(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
+    """A private directory for the test's local clusters, which are shut down afterwards."""
+    monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path))
+    yield tmp_path / "moot"
+    moot("cluster", "down", "--all")
+
+
+def python_examples(page: str) -> list[str]:
+    """The Python code blocks of a page, such as `README.md`."""
+    text = (Path(__file__).parents[1] / page).read_text()
+    return re.findall(r"^```python\n(.*?)^```$", text, re.MULTILINE | re.DOTALL)
 
 
 def require_tool(name: str, source: str) -> str:

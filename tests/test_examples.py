@@ -3,10 +3,8 @@
 The pages about HTTP, Serf, SWIM, testing and the Python library have tests of their own.
 """
 
-import os
 import re
 import subprocess
-import sys
 import time
 from contextlib import ExitStack
 from pathlib import Path
@@ -16,17 +14,21 @@ import pytest
 from tests.conftest import require_tool
 from tests.support.processes import TIMEOUT, Net
 
-pytestmark = pytest.mark.live
+pytestmark = [pytest.mark.live, pytest.mark.usefixtures("own_runtime_dir")]
 DOCS = Path(__file__).parents[1] / "docs"
 EXAMPLE = re.compile(r"^\$ ((?:.*\\\n)*.*)\n((?:(?!\$ |```).*\n)*)", re.MULTILINE)
 FILE = re.compile(r"^```\w+\n# (\w+\.\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 VARIABLE = re.compile(r"\b[0-9a-f]{8}\b|\d[\d.]*|…")
+OMITTED = (". .venv/bin/activate", "moot lab trace", "moot lab sweep")
+"""The environment is already active, and tests/cli/test_swim_page.py checks the output of traces and sweeps."""
+TOOL_TEST = "import nomad\ndef test_pool(): assert len(nomad.Nomad().agent.get_members()['Members']) == 3"
+"""A test for the README's `moot cluster run 3 -- pytest` to find."""
 
 
-def run(script: str, shown: str) -> str:
+def run(script: str, documented: str) -> str:
     """Run a command, and repeat it until the pool has settled and it prints the first line that the page shows."""
-    pattern = ".+".join(map(re.escape, VARIABLE.split(" ".join(shown.partition("\n")[0].split()))))
-    expected_code = 1 if re.search("^moot: |violated", shown, re.MULTILINE) else 0
+    pattern = ".+".join(map(re.escape, VARIABLE.split(" ".join(documented.partition("\n")[0].split()))))
+    expected_code = 1 if re.search("^moot: |violated|and 1 problem", documented, re.MULTILINE) else 0
     deadline = time.monotonic() + TIMEOUT
     while True:
         code, output = subprocess.getstatusoutput(script)
@@ -37,23 +39,23 @@ def run(script: str, shown: str) -> str:
 
 
 @pytest.mark.parametrize(
-    "name", ["cluster", "configuration", "events", "lab", "members", "monitoring", "page", "security"]
+    "name", ["../README", "cluster", "configuration", "events", "lab", "members", "monitoring", "page", "security"]
 )
 def test_the_examples_of_a_page_work(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     require_tool("curl", "Debian's package curl")
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
-    monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path))
     monkeypatch.setenv("BROWSER", "true")
     net = Net()
     text = (DOCS / f"{name}.md").read_text().replace("127.0.0.41", net.host()).replace("127.0.0.42", net.host())
     for file, content in FILE.findall(text):
         Path(file).write_text(content)
+    Path("test_tool.py").write_text(TOOL_TEST)
     assert EXAMPLE.search(text)
     exports, subnet = "", "127.77.0."
     with ExitStack() as stack:
-        stack.callback(subprocess.getoutput, "moot cluster down --all")
-        for command, shown in EXAMPLE.findall(text):
+        for command, documented in EXAMPLE.findall(text):
+            if command.startswith(OMITTED):
+                continue
             if command.startswith(("export ", "eval ")):
                 exports += f"{command}\n"
             elif command.endswith(("&", "until Ctrl-C")):
@@ -62,6 +64,6 @@ def test_the_examples_of_a_page_work(name: str, tmp_path: Path, monkeypatch: pyt
                 with pytest.raises(subprocess.TimeoutExpired):
                     process.wait(2)
             else:
-                output = run(exports + command.replace("127.77.0.", subnet), shown)
+                output = run(exports + command.replace("127.77.0.", subnet), documented)
                 if command.startswith("moot cluster up"):
                     subnet = re.findall(r"127\.77\.\d+\.", output)[0]

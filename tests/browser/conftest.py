@@ -5,19 +5,16 @@ from collections.abc import AsyncIterator
 import pytest
 
 from tests.browser.chromium import Chromium, chromium
-from tests.browser.sites import EVIL, RELAY
 from tests.conftest import require_tool
 
-
-@pytest.fixture(scope="session")
-def browser_binary() -> str:
-    return require_tool("chromium", "Debian's package chromium")
+EVIL, RELAY = "evil.example", "127.41.3.3"
+"""An attacker's host name, and the address that it resolves to."""
 
 
 @pytest.fixture
-async def browser(browser_binary: str) -> AsyncIterator[Chromium]:
+async def browser() -> AsyncIterator[Chromium]:
     """A new browser that reports errors, warnings and requests."""
-    async with chromium(browser_binary, {EVIL: RELAY}) as browser:
+    async with chromium(require_tool("chromium", "Debian's package chromium"), {EVIL: RELAY}) as browser:
         for domain in ("Runtime", "Log", "Network"):
             await browser.call(f"{domain}.enable")
         yield browser

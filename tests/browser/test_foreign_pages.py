@@ -6,18 +6,22 @@ pass with a browser that sends nothing.
 
 import contextlib
 import json
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 import pytest
 import trio
 
 from moot.http.client import ApiClient
+from moot.http.messages import HTML, Request, Response
 from moot.http.routes import build_app
+from moot.http.server import App, HttpServer
 from tests.api.fakes import ScriptedAgent, fake_member, identity, server_tags
 from tests.browser.chromium import Chromium
-from tests.browser.sites import ELSEWHERE, EVIL, RELAY, TRY, Site, any_page, start
+from tests.browser.conftest import EVIL, RELAY
+from tests.support.agents import Pool
 
 AGENT = "127.41.3.1"
+ELSEWHERE = "127.41.3.2"
 SECRET = "s2-of-the-secret-pool.global"
 """A member whose name no page may learn."""
 
@@ -29,6 +33,51 @@ JOIN = "/v1/agent/join?address=127.0.0.66"
 FORCE_LEAVE = f"/v1/agent/force-leave?node={SECRET}"
 LEAVE = "/v1/moot/leave"
 CHANGES = (JOIN, FORCE_LEAVE, LEAVE)
+PAGE = b"<!doctype html><title>any page</title><p id=here>here"
+TRY = """
+const tryFetch = async (method, url, options = {}) => {
+    try {
+        const response = await fetch(url, {method, ...options});
+        return {status: response.status, type: response.type, text: await response.text()};
+    } catch (error) {
+        return {error: String(error)};
+    }
+};
+"""
+
+
+@dataclass
+class Site:
+    """A server, with the method, path and status of each request."""
+
+    url: str
+    seen: list[tuple[str, str, int]] = field(default_factory=list)
+
+    def statuses(self, method: str, path: str) -> set[int]:
+        return {status for verb, target, status in self.seen if (verb, target) == (method, path)}
+
+
+async def start(nursery: trio.Nursery, host: str, application: App) -> Site:
+    """Serve until the nursery is cancelled."""
+    site = Site("")
+
+    async def watched(request: Request) -> Response:
+        response = await application(request)
+        target = f"{request.path}?{request.query.text}".removesuffix("?")
+        site.seen.append((request.method, target, response.status))
+        return response
+
+    server = HttpServer(watched, report=lambda context, error: pytest.fail(f"{context}: {error}"))
+    (address,) = await server.listen([(host, 0)])
+    site.url = f"http://{address}"
+    await nursery.start(server.serve)
+    return site
+
+
+async def any_page(request: Request) -> Response:
+    """A page; below `/sandboxed` its origin is null."""
+    sandbox = (("Content-Security-Policy", "sandbox allow-scripts allow-forms"),)
+    return Response(PAGE, HTML, headers=sandbox if request.path.startswith("/sandboxed") else ())
 
 
 @dataclass
@@ -98,11 +147,14 @@ async def sites(browser: Chromium, nursery: trio.Nursery) -> Sites:
     return Sites(agent, pages, backend, browser, relay)
 
 
-foreign = pytest.mark.parametrize("page", ["other host", "other port", "null origin"])
+@pytest.mark.parametrize("page", ["other host", "other port", "null origin"])
+async def test_a_foreign_page_reads_and_changes_nothing(sites: Sites, page: str) -> None:
+    for path in CHANGES:
+        await assert_cannot_change(sites, page, path)
+    await assert_cannot_read(sites, page)
 
 
-@foreign
-async def test_a_foreign_page_reads_nothing(sites: Sites, page: str) -> None:
+async def assert_cannot_read(sites: Sites, page: str) -> None:
     await sites.browser.open(sites.pages[page])
     for path in READS:
         url = json.dumps(sites.agent.url + path)
@@ -131,9 +183,7 @@ async def test_a_foreign_page_reads_nothing(sites: Sites, page: str) -> None:
     )
 
 
-@foreign
-@pytest.mark.parametrize("path", CHANGES)
-async def test_a_foreign_page_changes_nothing(sites: Sites, page: str, path: str) -> None:
+async def assert_cannot_change(sites: Sites, page: str, path: str) -> None:
     await sites.browser.open(sites.pages[page])
     url = json.dumps(sites.agent.url + path)
     for options in ("{}", "{mode: 'no-cors', body: 'x'}", "{credentials: 'include'}"):
@@ -176,18 +226,43 @@ async def test_dns_rebinding_reads_and_changes_nothing(sites: Sites) -> None:
     await sites.assert_blocked("return document.documentElement.innerText")
 
 
-async def test_the_agents_own_page_can_read_and_join(sites: Sites) -> None:
+async def test_the_agents_own_page_and_api_clients_are_served(sites: Sites) -> None:
     await sites.browser.open(f"{sites.agent.url}/ui/")
     members = await sites.browser.run(TRY + "return await tryFetch('GET', '/v1/agent/members')")
     assert SECRET in members["text"]
     joined = await sites.browser.run(TRY + f"return await tryFetch('POST', '{JOIN}')")
     assert joined["status"] == 200
     assert sites.backend.fake.calls == [("join", "127.0.0.66")]
-
-
-async def test_an_api_client_can_read_join_and_force_leave(sites: Sites) -> None:
+    sites.backend.fake.calls.clear()
     api = ApiClient(sites.agent.url)
     assert SECRET in {member["Name"] for member in (await trio.to_thread.run_sync(api.members))["Members"]}
     await trio.to_thread.run_sync(api.join, ["127.0.0.66"])
     await trio.to_thread.run_sync(api.force_leave, SECRET)
     assert sites.backend.fake.calls == [("join", "127.0.0.66"), ("force_leave", SECRET, False)]
+
+
+@pytest.mark.live
+async def test_a_foreign_page_cannot_change_a_pool_of_real_agents(browser: Chromium, nursery: trio.Nursery) -> None:
+    await browser.open((await start(nursery, ELSEWHERE, any_page)).url)
+    with Pool() as pool:
+        one, two = pool.start("one", 1), pool.start("two", 2)
+
+        async def attack(path: str) -> None:
+            for method, options in (("POST", "{mode: 'no-cors'}"), ("POST", "{}"), ("PUT", "{}")):
+                script = f"return await tryFetch('{method}', {json.dumps(one.url + path)}, {options})"
+                result = await browser.run(TRY + script)
+                assert result.get("status", 0) == 0, result
+
+        gossip = two.started["gossip"]
+        await attack(f"/v1/agent/join?address={gossip}")
+        assert one.statuses() == {"one.global": "alive"}
+        pool.join()
+
+        two.process.kill()
+        one.wait_for_status("two.global", "failed")
+        await attack("/v1/agent/force-leave?node=two.global")
+        assert one.statuses()["two.global"] == "failed"
+        await attack("/v1/moot/leave")
+        assert one.statuses()["one.global"] == "alive"
+        one.api.force_leave("two.global")
+        assert one.statuses()["two.global"] == "left"

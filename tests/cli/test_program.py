@@ -1,9 +1,9 @@
 """`moot.member`, and the programs of docs/program.md, which run with another address to join."""
 
-import re
 import signal
 import subprocess
 import sys
+import textwrap
 from pathlib import Path
 from typing import Any
 
@@ -13,10 +13,10 @@ import pytest
 import moot
 from moot.gossip.errors import ConfigError, JoinRefused, NameTaken
 from moot.testing import BlockingCluster
+from tests.conftest import python_examples
 from tests.support.processes import Net, Piped
 
-PAGE = Path(__file__).parents[2] / "docs" / "program.md"
-EXAMPLES = re.findall(r"^```python\n(.*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)
+EXAMPLES = python_examples("docs/program.md")
 both_libraries = pytest.mark.parametrize("library", ["trio", "asyncio"])
 
 
@@ -38,6 +38,16 @@ def test_the_programs_of_the_page_join_follow_and_leave(own_runtime_dir: Path) -
         assert "member-leave api-3\n" in follower.stdout
         assert follower.finish(signal.SIGINT)[1].endswith("\nKeyboardInterrupt\n")
         assert pool.views()["moot-1"] == {"moot-1": "alive", "api-1": "left", "api-2": "left", "api-3": "left"}
+
+
+@pytest.mark.live
+def test_the_example_of_the_readme_prints_changes(own_runtime_dir: Path) -> None:
+    (body,) = python_examples("README.md")
+    example = f"import asyncio, moot\nasync def main():\n{textwrap.indent(body, '    ')}asyncio.run(main())"
+    with BlockingCluster(2, pool="nomad") as pool, start(example, pool) as program:
+        pool.until(lambda views: all("api-1" in view for view in views.values()))
+        pool.do("kill 2")
+        assert "member-failed moot-2.global\n" in program.stdout
 
 
 def enter(library: str, *args: Any, **options: Any) -> None:

@@ -1,10 +1,8 @@
 """The pool does what docs/swim.md says, and simulated runs there and in docs/lab.md print what is shown."""
 
 import json
-import os
 import re
 import subprocess
-import sys
 from pathlib import Path
 
 import pytest
@@ -39,10 +37,9 @@ def test_simulated_runs_print_what_the_page_shows(name: str, request: pytest.Fix
 
 
 def test_the_pool_does_what_the_lesson_says(own_runtime_dir: Path) -> None:
-    path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
     for command in re.findall(r"^\$ (moot c.*)", (DOCS / "swim.md").read_text(), re.MULTILINE):
         command = command.replace("--open", "--detach")
-        subprocess.run(command, shell=True, env=os.environ | {"PATH": path}, check=True, stdout=subprocess.DEVNULL)
+        subprocess.run(command, shell=True, check=True, stdout=subprocess.DEVNULL)
         if command == "moot chaos stop 3":
             assert find().wait("3 failed", TIMEOUT) is not None
         elif command == "moot chaos cont 3":

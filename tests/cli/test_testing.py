@@ -1,6 +1,5 @@
 """`moot.testing`: the examples of its page run, and failures say what is wrong."""
 
-import os
 import re
 import subprocess
 import sys
@@ -13,10 +12,10 @@ import trio
 import yaml
 
 from moot.testing import BlockingCluster, ClusterError, LocalCluster, NotReached
+from tests.conftest import python_examples
 
 pytestmark = pytest.mark.live
 PAGE = Path(__file__).parents[2] / "docs" / "testing.md"
-EXAMPLES = re.findall(r"^```python\n(.*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)
 (JOB,) = re.findall(r"^```yaml\n(.*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)
 
 
@@ -30,13 +29,12 @@ def three(tmp_path_factory: pytest.TempPathFactory) -> Iterator[BlockingCluster]
 
 
 def test_the_examples_of_the_page_run_as_they_stand(tmp_path: Path) -> None:
-    for number, example in enumerate(EXAMPLES, start=1):
+    for number, example in enumerate(python_examples("docs/testing.md"), start=1):
         (tmp_path / f"test_example_{number}.py").write_text(example)
     (tmp_path / "pytest.ini").write_text("[pytest]\nfilterwarnings = error\naddopts = --strict-markers\n")
     (job,) = yaml.safe_load(JOB)["jobs"].values()
-    variables = os.environ | {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"}
     done = subprocess.run(
-        job["steps"][-1]["run"], shell=True, cwd=tmp_path, env=variables, capture_output=True, text=True, check=False
+        job["steps"][-1]["run"], shell=True, cwd=tmp_path, capture_output=True, text=True, check=False
     )
     assert done.returncode == 0, done.stdout
     assert "5 passed" in done.stdout  # the one for anyio runs on trio, and on asyncio

@@ -1,22 +1,18 @@
 """The programs in docs/http-api.md, as they stand there."""
 
 import os
-import re
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 
 from tests.clients.conftest import Federation
+from tests.conftest import python_examples
 from tests.support.processes import TIMEOUT
-
-PAGE = Path(__file__).parents[2] / "docs" / "http-api.md"
-PROGRAMS = re.findall(r"^```python\n(.*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)
 
 
 @pytest.mark.live
-@pytest.mark.parametrize("program", PROGRAMS, ids=["python-nomad", "nomadpy"])
+@pytest.mark.parametrize("program", python_examples("docs/http-api.md"), ids=["python-nomad", "nomadpy"])
 def test_an_example_runs_and_finds_the_pool(federation: Federation, program: str) -> None:
     environment = os.environ | {"NOMAD_ADDR": federation.g1.url}
     command = [sys.executable, "-c", program]

@@ -89,6 +89,7 @@ def test_a_member_that_real_agents_prune_while_it_is_alive_comes_back(pool: Serf
         while time.monotonic() < ends:
             if any("m" not in agent.view() for agent in others):
                 return True
+            time.sleep(0.02)
         return False
 
     until(is_forgotten, "a real agent forgets it")
