@@ -13,7 +13,7 @@ from typing import NoReturn
 import pytest
 from hypothesis import HealthCheck, settings
 
-from tests.cli.commands import moot
+from moot.agent import main
 
 # no deadlines: they would only measure the machine's load
 settings.register_profile("moot", settings.default, deadline=None, suppress_health_check=[HealthCheck.too_slow])
@@ -70,7 +70,7 @@ def own_runtime_dir(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator
     """A private directory for the test's local clusters, which are shut down afterwards."""
     monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path))
     yield tmp_path / "moot"
-    moot("cluster", "down", "--all")
+    main.run(["cluster", "down", "--all"])
 
 
 def python_examples(page: str) -> list[str]:

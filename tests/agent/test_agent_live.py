@@ -11,9 +11,9 @@ import pytest
 
 from moot.agent.keyring import key_id
 from moot.http.client import ApiClient
-from tests.cli.commands import moot
-from tests.support.agents import FREE_PORTS, KEY, Agent, run_agent, run_pool, wait_until_joined
-from tests.support.processes import MOOT, TIMEOUT, Net, Piped, until
+from tests.cli.commands import ask, moot
+from tests.support.agents import FREE_PORTS, KEY, Agent, Pool, run_agent, run_pool, wait_until_joined
+from tests.support.processes import MOOT, TIMEOUT, Piped, until
 
 pytestmark = pytest.mark.live
 
@@ -140,9 +140,7 @@ def test_an_agent_ends_after_its_last_retry() -> None:
 )
 def test_a_join_of_an_incompatible_pool_fails_with_a_hint(options: list[str], hint: str) -> None:
     with run_agent("--node", "a") as plain, run_agent("--node", "b", *options) as other:
-        refused = moot("join", other.started["gossip"], "--address", plain.url)
-        assert refused.returncode == 1
-        assert hint in refused.stderr
+        assert hint in ask(plain, "join", other.started["gossip"], code=1)
         assert plain.statuses() == {"a.global": "alive"}
 
 
@@ -209,26 +207,19 @@ def test_a_signal_during_the_join_at_start_ends_it_without_an_error() -> None:
 
 
 def test_a_killed_pool_forms_again_with_its_rotated_key(tmp_path: Path) -> None:
-    places = {name: ["--bind", Net().host()] for name in "ab"}  # where no other agent takes the port meanwhile
+    def start(pool: Pool, number: int, *options: str) -> Agent:
+        # the lan profile gives members twice as long to list their keys
+        return pool.start(f"n{number}", number, "--profile", "lan", "--data-dir", f"{tmp_path}/{number}", *options)
 
-    def options(name: str) -> list[str]:
-        # members have twice the time to list their keys as with the local profile
-        return ["--node", name, *places[name], "--profile", "lan", "--data-dir", str(tmp_path / name)]
-
-    encrypt = ("--encrypt", KEY)
-    with (
-        run_agent(*options("a"), *encrypt) as first,
-        run_agent(*options("b"), *encrypt, "--join", first.started["gossip"]) as second,
-    ):
-        wait_until_joined(first, second)
-        assert moot("keys", "rotate", "--address", first.url).returncode == 0
+    with Pool() as pool:
+        first, second = start(pool, 1, "--encrypt", KEY), start(pool, 2, "--encrypt", KEY)
+        pool.join()
+        ask(first, "keys", "rotate")
         (key,) = first.api.keys()["keys"]
-        snapshot = tmp_path / "b" / "serf" / "local.snapshot"
-        until(lambda: first.started["gossip"] in snapshot.read_text(), "the other one in the snapshot")
-        for agent, name in ((first, "a"), (second, "b")):
-            places[name] += ["--serf-port", agent.started["gossip"].rpartition(":")[2]]
-            agent.signal(signal.SIGKILL)
-    with run_agent(*options("a"), *encrypt) as first, run_agent(*options("b")) as second:
+        snapshot = tmp_path / "2" / "serf" / "local.snapshot"
+        until(lambda: first.started["gossip"] in snapshot.read_text(), "the peer in the snapshot")
+        pool.close()
+        first, second = start(pool, 1, "--encrypt", KEY), start(pool, 2)
         wait_until_joined(first, second)
         assert [entry["id"] for entry in second.api.keys()["keys"]] == [key["id"]]
         warning = f"the configured key {key_id(base64.b64decode(KEY))} is not used, because "

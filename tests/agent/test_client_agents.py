@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from moot.http.client import ApiError
-from tests.cli.commands import moot
+from tests.cli.commands import ask, moot
 from tests.support.agents import Agent, Pool
 from tests.support.certificates import Authority
 from tests.support.processes import TIMEOUT, until
@@ -30,7 +30,7 @@ def pool() -> Iterator[Pool]:
         yield pool
 
 
-def ask(agent: Agent, path: str, **query: str) -> object:
+def get(agent: Agent, path: str, **query: str) -> object:
     """The JSON of a response, or the status and text of an error."""
     try:
         return json.loads(agent.api.request("GET", path, list(query.items())))
@@ -41,16 +41,16 @@ def ask(agent: Agent, path: str, **query: str) -> object:
 @pytest.mark.parametrize("index", [SERVER, CLIENT], ids=["server", "client"])
 def test_requests_about_another_region_are_answered_by_its_servers(pool: Pool, index: int) -> None:
     agent, eu = pool.agents[index], f"{pool.net.host(3)}:4647"
-    assert ask(agent, "/v1/status/leader", region="eu") == eu
-    assert ask(agent, "/v1/status/peers", region="eu") == [eu]
-    assert ask(agent, "/v1/regions", region="eu") == ["eu", "global"]
+    assert get(agent, "/v1/status/leader", region="eu") == eu
+    assert get(agent, "/v1/status/peers", region="eu") == [eu]
+    assert get(agent, "/v1/regions", region="eu") == ["eu", "global"]
     members = agent.api.request("GET", "/v1/agent/members", [("region", "eu")])
     assert {member["Name"] for member in json.loads(members)["Members"]} == {"s1.global", "s2.global", "e1.eu"}
     own = f"{pool.net.host(1)}:4647"
-    assert ask(agent, "/v1/status/leader", region="global") == ask(agent, "/v1/status/leader") == own
+    assert get(agent, "/v1/status/leader", region="global") == get(agent, "/v1/status/leader") == own
     refusal = "No path to region" if index == SERVER else "rpc error: No path to region"
     for path in ("/v1/status/leader", "/v1/status/peers"):
-        assert ask(agent, path, region="mars") == (500, refusal)
+        assert get(agent, path, region="mars") == (500, refusal)
 
 
 def test_a_client_shows_the_view_of_its_server_and_its_own_statistics(pool: Pool) -> None:
@@ -93,9 +93,8 @@ def test_commands_at_a_client_show_its_servers_view_or_name_the_agents_to_ask(po
     assert {member["Name"] for member in members["members"]} == {"s1.global", "s2.global", "e1.eu"}
     assert "known_servers = " in moot("info", "--address", url).stdout
     for command in (["tags"], ["event", "deploy"], ["keys", "list"], ["join", "127.0.0.9"]):
-        done = moot(*command, "--address", url)
-        assert done.returncode == 1
-        assert "Hint: this agent is a client, not a member of a pool; ask" in done.stderr
+        error = ask(pool.agents[CLIENT], *command, code=1)
+        assert "Hint: this agent is a client, not a member of a pool; ask" in error
 
 
 def test_new_certificates_of_rpc_are_used_on_both_sides_after_a_reload(tmp_path: Path) -> None:
@@ -108,7 +107,7 @@ def test_new_certificates_of_rpc_are_used_on_both_sides_after_a_reload(tmp_path:
         for reloaded in ([], [server, client]):
             for agent in reloaded:
                 agent.reload({"tls": tls})
-            assert ask(client, "/v1/regions") == ["global"]
+            assert get(client, "/v1/regions") == ["global"]
             with pytest.raises(ApiError, match="rpc error"):
                 plain.api.request("GET", "/v1/regions")
 

@@ -1,7 +1,5 @@
 """The client role's list of servers, with real servers of the RPC port."""
 
-from collections.abc import Sequence
-
 import pytest
 import trio
 
@@ -108,37 +106,28 @@ async def test_servers_with_access_control_send_a_client_their_addresses() -> No
 
 
 @pytest.mark.parametrize(
-    ("given", "errors"),
+    ("given", "expected"),
     [
-        (
-            [DEAD],
-            [f"Server at address {DEAD} failed ping: rpc error: failed to get conn: dial tcp {DEAD}: connect: "],
-        ),
-        (["127.0.0.1:999999"], ["address 999999: invalid port"]),
-        (["nope.invalid"], ["lookup nope.invalid: "]),
+        (DEAD, f"Server at address {DEAD} failed ping: rpc error: failed to get conn: dial tcp {DEAD}: connect: "),
+        ("127.0.0.1:999999", "address 999999: invalid port"),
+        ("nope.invalid", "lookup nope.invalid: "),
     ],
 )
-async def test_servers_that_do_not_respond_to_a_ping_are_left_out(
-    given: Sequence[str], errors: Sequence[str]
-) -> None:
+async def test_servers_that_do_not_respond_to_a_ping_are_left_out(given: str, expected: str) -> None:
     async with serving_rpc("127.46.8.1") as server:
         mode = client()
         mode.servers[:] = [DEAD]
-        found = await mode.set_servers(given)
-        assert [error[: len(start)] for error, start in zip(found, errors, strict=True)] == errors
+        (error,) = await mode.set_servers([given])
+        assert error.startswith(expected)
         assert mode.servers == [DEAD]
-        assert len(await mode.set_servers([*given, server.address])) == len(errors)
+        assert len(await mode.set_servers([given, server.address])) == 1
         assert mode.servers == [server.address]
 
 
-async def test_a_list_that_was_set_stays_for_a_while(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_list_that_was_set_stays_for_a_while(nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(client_mode, "REFRESH_MIN", 0.05)
     monkeypatch.setattr(client_mode, "REFRESH_MAX", 1.0)
-    async with (
-        serving_rpc("127.46.8.1") as first,
-        serving_rpc("127.46.8.2", "s2") as second,
-        trio.open_nursery() as nursery,
-    ):
+    async with serving_rpc("127.46.8.1") as first, serving_rpc("127.46.8.2", "s2") as second:
         join(first, second)
         mode = client(first.address)
         nursery.start_soon(mode.run)
@@ -147,4 +136,3 @@ async def test_a_list_that_was_set_stays_for_a_while(monkeypatch: pytest.MonkeyP
         await trio.sleep(0.4)
         assert mode.servers == [second.address]
         await until(lambda: len(mode.servers) == 2)
-        nursery.cancel_scope.cancel()

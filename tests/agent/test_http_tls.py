@@ -14,12 +14,12 @@ import trio
 
 from moot.agent.commands.console import client_of
 from moot.gossip.errors import ConfigError
-from moot.http.client import ApiClient, ApiError, Unreachable
+from moot.http.client import ApiError, Unreachable
 from moot.http.messages import Request, Response
 from moot.http.routes import build_app
 from moot.http.server import App, Limits
 from tests.api.fakes import dev
-from tests.api.servers import GET, HOST, Live, exchange, read_to_end, serving
+from tests.api.servers import GET, HOST, Live, Reader, exchange, read_to_end, serving
 from tests.cli.commands import moot
 from tests.support.certificates import DAY, NOW, Authority, Pair
 from tests.support.pool import PATIENCE, until
@@ -58,8 +58,10 @@ class Secured(Live):
             raise
         return stream
 
-    def api(self, tls: dict[str, str], scheme: str = "https") -> ApiClient:
-        return client_of(f"{scheme}://{self.address}", 10.0, tls)
+    async def hello(self, variables: dict[str, str], scheme: str = "https") -> bytes:
+        """Send a request with moot's client, configured by these environment variables."""
+        api = client_of(f"{scheme}://{self.address}", 10.0, variables)
+        return await trio.to_thread.run_sync(api.request, "GET", "/hello")
 
 
 @asynccontextmanager
@@ -121,7 +123,7 @@ async def test_a_plain_http_request_gets_an_explanation(tmp_path: Path) -> None:
         assert data.startswith(b"HTTP/1.1 400 Bad Request\r\n")
         assert data.endswith(b"\r\n\r\nClient sent an HTTP request to an HTTPS server.")
         with pytest.raises(ApiError, match="speaks TLS: use https://"):
-            await trio.to_thread.run_sync(live.api({}, "http").members)
+            await live.hello({}, "http")
         async with await live.handshake() as other:
             assert await ask(other)
 
@@ -190,23 +192,18 @@ async def test_mutual_tls_admits_only_certificates_of_the_authority(tmp_path: Pa
         stranger = Authority(tmp_path, "stranger").issue("stranger")
         expired = live.authority.issue("expired", life=(NOW - 9 * DAY, NOW - DAY))
 
-        def regions(pair: Pair | None) -> object:
-            files = pair or Pair("", "")
-            tls = {
-                "NOMAD_CACERT": live.authority.ca_file,
-                "NOMAD_CLIENT_CERT": files.cert_file,
-                "NOMAD_CLIENT_KEY": files.key_file,
-            }
-            return live.api(tls).request("GET", "/hello")
+        async def hello(pair: Pair) -> bytes:
+            files = {"NOMAD_CLIENT_CERT": pair.cert_file, "NOMAD_CLIENT_KEY": pair.key_file}
+            return await live.hello({"NOMAD_CACERT": live.authority.ca_file, **files})
 
-        assert await trio.to_thread.run_sync(regions, member) == b"/hello secure=True"
+        assert await hello(member) == b"/hello secure=True"
         for pair, message in (
-            (None, "it requires a client certificate: NOMAD_CLIENT_CERT and NOMAD_CLIENT_KEY"),
+            (Pair("", ""), "it requires a client certificate: NOMAD_CLIENT_CERT and NOMAD_CLIENT_KEY"),
             (stranger, "it rejected the client certificate"),
             (expired, "it rejected the client certificate"),
         ):
             with pytest.raises(Unreachable, match=message):
-                await trio.to_thread.run_sync(regions, pair)
+                await hello(pair)
         assert live.server.counters.requests == 1
         assert live.server.counters.handshakes_failed == 3
         assert {str(error) for _, error in live.bugs} == {
@@ -219,24 +216,16 @@ async def test_mutual_tls_admits_only_certificates_of_the_authority(tmp_path: Pa
 
 
 async def test_a_reload_changes_new_connections_and_interrupts_none(tmp_path: Path) -> None:
-    reached, go_on = trio.Event(), trio.Event()
+    reached, proceed = trio.Event(), trio.Event()
 
     async def application(request: Request) -> Response:
         if request.path == "/slow":
             reached.set()
-            await go_on.wait()
+            await proceed.wait()
         return await echo(request)
 
-    async with (
-        serving_tls(tmp_path, application) as live,
-        await live.handshake() as before,
-        trio.open_nursery() as nursery,
-    ):
-
-        async def ask_slowly() -> None:
-            assert await ask(before, GET.replace(b"hello", b"slow")) == b"/slow secure=True"
-
-        nursery.start_soon(ask_slowly)
+    async with serving_tls(tmp_path, application) as live, await live.handshake() as before:
+        await before.send_all(GET.replace(b"hello", b"slow"))
         await reached.wait()
         live.use(live.authority.issue("server", ips=[HOST]))
         async with await live.handshake() as after:
@@ -244,7 +233,8 @@ async def test_a_reload_changes_new_connections_and_interrupts_none(tmp_path: Pa
         live.server.tls = None
         async with await live.connect() as plain:
             assert await ask(plain) == b"/hello secure=False"
-        go_on.set()
+        proceed.set()
+        assert (await Reader(before).answer()).body == b"/slow secure=True"
 
 
 # moot's client
@@ -253,24 +243,20 @@ async def test_a_reload_changes_new_connections_and_interrupts_none(tmp_path: Pa
 async def test_the_client_explains_certificate_errors(tmp_path: Path) -> None:
     async with serving_tls(tmp_path) as live:
         trusted = {"NOMAD_CACERT": live.authority.ca_file}
-
-        def hello(tls: dict[str, str]) -> bytes:
-            return live.api(tls).request("GET", "/hello")
-
-        assert await trio.to_thread.run_sync(hello, trusted) == b"/hello secure=True"
+        assert await live.hello(trusted) == b"/hello secure=True"
         with pytest.raises(Unreachable, match=r"not trusted: .*NOMAD_CACERT sets the CA file"):
-            await trio.to_thread.run_sync(hello, {})
-        assert await trio.to_thread.run_sync(hello, {"NOMAD_SKIP_VERIFY": "true"}) == b"/hello secure=True"
+            await live.hello({})
+        assert await live.hello({"NOMAD_SKIP_VERIFY": "true"}) == b"/hello secure=True"
         live.use(live.authority.issue("server", names=["server.global.nomad"]))
         with pytest.raises(
             Unreachable, match=r"not trusted: .*mismatch.*NOMAD_TLS_SERVER_NAME sets the expected name"
         ):
-            await trio.to_thread.run_sync(hello, trusted)
+            await live.hello(trusted)
         by_name = {"NOMAD_CACERT": live.authority.ca_file, "NOMAD_TLS_SERVER_NAME": "server.global.nomad"}
-        assert await trio.to_thread.run_sync(hello, by_name) == b"/hello secure=True"
+        assert await live.hello(by_name) == b"/hello secure=True"
         live.server.tls = None
         with pytest.raises(Unreachable, match="does not speak TLS: use http://"):
-            await trio.to_thread.run_sync(hello, trusted)
+            await live.hello(trusted)
 
 
 async def test_all_files_of_a_folder_of_authorities_are_trusted(tmp_path: Path) -> None:
@@ -278,8 +264,7 @@ async def test_all_files_of_a_folder_of_authorities_are_trusted(tmp_path: Path) 
         folder = tmp_path / "trusted"
         folder.mkdir()
         shutil.copy(live.authority.ca_file, folder / "any name")
-        api = live.api({"NOMAD_CAPATH": str(folder)})
-        assert await trio.to_thread.run_sync(api.request, "GET", "/hello") == b"/hello secure=True"
+        assert await live.hello({"NOMAD_CAPATH": str(folder)}) == b"/hello secure=True"
 
 
 @pytest.mark.parametrize(

@@ -14,36 +14,32 @@ from moot.http.agent import ApiSettings
 from moot.http.agent_api import MembersResponse
 from moot.http.metrics import COUNTERS
 from tests.api.fakes import ScriptedAgent, dev, fake_member, identity, server_tags, three
-from tests.api.servers import serving_api
+from tests.api.servers import Live, serving_api
 
 
-async def test_the_member_list_is_encoded_once_per_change() -> None:
-    agent = three()
-    async with serving_api(agent) as live:
-        first = await live.ask("GET", "/v1/agent/members")
-        calls = agent.fake.members_calls
-        compressed = await live.ask("GET", "/v1/agent/members", [("Accept-Encoding", "gzip")])
-        assert gzip.decompress(compressed.body) == first.body
-        assert agent.fake.members_calls == calls
-        agent.fake.set_status("s3.global", MemberStatus.FAILED)
-        changed = await live.ask("GET", "/v1/agent/members")
-        assert [member["Status"] for member in changed.json()["Members"]] == ["alive", "alive", "failed"]
-        indented = (await live.ask("GET", "/v1/agent/members?pretty")).text
-        assert indented.startswith('{\n    "Members": [\n        {\n            "Addr": "127.0.0.2",\n')
+async def test_the_member_list_is_encoded_once_per_change(agent: ScriptedAgent, live: Live) -> None:
+    first = await live.ask("GET", "/v1/agent/members")
+    calls = agent.fake.members_calls
+    compressed = await live.ask("GET", "/v1/agent/members", [("Accept-Encoding", "gzip")])
+    assert gzip.decompress(compressed.body) == first.body
+    assert agent.fake.members_calls == calls
+    agent.fake.set_status("s3.global", MemberStatus.FAILED)
+    changed = await live.ask("GET", "/v1/agent/members")
+    assert [member["Status"] for member in changed.json()["Members"]] == ["alive", "alive", "failed"]
+    indented = (await live.ask("GET", "/v1/agent/members?pretty")).text
+    assert indented.startswith('{\n    "Members": [\n        {\n            "Addr": "127.0.0.2",\n')
 
 
-async def test_names_may_have_any_bytes_and_errors_of_the_node_are_returned() -> None:
-    agent = three()
-    async with serving_api(agent) as live:
-        await live.ask("PUT", "/v1/agent/force-leave?node=a%20b+c%E9.global&prune=T")
-        assert agent.fake.calls == [("force_leave", "a b c\udce9.global", True)]
-        agent.fake.refusal = "timed out"
-        answer = await live.ask("PUT", "/v1/agent/force-leave?node=x")
-        assert (answer.status, answer.text) == (500, "timed out")
-        answer = await live.ask("PUT", "/v1/agent/join?address=x")
-        assert (answer.status, answer.json()) == (200, {"error": "timed out", "num_joined": 0})
-        answer = await live.ask("PUT", "/v1/agent/join?" + "&".join(["address=10.255.0.1"] * 65))
-        assert (answer.status, answer.text) == (400, "more than 64 values of address")
+async def test_names_may_have_any_bytes_and_errors_of_the_node_are_returned(agent: ScriptedAgent, live: Live) -> None:
+    await live.ask("PUT", "/v1/agent/force-leave?node=a%20b+c%E9.global&prune=T")
+    assert agent.fake.calls == [("force_leave", "a b c\udce9.global", True)]
+    agent.fake.refusal = "timed out"
+    answer = await live.ask("PUT", "/v1/agent/force-leave?node=x")
+    assert (answer.status, answer.text) == (500, "timed out")
+    answer = await live.ask("PUT", "/v1/agent/join?address=x")
+    assert (answer.status, answer.json()) == (200, {"error": "timed out", "num_joined": 0})
+    answer = await live.ask("PUT", "/v1/agent/join?" + "&".join(["address=10.255.0.1"] * 65))
+    assert (answer.status, answer.text) == (400, "more than 64 values of address")
 
 
 async def test_the_leader_is_the_live_server_with_the_lowest_name() -> None:
@@ -60,14 +56,12 @@ async def test_the_leader_is_the_live_server_with_the_lowest_name() -> None:
         assert len((await live.ask("GET", "/v1/status/peers?stale")).json()) == 3
 
 
-async def test_members_without_the_tags_of_a_server_are_no_peers() -> None:
-    agent = three()
+async def test_members_without_the_tags_of_a_server_are_no_peers(agent: ScriptedAgent, live: Live) -> None:
     wrong = ("role=x", "port=", "port=46x", "build=one", "expect=x", "raft_vsn=", "vsn=1.0")
     agent.fake.table += [
         fake_member(f"x{n}", "127.0.0.9", server_tags() | dict([tag.split("=")])) for n, tag in enumerate(wrong)
     ]
-    async with serving_api(agent) as live:
-        assert (await live.ask("GET", "/v1/status/peers")).json() == [f"127.0.0.{n}:4647" for n in (2, 3, 4)]
+    assert (await live.ask("GET", "/v1/status/peers")).json() == [f"127.0.0.{n}:4647" for n in (2, 3, 4)]
 
 
 async def test_in_a_serf_pool_all_members_are_servers() -> None:

@@ -8,8 +8,8 @@ from moot.http.app import check_query, configured_headers, encode, sent_token
 from moot.http.hosts import check_host, check_origin, host_pattern, own_names
 from moot.http.messages import HttpError, Parameters, Request
 from moot.http.routes import build_app
-from tests.api.fakes import ScriptedAgent, dev, identity, three
-from tests.api.servers import serving_api
+from tests.api.fakes import ScriptedAgent, dev, identity
+from tests.api.servers import Live, serving_api
 
 TOKEN = "c69af909-9ad4-4dc1-a098-90e50bf82496"
 OPEN = {
@@ -101,14 +101,13 @@ def test_common_parameters_may_be_malformed(text: str, error: str) -> None:
     assert found == error
 
 
-async def test_redirects_keep_the_query_and_stay_on_the_agent() -> None:
-    async with serving_api(three()) as live:
-        answer = await live.ask("GET", "//v1//agent/./members?a=1&b=2")
-        assert answer.headers["location"] == "/v1/agent/members?a=1&b=2"
-        assert answer.text == '<a href="/v1/agent/members?a=1&amp;b=2">Moved Permanently</a>.\n\n'
-        moved = await live.ask("PUT", "/?x=1")
-        assert (moved.status, moved.headers["location"], moved.body) == (307, "/ui/?x=1", b"")
-        assert (await live.ask("GET", "//evil.example/%2e%2e/%0d%0ax")).headers["location"] == "/%0D%0Ax"
+async def test_redirects_keep_the_query_and_stay_on_the_agent(live: Live) -> None:
+    answer = await live.ask("GET", "//v1//agent/./members?a=1&b=2")
+    assert answer.headers["location"] == "/v1/agent/members?a=1&b=2"
+    assert answer.text == '<a href="/v1/agent/members?a=1&amp;b=2">Moved Permanently</a>.\n\n'
+    moved = await live.ask("PUT", "/?x=1")
+    assert (moved.status, moved.headers["location"], moved.body) == (307, "/ui/?x=1", b"")
+    assert (await live.ask("GET", "//evil.example/%2e%2e/%0d%0ax")).headers["location"] == "/%0D%0Ax"
 
 
 def test_configured_headers_are_sent_in_canonical_case() -> None:
@@ -128,10 +127,8 @@ def test_json_has_sorted_keys_and_replaces_bytes_that_are_not_utf8() -> None:
     assert encode({"b": ["\udcff"], "a": 1}) == '{"a":1,"b":["\ufffd"]}'.encode()
 
 
-async def test_the_openapi_document_describes_every_route() -> None:
-    agent = three()
-    async with serving_api(agent) as live:
-        document = (await live.ask("GET", "/v1/moot/openapi")).json()
+async def test_the_openapi_document_describes_every_route(agent: ScriptedAgent, live: Live) -> None:
+    document = (await live.ask("GET", "/v1/moot/openapi")).json()
     found = {path: {method.upper() for method in methods} for path, methods in document["paths"].items()}
     assert found == {path: set(route.methods) for path, route in build_app(agent).routes.items()}
     operations = [operation for methods in document["paths"].values() for operation in methods.values()]

@@ -9,7 +9,7 @@ import trio
 
 from moot.http.client import ApiClient, ApiError, Unreachable
 from moot.http.messages import Request, Response
-from tests.api.fakes import three
+from tests.api.fakes import ScriptedAgent, three
 from tests.api.servers import Live, serving, serving_api
 from tests.support.pool import until
 from tests.support.rpc import answering
@@ -23,11 +23,9 @@ async def in_thread(live: Live, call: Callable[[ApiClient], T]) -> T:
     return await trio.to_thread.run_sync(call, ApiClient(f"http://{live.address}"))
 
 
-async def test_names_arrive_as_they_are() -> None:
-    agent = three()
-    async with serving_api(agent) as live:
-        assert await in_thread(live, lambda api: api.join(["127.0.0.3", "a b&c=d/ä"])) == (2, "")
-        await in_thread(live, lambda api: api.force_leave("s\udcff", prune=True))
+async def test_names_arrive_as_they_are(agent: ScriptedAgent, live: Live) -> None:
+    assert await in_thread(live, lambda api: api.join(["127.0.0.3", "a b&c=d/ä"])) == (2, "")
+    await in_thread(live, lambda api: api.force_leave("s\udcff", prune=True))
     assert agent.fake.calls == [("join", "127.0.0.3", "a b&c=d/ä"), ("force_leave", "s\udcff", True)]
 
 
@@ -45,13 +43,12 @@ async def test_the_log_comes_line_by_line_however_it_is_cut() -> None:
         agent.log("info", f"one\n{long}\nz\u00fcrich")
 
 
-async def test_an_error_has_the_status_and_the_body() -> None:
-    async with serving_api(three()) as live:
-        with pytest.raises(ApiError, match=r"^Not Found \(HTTP 404\)$"):
-            await in_thread(live, lambda api: api.request("GET", "/nope"))
-        with pytest.raises(ApiError, match=r"^missing node to force leave \(HTTP 400\)$") as caught:
-            await in_thread(live, lambda api: api.force_leave(""))
-        assert (caught.value.status, caught.value.body) == (400, "missing node to force leave")
+async def test_an_error_has_the_status_and_the_body(live: Live) -> None:
+    with pytest.raises(ApiError, match=r"^Not Found \(HTTP 404\)$"):
+        await in_thread(live, lambda api: api.request("GET", "/nope"))
+    with pytest.raises(ApiError, match=r"^missing node to force leave \(HTTP 400\)$") as caught:
+        await in_thread(live, lambda api: api.force_leave(""))
+    assert (caught.value.status, caught.value.body) == (400, "missing node to force leave")
 
 
 @pytest.mark.parametrize("token", ["a\ud800", "\u20ac", "a\nb"])

@@ -78,41 +78,35 @@ async def test_new_events_arrive_at_once() -> None:
         assert (event["id"], event["kind"], event["accuser"]) == (f"{RUN}.2", "suspected", "s1.global")
 
 
-async def test_a_client_resumes_after_the_last_event_it_has_seen() -> None:
-    agent = three()
+async def test_a_client_resumes_after_the_last_event_it_has_seen(agent: ScriptedAgent, live: Live) -> None:
     for kind in ("suspected", "failed", "joined"):
         agent.happen(kind)
-    async with serving_api(agent) as live:
-        for query, last, count in (
-            *((f"after={RUN}.1", "", 2), ("", f"{RUN}.1", 2), (f"after={RUN}.0", f"{RUN}.1", 2)),
-            *(("", f"{RUN}.3", 0), ("after=start", "", 3), ("since=1h", "", 3), ("since=0", "", 0)),
-        ):
-            wanted = ["suspected 1", "failed 2", "joined 3"][3 - count :]
-            assert await past(live, query, last) == wanted, (query, last)
+    for query, last, count in (
+        *((f"after={RUN}.1", "", 2), ("", f"{RUN}.1", 2), (f"after={RUN}.0", f"{RUN}.1", 2)),
+        *(("", f"{RUN}.3", 0), ("after=start", "", 3), ("since=1h", "", 3), ("since=0", "", 0)),
+    ):
+        wanted = ["suspected 1", "failed 2", "joined 3"][3 - count :]
+        assert await past(live, query, last) == wanted, (query, last)
 
 
-async def test_events_that_are_gone_are_reported_as_a_gap() -> None:
-    agent = three()
+async def test_events_that_are_gone_are_reported_as_a_gap(agent: ScriptedAgent, live: Live) -> None:
     agent.pool.events = EventRing(RUN, events_max=3)
     for _ in range(10):
         agent.happen("joined")
-    async with serving_api(agent) as live:
-        body = (await live.ask("GET", f"{EVENTS}?follow=false&after={RUN}.2&kind=failed")).body
-        (gap,) = events_of(body)
-        assert (gap["kind"], gap["reason"], gap["lost"], gap["id"]) == ("gap", "overrun", 5, f"{RUN}.7")
-        assert await past(live, "", gap["id"]) == ["joined 8", "joined 9", "joined 10"]
-        for last in ("feed.3", f"{RUN}.99", f"{RUN}.", "nonsense", f"{RUN}.{'9' * 20}", "\xe9"):
-            assert await past(live, "", last) == ["gap 7", "joined 8", "joined 9", "joined 10"]
+    body = (await live.ask("GET", f"{EVENTS}?follow=false&after={RUN}.2&kind=failed")).body
+    (gap,) = events_of(body)
+    assert (gap["kind"], gap["reason"], gap["lost"], gap["id"]) == ("gap", "overrun", 5, f"{RUN}.7")
+    assert await past(live, "", gap["id"]) == ["joined 8", "joined 9", "joined 10"]
+    for last in ("feed.3", f"{RUN}.99", f"{RUN}.", "nonsense", f"{RUN}.{'9' * 20}", "\xe9"):
+        assert await past(live, "", last) == ["gap 7", "joined 8", "joined 9", "joined 10"]
 
 
-async def test_filters_select_kinds_and_members() -> None:
-    agent = three()
+async def test_filters_select_kinds_and_members(agent: ScriptedAgent, live: Live) -> None:
     for kind in ("joined", "suspected", "failed"):
         for name in ("a", "b"):
             agent.happen(kind, name)
-    async with serving_api(agent) as live:
-        assert await past(live, "after=start&kind=failed") == ["failed 5", "failed 6"]
-        assert await past(live, "after=start&kind=joined,failed&member=a") == ["joined 1", "failed 5"]
+    assert await past(live, "after=start&kind=failed") == ["failed 5", "failed 6"]
+    assert await past(live, "after=start&kind=joined,failed&member=a") == ["joined 1", "failed 5"]
 
 
 async def test_a_heartbeat_moves_the_client_past_events_it_did_not_ask_for(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -136,15 +130,15 @@ async def test_a_heartbeat_moves_the_client_past_events_it_did_not_ask_for(monke
         ("&".join(f"member={number}" for number in range(300)), "more than 256 members"),
     ],
 )
-async def test_wrong_parameters_of_the_event_stream_are_rejected(query: str, text: str) -> None:
-    async with serving_api(three()) as live:
-        answer = await live.ask("GET", f"{EVENTS}?{query}")
-        assert (answer.status, answer.text[: len(text)]) == (400, text)
+async def test_wrong_parameters_of_the_event_stream_are_rejected(live: Live, query: str, text: str) -> None:
+    answer = await live.ask("GET", f"{EVENTS}?{query}")
+    assert (answer.status, answer.text[: len(text)]) == (400, text)
 
 
-async def test_a_client_that_does_not_read_is_disconnected_and_delays_no_others() -> None:
-    agent = three()
-    async with serving_api(agent) as live, live.asking("GET", f"{EVENTS}?kind=failed") as fast:
+async def test_a_client_that_does_not_read_is_disconnected_and_delays_no_others(
+    agent: ScriptedAgent, live: Live
+) -> None:
+    async with live.asking("GET", f"{EVENTS}?kind=failed") as fast:
         await fast.until(lambda answer: answer.body != b"")
         live.server.limits = Limits(write_timeout=0.5)  # for new connections
         async with live.asking("GET", EVENTS) as slow:
@@ -160,9 +154,8 @@ async def test_a_client_that_does_not_read_is_disconnected_and_delays_no_others(
 # ---- the log
 
 
-async def test_lines_of_the_log_come_in_frames_with_heartbeats_between_them() -> None:
-    agent = three()
-    async with serving_api(agent) as live, live.asking("GET", MONITOR) as stream:
+async def test_lines_of_the_log_come_in_frames_with_heartbeats_between_them(agent: ScriptedAgent, live: Live) -> None:
+    async with live.asking("GET", MONITOR) as stream:
         await until(lambda: bool(agent.followers))
         agent.log("info", "one")
         agent.log("debug", "not asked for")
@@ -184,25 +177,23 @@ async def test_plain_lines_come_without_heartbeats(monkeypatch: pytest.MonkeyPat
         assert (answer.headers["content-type"], answer.body) == ("text/plain", b"one\n")
 
 
-async def test_the_request_selects_level_and_form() -> None:
-    agent = three()
-    async with serving_api(agent) as live:
-        for query, wanted in (
-            ("", ("info", False)),
-            ("log_level=%20wArn&log_json=1", ("warn", True)),
-            (f"log_level=off&log_include_location=true&node_id={NODE_ID}", ("off", False)),
-        ):
-            async with live.asking("GET", f"{MONITOR}?{query}"):
-                await until(lambda: bool(agent.followers))
-                assert [about for _, *about in agent.followers] == [list(wanted)]
-            await until(lambda: not agent.followers)
-        for query, status, text in (
-            ("server_id=s2.global", 400, "unknown Nomad server s2.global"),
-            ("node_id=x", 404, 'Unknown node "x"'),
-            ("region=eu", 500, "No path to region"),
-        ):
-            refused = await live.ask("GET", f"{MONITOR}?{query}")
-            assert (refused.status, refused.text) == (status, text)
+async def test_the_request_selects_level_and_form(agent: ScriptedAgent, live: Live) -> None:
+    for query, wanted in (
+        ("", ("info", False)),
+        ("log_level=%20wArn&log_json=1", ("warn", True)),
+        (f"log_level=off&log_include_location=true&node_id={NODE_ID}", ("off", False)),
+    ):
+        async with live.asking("GET", f"{MONITOR}?{query}"):
+            await until(lambda: bool(agent.followers))
+            assert [about for _, *about in agent.followers] == [list(wanted)]
+        await until(lambda: not agent.followers)
+    for query, status, text in (
+        ("server_id=s2.global", 400, "unknown Nomad server s2.global"),
+        ("node_id=x", 404, 'Unknown node "x"'),
+        ("region=eu", 500, "No path to region"),
+    ):
+        refused = await live.ask("GET", f"{MONITOR}?{query}")
+        assert (refused.status, refused.text) == (status, text)
 
 
 async def test_a_slow_reader_of_the_log_loses_lines_and_learns_how_many() -> None:

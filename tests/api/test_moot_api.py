@@ -23,22 +23,19 @@ async def put(live: Live, path: str, body: object) -> tuple[int, Any]:
     return answer.status, answer.json() if answer.headers.get("content-type") == "application/json" else answer.text
 
 
-async def test_a_wrong_body_is_rejected_with_the_keys_it_should_have() -> None:
-    async with serving_api(three()) as live:
-        for path in ("event", "query", "keys/install", "keys/use", "keys/remove", "tags"):
-            for body in (b"", b"[]", b"{", b'{"name": 1, "key": 1, "set": 1}', b"\xff", b'{"%b": 1}' % (b"k" * 9999)):
-                answer = await live.ask("PUT", f"/v1/moot/{path}", body=body)
-                assert answer.status == 400
-                assert answer.text.startswith("the body must be a JSON object with ")
-                assert len(answer.text) < 400
+async def test_a_wrong_body_is_rejected_with_the_keys_it_should_have(live: Live) -> None:
+    for path in ("event", "query", "keys/install", "keys/use", "keys/remove", "tags"):
+        for body in (b"", b"[]", b"{", b'{"name": 1, "key": 1, "set": 1}', b"\xff", b'{"%b": 1}' % (b"k" * 9999)):
+            answer = await live.ask("PUT", f"/v1/moot/{path}", body=body)
+            assert answer.status == 400
+            assert answer.text.startswith("the body must be a JSON object with ")
+            assert len(answer.text) < 400
 
 
-async def test_events_have_payloads_as_base64_or_text() -> None:
-    agent = three()
-    async with serving_api(agent) as live:
-        sent = await put(live, "event", {"name": "deploy", "payload": "AP8="})
-        assert sent == (200, {"coalesce": False, "name": "deploy", "size": 2})
-        await put(live, "event", {"name": "deploy", "text": "grün", "coalesce": True})
+async def test_events_have_payloads_as_base64_or_text(agent: ScriptedAgent, live: Live) -> None:
+    sent = await put(live, "event", {"name": "deploy", "payload": "AP8="})
+    assert sent == (200, {"coalesce": False, "name": "deploy", "size": 2})
+    await put(live, "event", {"name": "deploy", "text": "grün", "coalesce": True})
     assert agent.fake.calls == [
         ("user_event", "deploy", b"\x00\xff", False),
         ("user_event", "deploy", "grün".encode(), True),
@@ -56,13 +53,13 @@ async def test_events_have_payloads_as_base64_or_text() -> None:
         ({"name": "x", "tags": {str(n): "x" for n in range(64)}}, "a query can have at most 64 filters"),
     ],
 )
-async def test_wrong_events_and_queries_are_rejected(body: dict[str, object], text: str) -> None:
-    agent = three()
+async def test_wrong_events_and_queries_are_rejected(
+    agent: ScriptedAgent, live: Live, body: dict[str, object], text: str
+) -> None:
     agent.fake.refusal = "it exceeds 512 bytes"
-    async with serving_api(agent) as live:
-        for path in ("event", "query") if "tags" not in body else ("query",):
-            status, error = await put(live, path, body)
-            assert (status, error[: len(text)]) == (400, text)
+    for path in ("event", "query") if "tags" not in body else ("query",):
+        status, error = await put(live, path, body)
+        assert (status, error[: len(text)]) == (400, text)
 
 
 REPLIES: list[tuple[Reply | QueryDone, dict[str, object]]] = [
@@ -126,10 +123,9 @@ def has_lines(count: int, answer: Answer) -> bool:
         ("from=zzz", 404, "no member is called zzz"),
     ],
 )
-async def test_a_round_trip_needs_two_known_members(query: str, status: int, text: str) -> None:
-    async with serving_api(three()) as live:
-        answer = await live.ask("GET", f"/v1/moot/rtt?{query}")
-        assert (answer.status, answer.text[: len(text)]) == (status, text)
+async def test_a_round_trip_needs_two_known_members(live: Live, query: str, status: int, text: str) -> None:
+    answer = await live.ask("GET", f"/v1/moot/rtt?{query}")
+    assert (answer.status, answer.text[: len(text)]) == (status, text)
 
 
 @pytest.mark.parametrize(

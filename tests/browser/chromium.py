@@ -3,7 +3,6 @@
 The browser can reach only 127.0.0.0/8 and the host names that a test defines.
 """
 
-import base64
 import fcntl
 import json
 import os
@@ -11,7 +10,6 @@ import subprocess
 import tempfile
 from collections.abc import AsyncIterator, Collection, Mapping
 from contextlib import asynccontextmanager
-from pathlib import Path
 from typing import Any
 
 import trio
@@ -87,11 +85,6 @@ class Chromium:
         """Move the mouse from one point of the page to another with its button pressed."""
         for kind, (x, y) in (("mousePressed", start), ("mouseMoved", end), ("mouseReleased", end)):
             await self.call("Input.dispatchMouseEvent", type=kind, x=x, y=y, button="left", buttons=1, clickCount=1)
-
-    async def picture(self, path: Path) -> None:
-        """Save a screenshot as PNG."""
-        data = (await self.call("Page.captureScreenshot"))["data"]
-        await trio.Path(path).write_bytes(base64.b64decode(data))
 
     async def size(self, width: int, height: int, *, dark: bool = False) -> None:
         """Set the size of the page in CSS pixels, and its theme."""

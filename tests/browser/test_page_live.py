@@ -3,6 +3,7 @@
 import os
 from collections.abc import Iterator
 from functools import partial
+from pathlib import Path
 
 import pytest
 import trio
@@ -18,8 +19,7 @@ pytestmark = pytest.mark.live
 
 
 @pytest.fixture
-def cluster(tmp_path: object, monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster]:
-    monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path))
+def cluster(own_runtime_dir: Path) -> Iterator[Cluster]:
     with run_cluster(size=3, name="dash") as cluster:
         yield cluster
 

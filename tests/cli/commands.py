@@ -7,6 +7,8 @@ from subprocess import CompletedProcess
 from click.testing import CliRunner
 
 from moot.agent import main
+from tests.interop.pools import SerfAgent
+from tests.support.agents import Agent
 
 
 def moot(*arguments: str, stdin: str | bytes = "", **environment: str) -> CompletedProcess[str]:
@@ -26,3 +28,10 @@ def complete(line: str, **environment: str) -> list[str]:
     """The completions that bash offers for a command line."""
     done = moot(_MOOT_COMPLETE="bash_complete", COMP_WORDS=line, COMP_CWORD=str(line.count(" ")), **environment)
     return [item.removeprefix("plain,") for item in done.stdout.split()]
+
+
+def ask(agent: Agent | SerfAgent, *arguments: str, code: int = 0, stdin: str | bytes = "") -> str:
+    """Run a command against an agent. Returns stdout, or stderr if the expected exit code is not 0."""
+    done = moot(*arguments, "--address", agent.api.url, stdin=stdin)
+    assert done.returncode == code, done
+    return done.stderr if code else done.stdout

@@ -13,7 +13,7 @@ import pytest
 from moot.agent.cluster.client import find
 from moot.agent.keyring import key_id
 from moot.http.client import ApiClient
-from tests.cli.commands import moot
+from tests.cli.commands import ask, moot
 from tests.support.agents import KEY, OTHER_KEY, Agent, Pool, run_agent, run_pool
 from tests.support.processes import MOOT, TIMEOUT, Piped, until
 
@@ -26,13 +26,6 @@ def three() -> Iterator[list[Agent]]:
     """A pool that stays together."""
     with run_pool(3, "--tag", "rack=7") as agents:
         yield agents
-
-
-def ask(agent: Agent, *arguments: str, code: int = 0, stdin: str | bytes = "") -> str:
-    """Run a command against an agent. Returns stdout, or stderr if `code` is not 0."""
-    done = moot(*arguments, "--address", agent.url, stdin=stdin)
-    assert done.returncode == code, done
-    return done.stderr if code else done.stdout
 
 
 # ---- members

@@ -7,14 +7,13 @@ import re
 import select
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from tests.cli.commands import complete, moot
-from tests.support.processes import MOOT, TIMEOUT, is_running
+from tests.support.processes import MOOT, is_running, until
 
 pytestmark = pytest.mark.live
 GREEN = "\x1b[32m"
@@ -30,10 +29,7 @@ class Terminal:
 
     def read_until(self, text: str) -> None:
         """Read until the text appears; fails the test after a timeout."""
-        deadline = time.monotonic() + TIMEOUT
-        while text not in self.screen:
-            assert time.monotonic() < deadline, f"{text!r} is not on the screen:\n{self.screen}"
-            self._read()
+        until(lambda: text in self._read(), f"{text!r} on the screen")
 
     def finish(self) -> int:
         """Read to the end, and return the exit code."""
@@ -45,10 +41,11 @@ class Terminal:
     def press(self, key: bytes) -> None:
         os.write(self._fd, key)
 
-    def _read(self) -> None:
+    def _read(self) -> str:
         if select.select([self._fd], [], [], 0.1)[0]:
             with contextlib.suppress(OSError):  # EIO when the other side is closed
                 self.screen += os.read(self._fd, 65536).decode()
+        return self.screen
 
 
 @contextlib.contextmanager

@@ -32,13 +32,6 @@ def federation() -> Iterator[Federation]:
         yield Federation(g1, g2, e1, c1)
 
 
-@pytest.fixture
-def pair() -> Iterator[tuple[Agent, Agent]]:
-    """Two servers, `a` and `b`, that are not joined."""
-    with run_agent("--node", "a", "--profile", "local") as a, run_agent("--node", "b", "--profile", "local") as b:
-        yield a, b
-
-
 @dataclass
 class Guarded:
     """An agent `s` that requires a client certificate and an access token."""

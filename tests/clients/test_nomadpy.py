@@ -14,7 +14,7 @@ import pytest
 from nomadpy import Client, Config, QueryOptions, TLSConfig, UnexpectedResponseError
 
 from tests.clients.conftest import Federation, Guarded
-from tests.support.agents import Agent
+from tests.support.agents import Agent, Pool
 from tests.support.processes import until
 
 pytestmark = pytest.mark.live
@@ -77,18 +77,19 @@ def test_parameters_that_a_configuration_adds_to_each_call_do_no_harm(federation
     assert len(api.agent.members(waiting).members) == 3
 
 
-def test_members_join_fail_and_are_pruned(pair: tuple[Agent, Agent]) -> None:
-    a, b = pair
-    agent = client(a).agent
-    with pytest.raises(
-        RuntimeError, match=r"failed joining: 1 error occurred:\n\t\* Failed to join 127\.0\.0\.1: dial"
-    ):
-        agent.join("127.0.0.1:1")
-    assert agent.join(b.started["gossip"], "127.0.0.1:1") == (1, "")
-    b.process.kill()
-    a.wait_for_status("b.global", "failed")
-    agent.force_leave("b.global", prune=True)
-    until(lambda: [member.name for member in agent.members().members] == ["a.global"], "the end of the member")
+def test_members_join_fail_and_are_pruned() -> None:
+    with Pool() as pool:
+        a, b = pool.start("a", 1), pool.start("b", 2)
+        agent = client(a).agent
+        with pytest.raises(
+            RuntimeError, match=r"failed joining: 1 error occurred:\n\t\* Failed to join 127\.0\.0\.1: dial"
+        ):
+            agent.join("127.0.0.1:1")
+        assert agent.join(b.started["gossip"], "127.0.0.1:1") == (1, "")
+        b.process.kill()
+        a.wait_for_status("b.global", "failed")
+        agent.force_leave("b.global", prune=True)
+        until(lambda: [member.name for member in agent.members().members] == ["a.global"], "the end of the member")
 
 
 def test_the_log_comes_in_frames(federation: Federation) -> None:

@@ -8,7 +8,7 @@ import pytest
 from nomad.api import exceptions
 
 from tests.clients.conftest import Federation, Guarded
-from tests.support.agents import Agent
+from tests.support.agents import Agent, Pool
 from tests.support.processes import TIMEOUT
 
 pytestmark = pytest.mark.live
@@ -66,17 +66,18 @@ def test_leaders_peers_and_regions(federation: Federation) -> None:
     assert refused(nowhere.leader.get_leader) == (500, "No path to region")
 
 
-def test_a_member_joins_fails_and_is_forced_to_leave(pair: tuple[Agent, Agent]) -> None:
-    a, b = pair
-    agent = client(a).agent
-    missed = agent.join_agent("127.0.0.1:1")
-    assert missed["num_joined"] == 0
-    assert "Failed to join 127.0.0.1: dial tcp 127.0.0.1:1: connect: connection refused" in missed["error"]
-    assert agent.join_agent([b.started["gossip"], "127.0.0.1:1"]) == {"num_joined": 1, "error": ""}
-    b.process.kill()
-    a.wait_for_status("b.global", "failed")
-    assert agent.force_leave("b.global") == 200
-    a.wait_for_status("b.global", "left")
+def test_a_member_joins_fails_and_is_forced_to_leave() -> None:
+    with Pool() as pool:
+        a, b = pool.start("a", 1), pool.start("b", 2)
+        agent = client(a).agent
+        missed = agent.join_agent("127.0.0.1:1")
+        assert missed["num_joined"] == 0
+        assert "Failed to join 127.0.0.1: dial tcp 127.0.0.1:1: connect: connection refused" in missed["error"]
+        assert agent.join_agent([b.started["gossip"], "127.0.0.1:1"]) == {"num_joined": 1, "error": ""}
+        b.process.kill()
+        a.wait_for_status("b.global", "failed")
+        assert agent.force_leave("b.global") == 200
+        a.wait_for_status("b.global", "left")
 
 
 def test_each_kind_of_error_has_its_class(federation: Federation) -> None:

@@ -22,6 +22,7 @@ from moot.agent.serf_rpc.server import RpcServer
 from moot.agent.serf_rpc.session import HANDSHAKE_TIMEOUT, STREAMS_MAX
 from moot.gossip.serf.events import UserEventReceived
 from moot.gossip.serf.messages import UserEvent
+from tests.api.servers import read_to_end
 from tests.support.counting import another_task, memory_below
 from tests.support.pool import until
 from tests.support.rpc import Caller, FakeAgent, request, session, unpack_all
@@ -48,10 +49,7 @@ def test_any_requests_get_headers_and_bodies_until_the_session_ends(junk: list[b
         async with session(FakeAgent(), handshake=False) as caller:
             await caller.send(HELLO if handshake else b"", *junk)
             await caller.stream.send_eof()
-            received = b""
-            while data := await caller.stream.receive_some():
-                received += data
-            return received
+            return await read_to_end(caller.stream)
 
     received = trio.run(play, clock=MockClock(autojump_threshold=0))
     assert all(isinstance(found, dict) for found in unpack_all(received))

@@ -3,7 +3,6 @@
 import contextlib
 import socket
 import struct
-from collections.abc import AsyncIterator
 
 import msgpack
 import pytest
@@ -71,28 +70,26 @@ async def test_connections_in_other_modes_are_closed(mode: int) -> None:
         await until(lambda: server.rpc.counters.connections_refused == 1)
 
 
-def test_a_server_responds_to_any_bytes_or_disconnects() -> None:
-    arguments = st.dictionaries(
-        st.sampled_from(["Region", "AllowStale", "AuthToken", "Forwarded"]),
-        st.none() | st.booleans() | st.integers(-5, 5) | st.text(max_size=5) | st.just({"ID": 5}),
-    )
-    methods = st.sampled_from(["Status.Leader", "Status.Peers", "Status.Members", "Region.List", "X.Y", ""])
-    requests = st.builds(encode_request, methods, st.integers(0, 2**64 - 1), arguments)
+ARGUMENTS = st.dictionaries(
+    st.sampled_from(["Region", "AllowStale", "AuthToken", "Forwarded"]),
+    st.none() | st.booleans() | st.integers(-5, 5) | st.text(max_size=5) | st.just({"ID": 5}),
+)
+METHODS = st.sampled_from(["Status.Leader", "Status.Peers", "Status.Members", "Region.List", "X.Y", ""])
+REQUESTS = st.builds(encode_request, METHODS, st.integers(0, 2**64 - 1), ARGUMENTS)
 
-    @settings(max_examples=60)
-    @given(st.lists(st.binary(max_size=60) | requests, max_size=5))
-    def check(pieces: list[bytes]) -> None:
-        async def play() -> None:
-            async with serving_rpc(HOST) as server, await connect(server) as stream:
-                with contextlib.suppress(trio.BrokenResourceError):
-                    await stream.send_all(RPC + b"".join(pieces))
-                    await stream.send_eof()
-                await read_all(stream)
-                await server.ping()
 
-        trio.run(play)
+@settings(max_examples=60)
+@given(st.lists(st.binary(max_size=60) | REQUESTS, max_size=5))
+def test_a_server_responds_to_any_bytes_or_disconnects(pieces: list[bytes]) -> None:
+    async def play() -> None:
+        async with serving_rpc(HOST) as server, await connect(server) as stream:
+            with contextlib.suppress(trio.BrokenResourceError):
+                await stream.send_all(RPC + b"".join(pieces))
+                await stream.send_eof()
+            await read_all(stream)
+            await server.ping()
 
-    check()
+    trio.run(play)
 
 
 @pytest.mark.parametrize("data", [b"", RPC, RPC + PING, RPC + PING[:-1]])
@@ -170,25 +167,6 @@ async def test_clients_that_reset_refused_connections_cause_no_error() -> None:
 # ---- hostile servers
 
 
-@contextlib.asynccontextmanager
-async def hostile_server(response: bytes, repeated: bytes) -> AsyncIterator[str]:
-    """The address of a server that responds like that, and then sends `repeated` until the client disconnects."""
-
-    async def serve(stream: trio.SocketStream) -> None:
-        with contextlib.suppress(trio.BrokenResourceError):
-            await stream.receive_some()
-            await stream.send_all(response)
-            while repeated:
-                await stream.send_all(repeated)
-            await trio.sleep_forever()
-
-    (listener,) = await trio.open_tcp_listeners(0, host="127.46.2.9")
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(trio.serve_listeners, serve, [listener])
-        yield f"127.46.2.9:{listener.socket.getsockname()[1]}"
-        nursery.cancel_scope.cancel()
-
-
 @pytest.mark.parametrize(
     ("response", "repeated"),
     [
@@ -201,7 +179,19 @@ async def hostile_server(response: bytes, repeated: bytes) -> AsyncIterator[str]
         (b"", b""),
     ],
 )
-async def test_invalid_and_endless_responses_are_errors(response: bytes, repeated: bytes) -> None:
-    async with hostile_server(response, repeated) as address:
-        with pytest.raises(NoResponse):
-            await NomadRpcClient("global", is_server=False).call(address, "Status.Ping", dict, within=0.5)
+async def test_invalid_and_endless_responses_are_errors(
+    nursery: trio.Nursery, response: bytes, repeated: bytes
+) -> None:
+    async def serve(stream: trio.SocketStream) -> None:
+        with contextlib.suppress(trio.BrokenResourceError):
+            await stream.receive_some()
+            await stream.send_all(response)
+            while repeated:
+                await stream.send_all(repeated)
+            await trio.sleep_forever()
+
+    (listener,) = await trio.open_tcp_listeners(0, host=HOST)
+    nursery.start_soon(trio.serve_listeners, serve, [listener])
+    address = f"{HOST}:{listener.socket.getsockname()[1]}"
+    with pytest.raises(NoResponse):
+        await NomadRpcClient("global", is_server=False).call(address, "Status.Ping", dict, within=0.5)

@@ -31,6 +31,15 @@ STARTED = re.compile(r"agent started!|Log data will now stream in")
 USER_EVENT = re.compile(r"(?:user event: name=|user-event: )(\S+)")
 
 
+def view_of(host: str) -> dict[str, str]:
+    """Each member's status by name, or an empty dict while the agent does not respond."""
+    try:
+        with RpcClient(f"{host}:{SERF_RPC_PORT}") as client:
+            return {member.name: member.status for member in client.members()}
+    except (OSError, GossipError):
+        return {}
+
+
 class SerfAgent:
     """An agent of the kind `moot` or `serf` in a serf pool. Both kinds accept options such as `-tag=a=b`."""
 
@@ -81,12 +90,7 @@ class SerfAgent:
             return dict(client.call(command, **arguments))
 
     def view(self) -> dict[str, str]:
-        """Member name to status; empty while the agent does not respond."""
-        try:
-            with RpcClient(self.rpc) as client:
-                return {member.name: member.status for member in client.members()}
-        except (OSError, GossipError):
-            return {}
+        return view_of(self.host)
 
     def join(self, other: "SerfAgent") -> None:
         """Join with retries, because serf's local profile has a timeout of one second."""

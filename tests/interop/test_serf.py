@@ -18,7 +18,7 @@ from moot.gossip.swim.members import Member, Status
 from moot.gossip.swim.messages import Alive, PushPull
 from moot.gossip.wire.codec import encode
 from moot.gossip.wire.stream import StreamReader, frame
-from tests.cli.commands import moot
+from tests.cli.commands import ask, moot
 from tests.interop.pools import SerfAgent, SerfPool
 from tests.support.processes import GOSSIP_PORT, until
 
@@ -34,13 +34,6 @@ def two_and_two(pool: SerfPool, *options: str) -> list[SerfAgent]:
         pool.start("moot" if name[0] == "m" else "serf", name, *options)
     pool.join_all()
     return list(pool.agents.values())
-
-
-def ask(agent: SerfAgent, *words: str, code: int = 0, said: str = "") -> str:
-    """The output of a command of ours about an agent of ours."""
-    done = moot(*words, "--address", agent.api.url, stdin=said)
-    assert done.returncode == code, done
-    return done.stdout + done.stderr
 
 
 def test_http_lists_real_agents_and_explains_why_a_member_stays_or_fails(pool: SerfPool) -> None:
@@ -121,7 +114,7 @@ def test_a_name_that_is_too_long_for_us_does_not_hide_the_state_of_a_real_agent(
 def test_keys_of_a_mixed_pool_are_rotated_when_no_member_lacks_the_new_one(pool: SerfPool) -> None:
     # with the timing of a LAN serf sends messages twice as often as locally, and waits longer for answers
     ours, _, theirs, forgetful = two_and_two(pool, "-profile=lan", f"-encrypt={OLD}")
-    ask(ours, "keys", "install", "-", said=NEW)
+    ask(ours, "keys", "install", "-", stdin=NEW)
     until(
         lambda: all(agent.call("stats")[b"serf"][b"query_queue"] == b"0" for agent in pool.running),
         "the query is no longer passed on",
@@ -134,7 +127,7 @@ def test_keys_of_a_mixed_pool_are_rotated_when_no_member_lacks_the_new_one(pool:
     refused = ask(ours, "keys", "use", NEW_ID, code=1)
     assert f"key {NEW_ID} not used, as it could cut off 1 of 4 members: s1 lacks {NEW_ID}\n" in refused
     assert f"install it there first: moot keys install {NEW_ID}" in refused
-    assert ask(ours, "keys", "rotate", "--new", "-", said=NEW).count("seen on 4 members") == 3
+    assert ask(ours, "keys", "rotate", "--new", "-", stdin=NEW).count("seen on 4 members") == 3
     keys = theirs.output("keys", "-list")
     assert NEW in keys
     assert OLD not in keys

@@ -9,10 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from moot.agent.serf_rpc.client import RpcClient
-from moot.gossip.errors import GossipError
+from tests.interop.pools import view_of
 from tests.support.agents import KEY
-from tests.support.processes import MOOT, SERF_RPC_PORT, Child, Net, start, until
+from tests.support.processes import MOOT, Child, Net, start, until
 
 pytestmark = [pytest.mark.live, pytest.mark.peer]
 PAGE = (Path(__file__).parents[2] / "docs" / "serf.md").read_text()
@@ -26,14 +25,6 @@ def test_all_options_and_keys_of_serf_are_on_the_page(serf_binary: str) -> None:
     assert len(keys) > 30
     named = set(re.findall(r"`(-?[a-z][a-z_-]+)(?:=IP:PORT)?`", PAGE))
     assert {*options, *(key.decode() for key in keys)} - named == set()
-
-
-def statuses(host: str) -> dict[str, str]:
-    try:
-        with RpcClient(f"{host}:{SERF_RPC_PORT}") as client:
-            return {member.name: member.status for member in client.members()}
-    except (OSError, GossipError):
-        return {}
 
 
 def test_an_agent_is_replaced_and_comes_back_as_the_page_says(serf_binary: str, tmp_path: Path) -> None:
@@ -53,13 +44,13 @@ def test_an_agent_is_replaced_and_comes_back_as_the_page_says(serf_binary: str, 
         for place, actual in places.items():
             command = command.replace(place, actual)
         program, *arguments = shlex.split(command.replace("\\\n", " "))
-        words = [*MOOT, *arguments] if program == "moot" else [program, *arguments]
-        return start(words, tmp_path / f"{name}.log")
+        argv = [*MOOT, *arguments] if program == "moot" else [program, *arguments]
+        return start(argv, tmp_path / f"{name}.log")
 
     def await_status(status: str) -> None:
         everywhere = (own, other) if status == "alive" else (other,)
         wanted = {"web1": status, "web2": "alive"}
-        until(lambda: all(statuses(host) == wanted for host in everywhere), f"web1 is {status}")
+        until(lambda: all(view_of(host) == wanted for host in everywhere), f"web1 is {status}")
 
     serf += " -rpc-addr=127.0.0.1:7373"
     with ExitStack() as stack:

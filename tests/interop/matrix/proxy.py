@@ -4,67 +4,41 @@ import selectors
 import socket
 import threading
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
+from functools import cache
 
 from tests.support.processes import GOSSIP_PORT
 
-END = b""
-"""The packet that ends the tap."""
-
-
-class Tap:
-    """Forwards packets to the agent at `inside`, which advertises `outside`, and returns its responses."""
-
-    def __init__(self, outside: str, inside: str) -> None:
-        self._outside, self._inside = (outside, GOSSIP_PORT), (inside, GOSSIP_PORT)
-        self._cut: frozenset[str] = frozenset()
-        self._selector = selectors.DefaultSelector()
-        self._front = self._open(self._outside, None)
-        self._routes: dict[tuple[str, int], socket.socket] = {}
-        """By sender: the socket from which the agent receives its packets."""
-
-    def _open(self, address: tuple[str, int], sender: tuple[str, int] | None) -> socket.socket:
-        pools = socket.socket(type=socket.SOCK_DGRAM)
-        pools.bind(address)
-        self._selector.register(pools, selectors.EVENT_READ, sender)
-        return pools
-
-    def cut(self, *hosts: str) -> None:
-        """Drop the packets of these hosts."""
-        self._cut = frozenset(hosts)
-
-    def run(self) -> None:
-        while True:
-            for key, _ in self._selector.select():
-                assert isinstance(key.fileobj, socket.socket)
-                packet, sender = key.fileobj.recvfrom(65536)
-                if packet == END and sender == self._outside:
-                    return
-                if key.data is not None:
-                    self._front.sendto(packet, key.data)
-                elif sender[0] not in self._cut:
-                    if sender not in self._routes:
-                        self._routes[sender] = self._open((self._outside[0], 0), sender)
-                    self._routes[sender].sendto(packet, self._inside)
-
-    def end(self) -> None:
-        self._front.sendto(END, self._outside)
-
-    def close(self) -> None:
-        for each in (self._front, *self._routes.values()):
-            each.close()
-        self._selector.close()
-
 
 @contextmanager
-def tap(outside: str, inside: str) -> Iterator[Tap]:
-    """A tap that runs during the block."""
-    pools = Tap(outside, inside)
-    thread = threading.Thread(target=pools.run, name="tap")
-    thread.start()
-    try:
-        yield pools
-    finally:
-        pools.end()
-        thread.join()
-        pools.close()
+def udp_proxy(outside: str, inside: str) -> Iterator[set[str]]:
+    """Relay packets for the agent at `inside`, which advertises `outside`. Yields a set of hosts to block."""
+    blocked: set[str] = set()
+    finished = threading.Event()
+
+    @cache
+    def socket_for(sender: tuple[str, int] | None) -> socket.socket:
+        """The socket that represents a sender to the agent, or for None the advertised socket."""
+        sock = stack.enter_context(socket.socket(type=socket.SOCK_DGRAM))
+        sock.bind((outside, 0 if sender else GOSSIP_PORT))
+        selector.register(sock, selectors.EVENT_READ, sender)
+        return sock
+
+    def relay() -> None:
+        while not finished.is_set():
+            for key, _ in selector.select(0.1):
+                packet, sender = socket_for(key.data).recvfrom(65536)
+                if key.data is not None:
+                    front.sendto(packet, key.data)
+                elif sender[0] not in blocked:
+                    socket_for(sender).sendto(packet, (inside, GOSSIP_PORT))
+
+    with selectors.DefaultSelector() as selector, ExitStack() as stack:
+        front = socket_for(None)
+        thread = threading.Thread(target=relay)
+        thread.start()
+        try:
+            yield blocked
+        finally:
+            finished.set()
+            thread.join()

@@ -3,7 +3,7 @@
 import re
 
 from moot.agent.serf_rpc.client import RpcClient
-from tests.interop.matrix.proxy import tap
+from tests.interop.matrix.proxy import udp_proxy
 from tests.interop.matrix.variants import LETTER, Variant, asked, other
 from tests.interop.pools import SerfPool
 from tests.support.processes import GOSSIP_PORT, until
@@ -58,9 +58,9 @@ def test_an_answer_whose_direct_way_is_cut_comes_through_another_agent(pool: Ser
     answerer = pool.start(other(kind), "answerer", answers)
     pool.start(kind, "relay", answers)
     asker = pool.start(kind, "asker", f"-advertise={outside}:{GOSSIP_PORT}")
-    with tap(outside, asker.host) as tapped:
+    with udp_proxy(outside, asker.host) as blocked:
         pool.join_all()
-        tapped.cut(answerer.host)
+        blocked.add(answerer.host)
         args = ("-node=answerer", "ask")
         assert asked(asker, *args) == (set(), {}), "the direct way is cut"
 

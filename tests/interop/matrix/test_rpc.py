@@ -2,12 +2,11 @@
 
 import json
 import re
-import subprocess
 
 import pytest
 
 from tests.interop.matrix.variants import LETTER, QUERY_TIMEOUT, ROLES, Variant, asked
-from tests.support.processes import GOSSIP_PORT, until
+from tests.support.processes import GOSSIP_PORT, start, until
 
 pytestmark = pytest.mark.parametrize("kind", ["serf"])  # so the observer is a moot agent
 KINDS = {letter: kind for kind, letter in LETTER.items()}
@@ -112,9 +111,7 @@ def test_an_agent_streams_its_log_and_events(variant: Variant) -> None:
     def shows(*texts: str) -> bool:
         return all(text in output.read_text() for text in texts)
 
-    with output.open("wb") as file:
-        command = ["serf", "monitor", f"-rpc-addr={variant.observer.rpc}", "-log-level=debug"]
-        monitor = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=file, stderr=subprocess.STDOUT)
+    monitor = start(["serf", "monitor", f"-rpc-addr={variant.observer.rpc}", "-log-level=debug"], output)
     try:
         until(lambda: shows("user event: name=past"), "the log so far is shown")
         variant.actor.output("event", "-coalesce=false", "seen", "for the monitor")
