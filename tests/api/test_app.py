@@ -1,5 +1,7 @@
 """Rules for all routes: the checks and their order, paths, tokens, JSON, OpenAPI, and web pages of other sites."""
 
+from collections.abc import Callable
+
 import pytest
 
 from moot.gossip.errors import ConfigError
@@ -18,6 +20,15 @@ OPEN = {
 }
 """Paths that need no token."""
 ELSEWHERE = [("Origin", "http://evil.example")]
+
+
+def error_of(check: Callable[..., object], *arguments: object) -> str:
+    """The message of the HttpError that a check raises, or an empty string."""
+    try:
+        check(*arguments)
+    except HttpError as error:
+        return str(error)
+    return ""
 
 
 def guarded() -> ScriptedAgent:
@@ -93,12 +104,7 @@ async def test_pages_of_other_sites_read_only_what_nomad_has() -> None:
     ],
 )
 def test_common_parameters_may_be_malformed(text: str, error: str) -> None:
-    found = ""
-    try:
-        check_query(Parameters(text))
-    except HttpError as refusal:
-        found = str(refusal)
-    assert found == error
+    assert error_of(check_query, Parameters(text)) == error
 
 
 async def test_redirects_keep_the_query_and_stay_on_the_agent(live: Live) -> None:
@@ -148,11 +154,7 @@ OTHERS = (
 
 
 def accepts(host: str, *patterns: str, secure: bool = False) -> bool:
-    try:
-        check_host(Request("GET", "/", headers={"host": host}, secure=secure), patterns)
-    except HttpError:
-        return False
-    return True
+    return not error_of(check_host, Request("GET", "/", headers={"host": host}, secure=secure), patterns)
 
 
 @pytest.mark.parametrize("host", [*LOCAL.split(), *LISTED.split(), ""])
@@ -200,9 +202,5 @@ def test_names_of_a_node_count_if_they_can_be_host_names() -> None:
 def test_only_pages_of_the_agent_itself_are_accepted(host: str, origin: str, site: str, accepted: str) -> None:
     headers = {"host": host, "sec-fetch-site": site, "origin": origin}
     for name in ("plain", "tls"):
-        try:
-            check_origin(Request("PUT", "/", headers=headers, secure=name == "tls"))
-        except HttpError:
-            assert name not in accepted
-        else:
-            assert name in accepted
+        error = error_of(check_origin, Request("PUT", "/", headers=headers, secure=name == "tls"))
+        assert bool(error) == (name not in accepted)

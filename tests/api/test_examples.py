@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from moot.http.routes import build_app
-from tests.api.contract import paths
 from tests.api.fakes import dev
+from tests.api.test_contract import paths
 from tests.conftest import require_tool
 from tests.support.agents import OTHER_KEY, Pool
 

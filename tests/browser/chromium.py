@@ -3,9 +3,7 @@
 The browser can reach only 127.0.0.0/8 and the host names that a test defines.
 """
 
-import fcntl
 import json
-import os
 import subprocess
 import tempfile
 from collections.abc import AsyncIterator, Collection, Mapping
@@ -27,9 +25,8 @@ TIMEOUT = 60.0
 class Chromium:
     """One page of a running browser."""
 
-    def __init__(self, commands: trio.lowlevel.FdStream, responses: trio.lowlevel.FdStream) -> None:
-        self._commands = commands
-        self._responses = responses
+    def __init__(self, pipes: trio.abc.Stream) -> None:
+        self._pipes = pipes
         self._buffer = bytearray()
         self._session = ""
         self._last = 0
@@ -49,7 +46,7 @@ class Chromium:
         if self._session:
             message["sessionId"] = self._session
         with trio.fail_after(TIMEOUT):
-            await self._commands.send_all(json.dumps(message).encode() + b"\0")
+            await self._pipes.send_all(json.dumps(message).encode() + b"\0")
             while (response := await self._receive()).get("id") != self._last:
                 self._events.append(str(response.get("method")))
         assert "error" not in response, response
@@ -96,7 +93,7 @@ class Chromium:
 
     async def _receive(self) -> dict[str, Any]:
         while b"\0" not in self._buffer:
-            data = await self._responses.receive_some(65_536)
+            data = await self._pipes.receive_some(65_536)
             assert data, "the browser exited"
             self._buffer += data
         message, _, rest = self._buffer.partition(b"\0")
@@ -110,25 +107,14 @@ async def chromium(binary: str, names: Mapping[str, str]) -> AsyncIterator[Chrom
     rules = [f"MAP {name} {ip}" for name, ip in names.items()]
     resolver = ",".join([*rules, "MAP * ~NOTFOUND", "EXCLUDE 127.*", "EXCLUDE localhost"])
     with tempfile.TemporaryDirectory(prefix="moot-chromium-", ignore_cleanup_errors=True) as folder:
-        child_read, parent_write = os.pipe()
-        parent_read, child_write = os.pipe()
-        # Chromium reads descriptor 3 and writes 4; go through higher numbers so that neither is overwritten
-        read, write = (fcntl.fcntl(number, fcntl.F_DUPFD, 10) for number in (child_read, child_write))
         command = [binary, *FLAGS, f"--user-data-dir={folder}", f"--host-resolver-rules={resolver}", "about:blank"]
-        try:
-            process = await trio.lowlevel.open_process(
-                ["bash", "-c", f'exec "$@" 3<&{read} 4>&{write} {read}<&- {write}>&-', "bash", *command],
-                stdin=subprocess.DEVNULL,
-                stdout=subprocess.DEVNULL,
-                stderr=subprocess.DEVNULL,
-                pass_fds=(read, write),
-            )
-        finally:
-            for number in (child_read, child_write, read, write):
-                os.close(number)
-        async with trio.lowlevel.FdStream(parent_write) as commands, trio.lowlevel.FdStream(parent_read) as responses:
+        # Chromium reads commands from descriptor 3 and responds on 4
+        redirected = ["sh", "-c", 'exec "$@" 3<&0 4>&1 </dev/null >/dev/null 2>&1', "sh", *command]
+        process = await trio.lowlevel.open_process(redirected, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        assert process.stdio is not None
+        async with process.stdio as pipes:
             try:
-                browser = Chromium(commands, responses)
+                browser = Chromium(pipes)
                 await browser.attach()
                 yield browser
                 await browser.call("Browser.close")  # killing it would leave files and child processes behind

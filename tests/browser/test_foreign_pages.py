@@ -4,7 +4,6 @@ The tests also check that each attack reaches the agent, and that legitimate cli
 pass with a browser that sends nothing.
 """
 
-import contextlib
 import json
 from dataclasses import dataclass, field
 
@@ -17,7 +16,7 @@ from moot.http.routes import build_app
 from moot.http.server import App, HttpServer
 from tests.api.fakes import ScriptedAgent, fake_member, identity, server_tags
 from tests.browser.chromium import Chromium
-from tests.browser.conftest import EVIL, RELAY
+from tests.browser.conftest import EVIL, EVIL_IP
 from tests.support.agents import Pool
 
 AGENT = "127.41.3.1"
@@ -88,7 +87,6 @@ class Sites:
     pages: dict[str, str]
     backend: ScriptedAgent
     browser: Chromium
-    relay: "Relay"
 
     async def assert_blocked(self, attack: str) -> None:
         """Run an attack in the current page, and assert that it neither learns the secret nor changes anything."""
@@ -98,42 +96,6 @@ class Sites:
         assert not self.backend.has_left
 
 
-class Relay:
-    """Simulates DNS rebinding: forwards connections to the page's server, or to the agent once `rebound` is set."""
-
-    def __init__(self, page: Site, agent: Site) -> None:
-        self._page, self._agent = page, agent
-        self.rebound = False
-        self.port = 0
-
-    async def serve(self, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        listeners = await trio.open_tcp_listeners(0, host=RELAY)
-        self.port = listeners[0].socket.getsockname()[1]
-        task_status.started()
-        await trio.serve_listeners(self._forward, listeners)
-
-    async def _forward(self, outside: trio.SocketStream) -> None:
-        try:
-            first = await outside.receive_some(65_536)  # browsers connect before they have a request
-        except trio.BrokenResourceError:
-            return
-        rebound = self.rebound
-        host, _, port = (self._agent if rebound else self._page).url.removeprefix("http://").rpartition(":")
-        async with await trio.open_tcp_stream(host, int(port)) as inside, trio.open_nursery() as nursery:
-
-            async def pump(source: trio.SocketStream, sink: trio.SocketStream) -> None:
-                with contextlib.suppress(trio.BrokenResourceError):
-                    while data := await source.receive_some(65_536):
-                        await sink.send_all(data)
-                        if not rebound and sink is outside:
-                            break  # one response, so that the browser reconnects after the rebinding
-                nursery.cancel_scope.cancel()
-
-            await inside.send_all(first)
-            nursery.start_soon(pump, outside, inside)
-            nursery.start_soon(pump, inside, outside)
-
-
 @pytest.fixture
 async def sites(browser: Chromium, nursery: trio.Nursery) -> Sites:
     members = [fake_member("s1.global", "127.0.0.2", server_tags()), fake_member(SECRET, "127.0.0.3", server_tags())]
@@ -141,10 +103,8 @@ async def sites(browser: Chromium, nursery: trio.Nursery) -> Sites:
     agent = await start(nursery, AGENT, build_app(backend))
     elsewhere = await start(nursery, ELSEWHERE, any_page)
     neighbour = await start(nursery, AGENT, any_page)  # the same site to a browser, but another origin
-    relay = Relay(elsewhere, agent)
-    await nursery.start(relay.serve)
     pages = {"other host": elsewhere.url, "other port": neighbour.url, "null origin": f"{elsewhere.url}/sandboxed"}
-    return Sites(agent, pages, backend, browser, relay)
+    return Sites(agent, pages, backend, browser)
 
 
 @pytest.mark.parametrize("page", ["other host", "other port", "null origin"])
@@ -212,17 +172,20 @@ async def assert_cannot_change(sites: Sites, page: str, path: str) -> None:
     assert sites.agent.statuses("GET", path) == {405}
 
 
-async def test_dns_rebinding_reads_and_changes_nothing(sites: Sites) -> None:
-    await sites.browser.open(f"http://{EVIL}:{sites.relay.port}/")
+async def test_dns_rebinding_reads_and_changes_nothing(sites: Sites, nursery: trio.Nursery) -> None:
+    app: App = any_page
+    site = await start(nursery, EVIL_IP, lambda request: app(request))
+    url = site.url.replace(EVIL_IP, EVIL)
+    await sites.browser.open(url)
     assert await sites.browser.run("return document.getElementById('here').innerText") == "here"
-    sites.relay.rebound = True
+    app = build_app(sites.backend)  # the attacker's name now leads to the agent
     for path in READS:
         await sites.assert_blocked(f"return await tryFetch('GET', '{path}')")
-        assert sites.agent.statuses("GET", path) == {403}
+        assert site.statuses("GET", path) == {403}
     for path in CHANGES:
         await sites.assert_blocked(f"return [await tryFetch('POST', '{path}'), await tryFetch('PUT', '{path}')]")
-        assert sites.agent.statuses("POST", path) == sites.agent.statuses("PUT", path) == {403}
-    await sites.browser.open(f"http://{EVIL}:{sites.relay.port}/v1/agent/members")
+        assert site.statuses("POST", path) == site.statuses("PUT", path) == {403}
+    await sites.browser.open(f"{url}/v1/agent/members")
     await sites.assert_blocked("return document.documentElement.innerText")
 
 

@@ -55,14 +55,13 @@ def on_terminal(*arguments: str, **environment: str) -> Iterator[Terminal]:
     variables = {**os.environ, "TERM": "xterm-256color", "COLUMNS": "120", **environment}
     # a session of its own with the terminal as its controlling one, so that Ctrl-C works as for a person
     command = ["setsid", "--ctty", "--wait", *MOOT, *arguments]
-    process = subprocess.Popen(command, stdin=slave, stdout=slave, stderr=slave, env=variables)
-    os.close(slave)
-    try:
-        yield Terminal(process, master)
-    finally:
-        process.kill()
-        process.wait()
-        os.close(master)
+    with subprocess.Popen(command, stdin=slave, stdout=slave, stderr=slave, env=variables) as process:
+        os.close(slave)
+        try:
+            yield Terminal(process, master)
+        finally:
+            process.kill()
+            os.close(master)
 
 
 COUNTS_INTERRUPTS = """

@@ -29,6 +29,7 @@ from tests.support.pool import PATIENCE, open_pool, settings_of, until
 KEY = bytes(range(16))
 WIRE = WireConfig()
 PING = frame(Ping(1, ""), WIRE, None, dialer=True)
+JOIN = PushPull(True, [])
 PUSH_PULL = frame(PushPull(False, []), WIRE, None, dialer=True)
 BEGIN_STATE = b"\x06\x83\xa4Join\xc2\xa5Nodes\x00\xacUserStateLen\xce\x01\x00\x00\x00"
 """The header of a push/pull with 16 MiB of state."""
@@ -42,7 +43,7 @@ def ring(*keys: bytes) -> Keyring | None:
 class Server:
     """Serves streams like a node. Messages other than pings get `reply`."""
 
-    def __init__(self, keys: Sequence[bytes] = (), label: bytes = b"", patience: float = PATIENCE) -> None:
+    def __init__(self, keys: Sequence[bytes] = (), label: bytes = b"", time_limit: float = PATIENCE) -> None:
         self.counters = Counters()
         self.events: list[NodeEvent] = []
         self.reply: StreamMessage = PushPull(False, [])
@@ -52,7 +53,7 @@ class Server:
             self.transport,
             wire=WireConfig(label=label),
             keyring=ring(*keys),
-            timeout=patience,
+            timeout=time_limit,
             counters=self.counters,
             publish=self.events.append,
         )
@@ -84,10 +85,10 @@ class Server:
 
 @asynccontextmanager
 async def serving(
-    keys: Sequence[bytes] = (), label: bytes = b"", patience: float = PATIENCE
+    keys: Sequence[bytes] = (), label: bytes = b"", time_limit: float = PATIENCE
 ) -> AsyncIterator[Server]:
     """A server that is able to answer a ping at the end of the block."""
-    server = Server(keys, label, patience)
+    server = Server(keys, label, time_limit)
     with contextlib.closing(server.transport):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(server.transport.accept_streams, server.serve, nursery)
@@ -182,7 +183,7 @@ async def test_requests_that_cannot_be_read_are_refused_and_reported_once(
 
 
 async def test_peers_that_stall_are_disconnected() -> None:
-    async with serving(patience=0.3) as server:
+    async with serving(time_limit=0.3) as server:
         async with await server.connect() as silent:
             assert await is_closed(silent)
         async with await server.connect(BEGIN_STATE) as slow:
@@ -267,17 +268,13 @@ async def test_an_unchanged_push_pull_is_encoded_once(monkeypatch: pytest.Monkey
 @pytest.mark.parametrize(
     ("request_", "data", "cause"),
     [
-        (PushPull(True, []), None, "read tcp {to}: i/o timeout"),
-        (PushPull(True, []), b"", "EOF"),
-        (PushPull(True, []), b"\x06\x83\xa4Join", "EOF"),
+        (JOIN, None, "read tcp {to}: i/o timeout"),
+        (JOIN, b"", "EOF"),
+        (JOIN, b"\x06\x83\xa4Join", "EOF"),
+        (JOIN, b"HTTP/1.1 400 Bad Request\r\n\r\n", "{to} is an HTTP port; gossip uses 4648 by default"),
+        (JOIN, b"SSH-2.0-x\r\n", "received invalid msgType (83), expected pushPullMsg (6) from={to}"),
         (
-            PushPull(True, []),
-            b"HTTP/1.1 400 Bad Request\r\n\r\n",
-            "{to} is an HTTP port; gossip uses 4648 by default",
-        ),
-        (PushPull(True, []), b"SSH-2.0-x\r\n", "received invalid msgType (83), expected pushPullMsg (6) from={to}"),
-        (
-            PushPull(True, []),
+            JOIN,
             frame(Ack(1), WIRE, None, dialer=False),
             "received invalid msgType (2), expected pushPullMsg (6) from={to}",
         ),

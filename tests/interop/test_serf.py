@@ -28,16 +28,15 @@ OLD, NEW = (base64.b64encode(bytes(range(start, start + 32))).decode() for start
 NEW_ID = key_id(base64.b64decode(NEW))
 
 
-def two_and_two(pool: SerfPool, *options: str) -> list[SerfAgent]:
-    """Two agents of ours and two of serf's, `m0 m1 s0 s1`, that see each other."""
-    for name in ("m0", "m1", "s0", "s1"):
-        pool.start("moot" if name[0] == "m" else "serf", name, *options)
+def start_joined(pool: SerfPool, names: str, *options: str) -> list[SerfAgent]:
+    """Start and join agents. Those whose names begin with `s` are real serf agents."""
+    agents = [pool.start("serf" if name[0] == "s" else "moot", name, *options) for name in names.split()]
     pool.join_all()
-    return list(pool.agents.values())
+    return agents
 
 
 def test_http_lists_real_agents_and_explains_why_a_member_stays_or_fails(pool: SerfPool) -> None:
-    ours, _, theirs, lost = two_and_two(pool, "-tag=rack=7")
+    ours, _, theirs, lost = start_joined(pool, "m0 m1 s0 s1", "-tag=rack=7")
     six = ("ProtocolMin", "ProtocolMax", "ProtocolCur", "DelegateMin", "DelegateMax", "DelegateCur")
     for member in ours.api.members()["Members"]:
         assert f"{member['Addr']}:{member['Port']}" == pool.agents[member["Name"]].address
@@ -60,10 +59,8 @@ def test_http_lists_real_agents_and_explains_why_a_member_stays_or_fails(pool: S
 
 
 def test_serf_learns_from_us_of_a_crash_that_the_host_confirms(pool: SerfPool) -> None:
-    for name in ("m0", "m1", "m2"):
-        pool.start("moot", name)
-    serf = pool.start("serf", "s", "-profile=wan")  # in which serf itself would need more than half a minute
-    pool.join_all()
+    start_joined(pool, "m0 m1 m2")
+    (serf,) = start_joined(pool, "s", "-profile=wan")  # serf alone would need more than half a minute
     pool.agents["m2"].kill()
     pool.wait_for_view(pool.all_alive | {"m2": "failed"})
     assert any("member has crashed, its port is closed: name=m2" in agent.log_text() for agent in pool.running)
@@ -72,9 +69,7 @@ def test_serf_learns_from_us_of_a_crash_that_the_host_confirms(pool: SerfPool) -
 
 def test_a_member_that_real_agents_prune_while_it_is_alive_comes_back(pool: SerfPool) -> None:
     """Real agents forget it although it refutes. Our agent notices that at a push/pull, and announces itself."""
-    ours = pool.start("moot", "m")
-    others = [pool.start("serf", f"s{number}") for number in range(3)]
-    pool.join_all()
+    ours, *others = start_joined(pool, "m s0 s1 s2")
 
     def is_forgotten() -> bool:
         others[0].call("force-leave", Node="m", Prune=True)
@@ -113,7 +108,7 @@ def test_a_name_that_is_too_long_for_us_does_not_hide_the_state_of_a_real_agent(
 
 def test_keys_of_a_mixed_pool_are_rotated_when_no_member_lacks_the_new_one(pool: SerfPool) -> None:
     # with the timing of a LAN serf sends messages twice as often as locally, and waits longer for answers
-    ours, _, theirs, forgetful = two_and_two(pool, "-profile=lan", f"-encrypt={OLD}")
+    ours, _, theirs, forgetful = start_joined(pool, "m0 m1 s0 s1", "-profile=lan", f"-encrypt={OLD}")
     ask(ours, "keys", "install", "-", stdin=NEW)
     until(
         lambda: all(agent.call("stats")[b"serf"][b"query_queue"] == b"0" for agent in pool.running),
@@ -171,9 +166,7 @@ def joins_seen(pool: SerfPool, observer: str, name: str) -> int:
 
 
 def test_a_running_pool_gets_a_key_and_a_label_one_agent_at_a_time(pool: SerfPool) -> None:
-    for name in "abc":
-        pool.start("moot", name)
-    pool.join_all()
+    start_joined(pool, "a b c")
     lenient = {"label_verify_incoming": False, "encrypt_verify_incoming": False}
     for settings in (
         {**lenient, "encrypt_verify_outgoing": False},
@@ -189,10 +182,7 @@ def test_a_running_pool_gets_a_key_and_a_label_one_agent_at_a_time(pool: SerfPoo
 
 
 def test_a_mixed_pool_is_encrypted_while_its_serf_agents_are_stopped(pool: SerfPool) -> None:
-    for name in "ab":
-        pool.start("moot", name)
-    theirs = pool.start("serf", "s")
-    pool.join_all()
+    *_, theirs = start_joined(pool, "a b s")
     restart(pool, "ab", {"encrypt_verify_incoming": False, "encrypt_verify_outgoing": False})
     pool.wait_for_view(pool.all_alive)
     theirs.leave()

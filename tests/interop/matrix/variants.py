@@ -10,7 +10,6 @@ from tests.interop.pools import SerfAgent, SerfPool
 from tests.support.processes import until
 
 KEY = base64.b64encode(bytes(range(200, 232))).decode()
-"""The key that encrypted pools start with."""
 LOG_EVENT = 'printf "%s %s " $SERF_USER_EVENT $SERF_USER_LTIME; cat'
 ANSWER = 'printf "%s heard " $SERF_SELF_NAME; cat'
 ROLES = {"0": "web", "1": "db"}
@@ -20,7 +19,6 @@ QUERY_TIMEOUT = "-timeout=1s"
 
 
 def other(kind: str) -> str:
-    """The other kind."""
     return "serf" if kind == "moot" else "moot"
 
 
@@ -53,7 +51,6 @@ class Variant:
 
     @property
     def actor(self) -> SerfAgent:
-        """The agent that acts."""
         return self.pool.agents[LETTER[self.kind] + "0"]
 
     @property
