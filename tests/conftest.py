@@ -79,7 +79,7 @@ def python_examples(page: str) -> list[str]:
 
 
 def require_tool(name: str, source: str) -> str:
-    """Return the path of a program. If it is missing, skip the test, or fail it if MOOT_REQUIRE_PEERS=1 (as in CI)."""
+    """Return the path of a program. If it is missing, skip the test, or fail it if MOOT_REQUIRE_PEERS=1."""
     if path := shutil.which(name):
         return path
     reason = f"{name} is not installed ({source})"

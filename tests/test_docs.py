@@ -26,7 +26,7 @@ from moot.http.agent_api import LEADER_TIMEOUT
 from moot.http.app import Route
 from moot.http.routes import build_app
 from moot.http.server import Limits
-from tests.api.fakes import ScriptedAgent, identity
+from tests.api.fakes import FakeApiAgent, identity
 
 ROOT = Path(__file__).parents[1]
 HTTP, CONFIGURATION = (ROOT / "docs" / name for name in ("http-api.md", "configuration.md"))
@@ -81,14 +81,16 @@ def headings(page: Path) -> set[str]:
 def check_invocations(snippet: str) -> None:
     """Assert that the command and flags of every `moot …` in a snippet exist."""
     for found in INVOKED.finditer(snippet):
-        words = found[1].replace("[", "").replace("]", "").split()
-        if not words or words[0].isupper():  # a placeholder, such as COMMAND
+        arguments = found[1].replace("[", "").replace("]", "").split()
+        if not arguments or arguments[0].isupper():  # a placeholder, such as COMMAND
             continue
         command: click.Command = MOOT
-        while isinstance(command, click.Group) and words and not words[0].startswith("-"):
-            assert words[0] in command.commands, snippet
-            command = command.commands[words.pop(0)]
-        assert {word.partition("=")[0] for word in words if re.match("--?[a-z]", word)} <= flags(command), snippet
+        while isinstance(command, click.Group) and arguments and not arguments[0].startswith("-"):
+            assert arguments[0] in command.commands, snippet
+            command = command.commands[arguments.pop(0)]
+        assert {argument.partition("=")[0] for argument in arguments if re.match("--?[a-z]", argument)} <= flags(
+            command
+        ), snippet
 
 
 def flags(command: click.Command) -> set[str]:
@@ -122,7 +124,7 @@ def test_every_standalone_flag_belongs_to_a_command(page: Path) -> None:
     assert named <= all_flags(MOOT)
 
 
-def test_the_table_of_keys_is_made_from_their_types(request: pytest.FixtureRequest) -> None:
+def test_the_table_of_keys_is_generated_from_their_types(request: pytest.FixtureRequest) -> None:
     rows = ["| key | option | value | default | reload | meaning |", "| --- | --- | --- | --- | --- | --- |"]
     options = {key: f"`{option}`" for option, key in OPTIONS.items()}
     for key, field in KEYS.items():
@@ -216,7 +218,7 @@ def test_every_library_has_its_reason() -> None:
 
 def routes() -> dict[str, Route]:
     """The routes by path."""
-    return build_app(ScriptedAgent(identity())).routes
+    return build_app(FakeApiAgent(identity())).routes
 
 
 def split_http_page() -> tuple[str, str]:

@@ -1,4 +1,4 @@
-"""Joins of agents that run inside the test, with a scripted resolver."""
+"""Joins of agents that run inside the test, with a fake resolver."""
 
 import io
 import json
@@ -20,7 +20,7 @@ SETTINGS = {"moot.pool": "serf", "moot.profile": "local", "ports.serf": 4648, "p
 
 @pytest.fixture(autouse=True)
 def own_signals() -> Iterator[None]:
-    """Restores the signal handlers, which several agents in one process leave to each other."""
+    """Restore the signal handlers, because agents in one process overwrite each other's."""
     before = {number: signal.getsignal(number) for number in SIGNALS}
     yield
     for number, handler in before.items():
@@ -28,7 +28,7 @@ def own_signals() -> Iterator[None]:
 
 
 class InProcessAgent:
-    """An agent that runs in the nursery. It tries to join the addresses `retry_join`."""
+    """An agent that runs in the nursery. It keeps trying to join the given addresses."""
 
     def __init__(
         self, nursery: trio.Nursery, host: str, *retry_join: str, retry_interval: str = "200ms", retry_max: int = 0
@@ -52,7 +52,7 @@ class InProcessAgent:
 
 
 async def all_see(*agents: InProcessAgent) -> None:
-    """Wait until each of these has all of them in its list."""
+    """Wait until these agents all list each other."""
     names = {agent.agent.settings.name for agent in agents}
     for agent in agents:
         await agent.wait_for("agent started")

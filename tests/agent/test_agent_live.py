@@ -22,7 +22,7 @@ SERF = ("--pool", "serf")
 
 
 def refused_start(*options: str) -> str:
-    """The output of an agent that must end with 1 instead of starting."""
+    """The output of an agent that must exit with code 1 instead of starting."""
     with run_agent(*options, wait=False) as agent:
         assert agent.process.wait(TIMEOUT) == 1
         return agent.log_text()
@@ -40,7 +40,7 @@ def test_an_agent_prints_its_addresses_and_outlives_the_reader_of_its_output() -
         found = re.search(r"HTTP: (\S+)", block)
         assert found is not None
         client = ApiClient(found[1])
-        client.join(["127.0.0.1:9"])  # is logged
+        client.join(["127.0.0.1:9"])  # the agent logs this failure
         client.leave()
         assert process.wait(TIMEOUT) == 0
 
@@ -233,7 +233,7 @@ def address_of(agent: Agent, name: str) -> str:
     return f"{member['Addr']}:{member['Port']}"
 
 
-def test_the_second_agent_of_a_name_ends_or_is_a_warning() -> None:
+def test_an_agent_with_a_duplicate_name_exits_or_causes_a_warning() -> None:
     with run_pool(3, *SERF) as agents:
         join = ("--node", "n2", *SERF, "--join", agents[0].started["gossip"])
         with run_agent(*join) as second:

@@ -55,7 +55,7 @@ async def test_changes_of_members_are_collected_while_other_events_are_not(
         assert [member.name for member in collected.members] == ["a", "b", "c", "d"]
         events.publish(joined("e"))
         mock_clock.jump(1.0)
-        events.publish(user_event("late"))  # the collected ones come first, also before the task runs
+        events.publish(user_event("late"))  # collected events come first, even if the task has not run yet
         assert [type(event) for event in received(channel)] == [MemberEvents, UserEventReceived]
 
 
@@ -104,6 +104,6 @@ def test_a_filter_matches_kinds_and_names(text: str, matched: list[tuple[str, st
 @pytest.mark.parametrize(
     "text", ["bogus", "user,", ",", " user", "User", "member-join:x", "*:x", "member", "query:a,frob:b"]
 )
-def test_other_texts_are_refused(text: str) -> None:
+def test_invalid_filters_are_refused(text: str) -> None:
     with pytest.raises(ValueError, match="is not an event filter"):
         parse_filter(text)

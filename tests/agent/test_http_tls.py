@@ -18,8 +18,8 @@ from moot.http.client import ApiError, Unreachable
 from moot.http.messages import Request, Response
 from moot.http.routes import build_app
 from moot.http.server import App, Limits
-from tests.api.fakes import dev
-from tests.api.servers import GET, HOST, Live, Reader, exchange, read_to_end, serving
+from tests.api.fakes import dev_agent
+from tests.api.servers import GET, HOST, ResponseReader, RunningServer, exchange, read_to_end, serving
 from tests.cli.commands import moot
 from tests.support.certificates import DAY, NOW, Authority, Pair
 from tests.support.pool import PATIENCE, until
@@ -34,7 +34,7 @@ async def echo(request: Request) -> Response:
 
 
 @dataclass
-class Secured(Live):
+class TlsServer(RunningServer):
     """A running server with TLS."""
 
     authority: Authority
@@ -65,10 +65,12 @@ class Secured(Live):
 
 
 @asynccontextmanager
-async def serving_tls(folder: Path, application: App = echo, limits: Limits | None = None) -> AsyncIterator[Secured]:
+async def serving_tls(
+    folder: Path, application: App = echo, limits: Limits | None = None
+) -> AsyncIterator[TlsServer]:
     """A server with a certificate for its address."""
     async with serving(application, limits) as plain:
-        live = Secured(plain.server, plain.address, plain.bugs, Authority(folder))
+        live = TlsServer(plain.server, plain.address, plain.bugs, Authority(folder))
         live.use(live.authority.issue("server", ips=[HOST]))
         yield live
 
@@ -234,7 +236,7 @@ async def test_a_reload_changes_new_connections_and_interrupts_none(tmp_path: Pa
         async with await live.connect() as plain:
             assert await ask(plain) == b"/hello secure=False"
         proceed.set()
-        assert (await Reader(before).answer()).body == b"/slow secure=True"
+        assert (await ResponseReader(before).response()).body == b"/slow secure=True"
 
 
 # moot's client
@@ -292,7 +294,7 @@ def test_unusable_files_are_named(tls: dict[str, str], message: str) -> None:
 
 
 async def test_commands_use_nomads_environment_variables(tmp_path: Path) -> None:
-    async with serving_tls(tmp_path, build_app(dev())) as live:
+    async with serving_tls(tmp_path, build_app(dev_agent())) as live:
         live.use(live.authority.issue("server", names=["server.global.nomad"]), verify=True)
         member = live.authority.issue("member")
         command = partial(moot, "members", "--address", f"https://{live.address}")

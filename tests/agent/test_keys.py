@@ -21,34 +21,34 @@ from moot.gossip.serf.messages import KeyResponse
 from moot.gossip.wire.keyring import Keyring
 from moot.http.agent import KeyOperation
 from moot.http.client import KeyChangeRefused
-from tests.api.fakes import NEW, OLD, OTHER, ScriptedNode, fake_member, text_of
+from tests.api.fakes import NEW, OLD, OTHER, FakeNode, fake_member, text_of
 
 OLD_ID, NEW_ID, OTHER_ID = map(key_id, (OLD, NEW, OTHER))
 ALIVE, FAILED, LEFT = MemberStatus.ALIVE, MemberStatus.FAILED, MemberStatus.LEFT
 
 
-def pool(*keys: bytes, statuses: str = "aaa") -> ScriptedNode:
+def pool(*keys: bytes, statuses: str = "aaa") -> FakeNode:
     """Members a, b, c and so on, which are alive, failed or left, with the same keys."""
     by_letter = {"a": ALIVE, "f": FAILED, "l": LEFT}
     table = [
         fake_member("abcdefgh"[n], f"127.0.0.{n + 1}", {}, by_letter[letter]) for n, letter in enumerate(statuses)
     ]
-    return ScriptedNode(table, *keys)
+    return FakeNode(table, *keys)
 
 
-def keys_of(node: ScriptedNode) -> PoolKeys:
+def keys_of(node: FakeNode) -> PoolKeys:
     return PoolKeys(cast(Node, node))
 
 
-def rings(node: ScriptedNode) -> list[list[bytes]]:
+def rings(node: FakeNode) -> list[list[bytes]]:
     return [ring.keys for ring in node.rings.values()]
 
 
-async def holders(node: ScriptedNode) -> dict[str, KeyHolder]:
+async def holders(node: FakeNode) -> dict[str, KeyHolder]:
     return {member.name: member for member in (await keys_of(node).listing()).members}
 
 
-async def refused(node: ScriptedNode, operation: KeyOperation, key: bytes) -> keyring.UnsafeKeyChange:
+async def refused(node: FakeNode, operation: KeyOperation, key: bytes) -> keyring.UnsafeKeyChange:
     """The refusal of an operation, for which members were only asked to list their keys."""
     with pytest.raises(keyring.UnsafeKeyChange) as caught:
         await keys_of(node).change(operation, text_of(key), force=False)
@@ -184,7 +184,7 @@ def no_change(operation: str) -> None:
 
 
 def rotate(
-    node: ScriptedNode,
+    node: FakeNode,
     new: str = text_of(NEW),
     before: Callable[[str], object] = no_change,
     *,
@@ -210,9 +210,7 @@ def rotate(
     return " ".join(step["step"] for step in rotation.steps)
 
 
-def stopped(
-    node: ScriptedNode, before: Callable[[str], object] = no_change, *, force: bool = False
-) -> KeyChangeFailed:
+def stopped(node: FakeNode, before: Callable[[str], object] = no_change, *, force: bool = False) -> KeyChangeFailed:
     with pytest.raises(KeyChangeFailed) as caught:
         rotate(node, before=before, force=force)
     return caught.value

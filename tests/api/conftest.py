@@ -4,16 +4,16 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from tests.api.fakes import ScriptedAgent, three
-from tests.api.servers import Live, serving_api
+from tests.api.fakes import FakeApiAgent, three_servers
+from tests.api.servers import RunningServer, serving_api
 
 
 @pytest.fixture
-def agent() -> ScriptedAgent:
-    return three()
+def agent() -> FakeApiAgent:
+    return three_servers()
 
 
 @pytest.fixture
-async def live(agent: ScriptedAgent) -> AsyncIterator[Live]:
+async def live(agent: FakeApiAgent) -> AsyncIterator[RunningServer]:
     async with serving_api(agent) as live:
         yield live

@@ -1,4 +1,4 @@
-"""An agent with made-up members, for the HTTP handlers, Nomad's RPC and the key operations."""
+"""A fake agent, for the HTTP handlers, Nomad's RPC and the key operations."""
 
 from base64 import b64encode
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -30,7 +30,7 @@ VERSIONS = bytes((1, 5, 2, 2, 5, 4))
 NODE_ID = "fb2170a8-257d-3c64-b14d-bc06cc94e34c"
 RUN = "0badcafe"
 OLD, NEW, OTHER = (bytes(range(start, start + 32)) for start in (0, 50, 100))
-"""Keys."""
+"""Encryption keys."""
 
 
 def server_tags(region: str = "global", **more: str) -> dict[str, str]:
@@ -46,19 +46,19 @@ def fake_member(
     status: MemberStatus = MemberStatus.ALIVE,
     port: int = 4648,
 ) -> SerfMember:
-    """A member, a server unless `tags` say otherwise."""
+    """A member that has a server's tags by default."""
     meta = encode_tags(server_tags() if tags is None else tags)
     lower = Status.ALIVE if status in (MemberStatus.ALIVE, MemberStatus.LEAVING) else Status.DEAD
     return SerfMember(Member(name, Address.parse(ip, port), 1, lower, meta, VERSIONS), status)
 
 
 def text_of(key: bytes) -> str:
-    """A key as operators write it."""
+    """A key in base64."""
     return b64encode(key).decode()
 
 
-class ScriptedNode:
-    """A node with made-up members, all of which have the same keys at first. Commands only note their arguments."""
+class FakeNode:
+    """A node whose members all start with the same keys. Commands only record their arguments."""
 
     def __init__(self, table: Sequence[SerfMember], *keys: bytes) -> None:
         self.table = list(table)
@@ -78,7 +78,7 @@ class ScriptedNode:
         self.broken: dict[str, str] = {}
         """Why a member refuses key operations."""
         self.asked: list[str] = []
-        """The key operations."""
+        """The key operations that were requested."""
 
     def members(self) -> Sequence[SerfMember]:
         self.members_calls += 1
@@ -96,28 +96,28 @@ class ScriptedNode:
         return dict.fromkeys([*names, "health_score"], "0")
 
     def coordinate(self, name: str) -> None:
-        """None is known."""
+        """No member has a coordinate."""
 
-    def _note(self, *call: object) -> None:
+    def _record(self, *call: object) -> None:
         self.calls.append(call)
         if self.refusal:
             raise CommandError(self.refusal)
 
     async def join(self, addresses: Sequence[str]) -> list[JoinOutcome]:
-        self._note("join", *addresses)
+        self._record("join", *addresses)
         return [JoinOutcome(given, Address.parse("127.0.0.1", 4648), None) for given in addresses]
 
     async def force_leave(self, name: str, *, prune: bool = False) -> None:
-        self._note("force_leave", name, prune)
+        self._record("force_leave", name, prune)
 
     def user_event(self, name: str, payload: bytes, *, coalesce: bool) -> None:
-        self._note("user_event", name, payload, coalesce)
+        self._record("user_event", name, payload, coalesce)
 
     @contextmanager
     def query(self, question: Question) -> Iterator[Answers]:
-        self._note("query", question)
+        self._record("query", question)
         yield self.answers
-        self._note("end of query")
+        self._record("end of query")
 
     async def change_keys(self, operation: str, key: bytes) -> KeyReport:
         self.asked.append(operation)
@@ -133,12 +133,12 @@ class ScriptedNode:
         return key_report(operation, len(alive), answers, [name for name in alive if name not in answers])
 
 
-class ScriptedAgent:
-    """An agent with a ScriptedNode, also if it is only a client. It has the client role if `servers` are given."""
+class FakeApiAgent:
+    """An agent with a FakeNode, even if it is only a client. It has the client role if `servers` are given."""
 
     def __init__(self, identity: Identity, table: Sequence[SerfMember] = (), servers: Sequence[str] = ()) -> None:
         self.identity = identity
-        self.fake = ScriptedNode(table, OLD)
+        self.fake = FakeNode(table, OLD)
         self.node = cast(Node, self.fake)
         keys = PoolKeys(self.node)
         self.pool: Any = SimpleNamespace(events=EventRing(RUN), changes={}, keys=keys)
@@ -167,7 +167,7 @@ class ScriptedAgent:
             if LEVELS.index(level) >= LEVELS.index(threshold):
                 sink(line)
 
-    def happen(self, kind: str, name: str = "s2.global", **more: Any) -> None:
+    def add_event(self, kind: str, name: str = "s2.global", **more: Any) -> None:
         """Add an event about a member."""
         self.pool.events.add(kind, name, member={"name": name}, **more)
 
@@ -195,15 +195,15 @@ def identity(node: str = "s1", region: str = "global", *, is_server: bool = True
     )
 
 
-def three(third: MemberStatus = MemberStatus.ALIVE, servers: Sequence[str] = ()) -> ScriptedAgent:
+def three_servers(third: MemberStatus = MemberStatus.ALIVE, servers: Sequence[str] = ()) -> FakeApiAgent:
     """The server s1, which sees s1, s2 and s3."""
     statuses = (MemberStatus.ALIVE, MemberStatus.ALIVE, third)
     table = [fake_member(f"s{n}.global", f"127.0.0.{n + 1}", status=status) for n, status in enumerate(statuses, 1)]
-    return ScriptedAgent(identity(), table, servers)
+    return FakeApiAgent(identity(), table, servers)
 
 
-def dev() -> ScriptedAgent:
-    """The same with the client role and Prometheus metrics."""
-    agent = three(servers=["127.0.0.2:4647"])
+def dev_agent() -> FakeApiAgent:
+    """Like `three_servers`, with the client role and Prometheus metrics."""
+    agent = three_servers(servers=["127.0.0.2:4647"])
     agent.api = ApiSettings(prometheus_metrics=True)
     return agent

@@ -16,7 +16,7 @@ from moot.gossip.record import Address
 from moot.http.routes import build_app
 from moot.http.server import App, HttpServer, Limits
 from moot.http.tls import HandshakeFailed
-from tests.api.fakes import ScriptedAgent, fake_member, identity, server_tags
+from tests.api.fakes import FakeApiAgent, fake_member, identity, server_tags
 from tests.support.pool import PATIENCE
 from tests.support.rpc import RecordingLog
 
@@ -25,7 +25,7 @@ GET = b"GET /hello HTTP/1.1\r\nHost: x\r\n\r\n"
 
 
 @dataclass
-class Answer:
+class HttpResponse:
     """A response; header names in lower case."""
 
     status: int = 0
@@ -40,50 +40,50 @@ class Answer:
         return json.loads(self.body)
 
 
-class Reader:
+class ResponseReader:
     """Reads the responses on a connection. httptools calls the `on_...` methods."""
 
     def __init__(self, stream: trio.abc.ReceiveStream) -> None:
         self._stream = stream
         self._parser = httptools.HttpResponseParser(self)
-        self._answers: list[Answer] = []
+        self._responses: list[HttpResponse] = []
         self._complete = 0
 
     def on_message_begin(self) -> None:
-        self._answers.append(Answer())
+        self._responses.append(HttpResponse())
 
     def on_header(self, name: bytes, value: bytes) -> None:
-        self._answers[-1].headers[name.decode().lower()] = value.decode()
+        self._responses[-1].headers[name.decode().lower()] = value.decode()
 
     def on_headers_complete(self) -> None:
-        self._answers[-1].status = self._parser.get_status_code()
+        self._responses[-1].status = self._parser.get_status_code()
 
     def on_body(self, data: bytes) -> None:
-        self._answers[-1].body += data
+        self._responses[-1].body += data
 
     def on_message_complete(self) -> None:
         self._complete += 1
 
-    async def until(self, condition: Callable[[Answer], bool]) -> Answer:
-        """Read on until the first response, which may not be complete, meets the condition."""
+    async def until(self, condition: Callable[[HttpResponse], bool]) -> HttpResponse:
+        """Read until the first response, which may not be complete, meets the condition."""
         with trio.fail_after(PATIENCE):
-            while not (self._answers and condition(self._answers[0])):
+            while not (self._responses and condition(self._responses[0])):
                 data = await self._stream.receive_some(65_536)
                 assert data, "the server has closed the connection"
                 self._parser.feed_data(data)
-        return self._answers[0]
+        return self._responses[0]
 
-    async def answer(self) -> Answer:
+    async def response(self) -> HttpResponse:
         """The next response."""
         await self.until(lambda _: self._complete > 0)
         self._complete -= 1
-        return self._answers.pop(0)
+        return self._responses.pop(0)
 
 
-async def exchange(stream: trio.abc.Stream, request: bytes = GET) -> Answer:
+async def exchange(stream: trio.abc.Stream, request: bytes = GET) -> HttpResponse:
     """Send a request on an open connection, and read the response."""
     await stream.send_all(request)
-    return await Reader(stream).answer()
+    return await ResponseReader(stream).response()
 
 
 async def read_to_end(stream: trio.abc.ReceiveStream) -> bytes:
@@ -91,9 +91,7 @@ async def read_to_end(stream: trio.abc.ReceiveStream) -> bytes:
 
 
 @dataclass
-class Live:
-    """A running server."""
-
+class RunningServer:
     server: HttpServer
     address: Address
     bugs: list[tuple[str, Exception]]
@@ -103,39 +101,41 @@ class Live:
         return await trio.open_tcp_stream(self.address.host, self.address.port, local_address=source)
 
     @asynccontextmanager
-    async def asking(
+    async def open_request(
         self, method: str, path: str, headers: Sequence[tuple[str, str]] = (), body: bytes = b""
-    ) -> AsyncIterator[Reader]:
+    ) -> AsyncIterator[ResponseReader]:
         """Send a request, whose response may not end."""
         lines = [f"{method} {path} HTTP/1.1", f"Host: {self.address}", f"Content-Length: {len(body)}"]
         lines += [f"{name}: {value}" for name, value in headers]
         async with await self.connect() as stream:
             stream.setsockopt(trio.socket.SOL_SOCKET, trio.socket.SO_RCVBUF, 65_536)
             await stream.send_all("\r\n".join([*lines, "", ""]).encode() + body)
-            yield Reader(stream)
+            yield ResponseReader(stream)
 
-    async def ask(self, method: str, path: str, headers: Sequence[tuple[str, str]] = (), body: bytes = b"") -> Answer:
-        """The response to a request on a connection of its own."""
-        async with self.asking(method, path, headers, body) as reader:
-            return await reader.answer()
+    async def request(
+        self, method: str, path: str, headers: Sequence[tuple[str, str]] = (), body: bytes = b""
+    ) -> HttpResponse:
+        """The response to a request on a new connection."""
+        async with self.open_request(method, path, headers, body) as reader:
+            return await reader.response()
 
 
 @asynccontextmanager
-async def serving(app: App, limits: Limits | None = None) -> AsyncIterator[Live]:
+async def serving(app: App, limits: Limits | None = None) -> AsyncIterator[RunningServer]:
     """Serve an application while the block runs. A bug in it fails the test unless the test clears `bugs`."""
     bugs: list[tuple[str, Exception]] = []
-    server = HttpServer(app, report=lambda what, error: bugs.append((what, error)), limits=limits)
+    server = HttpServer(app, report=lambda context, error: bugs.append((context, error)), limits=limits)
     (address,) = await server.listen([(HOST, 0)])
     with trio.fail_after(3 * PATIENCE):
         async with trio.open_nursery() as nursery:
             await nursery.start(server.serve)
-            yield Live(server, address, bugs)
+            yield RunningServer(server, address, bugs)
             await server.stop()
     assert not [error for _, error in bugs if not isinstance(error, HandshakeFailed)]
 
 
 @asynccontextmanager
-async def serving_api(agent: ScriptedAgent, leader_timeout: float = 5.0) -> AsyncIterator[Live]:
+async def serving_api(agent: FakeApiAgent, leader_timeout: float = 5.0) -> AsyncIterator[RunningServer]:
     """Serve the whole API of an agent."""
     async with serving(build_app(agent, leader_timeout=leader_timeout)) as live:
         agent.counters["http"] = live.server.counters
@@ -147,10 +147,10 @@ async def serving_api(agent: ScriptedAgent, leader_timeout: float = 5.0) -> Asyn
 
 @dataclass
 class Server:
-    """A running server and the agent that it asks."""
+    """A running server and its fake agent."""
 
     rpc: NomadRpcServer
-    backend: ScriptedAgent
+    backend: FakeApiAgent
 
     @property
     def address(self) -> str:
@@ -167,7 +167,7 @@ async def serving_rpc(
     """A server that is alone in its pool. A bug in it fails the test."""
     listener = socket.create_server((host, 0))
     own = fake_member(f"{name}.{region}", host, server_tags(region, port=str(listener.getsockname()[1])))
-    backend = ScriptedAgent(identity(name, region), [own])
+    backend = FakeApiAgent(identity(name, region), [own])
     log = RecordingLog()
     rpc = NomadRpcServer(listener, backend, log, limits)
     async with trio.open_nursery() as nursery:

@@ -13,63 +13,65 @@ from moot.gossip.serf.members import MemberStatus
 from moot.http.agent import ApiSettings
 from moot.http.agent_api import MembersResponse
 from moot.http.metrics import COUNTERS
-from tests.api.fakes import ScriptedAgent, dev, fake_member, identity, server_tags, three
-from tests.api.servers import Live, serving_api
+from tests.api.fakes import FakeApiAgent, dev_agent, fake_member, identity, server_tags, three_servers
+from tests.api.servers import RunningServer, serving_api
 
 
-async def test_the_member_list_is_encoded_once_per_change(agent: ScriptedAgent, live: Live) -> None:
-    first = await live.ask("GET", "/v1/agent/members")
+async def test_the_member_list_is_encoded_once_per_change(agent: FakeApiAgent, live: RunningServer) -> None:
+    first = await live.request("GET", "/v1/agent/members")
     calls = agent.fake.members_calls
-    compressed = await live.ask("GET", "/v1/agent/members", [("Accept-Encoding", "gzip")])
+    compressed = await live.request("GET", "/v1/agent/members", [("Accept-Encoding", "gzip")])
     assert gzip.decompress(compressed.body) == first.body
     assert agent.fake.members_calls == calls
     agent.fake.set_status("s3.global", MemberStatus.FAILED)
-    changed = await live.ask("GET", "/v1/agent/members")
+    changed = await live.request("GET", "/v1/agent/members")
     assert [member["Status"] for member in changed.json()["Members"]] == ["alive", "alive", "failed"]
-    indented = (await live.ask("GET", "/v1/agent/members?pretty")).text
+    indented = (await live.request("GET", "/v1/agent/members?pretty")).text
     assert indented.startswith('{\n    "Members": [\n        {\n            "Addr": "127.0.0.2",\n')
 
 
-async def test_names_may_have_any_bytes_and_errors_of_the_node_are_returned(agent: ScriptedAgent, live: Live) -> None:
-    await live.ask("PUT", "/v1/agent/force-leave?node=a%20b+c%E9.global&prune=T")
+async def test_names_may_have_any_bytes_and_errors_of_the_node_are_returned(
+    agent: FakeApiAgent, live: RunningServer
+) -> None:
+    await live.request("PUT", "/v1/agent/force-leave?node=a%20b+c%E9.global&prune=T")
     assert agent.fake.calls == [("force_leave", "a b c\udce9.global", True)]
     agent.fake.refusal = "timed out"
-    answer = await live.ask("PUT", "/v1/agent/force-leave?node=x")
-    assert (answer.status, answer.text) == (500, "timed out")
-    answer = await live.ask("PUT", "/v1/agent/join?address=x")
-    assert (answer.status, answer.json()) == (200, {"error": "timed out", "num_joined": 0})
-    answer = await live.ask("PUT", "/v1/agent/join?" + "&".join(["address=10.255.0.1"] * 65))
-    assert (answer.status, answer.text) == (400, "more than 64 values of address")
+    response = await live.request("PUT", "/v1/agent/force-leave?node=x")
+    assert (response.status, response.text) == (500, "timed out")
+    response = await live.request("PUT", "/v1/agent/join?address=x")
+    assert (response.status, response.json()) == (200, {"error": "timed out", "num_joined": 0})
+    response = await live.request("PUT", "/v1/agent/join?" + "&".join(["address=10.255.0.1"] * 65))
+    assert (response.status, response.text) == (400, "more than 64 values of address")
 
 
 async def test_the_leader_is_the_live_server_with_the_lowest_name() -> None:
-    agent = three()
+    agent = three_servers()
     async with serving_api(agent, leader_timeout=0) as live:
         for name, leader in (("s1.global", "127.0.0.2"), ("s2.global", "127.0.0.3"), ("s3.global", "127.0.0.4")):
-            assert (await live.ask("GET", "/v1/status/leader")).json() == f"{leader}:4647"
-            stats = (await live.ask("GET", "/v1/agent/self")).json()["stats"]["nomad"]
+            assert (await live.request("GET", "/v1/status/leader")).json() == f"{leader}:4647"
+            stats = (await live.request("GET", "/v1/agent/self")).json()["stats"]["nomad"]
             assert (stats["leader"], stats["leader_addr"]) == (str(name == "s1.global").lower(), f"{leader}:4647")
             agent.fake.set_status(name, MemberStatus.FAILED)
-        answer = await live.ask("GET", "/v1/status/leader")
-        assert (answer.status, answer.text) == (500, "No cluster leader")
-        assert (await live.ask("GET", "/v1/status/leader?stale")).json() == ""
-        assert len((await live.ask("GET", "/v1/status/peers?stale")).json()) == 3
+        response = await live.request("GET", "/v1/status/leader")
+        assert (response.status, response.text) == (500, "No cluster leader")
+        assert (await live.request("GET", "/v1/status/leader?stale")).json() == ""
+        assert len((await live.request("GET", "/v1/status/peers?stale")).json()) == 3
 
 
-async def test_members_without_the_tags_of_a_server_are_no_peers(agent: ScriptedAgent, live: Live) -> None:
+async def test_members_without_the_tags_of_a_server_are_not_peers(agent: FakeApiAgent, live: RunningServer) -> None:
     wrong = ("role=x", "port=", "port=46x", "build=one", "expect=x", "raft_vsn=", "vsn=1.0")
     agent.fake.table += [
         fake_member(f"x{n}", "127.0.0.9", server_tags() | dict([tag.split("=")])) for n, tag in enumerate(wrong)
     ]
-    assert (await live.ask("GET", "/v1/status/peers")).json() == [f"127.0.0.{n}:4647" for n in (2, 3, 4)]
+    assert (await live.request("GET", "/v1/status/peers")).json() == [f"127.0.0.{n}:4647" for n in (2, 3, 4)]
 
 
 async def test_in_a_serf_pool_all_members_are_servers() -> None:
     members = [fake_member("b", "::1", {}, port=7946), fake_member("a", "127.0.0.4", {"port": "99", "region": "eu"})]
-    async with serving_api(ScriptedAgent(identity("b", pool="serf"), members)) as live:
-        assert (await live.ask("GET", "/v1/regions")).json() == ["eu", "global"]
-        assert (await live.ask("GET", "/v1/status/leader")).json() == "[::1]:7946"
-        assert (await live.ask("GET", "/v1/status/leader?region=eu")).json() == "127.0.0.4:99"
+    async with serving_api(FakeApiAgent(identity("b", pool="serf"), members)) as live:
+        assert (await live.request("GET", "/v1/regions")).json() == ["eu", "global"]
+        assert (await live.request("GET", "/v1/status/leader")).json() == "[::1]:7946"
+        assert (await live.request("GET", "/v1/status/leader?region=eu")).json() == "127.0.0.4:99"
 
 
 async def test_a_client_agent_sends_the_token_to_its_servers() -> None:
@@ -79,10 +81,10 @@ async def test_a_client_agent_sends_the_token_to_its_servers() -> None:
         sent.append((servers, method, more["token"]))
         return MembersResponse([], "dc1", "s1", "global")
 
-    agent = ScriptedAgent(identity("c1", is_server=False), servers=["127.0.0.2:4647"])
+    agent = FakeApiAgent(identity("c1", is_server=False), servers=["127.0.0.2:4647"])
     agent.rpc = SimpleNamespace(call_any=call_any)
     async with serving_api(agent) as live:
-        await live.ask("GET", "/v1/agent/members", [("X-Nomad-Token", "t")])
+        await live.request("GET", "/v1/agent/members", [("X-Nomad-Token", "t")])
     assert sent == [(["127.0.0.2:4647"], "Status.Members", "t")]
 
 
@@ -93,24 +95,24 @@ URL = "/v1/metrics?format=prometheus"
 
 @pytest.mark.parametrize("source", ["gossip", "http", "rpc", "ipc"])
 def test_every_counter_is_exposed(source: str) -> None:
-    counters = dev().counters[source]
+    counters = dev_agent().counters[source]
     values = {field.name: getattr(counters, field.name) for field in dataclasses.fields(counters)}  # type: ignore[arg-type]  # a dataclass
     assert {name for name, value in values.items() if not isinstance(value, Durations)} == set(COUNTERS[source])
     assert all(isinstance(values[name], Counter) is (len(row) == 3) for name, row in COUNTERS[source].items())
 
 
 async def test_prometheus_reads_the_metrics() -> None:
-    agent = dev()
+    agent = dev_agent()
     agent.fake.counters.packets_in = 5
     agent.fake.counters.refused['odd "kind"\n'] = 1
     agent.fake.counters.probe_rtts.add(0.002)
-    agent.happen("joined")
+    agent.add_event("joined")
     async with serving_api(agent) as live:
-        await live.ask("DELETE", "/v1/regions")
-        answer = await live.ask("GET", URL)
+        await live.request("DELETE", "/v1/regions")
+        response = await live.request("GET", URL)
         agent.api = ApiSettings()
-        assert (await live.ask("GET", URL)).status == 415
-    families = list(text_string_to_metric_families(answer.text))
+        assert (await live.request("GET", URL)).status == 415
+    families = list(text_string_to_metric_families(response.text))
     assert all(family.documentation for family in families)
     samples = [sample for family in families for sample in family.samples]
     found = {
@@ -126,11 +128,11 @@ async def test_prometheus_reads_the_metrics() -> None:
 async def test_a_large_pool_has_no_more_series() -> None:
     counts = set()
     for size in (4, 10_000):
-        agent = dev()
+        agent = dev_agent()
         statuses = list(MemberStatus)[1:]
         agent.fake.table = [
             fake_member(f"m{number}", "127.0.0.9", {}, statuses[number % 4]) for number in range(size)
         ]
         async with serving_api(agent) as live:
-            counts.add(len((await live.ask("GET", URL)).text.splitlines()))
+            counts.add(len((await live.request("GET", URL)).text.splitlines()))
     assert len(counts) == 1

@@ -10,8 +10,8 @@ from moot.http.app import check_query, configured_headers, encode, sent_token
 from moot.http.hosts import check_host, check_origin, host_pattern, own_names
 from moot.http.messages import HttpError, Parameters, Request
 from moot.http.routes import build_app
-from tests.api.fakes import ScriptedAgent, dev, identity
-from tests.api.servers import Live, serving_api
+from tests.api.fakes import FakeApiAgent, dev_agent, identity
+from tests.api.servers import RunningServer, serving_api
 
 TOKEN = "c69af909-9ad4-4dc1-a098-90e50bf82496"
 OPEN = {
@@ -31,9 +31,9 @@ def error_of(check: Callable[..., object], *arguments: object) -> str:
     return ""
 
 
-def guarded() -> ScriptedAgent:
+def guarded() -> FakeApiAgent:
     """An agent in both roles that has a token."""
-    agent = dev()
+    agent = dev_agent()
     agent.api = ApiSettings(token=TOKEN)
     return agent
 
@@ -60,10 +60,10 @@ async def test_all_routes_need_the_token_except_those_that_nomad_leaves_open() -
             for method in route.methods & {"GET", "PUT"}:
                 for token, text in refusals.items():
                     headers = [("X-Nomad-Token", token)] if token else ()
-                    answer = await live.ask(method, f"{path}?address=127.0.0.3", headers)
-                    wanted = (200, answer.text) if path in OPEN else (403, text)
-                    assert (answer.status, answer.text) == wanted, path
-        assert (await live.ask("GET", "/v1/agent/members", [("Authorization", f"Bearer {TOKEN}")])).status == 200
+                    response = await live.request(method, f"{path}?address=127.0.0.3", headers)
+                    wanted = (200, response.text) if path in OPEN else (403, text)
+                    assert (response.status, response.text) == wanted, path
+        assert (await live.request("GET", "/v1/agent/members", [("Authorization", f"Bearer {TOKEN}")])).status == 200
 
 
 async def test_the_checks_come_in_nomads_order() -> None:
@@ -76,18 +76,18 @@ async def test_the_checks_come_in_nomads_order() -> None:
             ("GET", "/v1/agent/members?wait=x", [], 400, "Invalid wait time"),
             ("GET", "/v1/agent/monitor?log_level=zz", [], 400, "Unknown log level: zz"),
         ):
-            answer = await live.ask(method, target, headers)
-            assert (answer.status, answer.text) == (status, text), target
-    async with serving_api(ScriptedAgent(identity(is_server=False))) as live:
-        assert (await live.ask("PUT", "/v1/agent/force-leave", ELSEWHERE)).status == 501
+            response = await live.request(method, target, headers)
+            assert (response.status, response.text) == (status, text), target
+    async with serving_api(FakeApiAgent(identity(is_server=False))) as live:
+        assert (await live.request("PUT", "/v1/agent/force-leave", ELSEWHERE)).status == 501
 
 
 async def test_pages_of_other_sites_read_only_what_nomad_has() -> None:
-    agent = dev()
+    agent = dev_agent()
     async with serving_api(agent) as live:
         for path, route in build_app(agent).routes.items():
             for method in route.methods:
-                status = (await live.ask(method, path, [("Sec-Fetch-Site", "cross-site")])).status
+                status = (await live.request(method, path, [("Sec-Fetch-Site", "cross-site")])).status
                 is_allowed = method == "GET" and not path.startswith(("/v1/moot/", "/v1/agent/monitor"))
                 assert (status != 403) is is_allowed, path
     assert agent.fake.calls == []
@@ -107,13 +107,13 @@ def test_common_parameters_may_be_malformed(text: str, error: str) -> None:
     assert error_of(check_query, Parameters(text)) == error
 
 
-async def test_redirects_keep_the_query_and_stay_on_the_agent(live: Live) -> None:
-    answer = await live.ask("GET", "//v1//agent/./members?a=1&b=2")
-    assert answer.headers["location"] == "/v1/agent/members?a=1&b=2"
-    assert answer.text == '<a href="/v1/agent/members?a=1&amp;b=2">Moved Permanently</a>.\n\n'
-    moved = await live.ask("PUT", "/?x=1")
+async def test_redirects_keep_the_query_and_stay_on_the_agent(live: RunningServer) -> None:
+    response = await live.request("GET", "//v1//agent/./members?a=1&b=2")
+    assert response.headers["location"] == "/v1/agent/members?a=1&b=2"
+    assert response.text == '<a href="/v1/agent/members?a=1&amp;b=2">Moved Permanently</a>.\n\n'
+    moved = await live.request("PUT", "/?x=1")
     assert (moved.status, moved.headers["location"], moved.body) == (307, "/ui/?x=1", b"")
-    assert (await live.ask("GET", "//evil.example/%2e%2e/%0d%0ax")).headers["location"] == "/%0D%0Ax"
+    assert (await live.request("GET", "//evil.example/%2e%2e/%0d%0ax")).headers["location"] == "/%0D%0Ax"
 
 
 def test_configured_headers_are_sent_in_canonical_case() -> None:
@@ -133,8 +133,8 @@ def test_json_has_sorted_keys_and_replaces_bytes_that_are_not_utf8() -> None:
     assert encode({"b": ["\udcff"], "a": 1}) == '{"a":1,"b":["\ufffd"]}'.encode()
 
 
-async def test_the_openapi_document_describes_every_route(agent: ScriptedAgent, live: Live) -> None:
-    document = (await live.ask("GET", "/v1/moot/openapi")).json()
+async def test_the_openapi_document_describes_every_route(agent: FakeApiAgent, live: RunningServer) -> None:
+    document = (await live.request("GET", "/v1/moot/openapi")).json()
     found = {path: {method.upper() for method in methods} for path, methods in document["paths"].items()}
     assert found == {path: set(route.methods) for path, route in build_app(agent).routes.items()}
     operations = [operation for methods in document["paths"].values() for operation in methods.values()]

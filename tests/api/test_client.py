@@ -9,8 +9,8 @@ import trio
 
 from moot.http.client import ApiClient, ApiError, Unreachable
 from moot.http.messages import Request, Response
-from tests.api.fakes import ScriptedAgent, three
-from tests.api.servers import Live, serving, serving_api
+from tests.api.fakes import FakeApiAgent, three_servers
+from tests.api.servers import RunningServer, serving, serving_api
 from tests.support.pool import until
 from tests.support.rpc import answering
 
@@ -18,20 +18,20 @@ T = TypeVar("T")
 OK = b"HTTP/1.0 200 OK\r\n\r\n"
 
 
-async def in_thread(live: Live, call: Callable[[ApiClient], T]) -> T:
+async def in_thread(live: RunningServer, call: Callable[[ApiClient], T]) -> T:
     """Call the blocking client in a thread."""
     return await trio.to_thread.run_sync(call, ApiClient(f"http://{live.address}"))
 
 
-async def test_names_arrive_as_they_are(agent: ScriptedAgent, live: Live) -> None:
+async def test_names_arrive_unchanged(agent: FakeApiAgent, live: RunningServer) -> None:
     assert await in_thread(live, lambda api: api.join(["127.0.0.3", "a b&c=d/ä"])) == (2, "")
     await in_thread(live, lambda api: api.force_leave("s\udcff", prune=True))
     assert agent.fake.calls == [("join", "127.0.0.3", "a b&c=d/ä"), ("force_leave", "s\udcff", True)]
 
 
-async def test_the_log_comes_line_by_line_however_it_is_cut() -> None:
+async def test_the_log_comes_line_by_line_regardless_of_framing() -> None:
     long = "x" * 3000
-    agent = three()
+    agent = three_servers()
     async with serving_api(agent) as live, trio.open_nursery() as nursery:
 
         async def follow() -> None:
@@ -43,7 +43,7 @@ async def test_the_log_comes_line_by_line_however_it_is_cut() -> None:
         agent.log("info", f"one\n{long}\nz\u00fcrich")
 
 
-async def test_an_error_has_the_status_and_the_body(live: Live) -> None:
+async def test_an_error_has_the_status_and_the_body(live: RunningServer) -> None:
     with pytest.raises(ApiError, match=r"^Not Found \(HTTP 404\)$"):
         await in_thread(live, lambda api: api.request("GET", "/nope"))
     with pytest.raises(ApiError, match=r"^missing node to force leave \(HTTP 400\)$") as caught:
@@ -62,7 +62,7 @@ def test_a_name_that_cannot_be_sent_is_refused() -> None:
         ApiClient("http://127.0.0.1:1").force_leave("a\ud800")
 
 
-async def test_the_token_and_a_path_before_the_api_are_sent() -> None:
+async def test_the_token_and_a_path_prefix_are_sent() -> None:
     async def note(request: Request) -> Response:
         return Response(f"{request.path}?{request.query.text} {request.headers.get('x-nomad-token')}".encode())
 
@@ -74,7 +74,7 @@ async def test_the_token_and_a_path_before_the_api_are_sent() -> None:
 
 
 @pytest.mark.parametrize(
-    ("answer", "reason"),
+    ("response", "reason"),
     [
         (None, "timed out"),
         (b"", r"connection closed without a response.*Is that the agent's HTTP port\?"),
@@ -82,9 +82,12 @@ async def test_the_token_and_a_path_before_the_api_are_sent() -> None:
         (b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n{", "the response is incomplete"),
     ],
 )
-def test_a_service_without_http_is_an_error_that_says_what_happened(answer: bytes | None, reason: str) -> None:
-    with answering(answer or b"", silent=answer is None) as (address, _), pytest.raises(Unreachable, match=reason):
-        ApiClient(address, timeout=0.3 if answer is None else 30).agent()
+def test_a_service_without_http_is_an_error_that_says_what_happened(response: bytes | None, reason: str) -> None:
+    with (
+        answering(response or b"", silent=response is None) as (address, _),
+        pytest.raises(Unreachable, match=reason),
+    ):
+        ApiClient(address, timeout=0.3 if response is None else 30).agent()
 
 
 @pytest.mark.parametrize(

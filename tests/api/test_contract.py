@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from tests.api.servers import Answer
+from tests.api.servers import HttpResponse
 from tests.api.situations import SITUATIONS
 from tests.support.agents import Agent, Pool
 
@@ -39,18 +39,18 @@ PLACEHOLDERS = {
 ABSENT = "(absent)"
 
 
-def check(expected: Mapping[str, Any], answer: Answer) -> None:
+def check(expected: Mapping[str, Any], response: HttpResponse) -> None:
     """Compare a response with what a case expects."""
-    assert answer.status == expected["status"], answer.text
+    assert response.status == expected["status"], response.text
     headers = expected.get("headers", {}) | dict.fromkeys(expected.get("no_headers", ()))
-    assert {name: answer.headers.get(name.lower()) for name in headers} == headers
-    assert answer.text == expected.get("body_text", answer.text)
-    assert re.search(expected.get("body_regex", ""), answer.text), answer.text
-    assert not re.search(expected.get("body_not_regex", "(?!)"), answer.text), answer.text
+    assert {name: response.headers.get(name.lower()) for name in headers} == headers
+    assert response.text == expected.get("body_text", response.text)
+    assert re.search(expected.get("body_regex", ""), response.text), response.text
+    assert not re.search(expected.get("body_not_regex", "(?!)"), response.text), response.text
     if "body_json" in expected:
-        assert mismatch(expected["body_json"], answer.json()) == ""
+        assert mismatch(expected["body_json"], response.json()) == ""
     if "sample_json" in expected:
-        assert paths(expected["sample_json"]) - paths(answer.json()) == set()
+        assert paths(expected["sample_json"]) - paths(response.json()) == set()
 
 
 def mismatch(shape: object, value: object, path: str = "$") -> str:

@@ -20,8 +20,8 @@ from moot.http.event_stream import LOG_FRAME, EventRing, LogTail, pieces
 from moot.http.messages import Request
 from moot.http.moot_api import MootApi
 from moot.http.server import Limits
-from tests.api.fakes import NODE_ID, RUN, ScriptedAgent, identity, three
-from tests.api.servers import Live, serving_api
+from tests.api.fakes import NODE_ID, RUN, FakeApiAgent, identity, three_servers
+from tests.api.servers import RunningServer, serving_api
 from tests.support.pool import PATIENCE, open_pool, settings_of, until
 
 EVENTS = "/v1/moot/events"
@@ -39,12 +39,12 @@ def events_of(body: bytes) -> list[dict[str, Any]]:
     return found
 
 
-async def past(live: Live, query: str, last: str = "") -> list[str]:
-    """Kind and number of the events until now."""
+async def past(live: RunningServer, query: str, last: str = "") -> list[str]:
+    """The kind and number of each past event."""
     headers = [("Last-Event-ID", last)] if last else []
-    answer = await live.ask("GET", f"{EVENTS}?follow=false&{query}", headers)
-    assert answer.status == 200, answer.text
-    return [f"{event['kind']} {event['id'].partition('.')[2]}" for event in events_of(answer.body)]
+    response = await live.request("GET", f"{EVENTS}?follow=false&{query}", headers)
+    assert response.status == 200, response.text
+    return [f"{event['kind']} {event['id'].partition('.')[2]}" for event in events_of(response.body)]
 
 
 def test_an_event_has_only_the_facts_that_are_known() -> None:
@@ -66,21 +66,21 @@ def test_the_ring_is_limited_in_events_and_bytes() -> None:
     assert (ring.first, ring.last, ring.size) == (27, 26, 0)
 
 
-async def test_new_events_arrive_at_once() -> None:
-    agent = three()
-    agent.happen("joined")
-    async with serving_api(agent) as live, live.asking("GET", EVENTS) as stream:
-        answer = await stream.until(lambda answer: answer.body == f"retry: 2000\nid: {RUN}.1\n\n".encode())
-        assert answer.headers["content-type"] == "text/event-stream"
-        agent.happen("suspected", accuser="s1.global")
-        await stream.until(lambda answer: bool(events_of(answer.body)))
-        (event,) = events_of(answer.body)
+async def test_new_events_arrive_immediately() -> None:
+    agent = three_servers()
+    agent.add_event("joined")
+    async with serving_api(agent) as live, live.open_request("GET", EVENTS) as stream:
+        response = await stream.until(lambda response: response.body == f"retry: 2000\nid: {RUN}.1\n\n".encode())
+        assert response.headers["content-type"] == "text/event-stream"
+        agent.add_event("suspected", accuser="s1.global")
+        await stream.until(lambda response: bool(events_of(response.body)))
+        (event,) = events_of(response.body)
         assert (event["id"], event["kind"], event["accuser"]) == (f"{RUN}.2", "suspected", "s1.global")
 
 
-async def test_a_client_resumes_after_the_last_event_it_has_seen(agent: ScriptedAgent, live: Live) -> None:
+async def test_a_client_resumes_after_the_last_event_it_has_seen(agent: FakeApiAgent, live: RunningServer) -> None:
     for kind in ("suspected", "failed", "joined"):
-        agent.happen(kind)
+        agent.add_event(kind)
     for query, last, count in (
         *((f"after={RUN}.1", "", 2), ("", f"{RUN}.1", 2), (f"after={RUN}.0", f"{RUN}.1", 2)),
         *(("", f"{RUN}.3", 0), ("after=start", "", 3), ("since=1h", "", 3), ("since=0", "", 0)),
@@ -89,11 +89,11 @@ async def test_a_client_resumes_after_the_last_event_it_has_seen(agent: Scripted
         assert await past(live, query, last) == wanted, (query, last)
 
 
-async def test_events_that_are_gone_are_reported_as_a_gap(agent: ScriptedAgent, live: Live) -> None:
+async def test_events_that_are_gone_are_reported_as_a_gap(agent: FakeApiAgent, live: RunningServer) -> None:
     agent.pool.events = EventRing(RUN, events_max=3)
     for _ in range(10):
-        agent.happen("joined")
-    body = (await live.ask("GET", f"{EVENTS}?follow=false&after={RUN}.2&kind=failed")).body
+        agent.add_event("joined")
+    body = (await live.request("GET", f"{EVENTS}?follow=false&after={RUN}.2&kind=failed")).body
     (gap,) = events_of(body)
     assert (gap["kind"], gap["reason"], gap["lost"], gap["id"]) == ("gap", "overrun", 5, f"{RUN}.7")
     assert await past(live, "", gap["id"]) == ["joined 8", "joined 9", "joined 10"]
@@ -101,22 +101,22 @@ async def test_events_that_are_gone_are_reported_as_a_gap(agent: ScriptedAgent, 
         assert await past(live, "", last) == ["gap 7", "joined 8", "joined 9", "joined 10"]
 
 
-async def test_filters_select_kinds_and_members(agent: ScriptedAgent, live: Live) -> None:
+async def test_filters_select_kinds_and_members(agent: FakeApiAgent, live: RunningServer) -> None:
     for kind in ("joined", "suspected", "failed"):
         for name in ("a", "b"):
-            agent.happen(kind, name)
+            agent.add_event(kind, name)
     assert await past(live, "after=start&kind=failed") == ["failed 5", "failed 6"]
     assert await past(live, "after=start&kind=joined,failed&member=a") == ["joined 1", "failed 5"]
 
 
 async def test_a_heartbeat_moves_the_client_past_events_it_did_not_ask_for(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(event_stream, "HEARTBEAT", 0.1)
-    agent = three()
-    async with serving_api(agent) as live, live.asking("GET", f"{EVENTS}?kind=failed") as stream:
-        await stream.until(lambda answer: answer.body != b"")
-        agent.happen("joined")
-        answer = await stream.until(lambda answer: f": still here\nid: {RUN}.1\n\n".encode() in answer.body)
-        assert events_of(answer.body) == []
+    agent = three_servers()
+    async with serving_api(agent) as live, live.open_request("GET", f"{EVENTS}?kind=failed") as stream:
+        await stream.until(lambda response: response.body != b"")
+        agent.add_event("joined")
+        response = await stream.until(lambda response: f": still here\nid: {RUN}.1\n\n".encode() in response.body)
+        assert events_of(response.body) == []
 
 
 @pytest.mark.parametrize(
@@ -130,60 +130,65 @@ async def test_a_heartbeat_moves_the_client_past_events_it_did_not_ask_for(monke
         ("&".join(f"member={number}" for number in range(300)), "more than 256 members"),
     ],
 )
-async def test_wrong_parameters_of_the_event_stream_are_rejected(live: Live, query: str, text: str) -> None:
-    answer = await live.ask("GET", f"{EVENTS}?{query}")
-    assert (answer.status, answer.text[: len(text)]) == (400, text)
+async def test_wrong_parameters_of_the_event_stream_are_rejected(live: RunningServer, query: str, text: str) -> None:
+    response = await live.request("GET", f"{EVENTS}?{query}")
+    assert (response.status, response.text[: len(text)]) == (400, text)
 
 
 async def test_a_client_that_does_not_read_is_disconnected_and_delays_no_others(
-    agent: ScriptedAgent, live: Live
+    agent: FakeApiAgent, live: RunningServer
 ) -> None:
-    async with live.asking("GET", f"{EVENTS}?kind=failed") as fast:
-        await fast.until(lambda answer: answer.body != b"")
+    async with live.open_request("GET", f"{EVENTS}?kind=failed") as fast:
+        await fast.until(lambda response: response.body != b"")
         live.server.limits = Limits(write_timeout=0.5)  # for new connections
-        async with live.asking("GET", EVENTS) as slow:
-            await slow.until(lambda answer: answer.body != b"")
+        async with live.open_request("GET", EVENTS) as slow:
+            await slow.until(lambda response: response.body != b"")
             while len(live.server.streams) == 2:
                 for _ in range(50):
                     agent.pool.events.add("user-event", "", payload="x" * 8000)
                 await trio.sleep(0.01)
-            agent.happen("failed")
-            await fast.until(lambda answer: b'"failed"' in answer.body)
+            agent.add_event("failed")
+            await fast.until(lambda response: b'"failed"' in response.body)
 
 
 # ---- the log
 
 
-async def test_lines_of_the_log_come_in_frames_with_heartbeats_between_them(agent: ScriptedAgent, live: Live) -> None:
-    async with live.asking("GET", MONITOR) as stream:
+async def test_lines_of_the_log_come_in_frames_with_heartbeats_between_them(
+    agent: FakeApiAgent, live: RunningServer
+) -> None:
+    async with live.open_request("GET", MONITOR) as stream:
         await until(lambda: bool(agent.followers))
         agent.log("info", "one")
         agent.log("debug", "not asked for")
         agent.log("error", "two \N{BULLET} \udcff")
-        answer = await stream.until(lambda answer: b"Data" in answer.body and answer.body.endswith(b"{}"))
-        assert answer.headers["content-type"] == "application/json"
-        frames = [json.loads(frame + "}") for frame in answer.text.split("}")[:-1]]
+        response = await stream.until(lambda response: b"Data" in response.body and response.body.endswith(b"{}"))
+        assert response.headers["content-type"] == "application/json"
+        frames = [json.loads(frame + "}") for frame in response.text.split("}")[:-1]]
         lines = b"".join(b64decode(frame["Data"]) for frame in frames if frame)
         assert lines == "one\ntwo \N{BULLET} ?\n".encode()
 
 
 async def test_plain_lines_come_without_heartbeats(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(event_stream, "LOG_HEARTBEAT", 0.0)
-    agent = three()
-    async with serving_api(agent) as live, live.asking("GET", f"{MONITOR}?plain=true&log_level=TRACE") as stream:
+    agent = three_servers()
+    async with (
+        serving_api(agent) as live,
+        live.open_request("GET", f"{MONITOR}?plain=true&log_level=TRACE") as stream,
+    ):
         await until(lambda: bool(agent.followers))
         agent.log("trace", "one")
-        answer = await stream.until(lambda answer: answer.body != b"")
-        assert (answer.headers["content-type"], answer.body) == ("text/plain", b"one\n")
+        response = await stream.until(lambda response: response.body != b"")
+        assert (response.headers["content-type"], response.body) == ("text/plain", b"one\n")
 
 
-async def test_the_request_selects_level_and_form(agent: ScriptedAgent, live: Live) -> None:
+async def test_the_request_selects_level_and_form(agent: FakeApiAgent, live: RunningServer) -> None:
     for query, wanted in (
         ("", ("info", False)),
         ("log_level=%20wArn&log_json=1", ("warn", True)),
         (f"log_level=off&log_include_location=true&node_id={NODE_ID}", ("off", False)),
     ):
-        async with live.asking("GET", f"{MONITOR}?{query}"):
+        async with live.open_request("GET", f"{MONITOR}?{query}"):
             await until(lambda: bool(agent.followers))
             assert [about for _, *about in agent.followers] == [list(wanted)]
         await until(lambda: not agent.followers)
@@ -192,16 +197,16 @@ async def test_the_request_selects_level_and_form(agent: ScriptedAgent, live: Li
         ("node_id=x", 404, 'Unknown node "x"'),
         ("region=eu", 500, "No path to region"),
     ):
-        refused = await live.ask("GET", f"{MONITOR}?{query}")
+        refused = await live.request("GET", f"{MONITOR}?{query}")
         assert (refused.status, refused.text) == (status, text)
 
 
 async def test_a_slow_reader_of_the_log_loses_lines_and_learns_how_many() -> None:
-    agent = three()
+    agent = three_servers()
     lines = 6000
-    async with serving_api(agent) as live, live.asking("GET", f"{MONITOR}?plain=1") as slow:
+    async with serving_api(agent) as live, live.open_request("GET", f"{MONITOR}?plain=1") as slow:
         await until(lambda: bool(agent.followers))
-        for number in range(lines):  # 6 MB, more than the sockets hold and more than may wait
+        for number in range(lines):  # 6 MB, more than the socket buffers and the queue can hold
             agent.log("info", f"{number} {'x' * 1000}")
             if number % 100 == 0:
                 await trio.sleep(0.01)
@@ -210,13 +215,15 @@ async def test_a_slow_reader_of_the_log_loses_lines_and_learns_how_many() -> Non
             return sum(int(line.rpartition(b"=")[2]) for line in body.splitlines() if b"too slow" in line)
 
         with trio.fail_after(PATIENCE):
-            answer = await slow.until(
-                lambda it: it.body.endswith(b"\n") and it.body.count(b"x\n") + lost(it.body) == lines
+            response = await slow.until(
+                lambda response: (
+                    response.body.endswith(b"\n") and response.body.count(b"x\n") + lost(response.body) == lines
+                )
             )
-    assert lost(answer.body)
+    assert lost(response.body)
 
 
-def test_lines_that_wait_are_limited_and_lost_ones_are_counted() -> None:
+def test_queued_lines_are_limited_and_lost_ones_are_counted() -> None:
     tail = LogTail(is_json=True, waiting_max=10)
     for line in ("aaaa", "bbbb", "cccc", "d"):
         tail.add(line)
@@ -243,7 +250,7 @@ class Observer:
     def __init__(self, name: str) -> None:
         self.node = Node(settings_of(name))
         self.ring = EventRing("aa")
-        agent = ScriptedAgent(identity(name, pool="serf"))
+        agent = FakeApiAgent(identity(name, pool="serf"))
         agent.node = self.node
         agent.pool.changes = EventRecorder(self.node, self.ring).changes
         self._api = MootApi(agent)
@@ -298,7 +305,7 @@ async def test_a_members_life_is_reported_from_its_join_until_it_is_forgotten() 
         await until(lambda: observer.has("failed", "b"))
         failed = observer.events("failed")[0]
         assert failed["accuser"] in ("a", "c")
-        if failed["accuser"] == "a":  # else we have not tried since
+        if failed["accuser"] == "a":  # otherwise a may not have probed b since the crash
             assert (await observer.view("b"))["udp"]["state"] == "silent"
         change = (await observer.view("b"))["change"]
         assert (change["kind"], change["accuser"]) == ("failed", failed["accuser"])

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from moot.http.routes import build_app
-from tests.api.fakes import dev
+from tests.api.fakes import dev_agent
 from tests.api.test_contract import paths
 from tests.conftest import require_tool
 from tests.support.agents import OTHER_KEY, Pool
@@ -23,7 +23,7 @@ EXAMPLE = re.compile(r'^\$ (curl -sN? (?:-X (PUT) )?"\$[AC](/[\w/-]+).*)\n((?:(?
 
 def test_all_endpoints_are_listed_and_have_an_example() -> None:
     listed = set(ENDPOINT.findall(PAGE))
-    assert {path for _, path in listed} == set(build_app(dev()).routes)
+    assert {path for _, path in listed} == set(build_app(dev_agent()).routes)
     assert {(method or "GET", path) for _, method, path, _ in EXAMPLE.findall(PAGE)} == listed - {("GET", "/ui/")}
 
 

@@ -12,27 +12,29 @@ from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.events import QueryAcked, QueryAnswered, QueryDone
 from moot.gossip.serf.members import MemberStatus
 from moot.gossip.serf.messages import Query, Question
-from tests.api.fakes import ScriptedAgent, identity, three
-from tests.api.servers import Answer, Live, serving_api
+from tests.api.fakes import FakeApiAgent, identity, three_servers
+from tests.api.servers import HttpResponse, RunningServer, serving_api
 from tests.support.pool import until
 
 
-async def put(live: Live, path: str, body: object) -> tuple[int, Any]:
-    """PUT a JSON object. Returns the status and the response, as JSON if it is."""
-    answer = await live.ask("PUT", f"/v1/moot/{path}", body=json.dumps(body).encode())
-    return answer.status, answer.json() if answer.headers.get("content-type") == "application/json" else answer.text
+async def put(live: RunningServer, path: str, body: object) -> tuple[int, Any]:
+    """PUT a JSON object. Returns the status and the body, which is decoded if it is JSON."""
+    response = await live.request("PUT", f"/v1/moot/{path}", body=json.dumps(body).encode())
+    return response.status, response.json() if response.headers.get(
+        "content-type"
+    ) == "application/json" else response.text
 
 
-async def test_a_wrong_body_is_rejected_with_the_keys_it_should_have(live: Live) -> None:
+async def test_a_wrong_body_is_rejected_with_the_keys_it_should_have(live: RunningServer) -> None:
     for path in ("event", "query", "keys/install", "keys/use", "keys/remove", "tags"):
         for body in (b"", b"[]", b"{", b'{"name": 1, "key": 1, "set": 1}', b"\xff", b'{"%b": 1}' % (b"k" * 9999)):
-            answer = await live.ask("PUT", f"/v1/moot/{path}", body=body)
-            assert answer.status == 400
-            assert answer.text.startswith("the body must be a JSON object with ")
-            assert len(answer.text) < 400
+            response = await live.request("PUT", f"/v1/moot/{path}", body=body)
+            assert response.status == 400
+            assert response.text.startswith("the body must be a JSON object with ")
+            assert len(response.text) < 400
 
 
-async def test_events_have_payloads_as_base64_or_text(agent: ScriptedAgent, live: Live) -> None:
+async def test_events_have_payloads_as_base64_or_text(agent: FakeApiAgent, live: RunningServer) -> None:
     sent = await put(live, "event", {"name": "deploy", "payload": "AP8="})
     assert sent == (200, {"coalesce": False, "name": "deploy", "size": 2})
     await put(live, "event", {"name": "deploy", "text": "grün", "coalesce": True})
@@ -54,7 +56,7 @@ async def test_events_have_payloads_as_base64_or_text(agent: ScriptedAgent, live
     ],
 )
 async def test_wrong_events_and_queries_are_rejected(
-    agent: ScriptedAgent, live: Live, body: dict[str, object], text: str
+    agent: FakeApiAgent, live: RunningServer, body: dict[str, object], text: str
 ) -> None:
     agent.fake.refusal = "it exceeds 512 bytes"
     for path in ("event", "query") if "tags" not in body else ("query",):
@@ -74,45 +76,45 @@ REPLIES: list[tuple[Reply | QueryDone, dict[str, object]]] = [
 
 
 async def test_replies_to_a_query_arrive_one_by_one() -> None:
-    agent, send = asked()
+    agent, send = agent_with_query()
     about = {"nodes": ["s2.global"], "tags": {"role": "web"}, "relay_factor": 2, "timeout": 1.5}
     body = json.dumps({"name": "load", "text": "?", **about}).encode()
     wanted: list[object] = [{"type": "asked", "id": 4711, "ltime": 7, "timeout": 1.5}]
-    async with serving_api(agent) as live, live.asking("POST", "/v1/moot/query", body=body) as reader:
+    async with serving_api(agent) as live, live.open_request("POST", "/v1/moot/query", body=body) as reader:
         for reply, line in REPLIES:
-            answer = await reader.until(partial(has_lines, len(wanted)))
-            assert [json.loads(line) for line in answer.body.splitlines()] == wanted
+            response = await reader.until(partial(has_lines, len(wanted)))
+            assert [json.loads(line) for line in response.body.splitlines()] == wanted
             send.send_nowait(reply)
             wanted.append(line)
-        assert [json.loads(line) for line in (await reader.answer()).body.splitlines()] == wanted
+        assert [json.loads(line) for line in (await reader.response()).body.splitlines()] == wanted
     question = Question("load", b"?", ["s2.global"], {"role": "web"}, True, 2, 1.5)
     assert agent.fake.calls == [("query", question), ("end of query",)]
 
 
 @pytest.mark.parametrize("ends", ["agent", "connection"])
 async def test_a_query_ends_with_the_agent_or_the_connection(ends: str) -> None:
-    agent, send = asked()
+    agent, send = agent_with_query()
     async with serving_api(agent) as live:
-        async with live.asking("PUT", "/v1/moot/query", body=b'{"name": "x"}') as reader:
+        async with live.open_request("PUT", "/v1/moot/query", body=b'{"name": "x"}') as reader:
             await reader.until(partial(has_lines, 1))
             if ends == "agent":
                 send.close()
-                last = (await reader.answer()).body.splitlines()[-1]
+                last = (await reader.response()).body.splitlines()[-1]
                 assert json.loads(last)["error"] == "the agent stopped before the time was up"
         await until(lambda: agent.fake.calls[-1] == ("end of query",))
 
 
-def asked() -> tuple[ScriptedAgent, trio.MemorySendChannel[Reply | QueryDone]]:
-    """An agent, and what receives the replies to its next query."""
-    agent = three()
+def agent_with_query() -> tuple[FakeApiAgent, trio.MemorySendChannel[Reply | QueryDone]]:
+    """An agent, and the channel for the replies to its next query."""
+    agent = three_servers()
     send, receive = trio.open_memory_channel[Reply | QueryDone](10)
     query = Query(7, 4711, Address.parse("127.0.0.2", 1), "s1", (), 1, 0, 1_500_000_000, "load")
     agent.fake.answers = Answers(query, receive)
     return agent, send
 
 
-def has_lines(count: int, answer: Answer) -> bool:
-    return answer.body.count(b"\n") == count
+def has_lines(count: int, response: HttpResponse) -> bool:
+    return response.body.count(b"\n") == count
 
 
 @pytest.mark.parametrize(
@@ -123,9 +125,9 @@ def has_lines(count: int, answer: Answer) -> bool:
         ("from=zzz", 404, "no member is called zzz"),
     ],
 )
-async def test_a_round_trip_needs_two_known_members(live: Live, query: str, status: int, text: str) -> None:
-    answer = await live.ask("GET", f"/v1/moot/rtt?{query}")
-    assert (answer.status, answer.text[: len(text)]) == (status, text)
+async def test_a_round_trip_needs_two_known_members(live: RunningServer, query: str, status: int, text: str) -> None:
+    response = await live.request("GET", f"/v1/moot/rtt?{query}")
+    assert (response.status, response.text[: len(text)]) == (status, text)
 
 
 @pytest.mark.parametrize(
@@ -141,14 +143,14 @@ async def test_a_round_trip_needs_two_known_members(live: Live, query: str, stat
 async def test_a_force_leave_says_why_nothing_changed(
     name: str, before: str, after: str, done: bool, note: str
 ) -> None:
-    agent = three(MemberStatus.LEFT)
+    agent = three_servers(MemberStatus.LEFT)
     agent.fake.refusal = "timed out"
     async with serving_api(agent) as live:
-        (result,) = (await live.ask("POST", f"/v1/moot/force-leave?name={name}")).json()["results"]
+        (result,) = (await live.request("POST", f"/v1/moot/force-leave?name={name}")).json()["results"]
     assert (result["before"], result["after"], result["done"]) == (before, after, done)
     assert result["note"].startswith(note)
 
 
 async def test_the_page_names_the_agent() -> None:
-    async with serving_api(ScriptedAgent(identity("<s1>"))) as live:
-        assert "&lt;s1&gt;.global" in (await live.ask("GET", "/ui/")).text
+    async with serving_api(FakeApiAgent(identity("<s1>"))) as live:
+        assert "&lt;s1&gt;.global" in (await live.request("GET", "/ui/")).text

@@ -20,13 +20,13 @@ def page(tmp_path: Path) -> Page:
     return Page(RecordedRuns(find_histories(tmp_path)).handlers)
 
 
-async def ask(page: Page, target: str, given: dict[str, str], method: str = "GET") -> Response:
+async def ask(page: Page, target: str, extra_headers: dict[str, str], method: str = "GET") -> Response:
     path, query = parse_target(target.encode())
-    return await page(Request(method, path, query, OWN | given))
+    return await page(Request(method, path, query, OWN | extra_headers))
 
 
 @pytest.mark.parametrize(
-    "given",
+    "extra_headers",
     [
         {"host": "evil.example"},
         {"origin": "http://evil.example"},
@@ -36,10 +36,10 @@ async def ask(page: Page, target: str, given: dict[str, str], method: str = "GET
         {"x-moot-token": "é"},
     ],
 )
-async def test_strangers_get_nothing(page: Page, given: dict[str, str]) -> None:
+async def test_foreign_and_unauthorized_requests_are_refused(page: Page, extra_headers: dict[str, str]) -> None:
     token = {"x-moot-token": page.token}
     assert (await ask(page, "/v1/ui/history", token)).status == 200
-    answer = await ask(page, "/v1/ui/history", token | given)
+    answer = await ask(page, "/v1/ui/history", token | extra_headers)
     assert answer.status == 403
     assert b"by hand" not in answer.body
 
@@ -55,7 +55,7 @@ async def test_files_are_cached_under_their_digest_and_nothing_else_is(page: Pag
     assert (await ask(page, script.replace("app.js", "index.html"), {"x-moot-token": page.token})).status == 404
 
 
-def test_files_that_are_no_histories_are_refused(tmp_path: Path) -> None:
+def test_files_that_are_not_histories_are_refused(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match="no histories"):
         find_histories(tmp_path)
     (tmp_path / "other.jsonl").write_text("{}\n")

@@ -1,4 +1,4 @@
-"""The HTTP server with clients that are slow, wrong, in a hurry or many, and while it stops."""
+"""The HTTP server with requests that are slow, malformed, pipelined or numerous, and during shutdown."""
 
 import contextlib
 import json
@@ -15,8 +15,8 @@ from hypothesis import strategies as st
 from moot.http.messages import JSON, Parameters, Request, Response, Send, Stream, accepts_gzip, parse_target
 from moot.http.routes import build_app
 from moot.http.server import HttpServer, Limits
-from tests.api.fakes import dev
-from tests.api.servers import GET, HOST, Reader, exchange, read_to_end, serving
+from tests.api.fakes import dev_agent
+from tests.api.servers import GET, HOST, ResponseReader, exchange, read_to_end, serving
 from tests.support.counting import memory_below
 from tests.support.pool import until
 
@@ -33,21 +33,21 @@ async def echo(request: Request) -> Response:
 async def test_a_connection_is_kept_and_responses_have_length_and_date() -> None:
     upgrade = GET.replace(b"Host: x", b"Host: x\r\nConnection: Upgrade\r\nUpgrade: h2c")
     async with serving(echo) as live, await live.connect() as stream:
-        reader = Reader(stream)
+        reader = ResponseReader(stream)
         for request in (GET, GET, upgrade):
             await stream.send_all(request)
-            answer = await reader.answer()
-            assert (answer.text, answer.headers["content-length"]) == ("GET /hello ", "11")
-            assert answer.headers["date"].endswith(" GMT")
-            assert answer.headers["x-client"].startswith("127.")
+            response = await reader.response()
+            assert (response.text, response.headers["content-length"]) == ("GET /hello ", "11")
+            assert response.headers["date"].endswith(" GMT")
+            assert response.headers["x-client"].startswith("127.")
         assert (live.server.counters.connections, live.server.counters.requests) == (1, 3)
 
 
-async def test_requests_sent_ahead_are_served_one_by_one_in_order() -> None:
+async def test_pipelined_requests_are_served_in_order() -> None:
     async with serving(echo) as live, await live.connect() as stream:
-        reader = Reader(stream)
+        reader = ResponseReader(stream)
         await stream.send_all(b"".join(b"GET /%d HTTP/1.1\r\nHost: x\r\n\r\n" % n for n in range(20)))
-        assert [(await reader.answer()).text for _ in range(20)] == [f"GET /{n} " for n in range(20)]
+        assert [(await reader.response()).text for _ in range(20)] == [f"GET /{n} " for n in range(20)]
         await stream.send_all(GET * 100)
         assert b"\r\n\r\nmore than 64 requests at once" in await read_to_end(stream)
 
@@ -75,11 +75,11 @@ async def test_bodies_are_read_in_chunks_and_after_a_continue() -> None:
         await stream.send_all(b"PUT /c HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n")
         for chunk in (b"3\r\nabc\r\n", b"2;name=value\r\nde\r\n", b"0\r\n\r\n"):
             await stream.send_all(chunk)
-        assert (await Reader(stream).answer()).text == "PUT /c abcde"
+        assert (await ResponseReader(stream).response()).text == "PUT /c abcde"
         await stream.send_all(b"PUT /c HTTP/1.1\r\nHost: x\r\nContent-Length: 3\r\nExpect: 100-continue\r\n\r\n")
         assert (await stream.receive_some(1000)) == b"HTTP/1.1 100 Continue\r\n\r\n"
         await stream.send_all(b"abc")
-        assert (await Reader(stream).answer()).text == "PUT /c abc"
+        assert (await ResponseReader(stream).response()).text == "PUT /c abc"
 
 
 @pytest.mark.parametrize(
@@ -107,14 +107,14 @@ async def test_bodies_are_read_in_chunks_and_after_a_continue() -> None:
     ],
     ids=lambda value: repr(value)[:80],
 )
-async def test_wrong_requests_are_rejected_and_the_connection_is_closed(junk: bytes, status: int) -> None:
+async def test_invalid_requests_are_rejected_and_the_connection_is_closed(junk: bytes, status: int) -> None:
     async with serving(echo) as live, await live.connect() as stream:
         await stream.send_all(junk)
         data = await read_to_end(stream)
         assert data.startswith(b"HTTP/1.1 %d " % status)
         assert b"\r\nVary: Accept-Encoding\r\n" in data
         assert live.server.counters.bad_requests == 1
-        assert (await live.ask("GET", "/")).status == 200
+        assert (await live.request("GET", "/")).status == 200
 
 
 async def test_a_bug_costs_one_request_and_is_reported() -> None:
@@ -123,9 +123,9 @@ async def test_a_bug_costs_one_request_and_is_reported() -> None:
 
     async with serving(broken) as live, await live.connect() as stream:
         await stream.send_all(GET * 2)
-        reader = Reader(stream)
-        for answer in (await reader.answer(), await reader.answer()):
-            assert (answer.status, answer.text) == (500, "internal error")
+        reader = ResponseReader(stream)
+        for response in (await reader.response(), await reader.response()):
+            assert (response.status, response.text) == (500, "internal error")
         assert [what for what, _ in live.bugs] == ["GET /hello"] * 2
         live.bugs.clear()
 
@@ -170,7 +170,7 @@ async def test_a_request_that_trickles_in_is_cut_off(begun: bytes) -> None:
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(trickle)
-            assert (await Reader(stream).answer()).status == 408
+            assert (await ResponseReader(stream).response()).status == 408
             nursery.cancel_scope.cancel()
         assert live.server.counters.timeouts == 1
 
@@ -198,7 +198,7 @@ async def test_slow_clients_share_one_body() -> None:
             await until(lambda: live.server.counters.requests == len(streams))
             await trio.testing.wait_all_tasks_blocked()
         for stream in streams:
-            assert (await Reader(stream).answer()).body == body
+            assert (await ResponseReader(stream).response()).body == body
             await stream.aclose()
 
 
@@ -213,14 +213,14 @@ async def test_connections_beyond_the_limit_are_rejected_while_all_others_are_se
         return await echo(request)
 
     async with serving(blocked, Limits(connections_max=2)) as live:
-        async with live.asking("GET", "/") as one, live.asking("GET", "/") as two:
+        async with live.open_request("GET", "/") as one, live.open_request("GET", "/") as two:
             await until(lambda: live.server.counters.requests == 2)
-            refusal = await live.ask("GET", "/")
+            refusal = await live.request("GET", "/")
             assert (refusal.status, refusal.text) == (503, "too many connections")
             finish.set()
-            assert (await one.answer()).status == (await two.answer()).status == 200
+            assert (await one.response()).status == (await two.response()).status == 200
         await until(lambda: not live.server.connections)
-        assert (await live.ask("GET", "/")).status == 200
+        assert (await live.request("GET", "/")).status == 200
         assert live.server.counters.connections_refused == 1
 
 
@@ -235,19 +235,19 @@ async def test_the_client_with_the_most_connections_loses_some_first() -> None:
         assert live.server.counters.connections_shed >= 21
 
 
-async def test_clients_that_do_not_read_are_disconnected_earlier_if_their_places_are_needed() -> None:
+async def test_clients_that_do_not_read_are_disconnected_earlier_if_their_slots_are_needed() -> None:
     async def huge(request: Request) -> Response:
         return Response(b"x" * (50_000_000 if request.path == "/huge" else 5))
 
     limits = Limits(connections_max=2, slow_after=0.05)
     async with serving(huge, limits) as live:
-        async with live.asking("GET", "/huge"), live.asking("GET", "/huge"):
+        async with live.open_request("GET", "/huge"), live.open_request("GET", "/huge"):
             await until(lambda: live.server.counters.requests == 2)
             await trio.sleep(limits.slow_after)
-            assert (await live.ask("GET", "/short")).text == "xxxxx"
+            assert (await live.request("GET", "/short")).text == "xxxxx"
             assert live.server.counters.connections_shed == 2
         live.server.limits = Limits(write_timeout=0.3)  # for new connections
-        async with live.asking("GET", "/huge"):
+        async with live.open_request("GET", "/huge"):
             await until(lambda: live.server.counters.timeouts == 1 and not live.server.connections)
 
 
@@ -285,11 +285,11 @@ class Streaming:
 
 
 async def test_pieces_of_a_stream_arrive_when_they_are_sent() -> None:
-    async with serving(Streaming(b"one\n")) as live, live.asking("GET", "/") as stream:
-        answer = await stream.until(lambda answer: answer.body == b"one\n")
-        assert answer.headers["transfer-encoding"] == "chunked"
+    async with serving(Streaming(b"one\n")) as live, live.open_request("GET", "/") as stream:
+        response = await stream.until(lambda response: response.body == b"one\n")
+        assert response.headers["transfer-encoding"] == "chunked"
     async with serving(Streaming(b"a", b"", b"b", ends=True)) as live:
-        assert (await live.ask("GET", "/")).body == b"ab"
+        assert (await live.request("GET", "/")).body == b"ab"
         async with await live.connect() as old:
             await old.send_all(b"GET / HTTP/1.0\r\n\r\n")
             assert (await read_to_end(old)).endswith(b"\r\n\r\nab")
@@ -312,10 +312,10 @@ async def test_streams_are_limited_in_total_and_per_client() -> None:
         (Limits(streams_max=1), 503, "too many streams at once; try again when one has closed"),
         (Limits(streams_per_client_max=1), 429, "too many streams from one client"),
     ):
-        async with serving(app, limits) as live, live.asking("GET", "/") as stream:
-            await stream.until(lambda answer: answer.body == b"here\n")
-            answer = await live.ask("GET", "/")
-            assert (answer.status, answer.text) == (status, text)
+        async with serving(app, limits) as live, live.open_request("GET", "/") as stream:
+            await stream.until(lambda response: response.body == b"here\n")
+            response = await live.request("GET", "/")
+            assert (response.status, response.text) == (status, text)
     assert app.closed == 4
 
 
@@ -334,7 +334,7 @@ async def test_a_bug_in_a_stream_ends_it_so_that_the_client_notices() -> None:
         live.bugs.clear()
 
 
-# ---- the end
+# ---- shutdown
 
 
 async def test_stopping_ends_idle_connections_and_streams_and_finishes_requests() -> None:
@@ -432,7 +432,7 @@ PATHS = """
     /v1/agent/members /v1/agent/join /v1/agent/force-leave /v1/regions /v1/status/leader /v1/metrics /v1/moot/keys
     /v1/moot/join /v1/moot/force-leave /v1/moot/rtt
 """
-WORDS = st.text(max_size=8) | st.sampled_from(
+PARAMETERS = st.text(max_size=8) | st.sampled_from(
     [
         *("node", "prune", "stale", "wait", "index", "address", "pretty"),
         *("format", "region", "prometheus", "name", "after", "since", "from"),
@@ -442,7 +442,7 @@ WORDS = st.text(max_size=8) | st.sampled_from(
 
 async def talk(chunks: list[bytes]) -> bytes:
     """Send the chunks, close this half of the connection, and read to the end."""
-    async with serving(build_app(dev(), leader_timeout=0.0), LIMITS) as live, await live.connect() as stream:
+    async with serving(build_app(dev_agent(), leader_timeout=0.0), LIMITS) as live, await live.connect() as stream:
         with contextlib.suppress(trio.BrokenResourceError):  # the server may close the connection before the end
             for chunk in chunks:
                 await stream.send_all(chunk)
@@ -458,10 +458,10 @@ def test_any_bytes_get_a_response_or_end_the_connection(chunks: list[bytes]) -> 
 
 
 @settings(max_examples=300)
-@given(st.sampled_from(["GET", "PUT", "FOO"]), st.text(max_size=30), st.dictionaries(WORDS, WORDS))
+@given(st.sampled_from(["GET", "PUT", "FOO"]), st.text(max_size=30), st.dictionaries(PARAMETERS, PARAMETERS))
 def test_any_path_and_query_get_a_response(method: str, path: str, query: dict[str, str]) -> None:
     async def ask() -> None:
-        application = build_app(dev(), leader_timeout=0.0)
+        application = build_app(dev_agent(), leader_timeout=0.0)
         pairs = "&".join(f"{quote(key)}={quote(value)}" for key, value in query.items())
         for place in (f"/{quote(path)}", *PATHS.split()):
             response = await application(Request(method, *parse_target(f"{place}?{pairs}".encode())))

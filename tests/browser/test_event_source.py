@@ -1,6 +1,6 @@
 """A browser's EventSource follows the event stream, and resumes it after a disconnect."""
 
-from tests.api.fakes import three
+from tests.api.fakes import three_servers
 from tests.api.servers import serving_api
 from tests.browser import pages
 from tests.browser.chromium import Chromium
@@ -15,7 +15,7 @@ await new Promise((resolve) => { source.onopen = resolve; });
 
 
 async def test_a_page_follows_loses_its_connection_and_misses_nothing(browser: Chromium) -> None:
-    backend = three()
+    backend = three_servers()
     async with serving_api(backend) as live:
         await browser.open(f"http://{live.address}/ui/")
         await browser.run(FOLLOW)
@@ -24,12 +24,12 @@ async def test_a_page_follows_loses_its_connection_and_misses_nothing(browser: C
             await pages.until(browser, f"received.length >= {count}")
             return await browser.run("return received")
 
-        backend.happen("suspected")
+        backend.add_event("suspected")
         assert await received(1) == [["1", "suspected"]]
         for scope in list(live.server.streams):
             scope.cancel()
         await until(lambda: not live.server.streams)
-        backend.happen("failed")
-        backend.happen("left")
-        backend.happen("joined")
+        backend.add_event("failed")
+        backend.add_event("left")
+        backend.add_event("joined")
         assert await received(3) == [["1", "suspected"], ["2", "failed"], ["4", "joined"]]

@@ -14,7 +14,7 @@ from moot.http.client import ApiClient
 from moot.http.messages import HTML, Request, Response
 from moot.http.routes import build_app
 from moot.http.server import App, HttpServer
-from tests.api.fakes import ScriptedAgent, fake_member, identity, server_tags
+from tests.api.fakes import FakeApiAgent, fake_member, identity, server_tags
 from tests.browser.chromium import Chromium
 from tests.browser.conftest import EVIL, EVIL_IP
 from tests.support.agents import Pool
@@ -85,7 +85,7 @@ class Sites:
 
     agent: Site
     pages: dict[str, str]
-    backend: ScriptedAgent
+    backend: FakeApiAgent
     browser: Chromium
 
     async def assert_blocked(self, attack: str) -> None:
@@ -99,7 +99,7 @@ class Sites:
 @pytest.fixture
 async def sites(browser: Chromium, nursery: trio.Nursery) -> Sites:
     members = [fake_member("s1.global", "127.0.0.2", server_tags()), fake_member(SECRET, "127.0.0.3", server_tags())]
-    backend = ScriptedAgent(identity("s1"), members)
+    backend = FakeApiAgent(identity("s1"), members)
     agent = await start(nursery, AGENT, build_app(backend))
     elsewhere = await start(nursery, ELSEWHERE, any_page)
     neighbour = await start(nursery, AGENT, any_page)  # the same site to a browser, but another origin

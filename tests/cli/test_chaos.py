@@ -80,11 +80,11 @@ def test_a_flood_reaches_members_until_it_is_ended(mixed: Cluster) -> None:
 
 
 def test_random_faults_are_undone_at_the_end_and_on_ctrl_c(mixed: Cluster) -> None:
-    drawn = ["--every", "1s", "--faults", "kill,stop,slow,cut", "--seed", "7"]
-    done = moot("chaos", "random", "--for", "3s", *drawn)
+    options = ["--every", "1s", "--faults", "kill,stop,slow,cut", "--seed", "7"]
+    done = moot("chaos", "random", "--for", "3s", *options)
     assert done.returncode == 0, done.stderr
     assert len([line for line in done.stdout.splitlines() if line.split()[1] in ("kill", "stop", "slow", "cut")]) >= 3
-    with Piped(*MOOT, "chaos", "random", "--for", "300s", *drawn) as chaos:
+    with Piped(*MOOT, "chaos", "random", "--for", "300s", *options) as chaos:
         chaos.stdout.readline()
         assert chaos.finish(signal.SIGINT)[0] == 130
     assert mixed.status().faults == []
@@ -104,7 +104,7 @@ def test_logs_are_printed_by_member_and_followed(mixed: Cluster) -> None:
     reach(mixed, "agreed")
 
 
-def test_operations_by_hand_are_saved_as_scenario_and_history(mixed: Cluster, tmp_path: Path) -> None:
+def test_manual_operations_are_saved_as_scenario_and_history(mixed: Cluster, tmp_path: Path) -> None:
     mixed.do("event deploy v8 by 2")
     scenario, history = tmp_path / "mine.toml", tmp_path / "mine.jsonl"
     for file in (scenario, history):

@@ -179,7 +179,7 @@ def test_a_detached_cluster_serves_the_documented_endpoints_at_every_address() -
 
 
 @pytest.mark.live
-def test_of_two_clusters_a_command_needs_the_name_of_one(serf_binary: str) -> None:
+def test_with_two_clusters_a_command_needs_a_name(serf_binary: str) -> None:
     first = detached("2", "--with-serf", "1", "--profile", "lan", "--encrypt", "--tag", "a=b=c", "--name", "x")
     assert (first["pool"], first["profile"], first["encrypted"]) == ("serf", "lan", True)
     assert [agent["kind"] for agent in first["agents"]] == ["moot", "moot", "serf"]
@@ -331,7 +331,7 @@ def test_the_exit_code_of_a_command_is_what_a_shell_would_return() -> None:
 
 
 @pytest.mark.live
-def test_the_demo_holds_without_serf(own_runtime_dir: Path) -> None:
+def test_the_demo_passes_without_serf(own_runtime_dir: Path) -> None:
     done = moot("demo", PATH=os.path.dirname(sys.executable))
     assert (done.returncode, done.stderr) == (0, "")
     for line in (
@@ -347,7 +347,7 @@ def test_the_demo_holds_without_serf(own_runtime_dir: Path) -> None:
 
 @pytest.mark.live
 @pytest.mark.peer
-def test_the_demo_holds_with_a_real_serf_agent(serf_binary: str) -> None:
+def test_the_demo_passes_with_a_real_serf_agent(serf_binary: str) -> None:
     done = moot("demo")
     assert done.returncode == 0
     assert "all 6 agents see demo-3 as failed" in done.stdout

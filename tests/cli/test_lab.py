@@ -62,7 +62,7 @@ def files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def lab_prints(code: int, *arguments: str) -> str:
-    """The output of a command that must end with this code."""
+    """The output of a command that must exit with this code."""
     done = moot("lab", *arguments)
     assert done.returncode == code, done
     return done.stdout
@@ -71,7 +71,7 @@ def lab_prints(code: int, *arguments: str) -> str:
 # scenarios and histories
 
 
-def test_the_library_is_listed_and_shown() -> None:
+def test_the_library_is_listed_and_printed() -> None:
     _, *rows = (line.split()[:3] for line in lab_prints(0, "list").splitlines())
     assert [row[0] for row in rows] == library.names()
     assert ["prune-live-ghost", "5", "yes"] in rows
@@ -86,7 +86,7 @@ def test_a_check_reports_mistakes_with_line_and_key() -> None:
     assert "missing.toml: No such file" in done.stderr
 
 
-def test_runs_as_expected_end_with_0() -> None:
+def test_expected_results_exit_with_0() -> None:
     printed = lab_prints(0, "run", "sound.toml", "--sim", "--repeat", "2", "--seed", "3")
     for expected in (
         "sound (seed 3), simulator: as expected",
@@ -107,7 +107,7 @@ def test_runs_as_expected_end_with_0() -> None:
         ("idle", 2, "idle (seed 1), simulator: no expectations\n"),
     ],
 )
-def test_other_results_end_with_1_and_missing_ones_with_2(name: str, code: int, expected: str) -> None:
+def test_unexpected_results_exit_with_1_and_missing_ones_with_2(name: str, code: int, expected: str) -> None:
     printed = lab_prints(code, "run", f"{name}.toml", "--sim")
     assert expected in printed
 
@@ -305,16 +305,16 @@ def dask(log: Path, module: str, *options: str) -> Iterator[Child]:
 
 @pytest.mark.live
 def test_a_killed_dask_worker_only_delays_the_result(tmp_path: Path) -> None:
-    note, logs = tmp_path / "scheduler.json", [tmp_path / "1", tmp_path / "2"]
-    worker = ("dask_worker", "--scheduler-file", str(note), "--no-nanny", "--nthreads", "1")
+    address_file, logs = tmp_path / "scheduler.json", [tmp_path / "1", tmp_path / "2"]
+    worker = ("dask_worker", "--scheduler-file", str(address_file), "--no-nanny", "--nthreads", "1")
     sweep = ["lab", "sweep", "hasty.toml", "--vary", "suspicion_mult=2..5", "--seeds", "12", "--json"]
     with (
-        dask(tmp_path / "0", "dask_scheduler", "--scheduler-file", str(note), "--port", "0"),
+        dask(tmp_path / "0", "dask_scheduler", "--scheduler-file", str(address_file), "--port", "0"),
         dask(logs[0], *worker) as first,
         dask(logs[1], *worker),
     ):
         until(lambda: all("Registered to" in log.read_text() for log in logs), "two workers")
-        address = json.loads(note.read_text())["address"]
+        address = json.loads(address_file.read_text())["address"]
         with Piped(*MOOT, *sweep, "--dask", address) as child:
             idle = cpu_ticks(first.pid)
             until(lambda: cpu_ticks(first.pid) > idle + 50, "a worker that is busy")

@@ -101,7 +101,7 @@ def play(text: str, logs: Path) -> History:
     return run.history
 
 
-def test_all_operations_are_done_to_real_agents_and_recorded(tmp_path: Path) -> None:
+def test_all_operations_are_applied_to_real_agents_and_recorded(tmp_path: Path) -> None:
     history = play(QUICK, tmp_path)
     lives = [(life.agent, life.what) for life in history.of(Life)]
     for life in (("moot-4", "killed"), ("moot-3", "stopped"), ("moot-3", "continued"), ("moot-2", "left")):
@@ -132,12 +132,12 @@ def test_two_scenarios_run_side_by_side_with_the_results_of_the_simulator(tmp_pa
     )
     assert (done.returncode, len(json.loads(done.stdout)["runs"])) == (0, 2), done
     assert (report / "logs" / "two-pools-merge-processes-1" / "moot-6.log").read_text()
-    # the time of the run itself, by which the page places the lines of the logs
+    # the page needs the run's start time to place log lines
     assert history_of(report / "two-pools-merge-processes-1.jsonl").began > began
     assert running_clusters() == []
 
 
-def test_a_kept_cluster_has_all_agents_also_those_that_were_restarted(tmp_path: Path) -> None:
+def test_a_kept_cluster_has_all_agents_including_restarted_ones(tmp_path: Path) -> None:
     file = tmp_path / "kept.toml"
     file.write_text('name = "kept"\n[cluster]\nsize = 3\n[[step]]\ndo = "restart 2"\n')
     assert moot("lab", "run", str(file), "--keep").returncode == 2  # nothing is expected

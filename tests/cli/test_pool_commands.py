@@ -23,7 +23,7 @@ NAMES = ["n1.global", "n2.global", "n3.global"]
 
 @pytest.fixture(scope="module")
 def three() -> Iterator[list[Agent]]:
-    """A pool that stays together."""
+    """A shared pool. Tests must not remove its members."""
     with run_pool(3, "--tag", "rack=7") as agents:
         yield agents
 
@@ -126,7 +126,7 @@ def test_join_prints_a_result_for_each_address(three: list[Agent]) -> None:
 # ---- events and queries
 
 
-def test_events_and_queries_are_shown_by_every_agent(three: list[Agent]) -> None:
+def test_events_and_queries_are_reported_by_every_agent(three: list[Agent]) -> None:
     first, second, third = three
     sent = json.loads(ask(first, "event", "odd", "-", "--json", stdin=b"\xff"))
     assert sent == {"name": "odd", "size": 1, "coalesce": False}
@@ -191,7 +191,7 @@ def test_a_follower_returns_to_a_restarted_agent_and_reports_the_gap() -> None:
 # ---- members that leave
 
 
-def test_a_failed_member_is_made_to_leave_and_pruned_and_another_leaves() -> None:
+def test_a_failed_member_is_forced_to_leave_and_pruned_and_another_leaves() -> None:
     with run_pool(3) as (first, second, third):
         third.process.kill()
         first.wait_for_status("n3.global", "failed")
@@ -213,7 +213,7 @@ OLD_ID, NEW_ID = (key_id(base64.b64decode(key)) for key in (OLD, NEW))
 
 
 def test_keys_are_listed_changed_and_rotated() -> None:
-    # members have twice the time to list their keys as with the local profile
+    # the lan profile gives members twice as long to list their keys
     with run_pool(3, "--encrypt", OLD, "--profile", "lan") as (first, second, third):
 
         def installed() -> dict[str, list[str]]:
@@ -278,7 +278,7 @@ def test_halves_that_forced_each_other_to_leave_are_joined_by_the_command(own_ru
     assert "\nmoot-3.global, moot-4.global: listed as left, but still running\n" in done.stdout
     moot("chaos", "heal")
     assert moot(*done.stdout.partition("Run: moot ")[2].split()).returncode == 0
-    until(lambda: moot("why").stdout == "moot-1.global sees 4 members and no problem\n", "a pool that is whole")
+    until(lambda: moot("why").stdout == "moot-1.global sees 4 members and no problem\n", "a healthy pool")
 
 
 def test_wrong_ports_are_named() -> None:

@@ -1,4 +1,4 @@
-"""The pool does what docs/swim.md says, and simulated runs there and in docs/lab.md print what is shown."""
+"""The pool does what docs/swim.md says, and the traces and sweeps there and in docs/lab.md are up to date."""
 
 import json
 import re

@@ -1,4 +1,4 @@
-"""Output on a terminal: colours, live views, Ctrl-C."""
+"""Output on a terminal: colours, width, Ctrl-C."""
 
 import contextlib
 import os
@@ -53,7 +53,7 @@ def on_terminal(*arguments: str, **environment: str) -> Iterator[Terminal]:
     """`moot` as the foreground job of a terminal that is 120 columns wide."""
     master, slave = pty.openpty()
     variables = {**os.environ, "TERM": "xterm-256color", "COLUMNS": "120", **environment}
-    # a session of its own with the terminal as its controlling one, so that Ctrl-C works as for a person
+    # Ctrl-C only sends a signal if this is the controlling terminal of a session
     command = ["setsid", "--ctty", "--wait", *MOOT, *arguments]
     with subprocess.Popen(command, stdin=slave, stdout=slave, stderr=slave, env=variables) as process:
         os.close(slave)
@@ -66,13 +66,13 @@ def on_terminal(*arguments: str, **environment: str) -> Iterator[Terminal]:
 
 COUNTS_INTERRUPTS = """
 import signal, sys, time
-came = []
-signal.signal(signal.SIGINT, lambda *_: came.append(1))
+signals = []
+signal.signal(signal.SIGINT, lambda *_: signals.append(1))
 print("counting", flush=True)
-while not came:
+while not signals:
     time.sleep(0.05)
 time.sleep(0.5)
-sys.exit(40 + len(came))
+sys.exit(40 + len(signals))
 """
 
 

@@ -28,7 +28,7 @@ def three(tmp_path_factory: pytest.TempPathFactory) -> Iterator[BlockingCluster]
             yield cluster
 
 
-def test_the_examples_of_the_page_run_as_they_stand(tmp_path: Path) -> None:
+def test_the_examples_of_the_page_run_unchanged(tmp_path: Path) -> None:
     for number, example in enumerate(python_examples("docs/testing.md"), start=1):
         (tmp_path / f"test_example_{number}.py").write_text(example)
     (tmp_path / "pytest.ini").write_text("[pytest]\nfilterwarnings = error\naddopts = --strict-markers\n")
@@ -37,7 +37,7 @@ def test_the_examples_of_the_page_run_as_they_stand(tmp_path: Path) -> None:
         job["steps"][-1]["run"], shell=True, cwd=tmp_path, capture_output=True, text=True, check=False
     )
     assert done.returncode == 0, done.stdout
-    assert "5 passed" in done.stdout  # the one for anyio runs on trio, and on asyncio
+    assert "5 passed" in done.stdout  # the anyio test runs on both trio and asyncio
 
 
 def test_the_plugin_is_found_and_costs_nothing_until_it_is_used() -> None:

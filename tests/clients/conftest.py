@@ -33,7 +33,7 @@ def federation() -> Iterator[Federation]:
 
 
 @dataclass
-class Guarded:
+class SecuredAgent:
     """An agent `s` that requires a client certificate and an access token."""
 
     url: str
@@ -48,9 +48,9 @@ class Guarded:
 
 
 @pytest.fixture
-def guarded(tmp_path: Path) -> Iterator[Guarded]:
+def secured(tmp_path: Path) -> Iterator[SecuredAgent]:
     authority = Authority(tmp_path)
     pair = authority.issue("agent", ips=["127.0.0.1"], names=["server.global.nomad"])
     tls = authority.block(pair, http=True, verify_https_client=True)
-    with run_agent("--node", "s", config={"tls": tls, "moot": {"token": Guarded.token}}) as agent:
-        yield Guarded(f"https://{agent.started['http']}", authority.ca_file, pair)
+    with run_agent("--node", "s", config={"tls": tls, "moot": {"token": SecuredAgent.token}}) as agent:
+        yield SecuredAgent(f"https://{agent.started['http']}", authority.ca_file, pair)

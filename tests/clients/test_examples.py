@@ -1,4 +1,4 @@
-"""The programs in docs/http-api.md, as they stand there."""
+"""The programs in docs/http-api.md run unchanged."""
 
 import os
 import subprocess

@@ -1,7 +1,7 @@
 """nomadpy, a port of Nomad's Go client.
 
-It sends PUT where something changes, decodes responses into typed objects, adds `region`, `namespace` and `wait` of
-its configuration to any call, and takes any status but 200 for an error.
+It sends PUT for changes, decodes responses into typed objects, adds `region`, `namespace` and `wait` of
+its configuration to any call, and treats any status but 200 as an error.
 """
 
 import base64
@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 from nomadpy import Client, Config, QueryOptions, TLSConfig, UnexpectedResponseError
 
-from tests.clients.conftest import Federation, Guarded
+from tests.clients.conftest import Federation, SecuredAgent
 from tests.support.agents import Agent, Pool
 from tests.support.processes import until
 
@@ -25,7 +25,7 @@ def client(agent: Agent, **options: Any) -> Client:
 
 
 def refused(call: Callable[[], object]) -> tuple[int, str]:
-    """Status and body of the error that a call ends with."""
+    """The status and body of the error that a call raises."""
     with pytest.raises(UnexpectedResponseError) as caught:
         call()
     return caught.value.status_code, caught.value.body
@@ -110,16 +110,16 @@ def test_metrics_come_in_both_forms(federation: Federation) -> None:
     assert "# TYPE " in operator.metrics(QueryOptions(params={"format": "prometheus"})).decode()
 
 
-def test_tokens_and_certificates_are_sent(guarded: Guarded, monkeypatch: pytest.MonkeyPatch) -> None:
-    files = {"client_cert": guarded.pair.cert_file, "client_key": guarded.pair.key_file}
+def test_tokens_and_certificates_are_sent(secured: SecuredAgent, monkeypatch: pytest.MonkeyPatch) -> None:
+    files = {"client_cert": secured.pair.cert_file, "client_key": secured.pair.key_file}
     for name in ("", "server.global.nomad"):
-        tls = TLSConfig(ca_cert=guarded.ca_file, tls_server_name=name, **files)
+        tls = TLSConfig(ca_cert=secured.ca_file, tls_server_name=name, **files)
         assert (
-            Client(Config(address=guarded.url, secret_id=guarded.token, tls_config=tls)).agent.node_name()
+            Client(Config(address=secured.url, secret_id=secured.token, tls_config=tls)).agent.node_name()
             == "s.global"
         )
-        stranger = Client(Config(address=guarded.url, tls_config=tls))
-        assert refused(stranger.agent.members) == (403, "Permission denied")
-    for variable, value in guarded.environment().items():
+        anonymous = Client(Config(address=secured.url, tls_config=tls))
+        assert refused(anonymous.agent.members) == (403, "Permission denied")
+    for variable, value in secured.environment().items():
         monkeypatch.setenv(variable, value)
     assert Client().agent.members().server_name == "s"

@@ -1,4 +1,4 @@
-"""python-nomad. It sends POST where something changes, asks for gzip, and returns the JSON as it is."""
+"""python-nomad. It sends POST for changes, asks for gzip, and returns the JSON as it is."""
 
 from collections.abc import Callable
 from typing import Any
@@ -7,7 +7,7 @@ import nomad
 import pytest
 from nomad.api import exceptions
 
-from tests.clients.conftest import Federation, Guarded
+from tests.clients.conftest import Federation, SecuredAgent
 from tests.support.agents import Agent, Pool
 from tests.support.processes import TIMEOUT
 
@@ -19,7 +19,7 @@ def client(agent: Agent, **options: str) -> nomad.Nomad:
 
 
 def refused(call: Callable[[], object], kind: type[Exception] = exceptions.BaseNomadException) -> tuple[int, str]:
-    """Status and body of the error that a call ends with, which is of exactly this kind."""
+    """The status and body of the error that a call raises, which is of exactly this kind."""
     with pytest.raises(kind) as caught:
         call()
     assert type(caught.value) is kind
@@ -87,13 +87,13 @@ def test_each_kind_of_error_has_its_class(federation: Federation) -> None:
     assert refused(api.jobs.get_jobs, exceptions.URLNotFoundNomadException) == (404, "")
 
 
-def test_tokens_and_certificates_are_sent(guarded: Guarded, monkeypatch: pytest.MonkeyPatch) -> None:
-    cert = (guarded.pair.cert_file, guarded.pair.key_file)
-    stranger = nomad.Nomad(address=guarded.url, verify=guarded.ca_file, cert=cert, timeout=TIMEOUT)
+def test_tokens_and_certificates_are_sent(secured: SecuredAgent, monkeypatch: pytest.MonkeyPatch) -> None:
+    cert = (secured.pair.cert_file, secured.pair.key_file)
+    anonymous = nomad.Nomad(address=secured.url, verify=secured.ca_file, cert=cert, timeout=TIMEOUT)
     denied = exceptions.URLNotAuthorizedNomadException
-    assert refused(stranger.agent.get_members, denied) == (403, "Permission denied")
+    assert refused(anonymous.agent.get_members, denied) == (403, "Permission denied")
     with pytest.raises(exceptions.BaseNomadException):
-        nomad.Nomad(address=guarded.url, token=guarded.token, verify=guarded.ca_file).agent.get_members()
-    for variable, value in guarded.environment().items():
+        nomad.Nomad(address=secured.url, token=secured.token, verify=secured.ca_file).agent.get_members()
+    for variable, value in secured.environment().items():
         monkeypatch.setenv(variable, value)
-    assert nomad.Nomad(verify=guarded.ca_file).agent.get_members()["ServerName"] == "s"
+    assert nomad.Nomad(verify=secured.ca_file).agent.get_members()["ServerName"] == "s"

@@ -36,7 +36,7 @@ Without limits it was 100 to 10,000 times.
 def best(work: Callable[[], float | None], limit: float = 0.0) -> float:
     """The least CPU time, or result, of several runs of `work`. One run below `limit` is enough."""
     least = inf
-    gc.disable()  # its duration depends on the other tests in this process
+    gc.disable()  # the cost of a collection depends on the other tests in this process
     try:
         for _ in range(RUNS):
             before = time.process_time()
@@ -98,8 +98,8 @@ def decoding(packet: bytes) -> Callable[[], None]:
 @pytest.fixture(scope="module")
 def ordinary() -> float:
     """The time to decode the largest packet of alive messages."""
-    claims = [encode(Alive(member(f"member-{number}", meta=bytes(50)))) for number in range(130)]
-    return best(decoding(compressed(compound(*claims))))
+    messages = [encode(Alive(member(f"member-{number}", meta=bytes(50)))) for number in range(130)]
+    return best(decoding(compressed(compound(*messages))))
 
 
 @pytest.mark.parametrize("filler", FILLERS)
@@ -126,7 +126,7 @@ def test_no_value_inside_a_message_takes_much_longer_than_a_packet(
 
 
 def test_queries_with_expensive_expressions_take_no_longer_than_others() -> None:
-    def hear(expression: str) -> float:
+    def receive(expression: str) -> float:
         node = SerfDriver(tags={"role": "a" * 400})
         wanted = encode_filter(TagFilter("role", expression))
         queries = [
@@ -136,9 +136,9 @@ def test_queries_with_expensive_expressions_take_no_longer_than_others() -> None
         node.receive_serf(*queries)
         return time.process_time() - before
 
-    ordinary = best(lambda: hear("b" * 900))
+    ordinary = best(lambda: receive("b" * 900))
     for part in (r"\PL", r"\pL\PN", "x{0,1000}", r"(?:\W{30}){30}", "[^k]", r"[\PL]", "(x*)*"):
-        assert_cheap(partial(hear, "(?i)" + part * (890 // len(part))), ordinary, part)
+        assert_cheap(partial(receive, "(?i)" + part * (890 // len(part))), ordinary, part)
 
 
 def longest_step(data: bytes) -> float:
@@ -205,11 +205,11 @@ def test_no_step_of_a_stream_of_any_type_takes_much_longer(filler: str, ordinary
 
 def test_many_keys_do_not_make_a_large_undecryptable_message_expensive() -> None:
     keys = [number.to_bytes(16, "big") for number in range(KEYS_MAX)]
-    sealed = b"\x01" + bytes(STREAM_MAX - 1)
+    ciphertext = b"\x01" + bytes(STREAM_MAX - 1)
 
     def refuse(keyring: Keyring) -> None:
         with pytest.raises(CryptoError, match="no installed key"):
-            keyring.decrypt(sealed)
+            keyring.decrypt(ciphertext)
 
     one, all_keys = (Keyring(some, lambda: bytes(12)) for some in (keys[:1], keys))
     assert best(lambda: refuse(all_keys)) < 8 * best(lambda: refuse(one))

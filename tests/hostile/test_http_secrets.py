@@ -9,7 +9,7 @@ from urllib.request import Request, urlopen
 import pytest
 
 from moot.http.routes import build_app
-from tests.api.fakes import ScriptedAgent, identity
+from tests.api.fakes import FakeApiAgent, identity
 from tests.cli.commands import moot
 from tests.support.agents import NOT_RELOADED, run_agent
 
@@ -42,7 +42,7 @@ def test_no_response_error_or_log_line_contains_a_secret(tmp_path: Path) -> None
     ):
         responses = [agent.request("GET", "/v1/moot/keys?show=false", AUTHORIZED)]
         tokens = AUTHORIZED, {"X-Nomad-Token": WRONG_TOKEN}, {"Authorization": f"Bearer {WRONG_TOKEN}"}
-        for route in sorted(build_app(ScriptedAgent(identity("s1"))).routes.keys() - {"/v1/moot/leave"}):
+        for route in sorted(build_app(FakeApiAgent(identity("s1"))).routes.keys() - {"/v1/moot/leave"}):
             responses += [agent.request("GET", route, headers) for headers in tokens]
             responses.append(agent.request("PUT", route, {"X-Nomad-Token": ""}))
         bodies = *map(json.dumps, BODIES), f'{{"Key": "{OTHER_KEY}', f'{{"Key": "{OTHER_KEY}"}} {BROKEN_KEY}'

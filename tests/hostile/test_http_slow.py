@@ -13,14 +13,14 @@ import trio
 
 from moot.http.messages import Request, Response
 from moot.http.server import Limits
-from tests.api.servers import Live, serving
+from tests.api.servers import RunningServer, serving
 from tests.support.certificates import Authority
 from tests.support.pool import until
 
 HALF = b"GET / HTTP/1.1\r\nHost: x\r\n"
 LIMITS = Limits(connections_max=50, connections_per_client_max=20, request_timeout=100)
 LATE_MAX = 0.05
-"""Seconds that a timer may be late at the median; an ack may take a probe timeout of 0.2 in the shortest profile."""
+"""The limit in seconds for the median delay of timers. The shortest probe timeout is 0.2 s."""
 
 FLOOD = """
 import socket, ssl, sys
@@ -40,7 +40,7 @@ async def hello(request: Request) -> Response:
     return Response(b"hello")
 
 
-async def from_address(live: Live, number: int) -> trio.SocketStream:
+async def from_address(live: RunningServer, number: int) -> trio.SocketStream:
     return await live.connect(f"127.41.{number // 200 + 4}.{number % 200 + 1}")
 
 
@@ -68,7 +68,7 @@ async def test_half_open_requests_do_not_keep_others_out() -> None:
             with contextlib.suppress(trio.BrokenResourceError):  # already closed, to accept others
                 await stream.send_all(HALF)
             if number % 50 == 0:
-                assert (await live.ask("GET", "/")).status == 200
+                assert (await live.request("GET", "/")).status == 200
             assert len(live.server.connections) <= LIMITS.connections_max
         assert live.server.counters.connections_refused == 0
         assert live.server.counters.connections_shed >= 500 - LIMITS.connections_max
@@ -89,7 +89,7 @@ async def test_clients_that_read_single_bytes_do_not_delay_others() -> None:
         for _ in range(5):
             for stream in streams:
                 await stream.receive_some(1)
-            assert (await live.ask("GET", "/")).text == "hello"
+            assert (await live.request("GET", "/")).text == "hello"
         assert statistics.median(late) < LATE_MAX
 
 

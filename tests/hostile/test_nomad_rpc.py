@@ -119,7 +119,7 @@ async def test_a_large_result_is_not_copied_for_clients_that_do_not_read_it() ->
         server.backend.fake.table = [fake_member(f"{n}.{'x' * 4000}", HOST, server_tags()) for n in range(500)]
         server.backend.fake.members_version += 1
         request = RPC + encode_request("Status.Members", 1, {})
-        with memory_below(10 * 2**20):  # the result has 2 MiB
+        with memory_below(10 * 2**20):  # the result is 2 MiB
             streams = [await connect(server, request) for _ in range(30)]
             await until(lambda: server.rpc.counters.requests["Status.Members"] == 30)
             await trio.testing.wait_all_tasks_blocked()

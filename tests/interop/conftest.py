@@ -1,4 +1,4 @@
-"""A pool of our agents and real serf agents for each test."""
+"""A pool of moot agents and real serf agents for each test."""
 
 from collections.abc import Iterator
 
@@ -9,5 +9,5 @@ from tests.interop.pools import SerfPool
 
 @pytest.fixture
 def pool(serf_binary: str) -> Iterator[SerfPool]:
-    with SerfPool("-profile=local") as running:
-        yield running
+    with SerfPool("-profile=local") as pool:
+        yield pool

@@ -1,4 +1,4 @@
-"""Clients of Serf's RPC, ours and the package `serfclient`, with our agents and real ones."""
+"""Clients of Serf's RPC, moot's own and the package `serfclient`, with moot agents and real serf agents."""
 
 import importlib
 import importlib.metadata
@@ -19,18 +19,18 @@ pytestmark = [pytest.mark.live, pytest.mark.peer]
 
 def converse(address: str) -> list[Any]:
     """The responses of an agent that is alone in its pool to every command but `leave`."""
-    said: list[Any] = []
+    responses: list[Any] = []
 
     def ask(command: str, **arguments: object) -> None:
         try:
-            said.append(client.call(command, **arguments))
+            responses.append(client.call(command, **arguments))
         except (RpcError, RpcClosed) as error:
-            said.append((command, str(error)))
+            responses.append((command, str(error)))
 
     with RpcClient(address) as client:
         (member,) = client.members()
-        said.append((member.name, member.status, member.tags))
-        said.append({title: sorted(section) for title, section in client.stats().items() if title != "runtime"})
+        responses.append((member.name, member.status, member.tags))
+        responses.append({title: sorted(section) for title, section in client.stats().items() if title != "runtime"})
         ask("join", Existing=["127.0.0.1:1"], Replay=False)
         ask("join", Existing=[], Replay=False)
         ask("get-coordinate", Node=member.name)
@@ -51,52 +51,51 @@ def converse(address: str) -> list[Any]:
         events = client.events("user,query:load,member-update")
         ask("event", Name="deploy", Payload=b"\0\xff", Coalesce=False)
         event = next(events)
-        said.append((event.kind, event.name, event.payload))
+        responses.append((event.kind, event.name, event.payload))
         replies = client.query("load", b"now", ack=True, timeout=4.0)
         query = next(events)
-        said.append((query.kind, query.id, query.name, query.payload))
+        responses.append((query.kind, query.id, query.name, query.payload))
         ask("respond", ID=query.id, Payload=b"0.5")
         ask("respond", ID=query.id, Payload=b"0.6")
-        said.append(sorted((reply.kind, reply.sender, reply.payload) for reply in replies))
+        responses.append(sorted((reply.kind, reply.sender, reply.payload) for reply in replies))
         ask("tags", Tags={"new": "tag"}, DeleteTags=["role", "zz"])
         update = next(event for event in events if event.members)
-        said.append((update.kind, [(member.name, member.tags) for member in update.members]))
+        responses.append((update.kind, [(member.name, member.tags) for member in update.members]))
         lines = client.stream("monitor", LogLevel="debug")
-        said.append(next(lines).keys())
+        responses.append(next(lines).keys())
         ask("monitor", LogLevel="info")
         ask("members-filtered", Tags=None, Name="[", Status="")
-    return said
+    return responses
 
 
-def test_a_real_agent_and_ours_give_the_same_responses(serf_binary: str) -> None:
-    said = []
+def test_serf_and_moot_give_the_same_responses(serf_binary: str) -> None:
+    responses = []
     for kind in ("moot", "serf"):
         with SerfPool() as pool:
             marker = pool.folder / "joined"
             handler = f"-event-handler=member-join=touch {marker}"
             agent = pool.start(kind, "a1", "-tag=role=web", "-tag=idx=1", handler)
             until(marker.exists, "its own join is delivered")  # it would hide a change of tags
-            said.append(converse(agent.rpc))
-    assert said[0] == said[1]
+            responses.append(converse(agent.rpc))
+    assert responses[0] == responses[1]
 
 
 @pytest.fixture
 def connect(monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[..., Any]]:
     """Connects serfclient to an agent.
 
-    It asks pkg_resources for its own version, which Python 3.12 no longer has, so a stand-in answers. With today's
-    msgpack the keys of its responses are texts and `Addr` stays the raw address, whatever the agent is.
+    serfclient reads its version from pkg_resources, which Python 3.12 lacks, so the fixture provides a substitute.
     """
     stand_in = ModuleType("pkg_resources")
-    stand_in.get_distribution = importlib.metadata.distribution  # type: ignore[attr-defined]  # of a module made here
+    stand_in.get_distribution = importlib.metadata.distribution  # type: ignore[attr-defined]  # a new module
     monkeypatch.setitem(sys.modules, "pkg_resources", stand_in)
     client = importlib.import_module("serfclient.client").SerfClient
 
     with ExitStack() as stack:
 
         def to(agent: SerfAgent, **options: object) -> Any:  # noqa: ANN401 - serfclient has no types
-            made = client(agent.host, SERF_RPC_PORT, timeout=20, **options)
-            return stack.enter_context(closing(made))
+            connection = client(agent.host, SERF_RPC_PORT, timeout=20, **options)
+            return stack.enter_context(closing(connection))
 
         yield to
 

@@ -1,4 +1,4 @@
-"""Mixed pools where the matrix does not show enough: HTTP, our commands, keys that differ, and known weaknesses."""
+"""Mixed pools beyond the matrix: HTTP, moot's commands, mismatched keys, and known weaknesses."""
 
 import base64
 import json
@@ -36,29 +36,31 @@ def start_joined(pool: SerfPool, names: str, *options: str) -> list[SerfAgent]:
 
 
 def test_http_lists_real_agents_and_explains_why_a_member_stays_or_fails(pool: SerfPool) -> None:
-    ours, _, theirs, lost = start_joined(pool, "m0 m1 s0 s1", "-tag=rack=7")
-    six = ("ProtocolMin", "ProtocolMax", "ProtocolCur", "DelegateMin", "DelegateMax", "DelegateCur")
-    for member in ours.api.members()["Members"]:
+    moot_agent, _, serf_agent, lost = start_joined(pool, "m0 m1 s0 s1", "-tag=rack=7")
+    versions = ("ProtocolMin", "ProtocolMax", "ProtocolCur", "DelegateMin", "DelegateMax", "DelegateCur")
+    for member in moot_agent.api.members()["Members"]:
         assert f"{member['Addr']}:{member['Port']}" == pool.agents[member["Name"]].address
         assert (member["Status"], member["Tags"]) == ("alive", {"rack": "7"})
-        assert tuple(member[key] for key in six) == (1, 5, 2, 2, 5, 5)
-    until(lambda: moot("why", "--address", ours.api.url).returncode == 0, "all answer")
-    (result,) = ours.api.call("PUT", "/v1/moot/force-leave", {"name": ["s0"]})["results"]
+        assert tuple(member[key] for key in versions) == (1, 5, 2, 2, 5, 5)
+    until(lambda: moot("why", "--address", moot_agent.api.url).returncode == 0, "all answer")
+    (result,) = moot_agent.api.call("PUT", "/v1/moot/force-leave", {"name": ["s0"]})["results"]
     assert (result["before"], result["after"], result["done"]) == ("alive", "alive", False)
 
     def sees_refutation() -> bool:
-        theirs.output("force-leave", "m1")  # repeated, because a refutation that overtakes the intent is not logged
-        return "member is no longer leaving: name=m1" in ours.log_text()
+        serf_agent.output(
+            "force-leave", "m1"
+        )  # repeated, because a refutation that overtakes the intent is not logged
+        return "member is no longer leaving: name=m1" in moot_agent.log_text()
 
     until(sees_refutation, "m1 refutes")
     lost.kill()
     pool.wait_for_view(pool.all_alive | {"s1": "failed"})
-    for address in (ours.api.url, theirs.rpc):
+    for address in (moot_agent.api.url, serf_agent.rpc):
         done = moot("why", "--json", "--address", address)
-        assert "failed" in [it["situation"] for it in json.loads(done.stdout)["findings"]]
+        assert "failed" in [finding["situation"] for finding in json.loads(done.stdout)["findings"]]
 
 
-def test_serf_learns_from_us_of_a_crash_that_the_host_confirms(pool: SerfPool) -> None:
+def test_serf_learns_from_moot_of_a_crash_that_the_host_confirms(pool: SerfPool) -> None:
     start_joined(pool, "m0 m1 m2")
     (serf,) = start_joined(pool, "s", "-profile=wan")  # serf alone would need more than half a minute
     pool.agents["m2"].kill()
@@ -68,8 +70,8 @@ def test_serf_learns_from_us_of_a_crash_that_the_host_confirms(pool: SerfPool) -
 
 
 def test_a_member_that_real_agents_prune_while_it_is_alive_comes_back(pool: SerfPool) -> None:
-    """Real agents forget it although it refutes. Our agent notices that at a push/pull, and announces itself."""
-    ours, *others = start_joined(pool, "m s0 s1 s2")
+    """Serf forgets the member although it refutes. The member notices at a push/pull, and announces itself."""
+    moot_agent, *others = start_joined(pool, "m s0 s1 s2")
 
     def is_forgotten() -> bool:
         others[0].call("force-leave", Node="m", Prune=True)
@@ -82,16 +84,16 @@ def test_a_member_that_real_agents_prune_while_it_is_alive_comes_back(pool: Serf
 
     until(is_forgotten, "a real agent forgets it")
     pool.wait_for_view(pool.all_alive)
-    assert ours.process.poll() is None
+    assert moot_agent.process.poll() is None
 
 
-def test_a_name_that_is_too_long_for_us_does_not_hide_the_state_of_a_real_agent(pool: SerfPool) -> None:
-    theirs = pool.start("serf", "s")
-    at = (theirs.host, GOSSIP_PORT)
+def test_a_name_that_is_too_long_for_moot_does_not_hide_the_state_of_a_real_agent(pool: SerfPool) -> None:
+    serf_agent = pool.start("serf", "s")
+    at = (serf_agent.host, GOSSIP_PORT)
     long = Member("x" * 1100, Address(bytes((127, 0, 0, 9)), GOSSIP_PORT), 1, Status.ALIVE)
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as packets:
         packets.sendto(encode(Alive(long)), at)
-    until(lambda: long.name in theirs.view(), "serf lists it")
+    until(lambda: long.name in serf_agent.view(), "serf lists it")
     reader = StreamReader(WireConfig(), None, expect_label=False)
     with socket.create_connection(at, timeout=10) as stream:
         stream.sendall(frame(PushPull(False, (), None), WireConfig(), None, dialer=True))
@@ -107,39 +109,39 @@ def test_a_name_that_is_too_long_for_us_does_not_hide_the_state_of_a_real_agent(
 
 
 def test_keys_of_a_mixed_pool_are_rotated_when_no_member_lacks_the_new_one(pool: SerfPool) -> None:
-    # with the timing of a LAN serf sends messages twice as often as locally, and waits longer for answers
-    ours, _, theirs, forgetful = start_joined(pool, "m0 m1 s0 s1", "-profile=lan", f"-encrypt={OLD}")
-    ask(ours, "keys", "install", "-", stdin=NEW)
+    # with the lan profile, serf retransmits twice as often and waits longer for responses
+    moot_agent, _, serf_agent, forgetful = start_joined(pool, "m0 m1 s0 s1", "-profile=lan", f"-encrypt={OLD}")
+    ask(moot_agent, "keys", "install", "-", stdin=NEW)
     until(
         lambda: all(agent.call("stats")[b"serf"][b"query_queue"] == b"0" for agent in pool.running),
         "the query is no longer passed on",
     )
     forgetful.kill()
     forgetful.start()  # without a keyring file it has forgotten the new key
-    forgetful.join(ours)
+    forgetful.join(moot_agent)
     pool.wait_for_view(pool.all_alive)
-    assert f"s1 lacks {NEW_ID}" in ask(ours, "keys", "list")
-    refused = ask(ours, "keys", "use", NEW_ID, code=1)
+    assert f"s1 lacks {NEW_ID}" in ask(moot_agent, "keys", "list")
+    refused = ask(moot_agent, "keys", "use", NEW_ID, code=1)
     assert f"key {NEW_ID} not used, as it could cut off 1 of 4 members: s1 lacks {NEW_ID}\n" in refused
     assert f"install it there first: moot keys install {NEW_ID}" in refused
-    assert ask(ours, "keys", "rotate", "--new", "-", stdin=NEW).count("seen on 4 members") == 3
-    keys = theirs.output("keys", "-list")
+    assert ask(moot_agent, "keys", "rotate", "--new", "-", stdin=NEW).count("seen on 4 members") == 3
+    keys = serf_agent.output("keys", "-list")
     assert NEW in keys
     assert OLD not in keys
     pool.wait_for_view(pool.all_alive)
 
 
 def test_agents_with_other_keys_are_refused_with_a_reason(pool: SerfPool) -> None:
-    ours = pool.start("moot", "m", f"-encrypt={OLD}")
+    moot_agent = pool.start("moot", "m", f"-encrypt={OLD}")
     plain, other = pool.start("serf", "p"), pool.start("serf", "o", f"-encrypt={NEW}")
     for peer, reason in (
         (plain, "Encryption is configured but remote state is not encrypted"),
         (other, "No installed keys could decrypt the message"),
     ):
-        joined, error = ours.api.join([peer.address])
+        joined, error = moot_agent.api.join([peer.address])
         assert joined == 0
         assert reason in error
-        assert peer.serf("join", ours.address).returncode == 1
+        assert peer.serf("join", moot_agent.address).returncode == 1
 
 
 def all_see(pool: SerfPool, name: str) -> bool:
@@ -147,7 +149,7 @@ def all_see(pool: SerfPool, name: str) -> bool:
 
 
 def restart(pool: SerfPool, names: str, settings: Mapping[str, object]) -> None:
-    """Restart these agents of ours one after the other, each with this configuration, and let it join another one."""
+    """Restart these moot agents one by one with new settings, and join each to the pool again."""
     file = Path(pool.folder) / "agent.json"
     file.write_text(json.dumps({"server": {"encrypt": OLD}, "moot": settings}))
     for name in names:
@@ -182,14 +184,14 @@ def test_a_running_pool_gets_a_key_and_a_label_one_agent_at_a_time(pool: SerfPoo
 
 
 def test_a_mixed_pool_is_encrypted_while_its_serf_agents_are_stopped(pool: SerfPool) -> None:
-    *_, theirs = start_joined(pool, "a b s")
+    *_, serf_agent = start_joined(pool, "a b s")
     restart(pool, "ab", {"encrypt_verify_incoming": False, "encrypt_verify_outgoing": False})
     pool.wait_for_view(pool.all_alive)
-    theirs.leave()
+    serf_agent.leave()
     restart(pool, "ab", {"encrypt_verify_incoming": False})
-    theirs.options.append(f"-encrypt={OLD}")
-    theirs.start()
-    theirs.join(pool.agents["a"])
+    serf_agent.options.append(f"-encrypt={OLD}")
+    serf_agent.start()
+    serf_agent.join(pool.agents["a"])
     pool.wait_for_view(pool.all_alive)
     restart(pool, "ab", {})
     pool.wait_for_view(pool.all_alive)

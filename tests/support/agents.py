@@ -15,7 +15,7 @@ from typing import Any
 from moot.agent.cluster.client import Cluster
 from moot.agent.cluster.model import ClusterConfig
 from moot.http.client import ApiClient
-from tests.api.servers import Answer
+from tests.api.servers import HttpResponse
 from tests.support.processes import MOOT, TIMEOUT, Net, start, until
 
 KEY, OTHER_KEY = "cg8StVXbQJ0gPvMd9o7yrg==", "HS5lJ+XuTlYKWaeGYyG+/A=="
@@ -41,7 +41,9 @@ class Agent:
     def api(self) -> ApiClient:
         return ApiClient(self.url, timeout=TIMEOUT)
 
-    def request(self, method: str, path: str, headers: Mapping[str, str] | None = None, body: str = "") -> Answer:
+    def request(
+        self, method: str, path: str, headers: Mapping[str, str] | None = None, body: str = ""
+    ) -> HttpResponse:
         """Send a request. The body of a streamed response is not read, because it may never end."""
         with closing(http.client.HTTPConnection(self.started["http"], timeout=TIMEOUT)) as connection:
             connection.putrequest(method, path, skip_host="Host" in (headers or {}), skip_accept_encoding=True)
@@ -53,7 +55,7 @@ class Agent:
                 content = b"" if response.chunked else response.read()
         if response.getheader("Content-Encoding") == "gzip":
             content = gzip.decompress(content)
-        return Answer(response.status, {name.lower(): value for name, value in response.getheaders()}, content)
+        return HttpResponse(response.status, {name.lower(): value for name, value in response.getheaders()}, content)
 
     def statuses(self) -> dict[str, str]:
         """Each member's status by name."""

@@ -51,7 +51,7 @@ class Authority:
         self.ca_file = str(path)
 
     def block(self, pair: Pair, **more: Any) -> dict[str, Any]:
-        """The block `tls` of an agent that has this certificate and trusts this authority."""
+        """The `tls` block of an agent that has this certificate and trusts this authority."""
         return {"ca_file": self.ca_file, "cert_file": pair.cert_file, "key_file": pair.key_file, **more}
 
     def contexts(self, pair: Pair, **more: Any) -> TlsContexts:
@@ -71,7 +71,7 @@ class Authority:
     ) -> Pair:
         """A certificate for the IPs and names; those of `chain` follow it in its file.
 
-        Issued again under the same name, it replaces the one before.
+        Issuing the same name again overwrites the files.
         """
         key = ec.generate_private_key(ec.SECP256R1())
         subjects: list[x509.GeneralName] = [x509.IPAddress(ipaddress.ip_address(ip)) for ip in ips]
@@ -87,9 +87,9 @@ class Authority:
         pem = serialization.Encoding.PEM
         cert_file, key_file = self._folder / f"{name}.pem", self._folder / f"{name}.key"
         cert_file.write_bytes(b"".join(certificate.public_bytes(pem) for certificate in certificates))
-        sealing = serialization.BestAvailableEncryption(passphrase) if passphrase else serialization.NoEncryption()
+        encryption = serialization.BestAvailableEncryption(passphrase) if passphrase else serialization.NoEncryption()
         key_file.touch(mode=0o600)
-        key_file.write_bytes(key.private_bytes(pem, serialization.PrivateFormat.PKCS8, sealing))
+        key_file.write_bytes(key.private_bytes(pem, serialization.PrivateFormat.PKCS8, encryption))
         return Pair(str(cert_file), str(key_file))
 
 

@@ -19,7 +19,7 @@ from moot.agent.logs import LEVELS
 from moot.gossip.counters import RpcCounters
 from moot.http.messages import Parameters, Request
 from moot.http.metrics import respond
-from tests.api.fakes import dev
+from tests.api.fakes import dev_agent
 from tests.conftest import require_tool
 
 ROOT = Path(__file__).parents[2]
@@ -37,7 +37,7 @@ LABELS = re.compile(r'(\w+)\s*(?:=~|!~|!=|=)\s*"|\b(?:by|on|ignoring|without)\s*
 
 def full() -> str:
     """The metrics of an agent that has every series with a label."""
-    agent = dev()
+    agent = dev_agent()
     agent.log_lines = dict.fromkeys(LEVELS, 0)
     counters = agent.fake.counters
     for by_kind in (counters.messages_in, counters.messages_out, counters.unsent, counters.refused):

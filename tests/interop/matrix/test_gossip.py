@@ -4,7 +4,7 @@ import re
 
 from moot.agent.serf_rpc.client import RpcClient
 from tests.interop.matrix.proxy import udp_proxy
-from tests.interop.matrix.variants import LETTER, Variant, asked, other
+from tests.interop.matrix.variants import LETTER, Variant, other, run_query
 from tests.interop.pools import SerfPool
 from tests.support.processes import GOSSIP_PORT, until
 
@@ -30,29 +30,29 @@ def test_a_burst_of_events_is_coalesced_to_the_last(variant: Variant) -> None:
             client.call("event", Name=event, Payload=payload.encode(), Coalesce=True)
     pool = variant.pool
 
-    def all_heard_the_last() -> bool:
-        heard = [[payload for _, payload in pool.received(agent, event)] for agent in pool.agents.values()]
-        assert all(len(payloads) < len(sent) and sorted(payloads) == payloads for payloads in heard)
-        return all(sent[-1] in payloads for payloads in heard)
+    def all_received_the_last() -> bool:
+        received = [[payload for _, payload in pool.received(agent, event)] for agent in pool.agents.values()]
+        assert all(len(payloads) < len(sent) and sorted(payloads) == payloads for payloads in received)
+        return all(sent[-1] in payloads for payloads in received)
 
-    until(all_heard_the_last, "all receive the last of the burst")
+    until(all_received_the_last, "all receive the last of the burst")
 
 
 def test_a_query_for_some_nodes_reaches_only_them(variant: Variant) -> None:
-    mine, theirs = LETTER[variant.kind], LETTER[other(variant.kind)]
-    variant.all_answer({f"{theirs}0"}, f"-node={theirs}0")
-    names = {f"{theirs}1", f"{theirs}0", f"{mine}1"}
+    own, opposite = LETTER[variant.kind], LETTER[other(variant.kind)]
+    variant.all_answer({f"{opposite}0"}, f"-node={opposite}0")
+    names = {f"{opposite}1", f"{opposite}0", f"{own}1"}
     variant.all_answer(names, *(f"-node={name}" for name in (*names, "nobody")))
 
 
 def test_a_query_for_some_tags_reaches_only_matching_members(variant: Variant) -> None:
-    theirs = other(variant.kind)
-    both, second = {f"{LETTER[theirs]}0", f"{LETTER[theirs]}1"}, {f"{LETTER[theirs]}1"}
-    variant.all_answer(both, f"-tag=kind=^{theirs[:2]}", "-tag=none=^$")
-    variant.all_answer(second, f"-tag=kind={theirs[1:]}", "-tag=n=[1-9]")
+    opposite = other(variant.kind)
+    both, second = {f"{LETTER[opposite]}0", f"{LETTER[opposite]}1"}, {f"{LETTER[opposite]}1"}
+    variant.all_answer(both, f"-tag=kind=^{opposite[:2]}", "-tag=none=^$")
+    variant.all_answer(second, f"-tag=kind={opposite[1:]}", "-tag=n=[1-9]")
 
 
-def test_an_answer_whose_direct_way_is_cut_comes_through_another_agent(pool: SerfPool, kind: str) -> None:
+def test_an_answer_whose_direct_route_is_cut_comes_through_another_agent(pool: SerfPool, kind: str) -> None:
     answers = "-event-handler=query:ask=echo heard"
     outside = pool.net.host()
     answerer = pool.start(other(kind), "answerer", answers)
@@ -62,23 +62,23 @@ def test_an_answer_whose_direct_way_is_cut_comes_through_another_agent(pool: Ser
         pool.join_all()
         blocked.add(answerer.host)
         args = ("-node=answerer", "ask")
-        assert asked(asker, *args) == (set(), {}), "the direct way is cut"
+        assert run_query(asker, *args) == (set(), {}), "the direct route is cut"
 
         def arrived() -> bool:
-            return asked(asker, "-relay-factor=2", *args) == ({"answerer"}, {"answerer": "heard\n"})
+            return run_query(asker, "-relay-factor=2", *args) == ({"answerer"}, {"answerer": "heard\n"})
 
         until(arrived, "the answer comes by way of the relay")
 
 
 def test_all_ack_a_query_that_wants_acks(variant: Variant) -> None:
     def all_ack() -> bool:
-        return asked(variant.actor, "nobody-answers") == (set(variant.pool.agents), {})
+        return run_query(variant.actor, "nobody-answers") == (set(variant.pool.agents), {})
 
     until(all_ack, "all ack")
-    assert asked(variant.actor, "-no-ack", "nobody-answers") == (set(), {})
+    assert run_query(variant.actor, "-no-ack", "nobody-answers") == (set(), {})
 
 
-def test_an_agent_of_the_other_kind_knows_how_far_away_it_is(variant: Variant) -> None:
+def test_the_other_kind_estimates_the_round_trip_time(variant: Variant) -> None:
     estimate = rf"Estimated {variant.actor.name} <-> {variant.observer.name} rtt: \d+\.\d{{3}} ms\n"
 
     def known() -> bool:

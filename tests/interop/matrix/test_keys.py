@@ -1,4 +1,4 @@
-"""Gossip keys, changed from an agent of the kind that acts. A plain pool must refuse, in the same words."""
+"""Either kind of agent changes the pool's keys. Without encryption, both kinds refuse with the same message."""
 
 import base64
 import os

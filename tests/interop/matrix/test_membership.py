@@ -1,4 +1,4 @@
-"""Agents of the kind that acts join, fail, are forced to leave and pruned, leave, and use a name twice."""
+"""Agents of either kind join, fail, are forced to leave and pruned, leave, and use a name twice."""
 
 import re
 
@@ -33,7 +33,7 @@ def test_a_member_joins_fails_and_is_forgotten(pool: SerfPool, kind: str) -> Non
     pool.wait_for_view(pool.all_alive | {"visitor": "left"})
 
 
-def test_a_second_agent_of_a_name_ends(variant: Variant, pool: SerfPool) -> None:
+def test_an_agent_with_a_duplicate_name_exits(variant: Variant, pool: SerfPool) -> None:
     before = variant.actor.listing()
     second = pool.start(variant.kind, LETTER[other(variant.kind)] + "1", f"-join={variant.actor.address}")
     until(lambda: second.process.poll() is not None, "the second one ends")

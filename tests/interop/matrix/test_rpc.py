@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from tests.interop.matrix.variants import LETTER, QUERY_TIMEOUT, ROLES, Variant, asked
+from tests.interop.matrix.variants import LETTER, QUERY_TIMEOUT, ROLES, Variant, run_query
 from tests.support.processes import GOSSIP_PORT, start, until
 
 pytestmark = pytest.mark.parametrize("kind", ["serf"])  # so the observer is a moot agent
@@ -13,7 +13,7 @@ KINDS = {letter: kind for kind, letter in LETTER.items()}
 
 
 def normalized(text: str) -> str:
-    """Lines sorted, and the tags in each, which Serf shows in any order; no blanks at their ends."""
+    """Sort the lines and their tags, which Serf prints in any order, and strip trailing spaces."""
     lines = [
         re.sub(r"\S+=\S*,\S+", lambda found: ",".join(sorted(found[0].split(","))), line).rstrip()
         for line in text.split("\n")
@@ -82,17 +82,19 @@ def test_acks_and_responses_are_printed(variant: Variant) -> None:
 
 
 def test_an_agent_reports_its_statistics(variant: Variant, encryption: list[str]) -> None:
-    ours, theirs = (json.loads(agent.output("info", "-format=json")) for agent in (variant.observer, variant.actor))
-    assert {section: set(facts) for section, facts in theirs.items()}.items() <= {
-        section: set(facts) for section, facts in ours.items()
+    moot_info, serf_info = (
+        json.loads(agent.output("info", "-format=json")) for agent in (variant.observer, variant.actor)
+    )
+    assert {section: set(facts) for section, facts in serf_info.items()}.items() <= {
+        section: set(facts) for section, facts in moot_info.items()
     }.items()
-    assert ours["agent"] == {"name": variant.observer.name}
+    assert moot_info["agent"] == {"name": variant.observer.name}
     encrypted = "true" if encryption else "false"
-    assert ours["serf"].items() >= {"members": "4", "failed": "0", "encrypted": encrypted}.items()
-    assert ours["tags"] == variant.observer.listing()[variant.observer.name]["tags"]
+    assert moot_info["serf"].items() >= {"members": "4", "failed": "0", "encrypted": encrypted}.items()
+    assert moot_info["tags"] == variant.observer.listing()[variant.observer.name]["tags"]
 
 
-def test_an_agent_reaches_all(variant: Variant) -> None:
+def test_an_agent_reaches_all_members(variant: Variant) -> None:
     def reached() -> bool:
         done = variant.observer.serf("reachability", "-verbose")
         assert "Total members: 4, live members: 4\n" in done.stdout
@@ -113,17 +115,17 @@ def test_an_agent_streams_its_log_and_events(variant: Variant) -> None:
 
     monitor = start(["serf", "monitor", f"-rpc-addr={variant.observer.rpc}", "-log-level=debug"], output)
     try:
-        until(lambda: shows("user event: name=past"), "the log so far is shown")
+        until(lambda: shows("user event: name=past"), "the log so far is printed")
         variant.actor.output("event", "-coalesce=false", "seen", "for the monitor")
         payload = ", ".join(f"0x{byte:x}" for byte in b"for the monitor")
-        until(lambda: shows('Name: "seen"', f"Payload: []byte{{{payload}}}"), "the event is shown")
-        until(lambda: shows("user event: name=seen"), "the log goes on")
+        until(lambda: shows('Name: "seen"', f"Payload: []byte{{{payload}}}"), "the event is printed")
+        until(lambda: shows("user event: name=seen"), "the log continues")
 
-        def question_is_shown() -> bool:
-            asked(variant.actor, "question")
+        def question_is_printed() -> bool:
+            run_query(variant.actor, "question")
             return shows('Name: "question"', 'Event: "query"')
 
-        until(question_is_shown, "the query is shown")
+        until(question_is_printed, "the query is printed")
     finally:
         monitor.kill()
         monitor.wait(10)

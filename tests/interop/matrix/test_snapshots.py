@@ -36,7 +36,7 @@ def test_a_snapshot_goes_from_one_kind_to_the_other_and_back(pool: SerfPool, kin
         assert (number == 2) or "not-alive: lost" in lines(restarted)
     receive(pool, "event-3")
     assert restarted.user_events() == ["event-3"], "past events are not delivered again"
-    assert not [words for words in ("nrecognized", "skipped", "parse") if words in restarted.log_text()]
+    assert not [text for text in ("nrecognized", "skipped", "parse") if text in restarted.log_text()]
 
     restarted.leave()
     assert "leave" in lines(restarted)

@@ -14,7 +14,7 @@ LOG_EVENT = 'printf "%s %s " $SERF_USER_EVENT $SERF_USER_LTIME; cat'
 ANSWER = 'printf "%s heard " $SERF_SELF_NAME; cat'
 ROLES = {"0": "web", "1": "db"}
 LETTER = {"moot": "m", "serf": "s"}
-"""How the names of agents begin, by kind."""
+"""The first letter of an agent's name."""
 QUERY_TIMEOUT = "-timeout=1s"
 
 
@@ -35,7 +35,7 @@ class SharedPool(SerfPool):
         self.join_all()
 
     def received(self, agent: SerfAgent, event: str) -> list[tuple[str, str]]:
-        """Lamport time and payload of the user events of a name that the agent's handler got, in order."""
+        """The Lamport time and payload of each event with this name that the agent's handler received."""
         path = self.folder / f"{agent.name}.heard"
         whole_lines = path.read_text().split("\n")[:-1] if path.exists() else []
         found = [line.split(" ", 2) for line in whole_lines]
@@ -59,24 +59,24 @@ class Variant:
         return self.pool.agents[LETTER[other(self.kind)] + "0"]
 
     def all_receive(self, event: str, payload: str) -> None:
-        """Wait until every agent's handler got the event. All got it once, with the same Lamport time."""
+        """Wait until every agent's handler has received the event exactly once, with the same Lamport time."""
         pool = self.pool
         agents = pool.agents.values()
         until(lambda: all(pool.received(agent, event) for agent in agents), f"all receive {event}")
-        heard = [pool.received(agent, event) for agent in agents]
-        ltime = heard[0][0][0]
-        assert heard == [[(ltime, payload)]] * len(heard)
+        received = [pool.received(agent, event) for agent in agents]
+        ltime = received[0][0][0]
+        assert received == [[(ltime, payload)]] * len(received)
 
     def all_list_tags(self, tags: dict[str, str]) -> None:
-        """Wait until every agent lists just these tags of the one that acts."""
+        """Wait until every agent lists exactly these tags for the actor."""
         name, agents = self.actor.name, self.pool.agents.values()
         until(lambda: all(agent.listing()[name]["tags"] == tags for agent in agents), f"all list {tags}")
 
     def all_answer(self, names: Collection[str], *args: str) -> None:
-        """Send a query: just these members ack and answer. Asks again when one was late."""
+        """Check that exactly these members ack and answer a query. Retries if a response is late."""
 
         def complete() -> bool:
-            acks, answers = asked(self.actor, *args, "ask", "something")
+            acks, answers = run_query(self.actor, *args, "ask", "something")
             assert acks <= set(names)
             assert answers.items() <= {name: f"{name} heard something\n" for name in names}.items()
             return len(acks) == len(answers) == len(names)
@@ -84,7 +84,7 @@ class Variant:
         until(complete, f"acks and answers of {names}")
 
     def keys(self, agent: SerfAgent, *args: str) -> CompletedProcess[str]:
-        """Run `serf keys` until all members did it or refused, and none was late."""
+        """Run `serf keys` until all members respond in time."""
         done: list[CompletedProcess[str]] = []
 
         def complete() -> bool:
@@ -95,7 +95,7 @@ class Variant:
         return done[-1]
 
 
-def asked(agent: SerfAgent, *args: str) -> tuple[set[str], dict[str, str]]:
+def run_query(agent: SerfAgent, *args: str) -> tuple[set[str], dict[str, str]]:
     """The members that ack a query, each once, and the answers by sender."""
     found = json.loads(agent.output("query", "-format=json", QUERY_TIMEOUT, *args))
     # a real agent may report an ack and an answer without a sender
