@@ -130,8 +130,7 @@ def test_the_symlinks_join_the_folders_and_http_stays_a_plain_folder() -> None:
 
 def test_the_http_folder_does_not_shadow_the_standard_library() -> None:
     code = "import http.client, http.server, moot.http.server; print(http.client.__file__)"
-    result = subprocess.run([sys.executable, "-c", code], cwd=ROOT, capture_output=True, text=True, check=True)
-    assert str(ROOT) not in result.stdout
+    assert str(ROOT) not in subprocess.check_output([sys.executable, "-c", code], cwd=ROOT, text=True)
 
 
 @pytest.mark.parametrize("path", CODE, ids=lambda path: str(path.relative_to(ROOT)))

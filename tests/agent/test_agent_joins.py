@@ -33,10 +33,8 @@ class InProcessAgent:
     def __init__(
         self, nursery: trio.Nursery, host: str, *retry_join: str, retry_interval: str = "200ms", retry_max: int = 0
     ) -> None:
-        server = {"retry_join": list(retry_join), "retry_interval": retry_interval, "retry_max": retry_max}
-        settings = (
-            SETTINGS | {"name": host, "bind_addr": host} | {f"server.{key}": value for key, value in server.items()}
-        )
+        settings = SETTINGS | {"name": host, "bind_addr": host, "server.retry_join": list(retry_join)}
+        settings |= {"server.retry_interval": retry_interval, "server.retry_max": retry_max}
         self._stream = io.StringIO()
         logs = Logs(level="info", as_json=True, stream=self._stream)
         self.agent = Agent(load(options=settings), logs, reread=lambda: load(options=settings))

@@ -25,6 +25,7 @@ from tests.support.certificates import DAY, NOW, Authority, Pair
 from tests.support.pool import PATIENCE, until
 
 SHORT = Limits(handshake_timeout=1.0, linger_timeout=0.2)
+BOTH = "NOMAD_CLIENT_CERT and NOMAD_CLIENT_KEY"
 MIB = 1024 * 1024
 
 
@@ -275,16 +276,10 @@ async def test_all_files_of_a_folder_of_authorities_are_trusted(tmp_path: Path) 
         ({"NOMAD_CACERT": "/gone"}, "NOMAD_CACERT: /gone: no such file or directory"),
         ({"NOMAD_CAPATH": "/gone"}, "NOMAD_CAPATH: /gone: no such file or directory"),
         ({"NOMAD_CACERT": "/dev/null"}, "NOMAD_CACERT: /dev/null: no certificate or crl found"),
-        ({"NOMAD_CLIENT_CERT": "/dev/null"}, "NOMAD_CLIENT_CERT and NOMAD_CLIENT_KEY must be set together"),
-        ({"NOMAD_CLIENT_KEY": "/dev/null"}, "NOMAD_CLIENT_CERT and NOMAD_CLIENT_KEY must be set together"),
-        (
-            {"NOMAD_CLIENT_CERT": "/gone", "NOMAD_CLIENT_KEY": "/gone"},
-            "NOMAD_CLIENT_CERT and NOMAD_CLIENT_KEY: /gone and /gone: no",
-        ),
-        (
-            {"NOMAD_CLIENT_CERT": "/dev/null", "NOMAD_CLIENT_KEY": "/dev/null"},
-            "NOMAD_CLIENT_CERT and NOMAD_CLIENT_KEY: /dev/null and /dev",
-        ),
+        ({"NOMAD_CLIENT_CERT": "/dev/null"}, f"{BOTH} must be set together"),
+        ({"NOMAD_CLIENT_KEY": "/dev/null"}, f"{BOTH} must be set together"),
+        ({"NOMAD_CLIENT_CERT": "/gone", "NOMAD_CLIENT_KEY": "/gone"}, f"{BOTH}: /gone and /gone: no"),
+        ({"NOMAD_CLIENT_CERT": "/dev/null", "NOMAD_CLIENT_KEY": "/dev/null"}, f"{BOTH}: /dev/null and /dev"),
     ],
 )
 def test_unusable_files_are_named(tls: dict[str, str], message: str) -> None:

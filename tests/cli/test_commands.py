@@ -44,8 +44,7 @@ def test_commands_that_ask_an_agent_load_neither_the_engine_nor_large_libraries(
         f"assert run(['members', '--json', '--address', {UNREACHABLE!r}]) == 1\n"
         f"print(sorted({NEEDLESS!r} & set(sys.modules)))\n"
     )
-    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
-    assert done.stdout == "[]\n"
+    assert subprocess.check_output([sys.executable, "-c", code], text=True) == "[]\n"
 
 
 @pytest.mark.parametrize(
@@ -114,9 +113,8 @@ def test_commands_send_the_access_token_of_the_environment(tmp_path: Path) -> No
     ],
 )
 def test_closed_and_full_files_give_no_traceback(
-    redirected: str, code: int, message: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    redirected: str, code: int, message: str, own_runtime_dir: Path
 ) -> None:
-    monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path))
     command = ["sh", "-c", f"{shlex.join(MOOT)} {redirected}"]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert (done.returncode, done.stderr[: len(message) or None]) == (code, message)

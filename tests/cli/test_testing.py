@@ -43,8 +43,10 @@ def test_the_examples_of_the_page_run_unchanged(tmp_path: Path) -> None:
 def test_the_plugin_is_found_and_costs_nothing_until_it_is_used() -> None:
     assert [point.value for point in entry_points(group="pytest11", name="moot")] == ["moot.agent.pytest_plugin"]
     code = "import sys, pytest, moot.agent.pytest_plugin; print([name for name in sys.modules if 'moot' in name])"
-    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
-    assert done.stdout == "['moot', 'moot.agent', 'moot.agent.pytest_plugin']\n"
+    assert (
+        subprocess.check_output([sys.executable, "-c", code], text=True)
+        == "['moot', 'moot.agent', 'moot.agent.pytest_plugin']\n"
+    )
 
 
 def test_agents_have_addresses_tags_and_logs(three: BlockingCluster) -> None:

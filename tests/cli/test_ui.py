@@ -1,20 +1,18 @@
 """The live page is served by `moot ui`, and by the clusters of an installed wheel."""
 
 import json
-import os
 import re
 import shutil
 import signal
 import subprocess
 import sys
 import sysconfig
-import urllib.request
 import venv
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 from urllib.parse import urljoin
-from urllib.request import urlopen
+from urllib.request import Request, urlopen
 
 import pytest
 
@@ -28,11 +26,11 @@ def served(*arguments: str, wanted: Callable[[dict[str, Any]], bool]) -> list[di
     """The records of the history that the page gets, once `wanted` is true for one of them."""
     with Piped(*MOOT, "ui", *arguments, "--json") as process:
         url, _, token = json.loads(process.stdout.readline())["url"].partition("#")
-        request = urllib.request.Request(f"{url}v1/ui/history", headers={"X-Moot-Token": token})
+        request = Request(f"{url}v1/ui/history", headers={"X-Moot-Token": token})
         records: list[dict[str, Any]] = []
 
         def has_record() -> bool:
-            with urllib.request.urlopen(request) as answer:
+            with urlopen(request) as answer:
                 records[:] = map(json.loads, answer.read().splitlines())
             return any(map(wanted, records))
 
@@ -84,8 +82,7 @@ def test_an_installed_wheel_runs_clusters_and_serves_the_live_page(own_runtime_d
     (packages / "dependencies.pth").write_text(sysconfig.get_path("purelib"))
 
     def run(*command: str) -> str:
-        variables = os.environ | {"PATH": f"{home}/bin:{os.environ['PATH']}"}
-        return subprocess.run(command, env=variables, cwd=tmp_path, stdout=-1, text=True, check=True).stdout
+        return subprocess.check_output(["env", f"PATH={home}/bin", *command], cwd=tmp_path, text=True)
 
     assert Path(run(f"{home}/bin/python", "-c", "import moot; print(moot.__file__)")).is_relative_to(home)
     assert run("moot", "--version") == f"moot {__version__}\n"

@@ -114,10 +114,8 @@ def test_tokens_and_certificates_are_sent(secured: SecuredAgent, monkeypatch: py
     files = {"client_cert": secured.pair.cert_file, "client_key": secured.pair.key_file}
     for name in ("", "server.global.nomad"):
         tls = TLSConfig(ca_cert=secured.ca_file, tls_server_name=name, **files)
-        assert (
-            Client(Config(address=secured.url, secret_id=secured.token, tls_config=tls)).agent.node_name()
-            == "s.global"
-        )
+        authorized = Client(Config(address=secured.url, secret_id=secured.token, tls_config=tls))
+        assert authorized.agent.node_name() == "s.global"
         anonymous = Client(Config(address=secured.url, tls_config=tls))
         assert refused(anonymous.agent.members) == (403, "Permission denied")
     for variable, value in secured.environment().items():

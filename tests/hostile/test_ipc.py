@@ -20,12 +20,10 @@ from moot.agent.serf_rpc.connection import CLOSE_TIMEOUT, REQUEST_MAX, REQUEST_T
 from moot.agent.serf_rpc.protocol import COMMANDS
 from moot.agent.serf_rpc.server import RpcServer
 from moot.agent.serf_rpc.session import HANDSHAKE_TIMEOUT, STREAMS_MAX
-from moot.gossip.serf.events import UserEventReceived
-from moot.gossip.serf.messages import UserEvent
 from tests.api.servers import read_to_end
 from tests.support.counting import another_task, memory_below
 from tests.support.pool import until
-from tests.support.rpc import Caller, FakeAgent, request, session, unpack_all
+from tests.support.rpc import Caller, FakeAgent, request, session, unpack_all, user_event
 
 HELLO = request("handshake", 1, Version=1)
 TINY = st.recursive(
@@ -124,7 +122,7 @@ async def test_a_client_that_does_not_read_loses_events_and_later_the_connection
 
         async def flood() -> None:
             for number in range(2000):
-                feed.send_nowait(UserEventReceived(UserEvent(number, "e")))
+                feed.send_nowait(user_event("e", ltime=number))
                 await trio.lowlevel.checkpoint()
 
         with pytest.raises(trio.WouldBlock):

@@ -26,8 +26,8 @@ PONG = Header("Status.Ping", 1).encode() + EMPTY
 HEADER = msgpack.packb({"ServiceMethod": "Status.Ping", "Seq": 1})
 
 
-async def connect(server: Server, data: bytes = b"") -> trio.SocketStream:
-    stream = await trio.open_tcp_stream(server.rpc.address.host, server.rpc.address.port)
+async def connect(server: Server, data: bytes = b"", source: str | None = None) -> trio.SocketStream:
+    stream = await trio.open_tcp_stream(server.rpc.address.host, server.rpc.address.port, local_address=source)
     await stream.send_all(data)
     return stream
 
@@ -104,9 +104,7 @@ async def test_connections_are_limited_by_address_and_in_total() -> None:
     async with serving_rpc(HOST, limits=limits) as server, contextlib.AsyncExitStack() as stack:
         responses = []
         for source in ["127.46.2.7"] * 4 + ["127.46.2.8"] * 2:
-            address = server.rpc.address
-            stream = await trio.open_tcp_stream(address.host, address.port, local_address=source)
-            await stack.enter_async_context(stream)
+            stream = await stack.enter_async_context(await connect(server, source=source))
             with contextlib.suppress(trio.BrokenResourceError):
                 await stream.send_all(RPC + PING)
                 responses.append(await stream.receive_some())

@@ -6,7 +6,6 @@ import socket
 import time
 from collections.abc import Mapping
 from functools import partial
-from pathlib import Path
 
 import pytest
 
@@ -150,7 +149,7 @@ def all_see(pool: SerfPool, name: str) -> bool:
 
 def restart(pool: SerfPool, names: str, settings: Mapping[str, object]) -> None:
     """Restart these moot agents one by one with new settings, and join each to the pool again."""
-    file = Path(pool.folder) / "agent.json"
+    file = pool.folder / "agent.json"
     file.write_text(json.dumps({"server": {"encrypt": OLD}, "moot": settings}))
     for name in names:
         agent = pool.agents[name]

@@ -5,11 +5,10 @@ import re
 
 import pytest
 
-from tests.interop.matrix.variants import LETTER, QUERY_TIMEOUT, ROLES, Variant, run_query
+from tests.interop.matrix.variants import QUERY_TIMEOUT, ROLES, Variant, run_query
 from tests.support.processes import GOSSIP_PORT, start, until
 
 pytestmark = pytest.mark.parametrize("kind", ["serf"])  # so the observer is a moot agent
-KINDS = {letter: kind for kind, letter in LETTER.items()}
 
 
 def normalized(text: str) -> str:
@@ -47,7 +46,7 @@ def test_members_are_listed_as_text_and_as_json(variant: Variant) -> None:
             "name": name,
             "addr": agent.address,
             "port": GOSSIP_PORT,
-            "tags": {"kind": KINDS[name[0]], "n": name[1], "role": ROLES[name[1]]},
+            "tags": {"kind": agent.kind, "n": name[1], "role": ROLES[name[1]]},
             "status": "alive",
             "protocol": {"min": 2, "max": 5, "version": 5},
         }
