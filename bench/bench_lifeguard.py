@@ -60,7 +60,8 @@ def main(quick: bool, jobs: int, stop: str) -> None:
         for count, seed in product(THRESHOLD_COUNTS, range(THRESHOLD_SEEDS))
     ]
     if quick:
-        repeated, once = repeated[-1:], once[:1]
+        repeated = [Anomalies(count=16, duration=16.384, interval=0.064, seconds=SECONDS, stop=stop)]
+        once = once[:1]
     print("| | FP | % | paper | FP- | % | paper | messages, M | % | paper | GiB | % | paper | detection, s |")
     print("| --- |" + " ---: |" * 13)
     sums = {}
