@@ -158,8 +158,7 @@ class FaultyTransport(Transport):
         injector = self.injector
 
         def receive(to: Address) -> None:
-            if injector.conditions.packet(injector.name_of(to), injector.me, injector.rng):
-                handle(to)
+            self._apply_faults(injector.name_of(to), injector.me, 0.0, b"", lambda _, source: handle(source), to)
 
         super().report_refusals(receive)
 
