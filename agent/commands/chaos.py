@@ -5,10 +5,11 @@ import time
 from typing import Any
 
 import click
+import msgspec
 
 from moot.agent.cluster.client import Cluster, find
 from moot.agent.commands.cluster import complete_agent, name_option
-from moot.agent.commands.console import echo, exit_on_signal, parsed_by, usage_errors
+from moot.agent.commands.console import echo, exit_on_signal, json_option, parsed_by, print_json, usage_errors
 from moot.gossip.faults.amounts import seconds
 from moot.gossip.faults.operations import FORMS, Operation
 
@@ -71,10 +72,14 @@ def _add_verb(verb: str, help_text: str) -> None:
     @chaos.command(verb, help=help_text, short_help=help_text, context_settings=settings)
     @click.argument("arguments", nargs=-1, metavar=FORMS[verb], type=click.UNPROCESSED, shell_complete=complete_agent)
     @name_option
-    def run(arguments: tuple[str, ...], name: str | None) -> None:
+    @json_option
+    def run(arguments: tuple[str, ...], name: str | None, as_json: bool) -> None:
         with usage_errors():
             operation = Operation(" ".join([verb, *arguments]))
         outcome = find(name).do(operation)
+        if as_json:
+            print_json(msgspec.to_builtins(outcome))
+            return
         if verb in DONE:
             click.echo(DONE[verb].format(", ".join(outcome.agents)))
         elif outcome.undo or verb in ("heal", "clear"):

@@ -222,14 +222,19 @@ def judge(files: tuple[Path, ...], scenario: str | None, report: Path | None, as
 
 
 @lab.command("list")
-def list_() -> None:
+@json_option
+def list_(as_json: bool) -> None:
     """List the built-in scenarios. Some have different outcomes with real serf agents."""
     rows = []
     for scenario in map(library.scenario, library.names()):
         first_sentence = " ".join(scenario.story.split()).partition(". ")[0].rstrip(".")
         differs = any(expect.serf not in ("", expect.verdict) for expect in scenario.expects)
-        rows.append([scenario.name, str(scenario.cluster.size), "yes" if differs else "", first_sentence])
-    print_table(["Name", "Members", "Serf differs", "Story"], rows)
+        rows.append((scenario.name, scenario.cluster.size, differs, first_sentence))
+    if as_json:
+        print_json([dict(zip(("name", "members", "serf_differs", "line"), row, strict=True)) for row in rows])
+    else:
+        cells = [[name, str(size), "yes" if differs else "", story] for name, size, differs, story in rows]
+        print_table(["Name", "Members", "Serf differs", "Story"], cells)
 
 
 @lab.command("show")
