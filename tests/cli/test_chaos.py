@@ -1,5 +1,6 @@
 """`moot chaos` and `moot cluster` with a cluster of moot agents and real serf agents."""
 
+import json
 import signal
 from collections.abc import Iterator
 from pathlib import Path
@@ -53,7 +54,7 @@ def test_processes_are_stopped_killed_and_leave(mixed: Cluster) -> None:
     with pytest.raises(ClusterError, match="moot-4 is a real serf agent, which `clock` cannot affect"):
         mixed.do("clock 4 +5s")
     assert mixed.do("clear").faults == []
-    assert mixed.do("kill 1,4").undo == "start 1,4"
+    assert json.loads(moot("chaos", "kill", "1,4", "--json").stdout)["undo"] == "start 1,4"
     reach(mixed, "1 failed")
     for operation, reason in (
         ("kill 4", "moot-4 is not running"),

@@ -72,6 +72,7 @@ def lab_prints(code: int, *arguments: str) -> str:
 
 
 def test_the_library_is_listed_and_printed() -> None:
+    assert [entry["name"] for entry in json.loads(lab_prints(0, "list", "--json"))] == list(library.names())
     _, *rows = (line.split()[:3] for line in lab_prints(0, "list").splitlines())
     assert [row[0] for row in rows] == library.names()
     assert ["prune-live-ghost", "5", "yes"] in rows

@@ -93,6 +93,18 @@ def fault(**options: Any) -> Conditions:
     return Conditions(faults={"it": Fault(**options)})
 
 
+async def test_the_error_from_a_closed_port_is_delayed_like_a_packet() -> None:
+    one, two, refused = Member("one"), Member("two"), list[Address]()
+    one.transport.report_refusals(refused.append)
+    two.transport.close()
+    async with running(one):
+        one.transport.injector.update(fault(delay=0.3), {"one": [one.address], "two": [two.address]}, frozenset())
+        began = trio.current_time()
+        one.send_without_faults(b"ping", two)
+        await until(lambda: refused == [two.address])
+        assert trio.current_time() - began >= 0.3
+
+
 async def test_the_sender_drops_delays_duplicates_and_changes_packets() -> None:
     one, two = Member("one"), Member("two")
     async with running(one, two) as update:
