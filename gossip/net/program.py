@@ -19,12 +19,6 @@ from moot.gossip.serf.members import MemberStatus, SerfMember, is_nomad_server
 
 RETRY_FIRST, RETRY_MAX = 1.0, 30.0
 """Seconds before the second attempt to join, and the maximum between two attempts."""
-STAY_MIN = 0.4
-"""Minimum seconds between join and leave.
-
-Push/pulls are frequent right after a join. If one delivers the Lamport time of a leave intent before the intent
-itself arrives, the receiver ignores the intent and lists the member as failed. Waiting makes this less likely.
-"""
 NOMAD_TAGS = {"role": "nomad", "region": "programs", "build": "1", "port": "0"}
 """The minimal tags that a Nomad pool requires. A separate region keeps the member from being elected leader."""
 DEFAULT_PORTS = {"serf": 7946, "nomad": 4648}
@@ -176,17 +170,14 @@ async def _run(node: Node, join: Sequence[str], publish: Callable[[MemberEvent],
     with _unwrap_group():
         async with trio.open_nursery() as nursery:
             await nursery.start(run)
-            may_leave_at = trio.current_time()
             try:
                 if join:
                     await _join(node, join)
-                    may_leave_at = trio.current_time() + STAY_MIN
                     nursery.start_soon(_stay_joined, node, join)
                 yield
             finally:
                 nursery.cancel_scope.cancel()
                 with trio.CancelScope(shield=True), suppress(CommandError):
-                    await trio.sleep_until(may_leave_at)
                     await node.leave()
                 running.cancel()
 

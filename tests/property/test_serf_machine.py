@@ -208,7 +208,9 @@ class SerfMachine(RuleBasedStateMachine):
         weights = [(member.status in gone, entry_size(member.name)) for member in self.serf.members()]
         assert table.size == sum(size * (1 + is_gone) for is_gone, size in weights)
         assert table.live_size == sum(size for is_gone, size in weights if not is_gone)
-        assert dict(table.ltimes()) == {member.name: member.ltime for member in self.serf.members()}
+        assert dict(table.ltimes()) == {
+            member.name: max(0, member.ltime - (member.name in table.leaving)) for member in self.serf.members()
+        }
         assert set(table.left) == {
             member.name for member in self.serf.members() if member.status is MemberStatus.LEFT
         }

@@ -227,7 +227,7 @@ def test_the_local_state_has_all_members_and_the_recent_events(node: SerfDriver)
     before = node.state()
     node.event(3)
     node.join_intent("d", 7)
-    assert before.status_ltimes == {"me": 0, "b": 0, "c": 5, "d": 5}
+    assert before.status_ltimes == {"me": 0, "b": 0, "c": 5, "d": 4}  # peers must still accept the intent of d
     state = node.state()
     assert state.status_ltimes == {"me": 0, "b": 0, "c": 5, "d": 7}
     assert state.left_members == ["c"]
