@@ -55,6 +55,7 @@ def workers(jobs: int, dask: str | None = None) -> Iterator[Executor]:
                     executor.submit(os.getpid)
                 signal.pthread_sigmask(signal.SIG_SETMASK, mask)
                 yield executor
+                executor.shutdown(cancel_futures=True)  # a search that stops early leaves calls in the queue
             except BaseException as error:  # this includes Ctrl-C
                 for worker in multiprocessing.active_children():
                     worker.terminate()

@@ -4,6 +4,7 @@ import json
 import os
 import signal
 import sys
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -225,6 +226,12 @@ def test_an_exploration_that_keeps_going_finds_all_seeds(tmp_path: Path, monkeyp
     assert printed.startswith("partition-heals: 3 runs, violations")
     checks = [line.split()[1] for line in printed.splitlines() if line.endswith("(seed 1 and 2 others)")]
     assert checks == ["convergence:", "reached:"]
+
+
+def test_a_search_that_stops_early_cancels_its_remaining_runs() -> None:
+    with search.workers(2) as executor:
+        *_, last = [executor.submit(time.sleep, 0.1) for _ in range(200)]
+    assert last.cancelled()
 
 
 def test_sound_scenarios_and_expected_violations_are_not_findings() -> None:
