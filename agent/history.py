@@ -23,7 +23,7 @@ from msgspec import Meta, Struct, ValidationError, convert, to_builtins
 from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
-from moot.gossip.faults.conditions import Conditions
+from moot.gossip.faults.model import Faults
 from moot.gossip.faults.operations import active
 from moot.gossip.faults.selectors import CLONE
 from moot.gossip.serf.events import MemberChange, MemberEvent, MemberLeaving, UserEventReceived
@@ -253,7 +253,7 @@ def _read(line: str, kind: type[R]) -> R:
 
 
 class Recorder:
-    """Creates records from the events of agents and from changed conditions, and passes them to `add`."""
+    """Creates records from the events of agents and from changes to the faults, and passes them to `add`."""
 
     def __init__(self, add: Callable[[Record], None]) -> None:
         self._add = add
@@ -290,9 +290,9 @@ class Recorder:
             self._keys.pop(agent, None)
         self._add(Life(at, agent, what, agent.partition(CLONE)[0] if CLONE in agent else "", address))
 
-    def conditions(self, at: float, conditions: Conditions, floods: Sequence[str] = ()) -> None:
+    def faults(self, at: float, faults: Faults, floods: Sequence[str] = ()) -> None:
         """Record which faults began or ended since the last call. Stopped members are recorded by `life`."""
-        current = [fault for fault in (*active(conditions), *floods) if not fault.startswith("stop ")]
+        current = [fault for fault in (*active(faults), *floods) if not fault.startswith("stop ")]
         for fault in self._faults:
             if fault not in current:
                 self._add(FaultEnded(at, fault))

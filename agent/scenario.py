@@ -44,7 +44,7 @@ from moot.agent.lab.nemesis import DRAWS
 from moot.gossip.config import PROFILES, SerfConfig, SwimConfig
 from moot.gossip.errors import ConfigError
 from moot.gossip.faults.amounts import Seconds, from_text
-from moot.gossip.faults.conditions import Conditions
+from moot.gossip.faults.model import Faults
 from moot.gossip.faults.operations import Operation, apply
 from moot.gossip.faults.selectors import CLONE, check, select
 
@@ -381,7 +381,7 @@ def _check_members(file: _File, scenario: Scenario) -> None:
 
 def check_operation(operation: Operation, agents: Sequence[str]) -> None:
     """Raises ConfigError if an operation selects an agent that does not exist."""
-    if not apply(Conditions(), operation, agents):
+    if not apply(Faults(), operation, agents):
         for selector in (operation.parts.get(part) for part in ("MEMBERS", "TARGETS", "VIA", "BY")):
             if selector and CLONE not in selector:  # clones get their names when they start
                 select(selector, agents)

@@ -1,7 +1,7 @@
 """Runs an agent in a cluster. The agent receives faults from its supervisor, and reports what it observes.
 
-The supervisor sends `Faults` as lines of JSON. The agent sends a line with the version of the faults that it has
-applied, and lines with history records.
+Both directions use lines of JSON. The supervisor sends `FaultUpdate` messages. The agent confirms each update with
+its version number, and sends history records.
 """
 
 import contextlib
@@ -22,7 +22,7 @@ from moot.agent.config.files import load
 from moot.agent.history import SAMPLE_INTERVAL, Record, Recorder, Sample, line_of
 from moot.agent.logs import Logs
 from moot.gossip.errors import CommandError, GossipError
-from moot.gossip.faults.conditions import Conditions
+from moot.gossip.faults.model import Faults
 from moot.gossip.net.faulty import FaultInjector
 from moot.gossip.net.node import Node
 from moot.gossip.record import Address
@@ -33,22 +33,22 @@ BATCH_TIME: Final = 0.005
 Send = Callable[[str], Awaitable[None]]
 
 
-class Faults(Struct):
+class FaultUpdate(Struct):
     """The faults of a cluster as the supervisor sends them to each agent. A higher `version` is newer."""
 
     version: int
-    conditions: Conditions
+    faults: Faults
     addresses: dict[str, list[tuple[str, int]]]
     """The gossip addresses of each agent, as host and port."""
     serf_pids: dict[str, int] = {}
     """The processes of real serf agents, which apply no faults themselves."""
 
 
-def apply_faults(injector: FaultInjector, faults: Faults) -> None:
+def apply_faults(injector: FaultInjector, update: FaultUpdate) -> None:
     """Replace the injector's faults."""
-    addresses = {name: [Address.parse(*pair) for pair in pairs] for name, pairs in faults.addresses.items()}
-    injector.owner = lambda source, here: dialling_process(source, here, faults.serf_pids)
-    injector.update(faults.conditions, addresses, frozenset(faults.serf_pids))
+    addresses = {name: [Address.parse(*pair) for pair in pairs] for name, pairs in update.addresses.items()}
+    injector.owner = lambda source, here: dialling_process(source, here, update.serf_pids)
+    injector.update(update.faults, addresses, frozenset(update.serf_pids))
 
 
 def run_agent(
@@ -81,10 +81,10 @@ async def _run(agent: Agent, injector: FaultInjector, channel: socket.socket) ->
 
     async def follow_faults() -> None:
         async for lines in read_lines(stream):
-            faults = decode(lines[-1], type=Faults)
-            apply_faults(injector, faults)
+            update = decode(lines[-1], type=FaultUpdate)
+            apply_faults(injector, update)
             ready.set()
-            await send(str(faults.version))
+            await send(str(update.version))
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(follow_faults)

@@ -16,7 +16,7 @@ from msgspec.structs import asdict, replace
 from moot.agent.cluster import launch
 from moot.agent.cluster.flood import flood
 from moot.agent.cluster.fork_server import ForkRequest, Processes
-from moot.agent.cluster.member import Faults, apply_faults, read_lines
+from moot.agent.cluster.member import FaultUpdate, apply_faults, read_lines
 from moot.agent.cluster.model import (
     AGENTS_MAX,
     ClusterAgent,
@@ -33,7 +33,7 @@ from moot.agent.history import Command, EventSent, Life, Record, Recorder, recor
 from moot.agent.scenario import Goal
 from moot.gossip.counters import Counters
 from moot.gossip.errors import CommandError, ConfigError, GossipError
-from moot.gossip.faults.conditions import Conditions
+from moot.gossip.faults.model import Faults
 from moot.gossip.faults.operations import PROCESS_VERBS, Operation, active, apply
 from moot.gossip.faults.selectors import CLONE, select, select_one
 from moot.gossip.net.faulty import FaultInjector, FaultyTransport
@@ -63,7 +63,7 @@ class Supervisor:
         self._nursery = nursery
         self._addresses = launch.AddressAllocator()
         self._prefix = config.prefix or directory.name
-        self._conditions = Conditions()
+        self._faults = Faults()
         self._faults_version = 0
         self._applied: dict[str, int] = {}
         """The version of the faults that each agent has applied."""
@@ -110,7 +110,7 @@ class Supervisor:
     def faults(self) -> list[str]:
         """The active faults, written as operations."""
         stopped = [f"stop {agent.name}" for agent in self.agents.values() if agent.state == "stopped"]
-        return [*active(self._conditions), *stopped, *self._floods()]
+        return [*active(self._faults), *stopped, *self._floods()]
 
     async def do(self, text: str) -> OperationResult:
         """Run and record an operation or `add`, and return once it has taken effect. Raises GossipError."""
@@ -290,13 +290,13 @@ class Supervisor:
                 sent = self._faults_version
                 await stream.send_all(encode(self._current_faults()) + b"\n")
 
-    def _current_faults(self) -> Faults:
+    def _current_faults(self) -> FaultUpdate:
         addresses = {agent.name: [(agent.host, agent.gossip_port)] for agent in self.members}
         real = [agent for agent in self.members if agent.kind == "serf"]
         for agent in real:
             addresses[agent.name].append((agent.host, agent.http_port))  # behind its proxy
         pids = {agent.name: agent.pid for agent in real}
-        return Faults(self._faults_version, self._conditions, addresses, pids)
+        return FaultUpdate(self._faults_version, self._faults, addresses, pids)
 
     async def _distribute_faults(self) -> None:
         """Send the faults to all agents. Returns when the running ones have applied them. Raises ClusterError."""
@@ -339,7 +339,7 @@ class Supervisor:
             case "flood":
                 await self._flood(select(parts["MEMBERS"], self._member_names), on=not parts["off"])
             case _:
-                await self._change_conditions(operation)
+                await self._change_faults(operation)
         return [], ""
 
     async def _join(self, operation: Operation) -> str:
@@ -355,14 +355,14 @@ class Supervisor:
             results.append(await self._run_in_thread(run_command, self.agents[name], single))
         return "; ".join(results)
 
-    async def _change_conditions(self, operation: Operation) -> None:
+    async def _change_faults(self, operation: Operation) -> None:
         names = self._member_names
         if operation.verb in ("clock", "disk-full"):
             chosen = select(operation.parts["MEMBERS"], names)
             if real := [agent.name for agent in self.members if agent.kind == "serf" and agent.name in chosen]:
                 raise ConfigError(f"{real[0]} is a real serf agent, which `{operation.verb}` cannot affect")
         began = self.records.now()
-        if not apply(self._conditions, operation, names):
+        if not apply(self._faults, operation, names):
             raise ConfigError(f"a running cluster does not support `{operation}`")
         if operation.verb == "clear":
             self._flooded = []
@@ -371,7 +371,7 @@ class Supervisor:
         await self._distribute_faults()
         # a fault begins when the first agent applies it, and ends when the last one does
         at = self.records.now() if operation.verb in ("clear", "heal") else began
-        self._recorder.conditions(at, self._conditions, self._floods())
+        self._recorder.faults(at, self._faults, self._floods())
 
     def _floods(self) -> list[str]:
         return [f"flood {name}" for name in self._flooded]
@@ -379,7 +379,7 @@ class Supervisor:
     async def _flood(self, names: Sequence[str], *, on: bool) -> None:
         idle = not self._flooded
         self._flooded = [name for name in self._flooded if name not in names] + (list(names) if on else [])
-        self._recorder.conditions(self.records.now(), self._conditions, self._floods())
+        self._recorder.faults(self.records.now(), self._faults, self._floods())
         if idle and self._flooded:
             members = [agent.member for agent in self.members]
             self._nursery.start_soon(flood, self._addresses.attacker, members, self._victims)

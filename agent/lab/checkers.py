@@ -184,7 +184,7 @@ def _is_false(run: Timeline, seen: Seen, grace: float, healthy_only: bool = Fals
     misled = {agent for agent, stops in run.stops.items() for stop in stops if since <= stop.ended <= at}
     agent = current[-1].agent
     for period in run.periods(since, at):
-        if healthy_only and (agent in period.conditions.slow or agent in period.conditions.clocks):
+        if healthy_only and (agent in period.faults.slow or agent in period.faults.clocks):
             return False
         if period.has_cuts:
             unreached, unheard = period.cuts(agent)

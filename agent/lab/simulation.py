@@ -131,7 +131,7 @@ class Simulation:
         return bool(self._commands)
 
     def is_reached(self, goal: Goal) -> bool:
-        paused = self.cluster.conditions.paused
+        paused = self.cluster.faults.paused
         running = [name for name in self.cluster.hosts if name not in paused]
         return not self.starts and goal.is_reached(self.names, running, self.cluster.view)
 
@@ -156,8 +156,8 @@ class Simulation:
     def do(self, operation: Operation) -> None:
         cluster, parts, verb = self.cluster, operation.parts, operation.verb
         members = list(cluster.addresses)
-        stopped = [name for name in members if name in cluster.conditions.paused]
-        if apply(cluster.conditions, operation, members):
+        stopped = [name for name in members if name in cluster.faults.paused]
+        if apply(cluster.faults, operation, members):
             if verb == "clear":
                 self._flooded = []
                 for name in stopped:
@@ -189,7 +189,7 @@ class Simulation:
 
     def _change_process(self, operation: Operation, name: str) -> None:
         cluster, verb = self.cluster, operation.verb
-        is_stopped = name in cluster.conditions.paused
+        is_stopped = name in cluster.faults.paused
         if verb == "kill":
             self._end(name, "killed")
         elif verb == "leave":
@@ -238,7 +238,7 @@ class Simulation:
         self._recorder.life(self.now, name, "continued")
 
     def _end(self, name: str, how: str) -> None:
-        self.cluster.conditions.paused.discard(name)
+        self.cluster.faults.paused.discard(name)
         self.cluster.crash(name)
         self._recorder.life(self.now, name, how)
 
@@ -256,7 +256,7 @@ class Simulation:
 
     def _command(self, operation: Operation, members: Sequence[str]) -> None:
         """Run a command on the first selected member that is running and not paused."""
-        parts, running = operation.parts, self.cluster.hosts.keys() - self.cluster.conditions.paused
+        parts, running = operation.parts, self.cluster.hosts.keys() - self.cluster.faults.paused
         by = next((name for name in select(parts["BY"] or "all", members) if name in running), None)
         if by is None:
             raise CommandError("no such agent is running")
@@ -325,7 +325,7 @@ class Simulation:
                 host = self.cluster.hosts.get(name)
                 if host is None or host.keyring is not None or host.label:
                     continue
-                for _ in self.cluster.conditions.packet(str(STRANGER), name, self._flood_rng):
+                for _ in self.cluster.faults.packet(str(STRANGER), name, self._flood_rng):
                     host.receive(host.core.on_packet, STRANGER, [claim])
 
     # records
@@ -343,11 +343,11 @@ class Simulation:
 
     def _record_faults(self) -> None:
         floods = [f"flood {name}" for name in self._flooded]
-        self._recorder.conditions(self.now, self.cluster.conditions, floods)
+        self._recorder.faults(self.now, self.cluster.faults, floods)
 
     def _sample(self) -> None:
         for name, host in self.cluster.hosts.items():
-            if name in self.cluster.conditions.paused:
+            if name in self.cluster.faults.paused:
                 continue
             sent, serf = self._traffic[name], self.cluster.serf(name)
             health, ltime = serf.swim.health_score, serf.clocks[0]

@@ -10,7 +10,7 @@ from operator import attrgetter
 from typing import Final, NamedTuple
 
 from moot.agent.history import Command, FaultBegan, FaultEnded, History, Life, Refuted, Seen
-from moot.gossip.faults.conditions import Conditions
+from moot.gossip.faults.model import Faults
 from moot.gossip.faults.operations import Operation, apply
 
 GONE: Final = ("failed", "left", "none")
@@ -44,13 +44,13 @@ class Lifetime:
 class Period:
     """An interval during which the faults did not change."""
 
-    def __init__(self, began: float, ended: float, faults: Sequence[str], agents: Sequence[str]) -> None:
+    def __init__(self, began: float, ended: float, operations: Sequence[str], agents: Sequence[str]) -> None:
         self.began, self.ended = began, ended
-        self.conditions = Conditions()
-        floods = [operation for operation in faults if not apply(self.conditions, Operation(operation), agents)]
-        links = self.conditions.faults.values()
-        self.has_cuts = bool(self.conditions.groups) or any(fault.loss == 1.0 for fault in links)
-        self.affects_all = bool(floods or self.conditions.slow) or any(
+        self.faults = Faults()
+        floods = [text for text in operations if not apply(self.faults, Operation(text), agents)]
+        links = self.faults.links.values()
+        self.has_cuts = bool(self.faults.groups) or any(fault.loss == 1.0 for fault in links)
+        self.affects_all = bool(floods or self.faults.slow) or any(
             fault.loss < 1.0 or fault.transport is not None for fault in links
         )
         """Whether agents that can reach each other may have wrong views."""
@@ -61,7 +61,7 @@ class Period:
         """The agents that `agent` cannot reach, and those that cannot reach it, over either transport."""
 
         def is_cut(source: str, to: str) -> bool:
-            return self.conditions.is_cut(source, to, "packet") and self.conditions.is_cut(source, to, "stream")
+            return self.faults.is_cut(source, to, "packet") and self.faults.is_cut(source, to, "stream")
 
         if agent not in self._cuts:
             others = [other for other in self._agents if other != agent]

@@ -1,1 +1,1 @@
-"""Faults of links and members: the operations that cause them, and the conditions that result."""
+"""Faults of links and members: their effects, and the operations that cause them."""

@@ -13,7 +13,7 @@ from typing import Any, Final, TypeVar
 
 from moot.gossip.errors import ConfigError
 from moot.gossip.faults.amounts import seconds, seconds_text, share, share_text
-from moot.gossip.faults.conditions import TRUE_CLOCK, Clock, Conditions, Fault
+from moot.gossip.faults.model import TRUE_CLOCK, Clock, Faults, LinkFault
 from moot.gossip.faults.selectors import check, natural, select
 from moot.gossip.record import Transport
 
@@ -124,7 +124,7 @@ class Operation(str):
         return None if template is None else Operation(template.format_map(parts))
 
 
-def apply(conditions: Conditions, operation: Operation, names: Sequence[str]) -> bool:
+def apply(faults: Faults, operation: Operation, names: Sequence[str]) -> bool:
     """Apply a fault operation and return True. Return False for other operations, such as `kill`.
 
     `names` lists all members in order. A new fault replaces an active fault of the same kind on the same links.
@@ -134,41 +134,41 @@ def apply(conditions: Conditions, operation: Operation, names: Sequence[str]) ->
     match operation.verb:
         case verb if verb in LINK_VERBS:
             fault = _fault(operation, names)
-            conditions.faults[f"{verb} {_way_of(fault)}".strip()] = fault
+            faults.links[f"{verb} {_way_of(fault)}".strip()] = fault
         case "partition":
             groups = [select(group, names) for group in parts["GROUPS"].split()]
             if twice := [name for name in names if sum(name in group for group in groups) > 1]:
                 raise ConfigError(f"{twice[0]} is in two groups of the partition")
-            conditions.partition(*groups)
+            faults.partition(*groups)
         case "slow":
-            _set(conditions.slow, select(parts["MEMBERS"], names), _slowness(parts["LATE"]), 0.0)
+            _set(faults.slow, select(parts["MEMBERS"], names), _slowness(parts["LATE"]), 0.0)
         case "clock":
-            _set(conditions.clocks, select(parts["MEMBERS"], names), _clock(parts["CLOCK"]), TRUE_CLOCK)
+            _set(faults.clocks, select(parts["MEMBERS"], names), _clock(parts["CLOCK"]), TRUE_CLOCK)
         case "disk-full":
-            change = conditions.disk_full.difference_update if parts["off"] else conditions.disk_full.update
+            change = faults.disk_full.difference_update if parts["off"] else faults.disk_full.update
             change(select(parts["MEMBERS"], names))
         case "heal":
-            _heal(operation, conditions, names)
+            _heal(operation, faults, names)
         case "clear":
-            conditions.clear()
+            faults.clear()
         case _:
             return False
     return True
 
 
-def active(conditions: Conditions) -> list[str]:
+def active(faults: Faults) -> list[str]:
     """All active faults, written as operations."""
-    operations = ["partition " + " ".join(map(",".join, conditions.groups))] if conditions.groups else []
-    for label, fault in conditions.faults.items():
+    operations = ["partition " + " ".join(map(",".join, faults.groups))] if faults.groups else []
+    for label, fault in faults.links.items():
         effect = _effect_of(label.split()[0], fault)
         operations.append(f"{effect} {_way_of(fault) or 'all' * (effect == 'cut')}".strip())
-    operations += [f"stop {name}" for name in sorted(conditions.paused)]
-    operations += [f"slow {name} {seconds_text(delay)}" for name, delay in sorted(conditions.slow.items())]
-    for name, clock in sorted(conditions.clocks.items()):
+    operations += [f"stop {name}" for name in sorted(faults.paused)]
+    operations += [f"slow {name} {seconds_text(delay)}" for name, delay in sorted(faults.slow.items())]
+    for name, clock in sorted(faults.clocks.items()):
         offset = f" {_signed(clock.offset, seconds_text)}" if clock.offset else ""
         drift = f" drift {_signed(clock.drift, share_text)}" if clock.drift else ""
         operations.append(f"clock {name}{offset}{drift}")
-    return operations + [f"disk-full {name}" for name in sorted(conditions.disk_full)]
+    return operations + [f"disk-full {name}" for name in sorted(faults.disk_full)]
 
 
 def _set(faulty: dict[str, T], names: Sequence[str], value: T, normal: T) -> None:
@@ -193,8 +193,8 @@ def key_of(name: str) -> bytes:
     return blake2b(name.encode(), digest_size=32, person=b"moot lab key").digest()
 
 
-def _fault(operation: Operation, names: Sequence[str]) -> Fault:
-    """Build the Fault for a link operation. For `heal`, it only identifies the links."""
+def _fault(operation: Operation, names: Sequence[str]) -> LinkFault:
+    """Build the LinkFault for a link operation. For `heal`, it only identifies the links."""
     parts = operation.parts
     effects: dict[str, Any] = {}
     match operation.verb:
@@ -211,25 +211,25 @@ def _fault(operation: Operation, names: Sequence[str]) -> Fault:
     ends = [None if end == "all" else frozenset(select(end, names)) for end in (source, to)]
     transports: dict[str, Transport | None] = {"udp": "packet", "tcp": "stream", "": None}
     transport = transports[parts["udp|tcp"]]
-    return Fault(source=ends[0], to=ends[1], both_ways=both_ways, transport=transport, **effects)
+    return LinkFault(source=ends[0], to=ends[1], both_ways=both_ways, transport=transport, **effects)
 
 
-def _heal(operation: Operation, conditions: Conditions, names: Sequence[str]) -> None:
+def _heal(operation: Operation, faults: Faults, names: Sequence[str]) -> None:
     kind, way, transport = operation.parts.values()
     if not kind:
-        conditions.heal()
+        faults.heal()
     elif kind == "partition":
-        conditions.partition()
+        faults.partition()
     else:
         where = _way_of(_fault(operation, names)) if way or transport else None
-        for label, fault in list(conditions.faults.items()):
+        for label, fault in list(faults.links.items()):
             # `heal cut` also ends a loss of 100%.
             kinds = (label.split()[0], "cut" if fault.loss == 1.0 else "")
             if kind in kinds and where in (None, _way_of(fault)):
-                del conditions.faults[label]
+                del faults.links[label]
 
 
-def _way_of(fault: Fault) -> str:
+def _way_of(fault: LinkFault) -> str:
     """Format a fault's links and transport, using member names; empty for all links."""
     source, to = ("all" if end is None else ",".join(sorted(end, key=natural)) for end in (fault.source, fault.to))
     if fault.both_ways and "all" in (source, to):
@@ -240,7 +240,7 @@ def _way_of(fault: Fault) -> str:
     return f"{'' if way in ('all', 'all>all') else way} {transport}".strip()
 
 
-def _effect_of(verb: str, fault: Fault) -> str:
+def _effect_of(verb: str, fault: LinkFault) -> str:
     """The verb and amount of the operation that caused a fault."""
     match verb:
         case "delay":

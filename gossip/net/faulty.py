@@ -3,7 +3,7 @@
 The sender applies the faults to packets, and the client applies them to both directions of a connection. *Passive*
 members, such as Serf agents, cannot apply faults. For their packets and the connections that they open, the receiver
 applies the faults instead. Each message is therefore affected exactly once, provided that all members have the same
-conditions.
+faults.
 """
 
 import functools
@@ -18,7 +18,7 @@ from random import Random
 import trio
 
 from moot.gossip.counters import Counters
-from moot.gossip.faults.conditions import RETRY_FIRST, RETRY_MAX, TRUE_CLOCK, Conditions, SkewedClock
+from moot.gossip.faults.model import RETRY_FIRST, RETRY_MAX, TRUE_CLOCK, Faults, SkewedClock
 from moot.gossip.net.transport import NO_CONTEXT, ByteStream, PacketHandler, Transport, peer_address, to_address
 from moot.gossip.record import Address
 
@@ -48,21 +48,19 @@ class FaultInjector:
     ) -> None:
         self.me = me
         self.relays = relays
-        self.conditions = Conditions()
+        self.faults = Faults()
         self.rng = Random(seed)
         self.owner = owner
         self.changed: Callable[[], None] = lambda: None
-        """Called after the conditions have changed, because the clock may be different."""
+        """Called after the faults have changed, because the clock may be different."""
         self.passive: frozenset[str] = frozenset()
         self._clock = SkewedClock()
         self._names: dict[Address, str] = {}
         self._members: frozenset[str] = frozenset()
 
-    def update(
-        self, conditions: Conditions, addresses: Mapping[str, Collection[Address]], passive: frozenset[str]
-    ) -> None:
-        """Replace all conditions. `addresses` contains the gossip addresses of each member."""
-        self.conditions = conditions
+    def update(self, faults: Faults, addresses: Mapping[str, Collection[Address]], passive: frozenset[str]) -> None:
+        """Replace all faults. `addresses` contains the gossip addresses of each member."""
+        self.faults = faults
         self._names = {address: name for name, own in addresses.items() for address in own}
         self._members, self.passive = frozenset(addresses), passive
         self.changed()
@@ -78,21 +76,21 @@ class FaultInjector:
     @property
     def slowness(self) -> float:
         """The delay in seconds before this member processes a message."""
-        return self.conditions.slow.get(self.me, 0.0)
+        return self.faults.slow.get(self.me, 0.0)
 
     def now(self) -> float:
         """The time on the member's clock."""
-        return self._clock.read(trio.current_time(), self.conditions.clocks.get(self.me, TRUE_CLOCK))
+        return self._clock.read(trio.current_time(), self.faults.clocks.get(self.me, TRUE_CLOCK))
 
     def wakes_at(self, due: float) -> float:
-        """Convert a time on the member's clock to trio's clock, assuming that the conditions stay the same."""
+        """Convert a time on the member's clock to trio's clock, assuming that the faults stay the same."""
         now = trio.current_time()
-        return now + self._clock.until(now, self.conditions.clocks.get(self.me, TRUE_CLOCK), due)
+        return now + self._clock.until(now, self.faults.clocks.get(self.me, TRUE_CLOCK), due)
 
     async def cross_stream(self, source: str, to: str) -> None:
         """Wait as long as the faults delay or block data on a stream."""
         pause = RETRY_FIRST
-        while (delay := self.conditions.stream(source, to, self.rng)) is None:
+        while (delay := self.faults.stream(source, to, self.rng)) is None:
             await trio.sleep(pause)
             pause = min(2 * pause, RETRY_MAX)
         await trio.sleep(delay)
@@ -174,7 +172,7 @@ class FaultyTransport(Transport):
         self, sender: str, to: str, extra_delay: float, data: bytes, handle: PacketHandler, other: Address
     ) -> None:
         """Pass on the copies of a packet that are not dropped, adding `extra_delay` seconds to each."""
-        for delay in self.injector.conditions.packet(sender, to, self.injector.rng):
+        for delay in self.injector.faults.packet(sender, to, self.injector.rng):
             self._deliver(delay + extra_delay, data, handle, other)
 
     def _deliver(self, after: float, data: bytes, handle: PacketHandler, other: Address) -> None:
@@ -199,7 +197,7 @@ class FaultyTransport(Transport):
         return await trio.to_thread.run_sync(self.injector.owner, source, local)
 
     async def dial(self, to: Address) -> ByteStream:
-        """Connect to a peer. Waits for as long as the conditions block the connection. Raises OSError."""
+        """Connect to a peer. Waits for as long as the faults block the connection. Raises OSError."""
         injector = self.injector
         target = injector.name_of(to)
         await injector.cross_stream(injector.me, target)
@@ -233,7 +231,7 @@ class FaultyStream(trio.abc.AsyncResource):
         if self._peer is not None:
             await self._injector.cross_stream(self._injector.me, self._peer)
             if not self._is_client:
-                await trio.sleep(self._injector.conditions.slow.get(self._peer, 0.0))
+                await trio.sleep(self._injector.faults.slow.get(self._peer, 0.0))
         self._starts_message = True
         await self._stream.send_all(data)
 

@@ -127,5 +127,5 @@ class NodeSettings:
         if self.snapshot is None:
             return None
         injector = self.injector
-        is_full = (lambda: injector.me in injector.conditions.disk_full) if injector else (lambda: False)
+        is_full = (lambda: injector.me in injector.faults.disk_full) if injector else (lambda: False)
         return Snapshotter(self.snapshot, rejoin_after_leave=self.rejoin_after_leave, report=report, is_full=is_full)

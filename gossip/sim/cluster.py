@@ -8,7 +8,7 @@ from typing import Final, TypeVar
 
 from moot.gossip.config import LAN, SerfConfig, SwimConfig, WireConfig
 from moot.gossip.errors import CommandError
-from moot.gossip.faults.conditions import Clock
+from moot.gossip.faults.model import Clock
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.core import Serf
 from moot.gossip.serf.events import CommandDone
@@ -83,7 +83,7 @@ class SimCluster:
             self._swim = dataclasses.replace(swim, packet_overhead=overhead)
         self.network = Network(self.random("network"), wire=wire, overhead=self._swim.packet_overhead)
         self.queue = self.network.queue
-        self.conditions = self.network.conditions
+        self.faults = self.network.faults
         """The faults of the network and of members."""
         for name in self.names:
             self.assign_address(name)
@@ -183,11 +183,11 @@ class SimCluster:
 
     def pause(self, name: str) -> None:
         """Stop a member's process, as SIGSTOP does."""
-        self.conditions.paused.add(name)
+        self.faults.paused.add(name)
 
     def resume(self, name: str) -> None:
         """Continue a stopped process. It first processes the messages and timers that are pending."""
-        self.conditions.paused.discard(name)
+        self.faults.paused.discard(name)
         self.hosts[name].catch_up()
 
     # commands
@@ -207,7 +207,7 @@ class SimCluster:
         """Make a member start leaving."""
         host = self.hosts[name]
         if host.disk:
-            host.disk.append(host.disk.recorder.leave(), is_full=name in self.conditions.disk_full)
+            host.disk.append(host.disk.recorder.leave(), is_full=name in self.faults.disk_full)
         return self.serf(name).leave(host.now)
 
     def leave(self, name: str) -> None:
@@ -237,7 +237,7 @@ class SimCluster:
 
     def run_for(self, seconds: float) -> None:
         """Let virtual time pass."""
-        clocks = self.conditions.clocks
+        clocks = self.faults.clocks
         if clocks != self._clocks:
             for name, host in self.hosts.items():
                 if clocks.get(name) != self._clocks.get(name):

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 from typing import TypeAlias
 
-from moot.gossip.faults.conditions import TRUE_CLOCK, SkewedClock
+from moot.gossip.faults.model import TRUE_CLOCK, SkewedClock
 from moot.gossip.faults.selectors import CLONE
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.core import Serf
@@ -79,7 +79,7 @@ class Host:
         """Incoming streams that are awaiting a reply."""
         self._network = network
         self._queue = network.queue
-        self._conditions = network.conditions
+        self._faults = network.faults
         self._observe = observe
         self._deferred: list[tuple[Callable[..., None], tuple[object, ...]]] = []
         """Calls deferred while the process is paused."""
@@ -92,10 +92,10 @@ class Host:
     def now(self) -> float:
         """The time on the member's clock."""
         if self._clock is None:
-            if self.name not in self._conditions.clocks:
+            if self.name not in self._faults.clocks:
                 return self._queue.now
             self._clock = SkewedClock()
-        return self._clock.read(self._queue.now, self._conditions.clocks.get(self.name, TRUE_CLOCK))
+        return self._clock.read(self._queue.now, self._faults.clocks.get(self.name, TRUE_CLOCK))
 
     @property
     def swim(self) -> Swim:
@@ -130,14 +130,14 @@ class Host:
             self.ends[event.ticket] = event
         if self.disk and isinstance(self.core, Serf):
             lines = self.disk.recorder.record(event, self.core.clocks[0])
-            self.disk.append(lines, is_full=self.name in self._conditions.disk_full)
+            self.disk.append(lines, is_full=self.name in self._faults.disk_full)
         self._observe(self.name, event)
 
     # calls into the engine
 
     def receive(self, call: Callable[..., None], *args: object) -> None:
         """Process a message, after a delay if the member is slow."""
-        delay = self._conditions.slow.get(self.name)
+        delay = self._faults.slow.get(self.name)
         if delay is None:
             self.process(call, *args)
         else:
@@ -145,7 +145,7 @@ class Host:
 
     def process(self, call: Callable[..., None], *args: object) -> None:
         """Call a function with the time and `args`. If the process is stopped, the call waits until it continues."""
-        if self.name in self._conditions.paused:
+        if self.name in self._faults.paused:
             self._deferred.append((call, args))
         elif self.alive:
             call(self.now, *args)
@@ -182,11 +182,11 @@ class Host:
         when = due
         if self._clock is not None:
             now = self._queue.now
-            when = now + self._clock.until(now, self._conditions.clocks.get(self.name, TRUE_CLOCK), due)
+            when = now + self._clock.until(now, self._faults.clocks.get(self.name, TRUE_CLOCK), due)
         self._queue.at(when, self.on_timer, kind, token, due)
 
     def on_timer(self, kind: Timer, token: int, _due: float) -> None:
-        if self._conditions.paused:
+        if self._faults.paused:
             self.process(self.core.on_timer, kind, token)
         elif self.alive:  # `process` is inlined for speed, because most events are timers
             self.core.on_timer(self.now, kind, token)

@@ -7,7 +7,7 @@ from random import Random
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 from moot.gossip.config import WireConfig
-from moot.gossip.faults.conditions import RETRY_FIRST, RETRY_MAX, Conditions
+from moot.gossip.faults.model import RETRY_FIRST, RETRY_MAX, Faults
 from moot.gossip.record import Address, Ticket
 from moot.gossip.sim.event_queue import EventQueue
 from moot.gossip.sim.trace import Sent
@@ -42,7 +42,7 @@ class RequestStream(NamedTuple):
 
 
 class Network:
-    """Delivers messages by address, unless a fault in `conditions` stops them.
+    """Delivers messages by address, unless a fault in `faults` stops them.
 
     If `wire` is true, messages are encoded and decoded, which does not change the course of a run. Encryption adds
     `overhead` bytes to a packet.
@@ -50,7 +50,7 @@ class Network:
 
     def __init__(self, rng: Random, *, wire: bool, overhead: int) -> None:
         self.queue = EventQueue()
-        self.conditions = Conditions()
+        self.faults = Faults()
         self.traffic: dict[str, Traffic] | None = None
         """The traffic that each member has sent. Assign a dict to start counting."""
         self.trace: Callable[[Sent], None] | None = None
@@ -86,7 +86,7 @@ class Network:
             packet = PacketCodec(WIRE, target.keyring).decode(PacketCodec(WIRE, source.keyring).encode(messages, crc))
             assert not packet.errors, packet.errors
             messages = packet.messages
-        delays = [latency + delay for delay in self.conditions.packet(source.name, target.name, self._rng)]
+        delays = [latency + delay for delay in self.faults.packet(source.name, target.name, self._rng)]
         for delay in delays:
             self.queue.after(delay, self._deliver_packet, source, to, messages)
         self._report(source, to, "udp", messages, delays, "lost")
@@ -105,7 +105,7 @@ class Network:
     def _cross(self, source: str, to: str, call: Callable[..., None], *args: object) -> None:
         """Schedule a call for each copy of a packet that arrives."""
         latency = self._rng.uniform(*LATENCY)
-        for delay in self.conditions.packet(source, to, self._rng):
+        for delay in self.faults.packet(source, to, self._rng):
             self.queue.after(latency + delay, call, *args)
 
     # streams
@@ -184,7 +184,7 @@ class Network:
         """The seconds that data needs to travel along this path of hosts, or None if a fault blocks it."""
         total = 0.0
         for source, to in pairwise(names):
-            delay = self.conditions.stream(source, to, self._rng)
+            delay = self.faults.stream(source, to, self._rng)
             if delay is None:
                 return None
             total += self._rng.uniform(*LATENCY) + delay

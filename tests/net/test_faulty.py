@@ -17,7 +17,7 @@ from moot.agent.cluster import serf_proxy
 from moot.agent.cluster.member import dialling_process
 from moot.agent.cluster.serf_proxy import SerfProxy
 from moot.gossip.counters import Counters
-from moot.gossip.faults.conditions import Conditions, Fault
+from moot.gossip.faults.model import Faults, LinkFault
 from moot.gossip.faults.operations import Operation, apply
 from moot.gossip.net.event_feed import SnapshotNote
 from moot.gossip.net.faulty import FaultInjector, FaultyStream, FaultyTransport
@@ -70,15 +70,15 @@ class Member:
 @asynccontextmanager
 async def running(
     *members: Member, passive: frozenset[str] = frozenset(), unknown: frozenset[str] = frozenset()
-) -> AsyncIterator[Callable[[Conditions], None]]:
-    """Run members; yields a function that changes the conditions of all."""
+) -> AsyncIterator[Callable[[Faults], None]]:
+    """Run members; yields a function that changes the faults of all."""
     addresses = {member.name: [member.address] for member in members if member.name not in unknown}
 
-    def update(conditions: Conditions) -> None:
+    def update(faults: Faults) -> None:
         for member in members:
-            member.transport.injector.update(conditions, addresses, passive)
+            member.transport.injector.update(faults, addresses, passive)
 
-    update(Conditions())
+    update(Faults())
     async with trio.open_nursery() as nursery:
         for member in members:
             nursery.start_soon(member.transport.receive_packets, member.handle)
@@ -89,8 +89,8 @@ async def running(
         member.transport.close()
 
 
-def fault(**options: Any) -> Conditions:
-    return Conditions(faults={"it": Fault(**options)})
+def fault(**options: Any) -> Faults:
+    return Faults(links={"it": LinkFault(**options)})
 
 
 async def test_the_error_from_a_closed_port_is_delayed_like_a_packet() -> None:
@@ -115,7 +115,7 @@ async def test_the_sender_drops_delays_duplicates_and_changes_packets() -> None:
         update(fault(duplicate=1.0, delay=0.05))
         began = trio.current_time()
         one.send(b"late", two)
-        update(Conditions())
+        update(Faults())
         one.send(b"first", two)
         await until(lambda: two.received == [b"first", b"late", b"late"])
         assert trio.current_time() - began >= 0.05
@@ -157,7 +157,7 @@ async def test_the_number_of_delayed_packets_is_limited(monkeypatch: pytest.Monk
 async def test_a_slow_member_processes_packets_and_streams_late() -> None:
     one, two = Member("one"), Member("two")
     async with running(one, two) as update:
-        update(Conditions(slow={"two": 0.1}))
+        update(Faults(slow={"two": 0.1}))
         began = trio.current_time()
         one.send(b"late", two)
         await until(lambda: two.received == [b"late"])
@@ -178,7 +178,7 @@ async def test_a_blocked_stream_continues_when_the_fault_ends(way: tuple[str, st
         one.send(b"packet", two)
         await until(lambda: two.received == [b"packet"])
         assert len(nursery.child_tasks) == 1
-        update(Conditions())
+        update(Faults())
 
 
 async def test_a_stream_is_delayed_by_each_crossing() -> None:
@@ -202,7 +202,7 @@ async def test_data_that_arrived_together_is_delayed_together(autojump_clock: Mo
 
 async def test_a_node_with_a_full_disk_reports_it(tmp_path: Path) -> None:
     injector = FaultInjector("a")
-    injector.update(Conditions(disk_full={"a"}), {}, frozenset())
+    injector.update(Faults(disk_full={"a"}), {}, frozenset())
     settings = dataclasses.replace(settings_of("a", injector=injector), snapshot=tmp_path / "snapshot")
     async with open_pool(settings) as pool:
         with pool["a"].subscribe() as events, trio.fail_after(PATIENCE):
@@ -217,10 +217,10 @@ async def test_a_node_with_a_full_disk_reports_it(tmp_path: Path) -> None:
 
 def set_faults(proxy: Member, members: Sequence[Member], *operations: str) -> None:
     """Replace the faults of the proxy. The members apply none themselves."""
-    conditions, addresses = Conditions(), {member.name: [member.address] for member in members}
+    faults, addresses = Faults(), {member.name: [member.address] for member in members}
     for operation in operations:
-        apply(conditions, Operation(operation), list(addresses))
-    proxy.transport.injector.update(conditions, addresses, frozenset(addresses))
+        apply(faults, Operation(operation), list(addresses))
+    proxy.transport.injector.update(faults, addresses, frozenset(addresses))
 
 
 @asynccontextmanager

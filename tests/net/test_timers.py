@@ -8,7 +8,7 @@ import trio
 import trio.testing
 from trio.testing import MockClock
 
-from moot.gossip.faults.conditions import TRUE_CLOCK, Clock, Conditions
+from moot.gossip.faults.model import TRUE_CLOCK, Clock, Faults
 from moot.gossip.net import timers as timers_module
 from moot.gossip.net.faulty import FaultInjector
 from moot.gossip.net.timers import Timers
@@ -123,7 +123,7 @@ async def test_timers_follow_an_injected_clock_error(autojump_clock: MockClock) 
     log.add(10, 20, 30, 40)
 
     def set_clock(clock: Clock) -> None:
-        injector.update(Conditions(clocks={"me": clock}), {}, frozenset())
+        injector.update(Faults(clocks={"me": clock}), {}, frozenset())
 
     async with log.running():
         await trio.sleep(1)

@@ -6,7 +6,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from moot.gossip.errors import CommandError
-from moot.gossip.faults.conditions import Fault
+from moot.gossip.faults.model import LinkFault
 from moot.gossip.serf.events import UserEventReceived
 from moot.gossip.sim import SimCluster
 
@@ -29,11 +29,11 @@ def apply(pool: SimCluster, action: str, name: str, other: str) -> None:
             with suppress(CommandError):  # it may time out during a partition
                 pool.force_leave(name, other, prune=action == "prune")
         case "partition":
-            pool.conditions.partition([name])
+            pool.faults.partition([name])
         case "heal":
-            pool.conditions.heal()
+            pool.faults.heal()
         case "loss":
-            pool.conditions.faults.update(loss=Fault(loss=0.2, duplicate=0.1, jitter=0.05))
+            pool.faults.links.update(loss=LinkFault(loss=0.2, duplicate=0.1, jitter=0.05))
         case "event" if running:
             pool.serf(name).user_events.send(pool.now, "deploy", str(pool.now).encode())
         case "wait":
@@ -58,7 +58,7 @@ def test_a_pool_recovers_and_delivers_no_event_twice(seed: int, steps: list[tupl
             delivered.append((name, pool.starts[name], received.event))  # a restart clears the event buffer
         pool.history.clear()
     assert len(set(delivered)) == len(delivered)
-    pool.conditions.heal()
+    pool.faults.heal()
     for name in pool.names:
         if name not in pool.hosts:
             pool.start(name, ["n0"])

@@ -5,7 +5,7 @@ import pytest
 from moot.agent.history import Seen
 from moot.agent.lab.simulation import Simulation
 from moot.agent.scenario import ClusterSpec, Scenario
-from moot.gossip.faults.conditions import Clock, Fault
+from moot.gossip.faults.model import Clock, LinkFault
 from moot.gossip.serf.events import QueryDone
 from moot.gossip.serf.messages import Question
 from moot.gossip.sim.cluster import SimCluster
@@ -19,7 +19,7 @@ from tests.sim.support import do, failures, joined, settled
 def test_a_clock_may_run_fast_jump_forward_or_stand_still() -> None:
     cluster = settled()
     before = {name: cluster.serf(name).counters.probes for name in cluster.hosts}
-    cluster.conditions.clocks = {"n1": Clock(drift=1.0), "n2": Clock(offset=-10.0)}
+    cluster.faults.clocks = {"n1": Clock(drift=1.0), "n2": Clock(offset=-10.0)}
     cluster.run_for(9.5)
     assert cluster.serf("n2").counters.probes <= before["n2"] + 1  # a monotonic clock does not go back
     cluster.run_for(90.5)
@@ -27,7 +27,7 @@ def test_a_clock_may_run_fast_jump_forward_or_stand_still() -> None:
     assert 1.8 < probes["n1"] / probes["n0"] < 2.2
     cluster.serf("n0").sent_queries.send(cluster.now, Question("load", timeout=60.0))
     cluster.run_for(1.0)
-    cluster.conditions.clocks["n0"] = Clock(offset=3600.0)
+    cluster.faults.clocks["n0"] = Clock(offset=3600.0)
     cluster.run_for(0.1)
     assert cluster.events_of(QueryDone)
     cluster.run_for(60.0)
@@ -39,12 +39,12 @@ def test_a_member_returns_by_its_snapshot_unless_its_disk_was_full(full: bool) -
     cluster = joined(4, snapshots=True)
     if full:
         cluster.disks["n0"] = Disk()
-        cluster.conditions.disk_full.add("n0")
+        cluster.faults.disk_full.add("n0")
         cluster.restart("n0", ["n1"])
         cluster.run_until(cluster.converged, 60.0)
         cluster.restart("n0", [])
         assert (cluster.disks["n0"].content, set(cluster.view("n0"))) == (b"", {"n0"})
-        cluster.conditions.disk_full.remove("n0")
+        cluster.faults.disk_full.remove("n0")
         cluster.run_until(cluster.converged, 120.0)
     cluster.restart("n0", [])
     cluster.run_until(cluster.converged, 60.0)
@@ -56,7 +56,7 @@ def test_a_member_returns_by_its_snapshot_unless_its_disk_was_full(full: bool) -
 def test_packets_and_streams_replace_each_other() -> None:
     for transport in ("packet", "stream"):
         cluster = settled()
-        cluster.conditions.faults["cut"] = Fault(transport=transport, loss=1.0)
+        cluster.faults.links["cut"] = LinkFault(transport=transport, loss=1.0)
         cluster.run_for(120.0)
         reasons = {event.reason.rpartition(": ")[2] for _, _, event in cluster.events_of(PushPullFailed)}
         assert reasons == ({"i/o timeout"} if transport == "stream" else set())
@@ -75,7 +75,7 @@ def join(cluster: SimCluster, wait: float) -> tuple[float, str | None]:
 
 def test_a_refused_connection_crosses_the_same_link() -> None:
     cluster = settled()
-    cluster.conditions.faults["bad"] = Fault(transport="stream", delay=2.0)
+    cluster.faults.links["bad"] = LinkFault(transport="stream", delay=2.0)
     cluster.crash("n1")
     took, reason = join(cluster, 8.0)
     assert 4.0 < took < 4.1
@@ -85,7 +85,7 @@ def test_a_refused_connection_crosses_the_same_link() -> None:
 @pytest.mark.parametrize(("dark", "error"), [(False, "connection reset by peer"), (True, "i/o timeout")])
 def test_a_stream_ends_with_the_process_and_times_out_if_the_host_is_down(dark: bool, error: str) -> None:
     cluster = settled(2)
-    cluster.conditions.slow["n1"] = 5.0  # it has received the request, and would answer later
+    cluster.faults.slow["n1"] = 5.0  # it has received the request, and would answer later
     cluster.queue.after(1.0, lambda: cluster.crash("n1", dark=dark))
     took, reason = join(cluster, 30.0)
     assert error in str(reason)
@@ -95,8 +95,8 @@ def test_a_stream_ends_with_the_process_and_times_out_if_the_host_is_down(dark: 
 @pytest.mark.parametrize(("seconds", "joins"), [(3.0, True), (30.0, False)])
 def test_a_stream_survives_a_short_partition(seconds: float, joins: bool) -> None:
     cluster = settled(2)
-    cluster.conditions.partition(["n0"], ["n1"])
-    cluster.queue.after(seconds, cluster.conditions.heal)
+    cluster.faults.partition(["n0"], ["n1"])
+    cluster.queue.after(seconds, cluster.faults.heal)
     assert (join(cluster, seconds + 5.0)[1] is None) is joins
 
 

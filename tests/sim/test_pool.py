@@ -7,7 +7,7 @@ from statistics import median
 import pytest
 
 from moot.gossip.config import LAN, LOCAL, SwimConfig
-from moot.gossip.faults.conditions import Fault
+from moot.gossip.faults.model import LinkFault
 from moot.gossip.serf.events import MemberChange, MemberEvent, UserEventReceived
 from moot.gossip.serf.lamport import JUMP_MAX
 from moot.gossip.serf.messages import JoinIntent
@@ -68,7 +68,7 @@ def test_a_member_that_left_and_returned_through_a_lossy_network_is_alive(n: int
     cluster = SimCluster(n, seed=seed)
     cluster.boot_cold()
     cluster.run_for(20)
-    cluster.conditions.faults["loss"] = Fault(loss=0.3)
+    cluster.faults.links["loss"] = LinkFault(loss=0.3)
     last = cluster.names[-1]
     cluster.leave(last)
     cluster.run_for(wait)
@@ -82,13 +82,13 @@ def test_a_member_that_left_and_returned_through_a_lossy_network_is_alive(n: int
 
 def pause(cluster: SimCluster, names: set[str]) -> None:
     """Stop members. Their socket buffers are full, so that they lose all packets until they continue."""
-    cluster.conditions.faults["full"] = Fault(to=frozenset(names), transport="packet", loss=1.0)
+    cluster.faults.links["full"] = LinkFault(to=frozenset(names), transport="packet", loss=1.0)
     for name in names:
         cluster.pause(name)
 
 
 def resume(cluster: SimCluster, names: set[str]) -> None:
-    del cluster.conditions.faults["full"]
+    del cluster.faults.links["full"]
     for name in names:
         cluster.resume(name)
 
@@ -192,7 +192,7 @@ def test_forged_reports_about_a_running_member_only_cause_probes() -> None:
 
 def test_only_members_that_can_reach_the_host_learn_of_a_crash() -> None:
     cluster = settled(6)
-    cluster.conditions.partition(["n0", "n1", "n2"], ["n3", "n4", "n5"])
+    cluster.faults.partition(["n0", "n1", "n2"], ["n3", "n4", "n5"])
     cluster.crash("n5")
     cluster.run_for(3.0)
     assert {name for _, name, _ in cluster.events_of(CrashProven)} <= {"n3", "n4"}

@@ -17,7 +17,7 @@ def pruned(seed: int, swim: SwimConfig = LAN, *, missed_by: str = "") -> SimClus
     cluster.crash("n5", dark=True)
     cluster.run_until(lambda: cluster.all_see({"n5": "failed"}), 120.0)
     if missed_by:
-        cluster.conditions.partition([missed_by])
+        cluster.faults.partition([missed_by])
     cluster.force_leave("n0", "n5", prune=True)
     return cluster
 
@@ -27,7 +27,7 @@ def test_a_member_that_missed_the_prune_receives_it_however_late(away: float) ->
     cluster = pruned(1, LOCAL, missed_by="n7")
     cluster.run_for(away)
     assert cluster.view("n7")["n5"] == "failed"
-    cluster.conditions.heal()
+    cluster.faults.heal()
     cluster.run_until(lambda: cluster.converged() and cluster.all_see({"n5": None}), 300.0)
     cluster.run_for(60.0)
     assert cluster.all_see({"n5": None})
@@ -35,13 +35,13 @@ def test_a_member_that_missed_the_prune_receives_it_however_late(away: float) ->
 
 def test_a_running_member_that_was_pruned_while_it_was_cut_off_returns() -> None:
     cluster = settled(8, 1, LOCAL)
-    cluster.conditions.partition(["n7"])
+    cluster.faults.partition(["n7"])
     others = [name for name in cluster.hosts if name != "n7"]
     cluster.run_until(lambda: all(cluster.view(name).get("n7") == "failed" for name in others), 120.0)
     cluster.force_leave("n0", "n7", prune=True)
     cluster.run_for(300.0)
     assert not any("n7" in cluster.view(name) for name in others)
-    cluster.conditions.heal()
+    cluster.faults.heal()
     assert cluster.run_until(cluster.converged, 120.0) < 60.0
 
 
@@ -83,9 +83,9 @@ def test_a_running_member_that_agents_like_serf_have_pruned_makes_them_list_it_a
 
 def test_without_a_prune_no_member_announces_itself_again() -> None:
     cluster = joined(30, swim=LOCAL)
-    cluster.conditions.partition(cluster.names[:10])
+    cluster.faults.partition(cluster.names[:10])
     cluster.run_for(100.0)
-    cluster.conditions.heal()
+    cluster.faults.heal()
     cluster.run_until(cluster.converged, 600.0)
     before = {name: cluster.serf(name).swim.me.incarnation for name in cluster.hosts}
     cluster.run_for(200.0)

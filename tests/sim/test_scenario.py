@@ -286,7 +286,7 @@ def test_random_faults_end_with_their_time() -> None:
     lab = Simulation(scenario, 3)
     history = lab.play()
     assert len(lab.cluster.hosts) == 6
-    assert not lab.cluster.conditions.faults
+    assert not lab.cluster.faults.links
     assert judge(scenario, history)[0][1].outcome is Outcome.HOLDS
 
 

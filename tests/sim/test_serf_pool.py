@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from moot.gossip.faults.conditions import Fault
+from moot.gossip.faults.model import LinkFault
 from moot.gossip.serf.events import KeysDone, QueryAcked, QueryDone, QueryReceived
 from moot.gossip.serf.messages import Question
 from moot.gossip.sim import SimCluster
@@ -16,7 +16,7 @@ OLD, NEW = bytes(32), bytes(range(32))
 def lossy(n: int, seed: int, **more: Any) -> SimCluster:
     cluster = SimCluster(n, seed=seed, **more)
     cluster.boot_converged()
-    cluster.conditions.faults["loss"] = Fault(loss=0.05)
+    cluster.faults.links["loss"] = LinkFault(loss=0.05)
     cluster.run_for(10)
     return cluster
 

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from moot.gossip.faults.conditions import Clock, Fault
+from moot.gossip.faults.model import Clock, LinkFault
 from moot.gossip.record import Address
 from moot.gossip.serf.messages import LeaveIntent, UserEvent
 from moot.gossip.sim import SimCluster
@@ -20,16 +20,16 @@ def history(seed: int, *, wire: bool = False, keys: tuple[bytes, ...] = (), meas
         cluster.network.traffic, cluster.network.trace = {}, list[Sent]().append
     cluster.boot_cold()
     cluster.run_for(5)
-    conditions = cluster.conditions
-    conditions.faults["packets"] = Fault(loss=0.1, duplicate=0.1, jitter=0.02)
-    conditions.faults["order"] = Fault(reorder=0.2, reorder_delay=0.3)
-    conditions.slow["n02"] = 0.4
-    conditions.clocks = {"n07": Clock(7.0, 0.05), "n08": Clock(-3.0, -0.2)}
+    faults = cluster.faults
+    faults.links["packets"] = LinkFault(loss=0.1, duplicate=0.1, jitter=0.02)
+    faults.links["order"] = LinkFault(reorder=0.2, reorder_delay=0.3)
+    faults.slow["n02"] = 0.4
+    faults.clocks = {"n07": Clock(7.0, 0.05), "n08": Clock(-3.0, -0.2)}
     cluster.run_for(20)
     cluster.crash("n03")
-    conditions.partition({"n00", "n01", "n02", "n04"})
+    faults.partition({"n00", "n01", "n02", "n04"})
     cluster.run_for(40)
-    conditions.clear()
+    faults.clear()
     cluster.pause("n06")
     cluster.run_for(20)
     cluster.resume("n06")
@@ -107,7 +107,7 @@ def traced(*, wire: bool = False) -> list[Sent]:
     cluster.network.trace = sent.append
     cluster.boot_cold()
     cluster.run_for(6)
-    cluster.conditions.faults["loss"] = Fault(loss=0.3, duplicate=0.3, transport="packet")
+    cluster.faults.links["loss"] = LinkFault(loss=0.3, duplicate=0.3, transport="packet")
     cluster.crash("n2")
     cluster.crash("n3", dark=True)
     cluster.run_for(20)

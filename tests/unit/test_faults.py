@@ -1,4 +1,4 @@
-"""Conditions: whether, when and how often a message arrives, and clocks that are wrong."""
+"""Faults: whether, when and how often a message arrives, and clocks that are wrong."""
 
 import copy
 from itertools import permutations
@@ -9,50 +9,50 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from moot.gossip.faults.conditions import TRUE_CLOCK, Clock, Conditions, Fault, SkewedClock
+from moot.gossip.faults.model import TRUE_CLOCK, Clock, Faults, LinkFault, SkewedClock
 
 RNG = Random(1)
 
 
-def with_fault(**fault: Any) -> Conditions:
-    """Conditions with a single fault."""
-    return Conditions(faults={"fault": Fault(**fault)})
+def with_fault(**fault: Any) -> Faults:
+    """Faults with a single fault."""
+    return Faults(links={"fault": LinkFault(**fault)})
 
 
 def test_messages_arrive_once_and_on_time_without_a_fault_that_affects_them() -> None:
-    assert Conditions().packet("a", "b", RNG) == [0.0]
-    assert Conditions().stream("a", "b", RNG) == 0.0
-    conditions = with_fault(source=frozenset("a"), to=frozenset("b"), transport="packet", delay=0.1, jitter=0.05)
-    (delay,) = conditions.packet("a", "b", RNG)
+    assert Faults().packet("a", "b", RNG) == [0.0]
+    assert Faults().stream("a", "b", RNG) == 0.0
+    faults = with_fault(source=frozenset("a"), to=frozenset("b"), transport="packet", delay=0.1, jitter=0.05)
+    (delay,) = faults.packet("a", "b", RNG)
     assert 0.1 <= delay <= 0.15
-    assert conditions.packet("a", "c", RNG) == conditions.packet("b", "a", RNG) == [0.0]
-    assert conditions.stream("a", "b", RNG) == 0.0
+    assert faults.packet("a", "c", RNG) == faults.packet("b", "a", RNG) == [0.0]
+    assert faults.stream("a", "b", RNG) == 0.0
 
 
 def test_a_fault_of_both_directions_affects_each_message_once() -> None:
-    conditions = with_fault(source=frozenset("ab"), to=frozenset("bc"), both_ways=True, delay=1.0)
-    assert conditions.packet("b", "a", RNG) == conditions.packet("a", "b", RNG) == [1.0]
-    assert conditions.packet("a", "d", RNG) == [0.0]
+    faults = with_fault(source=frozenset("ab"), to=frozenset("bc"), both_ways=True, delay=1.0)
+    assert faults.packet("b", "a", RNG) == faults.packet("a", "b", RNG) == [1.0]
+    assert faults.packet("a", "d", RNG) == [0.0]
 
 
 def test_a_partition_divides_the_named_groups_and_all_others() -> None:
-    conditions = Conditions()
-    conditions.partition({"a", "b"}, {"c"})
-    pairs = {pair for pair in permutations("abcde", 2) if conditions.packet(*pair, RNG)}
+    faults = Faults()
+    faults.partition({"a", "b"}, {"c"})
+    pairs = {pair for pair in permutations("abcde", 2) if faults.packet(*pair, RNG)}
     assert pairs == {("a", "b"), ("b", "a"), ("d", "e"), ("e", "d")}
-    assert conditions.stream("a", "c", RNG) is None
+    assert faults.stream("a", "c", RNG) is None
 
 
 @pytest.mark.parametrize(("losses", "least", "most"), [([0.2], 0.17, 0.23), ([0.5, 0.5], 0.7, 0.8), ([1.0], 1, 1)])
 def test_faults_lose_their_share_of_packets(losses: list[float], least: float, most: float) -> None:
-    conditions = Conditions(faults={str(number): Fault(loss=loss) for number, loss in enumerate(losses)})
+    faults = Faults(links={str(number): LinkFault(loss=loss) for number, loss in enumerate(losses)})
     rng = Random(7)
-    assert least <= sum(not conditions.packet("a", "b", rng) for _ in range(2000)) / 2000 <= most
+    assert least <= sum(not faults.packet("a", "b", rng) for _ in range(2000)) / 2000 <= most
 
 
 def test_a_stream_resends_lost_data_which_takes_time() -> None:
-    conditions, rng = with_fault(loss=0.3), Random(3)
-    delays = [conditions.stream("a", "b", rng) for _ in range(200)]
+    faults, rng = with_fault(loss=0.3), Random(3)
+    delays = [faults.stream("a", "b", rng) for _ in range(200)]
     slow = [delay for delay in delays if delay]
     assert None not in delays
     assert 40 < len(slow) < 80
@@ -65,21 +65,21 @@ def test_a_duplicated_packet_arrives_twice() -> None:
 
 
 def test_reordering_delays_some_packets_and_no_streams() -> None:
-    conditions, rng = with_fault(reorder=0.25, reorder_delay=0.4), Random(5)
-    delays = [conditions.packet("a", "b", rng)[0] for _ in range(1000)]
+    faults, rng = with_fault(reorder=0.25, reorder_delay=0.4), Random(5)
+    delays = [faults.packet("a", "b", rng)[0] for _ in range(1000)]
     assert set(delays) == {0.0, 0.4}
     assert 200 < delays.count(0.4) < 300
-    assert conditions.stream("a", "b", rng) == 0.0
+    assert faults.stream("a", "b", rng) == 0.0
 
 
 def test_heal_ends_the_faults_of_the_network_and_clear_also_those_of_members() -> None:
     members: dict[str, Any] = {"paused": {"a"}, "slow": {"a": 0.3}, "clocks": {"a": Clock(5.0)}, "disk_full": {"a"}}
-    conditions = Conditions(faults={"fault": Fault(loss=1.0)}, **copy.deepcopy(members))
-    conditions.partition({"a"})
-    conditions.heal()
-    assert conditions == Conditions(**members)
-    conditions.clear()
-    assert conditions == Conditions()
+    faults = Faults(links={"fault": LinkFault(loss=1.0)}, **copy.deepcopy(members))
+    faults.partition({"a"})
+    faults.heal()
+    assert faults == Faults(**members)
+    faults.clear()
+    assert faults == Faults()
 
 
 @given(

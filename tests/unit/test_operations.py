@@ -1,4 +1,4 @@
-"""Operations, selectors and amounts: parsing, formatting, and their effect on Conditions."""
+"""Operations, selectors and amounts: parsing, formatting, and their effect on Faults."""
 
 import pickle
 
@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from moot.gossip.errors import ConfigError
 from moot.gossip.faults.amounts import seconds, seconds_text, share, share_text
-from moot.gossip.faults.conditions import Conditions, Fault
+from moot.gossip.faults.model import Faults, LinkFault
 from moot.gossip.faults.operations import Operation, active, apply
 from moot.gossip.faults.selectors import select
 
@@ -42,19 +42,19 @@ def test_an_operation_has_the_parts_of_its_form(text: str, parts: dict[str, str]
 @pytest.mark.parametrize(
     ("text", "fault"),
     [
-        ("loss 10%", Fault(loss=0.1)),
-        ("delay 50ms±20ms a>b", Fault(source=frozenset("a"), to=frozenset("b"), delay=0.03, jitter=0.04)),
-        ("duplicate 5% 3", Fault(source=frozenset("c"), both_ways=True, duplicate=0.05)),
+        ("loss 10%", LinkFault(loss=0.1)),
+        ("delay 50ms±20ms a>b", LinkFault(source=frozenset("a"), to=frozenset("b"), delay=0.03, jitter=0.04)),
+        ("duplicate 5% 3", LinkFault(source=frozenset("c"), both_ways=True, duplicate=0.05)),
         (
             "reorder 10% 50ms 1↔2",
-            Fault(source=frozenset("a"), to=frozenset("b"), both_ways=True, reorder=0.1, reorder_delay=0.05),
+            LinkFault(source=frozenset("a"), to=frozenset("b"), both_ways=True, reorder=0.1, reorder_delay=0.05),
         ),
-        ("loss 1% udp", Fault(transport="packet", loss=0.01)),
-        ("cut all>1 tcp", Fault(to=frozenset("a"), transport="stream", loss=1.0)),
+        ("loss 1% udp", LinkFault(transport="packet", loss=0.01)),
+        ("cut all>1 tcp", LinkFault(to=frozenset("a"), transport="stream", loss=1.0)),
     ],
 )
-def test_operations_on_links_are_faults(text: str, fault: Fault) -> None:
-    assert list(applied(text).faults.values()) == [fault]
+def test_operations_on_links_are_faults(text: str, fault: LinkFault) -> None:
+    assert list(applied(text).links.values()) == [fault]
 
 
 @pytest.mark.parametrize(
@@ -123,12 +123,12 @@ def test_selectors_that_select_no_member_are_refused(selector: str) -> None:
         select(selector, NAMES)
 
 
-def applied(*text: str) -> Conditions:
-    """The conditions after these operations on a, b, c and d."""
-    conditions = Conditions()
+def applied(*text: str) -> Faults:
+    """The faults after these operations on a, b, c and d."""
+    faults = Faults()
     for operation in text:
-        assert apply(conditions, Operation(operation), ["a", "b", "c", "d"])
-    return conditions
+        assert apply(faults, Operation(operation), ["a", "b", "c", "d"])
+    return faults
 
 
 @pytest.mark.parametrize(
@@ -149,10 +149,10 @@ def test_a_fault_replaces_one_of_its_kind_and_way_until_it_is_healed(done: list[
 
 
 def test_a_member_cannot_be_in_two_groups_of_a_partition() -> None:
-    conditions = applied("partition a,a b")
+    faults = applied("partition a,a b")
     with pytest.raises(ConfigError, match="b is in two groups"):
-        apply(conditions, Operation("partition 1,2 2-3"), ["a", "b", "c"])
-    assert active(conditions) == ["partition a b"]
+        apply(faults, Operation("partition 1,2 2-3"), ["a", "b", "c"])
+    assert active(faults) == ["partition a b"]
 
 
 def test_active_faults_are_listed_as_the_operations_that_cause_them() -> None:
@@ -160,17 +160,17 @@ def test_active_faults_are_listed_as_the_operations_that_cause_them() -> None:
         *("partition a,b", "loss 10%", "delay 50ms±20ms a<>b", "duplicate 5% all>c udp", "cut d tcp"),
         *("reorder 10% 50ms a>all", "slow a 300ms", "clock b +5s drift -1%", "disk-full c"),
     ]
-    conditions = applied(*operations)
-    assert active(conditions) == operations
-    assert msgspec.json.decode(msgspec.json.encode(conditions), type=Conditions) == conditions
-    assert applied(*operations, "clear") == Conditions()
+    faults = applied(*operations)
+    assert active(faults) == operations
+    assert msgspec.json.decode(msgspec.json.encode(faults), type=Faults) == faults
+    assert applied(*operations, "clear") == Faults()
     for text in operations:
         end = Operation(text).undoing
         assert end is not None
         assert active(applied(text, end)) == []
 
 
-def test_operations_on_processes_do_not_change_conditions() -> None:
-    assert not apply(Conditions(), Operation("kill a"), ["a"])
+def test_operations_on_processes_do_not_change_faults() -> None:
+    assert not apply(Faults(), Operation("kill a"), ["a"])
     assert Operation("prune a").undoing is None
     assert Operation("kill a").undoing == "start a"

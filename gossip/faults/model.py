@@ -1,7 +1,7 @@
 """The active network and member faults, and their effect on each message.
 
-The simulated network and the sockets of real agents call `Conditions.packet` and `Conditions.stream` to find out
-whether and when a message arrives. `operations` contains the commands that change conditions. The supervisor of a
+The simulated network and the sockets of real agents call `Faults.packet` and `Faults.stream` to find out
+whether and when a message arrives. `operations` contains the commands that change the faults. The supervisor of a
 cluster sends them to its agents as JSON.
 """
 
@@ -25,7 +25,7 @@ RETRY_FIRST, RETRY_MAX = 0.2, 1.0
 """The initial and the maximum delay in seconds before a blocked stream is retried."""
 
 
-class Fault(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
+class LinkFault(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
     """A fault of the links from the members in `source` to those in `to`, where None means all members.
 
     `loss`, `duplicate` and `reorder` are fractions of the packets; a loss of 1 cuts the link. A reordered packet is
@@ -100,14 +100,14 @@ class SkewedClock:
         return self._reading + (now - self._anchor) * (1.0 + self._clock.drift)
 
 
-class Conditions(Struct, omit_defaults=True, forbid_unknown_fields=True):
+class Faults(Struct, omit_defaults=True, forbid_unknown_fields=True):
     """All active faults: those of links, those of members, and at most one partition.
 
     A paused member is a stopped process: it processes all messages and timers when it is resumed. A slow member
     processes each message after a delay. A member with a full disk cannot write its snapshot.
     """
 
-    faults: dict[str, Fault] = {}
+    links: dict[str, LinkFault] = {}
     sides: dict[str, int] = {}
     """Each member's group in a partition, numbered from 1. Unlisted members form one more group."""
     paused: set[str] = set()
@@ -129,7 +129,7 @@ class Conditions(Struct, omit_defaults=True, forbid_unknown_fields=True):
 
     def heal(self) -> None:
         """End the partition and all faults of the network, but not those of members."""
-        self.faults.clear()
+        self.links.clear()
         self.sides.clear()
 
     def clear(self) -> None:
@@ -141,7 +141,7 @@ class Conditions(Struct, omit_defaults=True, forbid_unknown_fields=True):
     def is_cut(self, source: str, to: str, transport: Transport) -> bool:
         """Whether the faults block every message on this link and transport."""
         return self._is_divided(source, to) or any(
-            fault.loss == 1.0 and fault.affects(source, to, transport) for fault in self.faults.values()
+            fault.loss == 1.0 and fault.affects(source, to, transport) for fault in self.links.values()
         )
 
     def packet(self, source: str, to: str, rng: Random) -> list[float]:
@@ -149,7 +149,7 @@ class Conditions(Struct, omit_defaults=True, forbid_unknown_fields=True):
         if self._is_divided(source, to):
             return []
         delay, copies = 0.0, 1
-        for fault in self.faults.values():
+        for fault in self.links.values():
             if fault.affects(source, to, "packet"):
                 if fault.loss and rng.random() < fault.loss:
                     return []
@@ -165,7 +165,7 @@ class Conditions(Struct, omit_defaults=True, forbid_unknown_fields=True):
         if self._is_divided(source, to):
             return None
         delay = 0.0
-        for fault in self.faults.values():
+        for fault in self.links.values():
             if fault.affects(source, to, "stream"):
                 for attempt in range(RESENDS_MAX):
                     if rng.random() >= fault.loss:
