@@ -1,4 +1,4 @@
-"""The shared state of one Serf: settings, effects, timers, the member list and the broadcast queues."""
+"""The shared state of a Serf instance: settings, effects, timers, the member list and the broadcast queues."""
 
 import enum
 
@@ -47,7 +47,7 @@ class BroadcastQueues:
         self._context.swim.gossip.schedule(now)
 
     def get_broadcasts(self, now: float, overhead: int, limit: int) -> list[User]:
-        """The messages for one packet. Each takes `overhead` bytes plus its size, up to a total of `limit`."""
+        """Return messages for one packet: at most `limit` bytes, counting `overhead` extra bytes per message."""
         messages: list[User] = []
         for queue in self._by_name.values():
             if queue:
@@ -74,7 +74,7 @@ class SerfState(enum.Enum):
 
 
 class SerfContext:
-    """The state that the parts of one Serf share. Contains no protocol logic."""
+    """State shared by the components of a Serf instance. Contains no protocol logic."""
 
     def __init__(self, config: SerfConfig, swim: Swim, table: SerfTable) -> None:
         self.config = config
@@ -90,12 +90,12 @@ class SerfContext:
         self.coordinates = CoordinateClient(swim.rng)
 
     def live_record(self, name: str) -> Member | None:
-        """Swim's record of a member that it considers alive or suspect, otherwise None."""
+        """Swim's record of the member if it is alive or suspect, otherwise None."""
         record = self.swim.members.get(name)
         return record if record is not None and record.is_live else None
 
     def forget(self, name: str) -> None:
-        """Drop the coordinate of a member that is no longer listed, and the latest contacts with it."""
+        """Drop the coordinate and contact history of a member that is no longer listed."""
         self.coordinates.forget(name)
         if self.swim.contacts is not None:
             self.swim.contacts.forget(name)

@@ -1,9 +1,9 @@
 """Vivaldi network coordinates: points whose distances estimate round-trip times.
 
 Every direct probe of a member returns its coordinate and a round-trip time. As if a spring connected the two members,
-the local coordinate then moves to where the distance fits the time. This makes `distance` a good estimate even for
-members that have never probed each other. All values are in seconds. The arithmetic matches Serf's coordinate package
-to the last bit, so that mixed pools agree on their coordinates.
+the local coordinate then moves so that their distance better matches the measured time. This makes `distance` a good
+estimate even for members that have never probed each other. All values are in seconds. The arithmetic matches Serf's
+coordinate package to the last bit, so that mixed pools agree on their coordinates.
 
 Deviation: Serf accepts every finite coordinate. One member that sends 1e308 makes the distance overflow and moves the
 prober to an extreme position, and the adjustment window repeats the effect for 20 probes. A negative error or height
@@ -29,18 +29,18 @@ ERROR_MAX = 1.5
 ERROR_STEP = 0.25
 """Weight of a new sample in the error estimate (VivaldiCE)."""
 FORCE_STEP = 0.25
-"""Share of the distance error that one probe corrects (VivaldiCC)."""
+"""Fraction of the distance error that one probe corrects (VivaldiCC)."""
 WINDOW = 20
 """Number of probes over which the adjustment is averaged."""
 HEIGHT_MIN = 1e-5
 SAMPLES = 3
 """Number of round-trip times per member from which the median is taken."""
 GRAVITY_RHO = 150.0
-"""Distance from the origin in seconds at which gravity moves a coordinate by one second per probe."""
+"""Gravity scale in seconds. At this distance from the origin, gravity moves a coordinate by one second per probe."""
 ZERO = 1e-6
-"""Smaller values count as zero."""
+"""Values below this threshold are treated as zero."""
 RTT_MAX = 10.0
-PART_MAX = 1000.0
+COMPONENT_MAX = 1000.0
 """Limit for each component of a coordinate. Above 45,000, gravity would pull a coordinate past the origin."""
 NANO = 1_000_000_000
 DURATION_MAX = 2**63 / NANO
@@ -76,13 +76,13 @@ def _subtract(a: Vector, b: Vector) -> Vector:
 
 
 def _is_valid(coordinate: Coordinate) -> bool:
-    """Whether all parts are within the bounds. NaN fails every comparison."""
+    """Whether all components are within the bounds. NaN fails every comparison."""
     return (
         len(coordinate.vec) == DIMENSIONS
-        and 0.0 <= coordinate.error <= PART_MAX
-        and abs(coordinate.adjustment) <= PART_MAX
-        and 0.0 <= coordinate.height <= PART_MAX
-        and _norm(coordinate.vec) <= PART_MAX
+        and 0.0 <= coordinate.error <= COMPONENT_MAX
+        and abs(coordinate.adjustment) <= COMPONENT_MAX
+        and 0.0 <= coordinate.height <= COMPONENT_MAX
+        and _norm(coordinate.vec) <= COMPONENT_MAX
     )
 
 
@@ -96,7 +96,7 @@ class CoordinateClient:
     def __init__(self, rng: Random) -> None:
         self.coordinate = ORIGIN
         self.resets = 0
-        """How often the local coordinate became invalid and was reset to the origin."""
+        """How many times the local coordinate became invalid and was reset to the origin."""
         self._rng = rng
         self._window = array("d", [0.0] * WINDOW)
         """The latest differences between measured and estimated times. `_index` is the next one to replace."""
@@ -113,7 +113,7 @@ class CoordinateClient:
         self._probed.pop(name, None)
 
     def update(self, name: str, other: Coordinate, rtt: float) -> bool:
-        """Update the local coordinate with that of a probed member and the round-trip time in seconds.
+        """Update the local coordinate from a probed member's coordinate and the round-trip time in seconds.
 
         Returns False if the coordinate is invalid, or the time is negative or longer than 10 s.
         """
@@ -163,7 +163,6 @@ class CoordinateClient:
         return [vec[axis] + offset[axis] * scale * force for axis in range(DIMENSIONS)], height
 
     def _random_direction(self) -> Vector:
-        """A random unit vector."""
         parts = [self._rng.random() - 0.5 for _ in range(DIMENSIONS)]
         length = _norm(parts)
         if length > ZERO:

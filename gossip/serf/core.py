@@ -49,7 +49,7 @@ from moot.gossip.wire.serf_codec import decode_coordinate, encode_coordinate
 PRUNE_LEAD = 8
 """Lamport ticks to skip before pruning a member that has left.
 
-Deviation: Serf agents raise such a member's time with every push/pull, and would ignore the prune as old.
+Deviation: Serf agents raise such a member's Lamport time with every push/pull, and would ignore the prune as old.
 """
 
 
@@ -79,7 +79,7 @@ class Serf(Delegate):
         contacts: Contacts | None = None,
         serf_name_index: NameIndex | None = None,
     ) -> None:
-        """`name_index` numbers the rows of Swim's table, `serf_name_index` those of Serf's. Raises ConfigError."""
+        """`name_index` is for Swim's table and `serf_name_index` is for Serf's. May raise ConfigError."""
         self.name = name
         self.counters = counters or Counters()
         self.swim = swim = Swim(
@@ -119,7 +119,7 @@ class Serf(Delegate):
     # commands
 
     def join(self, now: float, addresses: Sequence[Address], replay: bool = False) -> Ticket:
-        """Join a pool; ends in JoinDone. Raises CommandError during and after a leave.
+        """Join a pool, and emit JoinDone when finished. Raises CommandError during and after a leave.
 
         If `replay` is set, a new member also delivers the pool's past user events.
         """
@@ -134,7 +134,7 @@ class Serf(Delegate):
         return ticket
 
     def leave(self, now: float) -> Ticket:
-        """Leave the pool; ends in CommandDone without an error.
+        """Leave the pool, and emit CommandDone when finished. That event never carries an error.
 
         The steps are to gossip a leave intent, leave Swim, and wait until the messages have spread. If a broadcast
         times out the leave continues, as in current versions of Serf. If this member has already left, the command
@@ -162,7 +162,7 @@ class Serf(Delegate):
         return ticket
 
     def force_leave(self, now: float, name: str, prune: bool = False) -> Ticket:
-        """Declare that a member has left, and optionally remove it from all member lists; ends in CommandDone.
+        """Declare that a member has left, and optionally remove it from all member lists. Emits CommandDone.
 
         A member that is alive refutes this. The intent is gossiped even if the name is unknown here. Raises
         CommandError when the name is invalid.
@@ -175,7 +175,7 @@ class Serf(Delegate):
         return ticket
 
     def set_tags(self, now: float, tags: Mapping[str, str]) -> Ticket:
-        """Replace the tags of this member; ends in CommandDone. Raises ConfigError and CommandError."""
+        """Replace the tags of this member, and emit CommandDone. May raise ConfigError or CommandError."""
         if self.state is not SerfState.ALIVE:
             raise CommandError("Serf can't change tags after Leave or Shutdown")
         ticket = self.swim.new_ticket()
@@ -192,7 +192,7 @@ class Serf(Delegate):
             recent.ignore_before(ltime + 1)
 
     def rejoin(self, now: float, alive: Mapping[str, Address], failed: Mapping[str, Address]) -> None:
-        """Join the pool again through the members of a snapshot, and retry until they have been found."""
+        """Join the pool again through the members saved in a snapshot, and retry until they have been found."""
         if (alive.keys() | failed.keys()) - {self.name}:
             self.user_events.ignore_old = False  # deliver the events that the pool sent during the downtime
         self._rejoin.begin(now, alive, failed)
@@ -205,18 +205,16 @@ class Serf(Delegate):
         return self.membership.clock.time, self.user_events.recent.clock.time, self.received_queries.recent.clock.time
 
     def coordinate(self, name: str | None = None) -> Coordinate | None:
-        """The coordinate of this member, or the last one received from another; None when there is none."""
+        """The last known coordinate of the named member (by default the local one), or None."""
         client = self._context.coordinates
         return client.coordinate if name is None or name == self.name else client.coordinate_of(name)
 
     @property
     def state(self) -> SerfState:
-        """Whether this member is alive, leaving or has left."""
         return self._context.state
 
     @property
     def tags(self) -> Mapping[str, str]:
-        """The tags that this member announces."""
         return decode_tags(self.swim.me.meta)
 
     def member(self, name: str) -> SerfMember | None:
@@ -227,7 +225,7 @@ class Serf(Delegate):
         return sorted(self.table, key=lambda member: member.name)
 
     def stats(self) -> dict[str, str]:
-        """Counts, clocks and queue lengths, with the names and text values of Serf's statistics."""
+        """Counts, clocks and queue lengths, named and formatted as in Serf's statistics."""
         member_time, event_time, query_time = self.clocks
         stats = {
             "members": len(self.table),
@@ -248,7 +246,7 @@ class Serf(Delegate):
     # Delegate: calls from Swim
 
     def on_event(self, now: float, event: ProtocolEvent, /) -> None:
-        """Apply events about members; notify the program of all others."""
+        """Apply events about members; pass all other events to the program."""
         match event:
             case MemberJoined():
                 self.membership.on_joined(now, event.member)
@@ -289,11 +287,9 @@ class Serf(Delegate):
                 self.counters.refused["user-message"] += 1
 
     def get_broadcasts(self, now: float, overhead: int, limit: int, /) -> list[User]:
-        """The messages for a gossip packet, as many as fit: intents first, then queries, then user events."""
         return self._context.queues.get_broadcasts(now, overhead, limit)
 
     def local_state(self) -> SerfPushPull:
-        """Serf's part of a push/pull."""
         member_time, event_time, query_time = self.clocks
         return SerfPushPull(
             ltime=member_time,
@@ -305,11 +301,11 @@ class Serf(Delegate):
         )
 
     def merge_remote_state(self, now: float, remote: PushPull, join: Ticket | None, /) -> None:
-        """Merge the peer's part of a push/pull. Like Serf, ignores a state of another type."""
+        """Merge the peer's part of a push/pull. Like Serf, ignores state that is not a SerfPushPull."""
         state, members = remote.state, remote.members
         if not isinstance(state, SerfPushPull):
             return
-        # only requested joins can prove a conflict; in a reconnect, an attacker may have invented the failed member
+        # only requested joins can prove a conflict; in a reconnect, an attacker may have forged the failed member
         self._name_check.check(members, joining=join in self._joins)
         queries = self.received_queries.recent.clock
         if join in self._joins:
@@ -326,11 +322,9 @@ class Serf(Delegate):
         self._prune_recovery.check(now, peer, reply)
 
     def guard_merge(self, members: Collection[Member], /) -> str | None:
-        """The reason to refuse a push/pull with these members, or None to accept it."""
         return self._guard(members) if self._guard is not None else None
 
     def guard_alive(self, member: Member, /) -> str | None:
-        """The reason to reject an alive message, or None to accept it."""
         if member.name == self.name:
             return None
         if self._guard is not None:
@@ -345,7 +339,6 @@ class Serf(Delegate):
         return None
 
     def ack_payload(self) -> bytes:
-        """The coordinate of this member, encoded."""
         return encode_coordinate(self._context.coordinates.coordinate)
 
     def on_rtt(self, now: float, member: Member, rtt: float, payload: bytes, /) -> None:
@@ -375,25 +368,25 @@ class Serf(Delegate):
         if is_requested:
             self._effects.notify(event)
 
-    def _broadcast_leave(self, now: float, name: str, prune: bool, then: OnBroadcastEnd) -> None:
-        """Apply a leave intent, gossip it if there are live peers, and finally call `then(now, timed_out)`.
+    def _broadcast_leave(self, now: float, name: str, prune: bool, done: OnBroadcastEnd) -> None:
+        """Apply a leave intent, gossip it if there are live peers, and finally call `done(now, timed_out)`.
 
-        Deviation: Serf does not gossip the intent if all other members are leaving. One of them may be alive and
-        leaving only because of an operator's force-leave. That member can refute only if it receives the intent.
+        Deviation: Serf does not gossip the intent if all other members are leaving. One of them may be healthy, and
+        listed as leaving only because of an operator's force-leave. That member needs the intent in order to refute.
         """
         clock, timers = self.membership.clock, self._context.timers
         intent = LeaveIntent(clock.time, name, prune)
         clock.increment()
         self.membership.apply_leave_intent(now, intent)
         if not self.swim.has_live_peers():
-            then(now, False)
+            done(now, False)
             return
-        timeout = timers.set(self._config.broadcast_timeout, lambda at: then(at, True))
+        timeout = timers.set(self._config.broadcast_timeout, lambda at: done(at, True))
 
         def on_sent(at: float) -> None:
             # this runs while Swim builds a packet, so defer the next step
             if timers.cancel(timeout):
-                timers.set(0.0, lambda later: then(later, False))
+                timers.set(0.0, lambda later: done(later, False))
 
         self._context.queues.put(now, User(intent), on_sent)
 

@@ -1,4 +1,4 @@
-"""Events for the embedding program, and their coalescing. Events about the same member arrive in order."""
+"""Defines and coalesces the events for the embedding program. Events about the same member arrive in order."""
 
 import enum
 from collections.abc import Mapping, Sequence
@@ -23,9 +23,9 @@ class MemberChange(enum.Enum):
 
 
 class MemberEvent(ProtocolEvent, frozen=True):
-    """A change of a member. `member` is its new state, or its last state if it was reaped.
+    """A member has changed. `member` is its new state, or its last state if it was reaped.
 
-    `source` is the member that declared this one dead. It is empty if the change follows from an intent, which has
+    `source` names the peer that declared the member dead. It is empty if the change follows from an intent, which has
     no sender.
     """
 
@@ -41,7 +41,7 @@ class MemberLeaving(ProtocolEvent, frozen=True):
 
 
 class RejoinAbandoned(ProtocolEvent, frozen=True):
-    """The agent no longer looks for a member of its snapshot, because it left or has not appeared in time."""
+    """The agent has stopped looking for a member saved in its snapshot: the member left or did not appear in time."""
 
     name: str
 
@@ -50,7 +50,7 @@ class QueueBacklog(ProtocolEvent, frozen=True):
     """A broadcast queue is unusually long, because gossip is slow or another host floods the pool."""
 
     queue: str
-    """One of intent, query and event."""
+    """The queue's name: "intent", "query" or "event"."""
     depth: int
     """Number of waiting messages."""
     dropped: int
@@ -86,7 +86,7 @@ class QueryAnswered(ProtocolEvent, frozen=True):
 
 
 class QueryDone(ProtocolEvent, frozen=True):
-    """The end of a query: all matching live members have replied, or the deadline has passed."""
+    """A query has finished: all matching live members have replied, or the deadline has passed."""
 
     ticket: Ticket
 
@@ -106,33 +106,33 @@ class KeyReport(Struct, frozen=True):
 
 
 class KeysDone(ProtocolEvent, frozen=True):
-    """The end of a key operation: all members have responded, or the deadline has passed."""
+    """A key operation has finished: all members have responded, or the deadline has passed."""
 
     ticket: Ticket
     report: KeyReport
 
 
 class NameInUse(ProtocolEvent, frozen=True):
-    """The pool has another member of this name, which answers at `address`. The agent must exit without a leave."""
+    """Another member with our name answers at `address`. The agent must exit without announcing a leave."""
 
     address: Address
 
 
 class CommandDone(ProtocolEvent, frozen=True):
-    """The end of a leave, force-leave or change of tags. `error` is a readable message, or None for success."""
+    """A leave, force-leave or tag update has finished. `error` is a readable message, or None for success."""
 
     ticket: Ticket
     error: str | None
 
 
 PERIOD = 3.0
-"""Maximum seconds for which an event is delayed (Serf's CoalescePeriod)."""
+"""Maximum delay of a coalesced event, in seconds (Serf's CoalescePeriod)."""
 QUIESCENCE = 1.0
-"""Seconds without a new event after which waiting events are delivered (Serf's QuiescentPeriod)."""
+"""Pending events are delivered after this many seconds without a new one (Serf's QuiescentPeriod)."""
 WAITING_MAX = 4096
-"""Maximum number of waiting members, and of waiting user events; if exceeded, all are delivered immediately.
+"""Limit on pending member events and, separately, on pending user events. Exceeding it triggers delivery.
 
-Deviation: Serf has no limit, so a flood can fill its memory during a period.
+Deviation: Serf has no limit, so a flood can fill its memory before the events are delivered.
 """
 
 
@@ -147,7 +147,7 @@ _GONE = {MemberStatus.FAILED: MemberChange.FAILED, MemberStatus.LEFT: MemberChan
 
 
 def _difference(reported: SerfMember | None, current: SerfMember) -> MemberChange | None:
-    """The change of a member since its last reported state, or None."""
+    """How a member has changed since it was last reported, or None if it has not."""
     before = _GONE.get(reported.status) if reported else None
     if gone := _GONE.get(current.status):
         return None if gone is before else gone
@@ -179,13 +179,13 @@ class Coalescer:
 
     Only the user events with the highest Lamport time for each name are returned.
 
-    Deviation: Serf compares only the kinds of member events. It does not report the join of a member that changes its
-    tags soon afterwards, nor new tags of a member that failed and came back.
+    Deviation: Serf compares only the kinds of member events. It therefore misses a join that is quickly followed by a
+    tag update, and misses the new tags of a member that failed and came back.
     """
 
     def __init__(self, period: float = PERIOD, quiescence: float = QUIESCENCE) -> None:
         self._members: dict[str, MemberEvent] = {}
-        """The last event of each member that is waiting."""
+        """The latest pending event for each member."""
         self._reported: dict[str, SerfMember] = {}
         """The last reported state of every listed member."""
         self._user_events: dict[str, list[UserEventReceived]] = {}
@@ -228,7 +228,7 @@ class Coalescer:
         return [*self._take_members(), *self._take_user_events()]
 
     def _take_members(self) -> list[object]:
-        """Remove the waiting members and return an event for each kind of change; reaped members come last."""
+        """Remove the pending member events and return them grouped by kind of change, with reaped members last."""
         by_change: dict[MemberChange, list[SerfMember]] = {}
         reaped = []
         for name, event in self._members.items():

@@ -5,7 +5,6 @@ from dataclasses import dataclass, field
 from typing import Generic, TypeVar
 
 LTIME_MAX = 2**64 - 1
-"""The highest Lamport time."""
 JUMP_MAX = 2**24
 """Above 2**63, one message can advance a clock by at most this much, so that forged times cannot exhaust it."""
 
@@ -48,7 +47,7 @@ class Slot(Generic[K]):
 
 
 class RecentMessages(Generic[K]):
-    """A Lamport clock and the keys of the messages received within its window of `size` Lamport times.
+    """Detects duplicate messages by remembering their keys for the last `size` ticks of a Lamport clock.
 
     Deviation: Serf limits the number of slots but not their size, so a peer can fill the memory and every
     push/pull with messages of one Lamport time. Here `budget` limits the whole buffer in bytes. When it is exceeded,
@@ -60,7 +59,7 @@ class RecentMessages(Generic[K]):
     def __init__(self, size: int, budget: int, slot_keys: int, slot_budget: int) -> None:
         self.clock = LamportClock()
         self.minimum = 0
-        """Messages with a lower Lamport time are rejected."""
+        """Messages with a Lamport time below this value are rejected."""
         self._size = size
         self._budget = budget
         self._slot_keys = slot_keys
@@ -101,7 +100,6 @@ class RecentMessages(Generic[K]):
         return ltime >= self.minimum
 
     def keys_at(self, ltime: int) -> Container[K]:
-        """The keys with that Lamport time."""
         slot = self._slots.get(ltime % self._size)
         return slot.keys if slot is not None and slot.ltime == ltime else ()
 

@@ -17,11 +17,11 @@ from moot.gossip.record import Address
 from moot.gossip.swim.members import Member, NameIndex, PagedTable, Pages
 
 MAGIC: Final = b"\xff"
-"""First byte of encoded tags. Without it, all of the meta is the role, as before Serf protocol 3."""
+"""First byte of encoded tags. Metadata without it is a plain role name, the format used before Serf protocol 3."""
 
 
 def encode_tags(tags: Mapping[str, str]) -> bytes:
-    """Encode tags as meta bytes. Keys are sorted, so that equal tags have equal bytes.
+    """Encode tags as member metadata. Keys are sorted, so that equal tags have equal bytes.
 
     Raises ConfigError when the tags are too long or not valid text.
     """
@@ -37,9 +37,9 @@ def encode_tags(tags: Mapping[str, str]) -> bytes:
 
 @lru_cache(maxsize=16384)
 def decode_tags(meta: bytes) -> Mapping[str, str]:
-    """Decode meta bytes. The result is read-only and cached.
+    """Decode member metadata into tags. The result is read-only and cached.
 
-    Meta without the magic byte becomes the value of the tag `role`. Invalid meta has no tags.
+    Metadata without the magic byte becomes the value of the tag `role`. Invalid metadata yields no tags.
     """
     if meta[:1] != MAGIC:
         return MappingProxyType({"role": meta.decode("utf-8", "surrogateescape")})
@@ -62,8 +62,8 @@ class MemberStatus(enum.Enum):
 class SerfMember(Struct, frozen=True):
     """An immutable entry of the member table.
 
-    `ltime` is the Lamport time of the last intent applied to the member. `gone_at` is the time in seconds of the
-    driver's clock at which it left or failed, otherwise 0.
+    `ltime` is the Lamport time of the last intent applied to the member. `gone_at` is when the member left or failed,
+    in seconds on the driver's clock, or 0 if it has done neither.
     """
 
     record: Member
@@ -81,7 +81,7 @@ class SerfMember(Struct, frozen=True):
 
     @property
     def tags(self) -> Mapping[str, str]:
-        """Decoded from Swim's meta bytes; empty when they are invalid."""
+        """The member's tags, or an empty mapping if its metadata is invalid."""
         return decode_tags(self.record.meta)
 
     @property
@@ -139,8 +139,7 @@ class _Items(ItemsView[str, int]):
 class SerfTable(PagedTable[SerfMember]):
     """All known members of any status, including the local one, with lists of the failed and left ones.
 
-    Keeps lists and counts consistent with the members. It has its own name index, because members stay listed for
-    longer than in Swim's table.
+    The table has its own name index, because it keeps members for longer than Swim's table does.
     """
 
     def __init__(self, name_index: NameIndex | None = None) -> None:
@@ -148,7 +147,7 @@ class SerfTable(PagedTable[SerfMember]):
         self.leaving: dict[str, None] = {}
         self.left: dict[str, None] = {}
         self.failed: dict[str, None] = {}
-        """Names of the members with this status, oldest change first."""
+        """Names of the failed members, oldest change first. `leaving` and `left` are ordered the same way."""
         self.alive_count = 0
         """Number of members with the status ALIVE, not counting LEAVING ones."""
         self.size = 0
@@ -162,8 +161,9 @@ class SerfTable(PagedTable[SerfMember]):
     def ltimes(self) -> LamportTimes:
         """The Lamport time of each member's last intent, by name, for a push/pull.
 
-        Deviation: a leaving member is reported with the time before its leave intent. Serf reports the intent's own
-        time, so a peer that gets the push/pull first ignores the intent as old, and later lists the member as failed.
+        Deviation: a leaving member is reported with a time one tick before its leave intent. Serf reports the
+        intent's own time, so a peer that gets the push/pull first ignores the intent as old, and later lists the
+        member as failed.
         """
         rows = self.rows.copy()
         for name in self.leaving:
@@ -176,7 +176,7 @@ class SerfTable(PagedTable[SerfMember]):
             return ((member.name, member.ltime) for member in remote.rows.differing(self.rows))
         found, indexed = [], self._name_index.rows
         for name, ltime in remote.items():
-            known = self.get(name) if name in indexed else None  # a flood of unknown names must stay cheap
+            known = self.get(name) if name in indexed else None  # fast path for a flood of unknown names
             if known is None and unknown_max > 0:
                 unknown_max -= 1
                 found.append((name, ltime))
@@ -185,7 +185,7 @@ class SerfTable(PagedTable[SerfMember]):
         return found
 
     def put(self, member: SerfMember) -> None:
-        """Add a member, or replace the one of that name."""
+        """Add a member, or replace the one with the same name."""
         known = self._store(member)
         if known is None:
             self._count(member, 1)
@@ -195,7 +195,6 @@ class SerfTable(PagedTable[SerfMember]):
         self.version += 1
 
     def remove(self, name: str) -> SerfMember:
-        """Remove a listed member and return it."""
         member = self._delete(name)
         self._count(member, -1)
         self.version += 1
@@ -237,7 +236,7 @@ def is_nomad_server(tags: Mapping[str, str]) -> bool:
 
 
 def nomad_guard(members: Collection[Member]) -> str | None:
-    """Refuse all members if one of them is not a Nomad server."""
+    """Return a reason to refuse the merge if any member is not a Nomad server, otherwise None."""
     for member in members:
         if not is_nomad_server(decode_tags(member.meta)):
             return f"member '{member.name}' is not a server"

@@ -25,17 +25,17 @@ TABLE_BYTES_MAX = 3328 * 1024
 (4.6 MiB) and Swim's part (12 MiB) it stays below the 20 MiB that a peer accepts.
 """
 RECENT_MAX = 8192
-"""Maximum number of stored intents about unknown names, which take at most 4 MiB."""
+"""Maximum number of stored intents about unknown members. Their names take up at most 4 MiB."""
 NAME_MAX = 512
-"""Intents about longer unknown names are dropped. Serf allows names of up to 128 characters."""
+"""Intents about unknown members are dropped if the name is longer than this. Serf allows 128 characters."""
 REMINDERS = 50
-"""About how many members of a large pool send a reminder to each leaving member per reap interval."""
+"""Target number of reminders (see `_remind`) that the whole pool sends to a leaving member per reap interval."""
 PRUNED_MAX = 8192
 """Maximum number of pruned names; the oldest are dropped first."""
 CHECKS_MAX = 128
-"""Maximum number of pruned members checked at a time, each with a connection. Push/pulls announce the rest again."""
+"""Maximum number of concurrent TCP checks of pruned members. Skipped members reappear in later push/pulls."""
 CHECKS_PER_SECOND = 1000
-"""About how many members of a large pool ping the same pruned member per second."""
+"""Approximate limit on the pings per second that the whole pool sends to one pruned member."""
 
 
 class Pruned(Struct, frozen=True):
@@ -54,10 +54,10 @@ class Pruned(Struct, frozen=True):
 class PrunedMembers(dict[str, Pruned]):
     """Pruned members by name.
 
-    Peers that missed the prune still send alive messages from before it. Such a message is accepted only after the
-    member has answered a TCP ping. There is one ping at a time for each name. In addition to the message being
-    checked, the latest one with another address is kept and checked next. Otherwise an attacker could repeat a forged
-    message with a dead address to keep the real one from being checked.
+    Peers that missed the prune still send outdated alive messages. Such a message is accepted only after the member
+    has answered a TCP ping. There is one ping at a time for each name. In addition to the message being checked, the
+    latest one with another address is kept and checked next. Otherwise an attacker could repeat a forged message with
+    a dead address to keep the real one from being checked.
     """
 
     def __init__(self, context: SerfContext) -> None:
@@ -74,7 +74,7 @@ class PrunedMembers(dict[str, Pruned]):
         self[name] = pruned
 
     def rejects(self, member: Member) -> bool:
-        """Whether an alive message may be from before a prune. If so, the member is checked after a random delay."""
+        """Whether an alive message may predate a prune. If so, the member is checked after a random delay."""
         pruned = self.get(member.name)
         if pruned is None or member.incarnation > pruned.incarnation:
             return False
@@ -112,17 +112,17 @@ class PrunedMembers(dict[str, Pruned]):
 
 
 class Membership:
-    """The member list, the Lamport clock of intents, and the intents and prunes of unlisted names."""
+    """Maintains the member list and its Lamport clock, and remembers intents and prunes for unlisted members."""
 
     def __init__(self, context: SerfContext) -> None:
         self.clock = LamportClock()
         self.pruned = PrunedMembers(context)
         self.flaps: Counter[str] = Counter()
-        """How often each member came back within the flap timeout after a failure."""
+        """How many times each member came back within the flap timeout after a failure."""
         self._recent: dict[str, tuple[JoinIntent | LeaveIntent, float]] = {}
         """The newest intent about each unknown name, and its arrival time. Intents can overtake alive messages."""
         self._prune_timers: dict[str, int] = {}
-        """Timers that delay a prune to give the member time to refute, by name."""
+        """The timers of pending prunes, by member name. The delay gives the member time to refute."""
         self._refuting = False
         self._context = context
         self._name = context.name
@@ -146,8 +146,8 @@ class Membership:
             status = MemberStatus.LEAVING if isinstance(intent, LeaveIntent) else MemberStatus.ALIVE
             member = SerfMember(record, status, intent.ltime)
         else:
-            # Deviation: in Serf, a pruned member that comes back while the pruning intent is still being gossiped is
-            # leaving everywhere until it sends a newer join intent, which may never happen
+            # Deviation: in Serf, a pruned member that returns while the prune is still being gossiped stays
+            # marked as leaving until it sends a newer join intent, which may never happen
             member = SerfMember(record, MemberStatus.ALIVE, pruned.ltime if pruned is not None else 0)
         self._cancel_prune(name)
         self._change(MemberChange.JOIN, member)
@@ -186,8 +186,8 @@ class Membership:
         is_me = intent.node == self._name
         if is_me and self._context.state is SerfState.ALIVE and intent.ltime >= known.ltime:
             # Deviation: Serf ignores an intent with the Lamport time that the local member already has. But a
-            # push/pull does not distinguish between the times of join and leave intents, so the time may arrive
-            # before the leave intent, while other members list the local one as leaving.
+            # push/pull does not distinguish between the times of join and leave intents, so we may learn that time
+            # before the leave intent arrives. If we ignored it, other members would keep listing us as leaving.
             self._refute()
             return False
         if intent.ltime <= known.ltime:
@@ -234,9 +234,9 @@ class Membership:
     def _refute(self) -> None:
         """Refute a leave intent about the local member after one gossip interval.
 
-        Deviation: Serf sends a join intent for each leave intent immediately, so a flood of leave intents causes
-        a flood of join intents. Here one join intent with a higher Lamport time refutes all that arrived during the
-        interval.
+        Deviation: Serf sends a join intent for each leave intent immediately, so a flood of leave intents causes a
+        flood of join intents. Here one join intent with a higher Lamport time refutes all the leave intents that
+        arrived during the interval.
         """
 
         def refute(at: float) -> None:
@@ -257,9 +257,9 @@ class Membership:
     def _store_intent(self, now: float, intent: JoinIntent | LeaveIntent) -> bool:
         """Store an intent about an unlisted name. Returns whether it is new and should be gossiped.
 
-        Deviation: the number of stored intents is limited, unlike Serf's. At the limit, new names are rejected and
-        old ones are kept. A dropped intent would count as new when it arrives again, so members would gossip a
-        flood of invented names indefinitely.
+        Deviation: the number of stored intents is limited here, but not in Serf. At the limit, new names are rejected
+        and old ones are kept. A dropped intent would count as new when it arrives again, so members would gossip a
+        flood of forged names indefinitely.
         """
         name, ltime, leave = intent.node, intent.ltime, isinstance(intent, LeaveIntent)
         pruned = self.pruned.get(name)
@@ -288,10 +288,11 @@ class Membership:
         The state does not contain the Lamport times of leave intents. As in Serf, a member that the peer lists as
         left is treated like a leave intent whose time is one above that of the peer's entry.
 
-        Deviation: this applies only to failed and unknown members, and to the local one, which refutes. Serf applies
-        it to all, so every push/pull raises a left member's Lamport time. If the member has rejoined and the peer
-        does not know yet, it is marked as leaving, and stays so unless its join intent is newer. Skipping live
-        members loses nothing: if one really left, Swim's part of the push/pull has already marked it as failed.
+        Deviation: this rule applies only to failed and unknown members, and to the local member, which refutes the
+        intent. Serf applies it to all members, so every push/pull raises a left member's Lamport time. If the member
+        has rejoined and the peer does not know yet, the member is marked as leaving, and stays so unless its join
+        intent is newer. Skipping live members loses nothing: if one really left, Swim's part of the push/pull has
+        already marked it as failed.
         """
         if remote.ltime > 0:
             self._witness(remote.ltime - 1)
@@ -381,7 +382,7 @@ class Membership:
     def has_room(self, name: str) -> bool:
         """Whether the table has room for that member once failed and left members are evicted.
 
-        Deviation: Serf's table has no limit, see `_make_room`.
+        Deviation: Serf's table has no limit; see `_make_room`.
         """
         known = self._table.get(name)
         if known is not None and known.status in (MemberStatus.ALIVE, MemberStatus.LEAVING):
@@ -389,9 +390,9 @@ class Membership:
         return self._table.live_size + entry_size(name) <= TABLE_BYTES_MAX
 
     def _make_room(self) -> None:
-        """Evict left members, then failed ones, oldest first, until the table is within its limits.
+        """Evict members that left, then failed ones, oldest first, until the table is within its limits.
 
-        Deviation: Serf lists all members that failed within a day. Invented names can fill its memory, and make its
+        Deviation: Serf lists all members that failed within a day. Forged names can fill its memory, and make its
         push/pulls larger than peers accept. `has_room` limits the members that are alive.
         """
         table = self._table

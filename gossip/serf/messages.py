@@ -9,7 +9,7 @@ from moot.gossip.record import Address
 
 
 class LeaveIntent(Struct, frozen=True):
-    """`node` is about to leave, or an operator declares that it has left (force-leave).
+    """Announces that a member is about to leave, or that an operator has marked it as left (force-leave).
 
     If `prune` is set, receivers also remove it from their member list.
     """
@@ -20,7 +20,7 @@ class LeaveIntent(Struct, frozen=True):
 
 
 class JoinIntent(Struct, frozen=True):
-    """`node` has joined, or refutes a leave intent."""
+    """Announces that a member has joined. Also used to refute a leave intent."""
 
     ltime: int
     node: str
@@ -36,7 +36,7 @@ class UserEvent(Struct, frozen=True):
 
 
 class EventSlot(Struct, frozen=True):
-    """A used slot of the event buffer: the (name, payload) of every event with this Lamport time."""
+    """An occupied slot of the event buffer: the (name, payload) of every event with this Lamport time."""
 
     ltime: int
     events: Sequence[tuple[str, bytes]]
@@ -98,7 +98,7 @@ class Query(Struct, frozen=True):
 
 
 class Question(Struct, frozen=True):
-    """The contents of a query. `nodes` and `tags` restrict the receivers; `tags` maps names to RE2 expressions.
+    """The parameters of a query. `nodes` and `tags` (tag name to RE2 expression) restrict the recipients.
 
     `timeout` is in seconds; 0 selects a default that grows with the pool. `relay_factor` is the number of other
     members through which each reply is also sent.

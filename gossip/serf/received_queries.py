@@ -36,19 +36,19 @@ BUDGET_BYTES = 1024 * 1024
 COST_BYTES = 64
 """Approximate size of one query in the buffer."""
 FILTERS_MAX = 64
-"""Maximum number of filters of one query, because each expression takes time."""
+"""Maximum number of filters per query, which bounds the time spent evaluating them."""
 EFFORT_RATE = 40e6
-"""Average limit for evaluating query filters, in regular expression steps per second: a tenth of a processor.
+"""Rate limit for evaluating query filters, in regular expression steps per second (about 10% of one CPU core).
 
 Deviation: Serf has no limit. A datagram can contain 255 queries with dozens of expressions each, and one expression
-can take 20 ms. The agent would not answer pings for seconds. Short bursts may use `PRICE_MAX`, 24 ms; a normal
+can take 20 ms. That would block the agent for seconds. Short bursts may use `PRICE_MAX` steps (24 ms); a normal
 expression takes about ten thousand steps.
 """
 FILTER_EFFORT = 5000
 """Steps charged for decoding one filter."""
 NAME_EFFORT = 400
 """Additional steps per byte of a node filter, since each byte can be a name."""
-ANSWERABLE_MAX = 1024
+PENDING_MAX = 1024
 """Maximum number of queries awaiting the program's response. Beyond this limit the oldest expire early."""
 RELAY_PROTOCOL_MIN = 5
 """Lowest memberlist protocol version that supports relayed messages."""
@@ -63,11 +63,11 @@ KEY_QUERIES = {
 }
 KEY_OPERATIONS = {query: operation for operation, query in KEY_QUERIES.items()}
 TRUNCATED_MAX = 40
-"""Number of keys in the first attempt to shorten a list that does not fit into a response."""
+"""A key list that is too large for a response is cut to this many keys, then shortened further until it fits."""
 CONFLICT_DELAY = 1.0
-"""Seconds to wait before responding to a member that asks about its own name. It may have restarted at another
-address, which gossip delivers in the meantime. Serf waits at least 1.6 s for the responses, and exits if they contain
-the old address or no member.
+"""Delay in seconds before answering a conflict query about the sender's own name. The sender may have restarted at a
+new address, and the delay lets gossip deliver that address first. Serf waits at least 1.6 s for the responses, and
+exits if they contain the old address or no member.
 """
 KEY_CHANGES_RATE = 4.0
 """Average number of keyring changes per second that other members may request.
@@ -119,7 +119,7 @@ class ReceivedQueries:
         self._effort = RateLimiter(EFFORT_RATE, PRICE_MAX)
         self._key_changes = RateLimiter(KEY_CHANGES_RATE, KEY_CHANGES_BURST)
         self._deadlines: dict[tuple[int, int], float | None] = {}
-        """When the program must have responded to a query, by Lamport time and ID; None if it has responded."""
+        """The response deadline of each query, by Lamport time and ID; None once the program has responded."""
 
     def on_query(self, now: float, user: User, query: Query) -> None:
         """Process a new query, and gossip it even if its filters exclude this member."""
@@ -131,7 +131,7 @@ class ReceivedQueries:
     def respond(self, now: float, query: Query, payload: bytes) -> None:
         """Send the program's response to a query.
 
-        Raises CommandError when the response is late, too large, or not the first.
+        Raises CommandError when the response is late, too large, or a duplicate.
         """
         limit = self._context.config.query_response_size_max
         response = QueryResponse(query.ltime, query.id, self._context.name, 0, payload)
@@ -145,7 +145,7 @@ class ReceivedQueries:
             raise CommandError("response is past the deadline")
         sender = self._sender(query)
         if sender is None:
-            raise CommandError("the query names an address at which no member is known")
+            raise CommandError("the query's reply address does not belong to a known member")
         if not self._send(now, sender, User(response)):
             raise CommandError("too many responses at once; try again in a moment")
         self._deadlines[key] = None
@@ -172,7 +172,7 @@ class ReceivedQueries:
             return
         deadline = now + query.timeout_ns / 1e9
         deadlines = self._deadlines
-        if len(deadlines) >= ANSWERABLE_MAX:
+        if len(deadlines) >= PENDING_MAX:
             expired = [key for key, at in deadlines.items() if at is None or at < now]
             for key in expired or [next(iter(deadlines))]:
                 del deadlines[key]
@@ -204,7 +204,7 @@ class ReceivedQueries:
         return True
 
     def _tag_matches(self, now: float, condition: TagFilter, value: str) -> bool:
-        """Whether a tag value contains a match. False if the limit for evaluating filters is exhausted."""
+        """Whether a tag value contains a match. False if the rate limit for evaluating filters is exceeded."""
         if self._effort.allow(now, price(condition.expr)):
             expression = compile_expression(condition.expr)
             if self._effort.allow(now, expression.effort(value)):
@@ -231,7 +231,7 @@ class ReceivedQueries:
             self._relay(now, query, response)
 
     def _send(self, now: float, to: Member, message: User) -> bool:
-        """Send a message within the limit for replies. Returns whether it was sent."""
+        """Send a message if the rate limit for replies allows. Returns whether it was sent."""
         if not self._replies.allow(now):
             self._context.counters.replies_withheld += 1
             return False
@@ -239,7 +239,7 @@ class ReceivedQueries:
         return True
 
     def _relay(self, now: float, query: Query, response: QueryResponse) -> bool:
-        """Send copies of a response through other members if the query asks for it. False if they are too large."""
+        """Relay a response through other members if the query requests it. Returns False if it is too large."""
         factor = query.relay_factor
         if not factor or len(self._context.table) < factor + 1:
             return True
@@ -295,7 +295,7 @@ class ReceivedQueries:
         self._answer(now, query, response)
 
     def _answer_key_list(self, now: float, query: Query, response: KeyResponse) -> None:
-        """Respond with all keys, or with the largest number of them that fits."""
+        """Respond with all keys, or with as many as fit."""
         keys = response.keys
         for count in range(min(TRUNCATED_MAX, len(keys)), -1, -1):
             if self._answer(now, query, response):

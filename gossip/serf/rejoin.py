@@ -15,10 +15,10 @@ from moot.gossip.swim.messages import Ack, Dead, PushPull, StreamMessage, User
 
 
 class Rejoin:
-    """Looks for the members of a snapshot until they have appeared or the reconnect timeout expires.
+    """Looks for the members saved in a snapshot until they have appeared or the reconnect timeout expires.
 
-    Deviation: Serf only tries the members that were alive, once at the start. It does not store failed ones, so an
-    agent that restarts during an outage must wait until another member contacts it.
+    Deviation: Serf only tries the members that were alive, and only once, at startup. It does not store failed ones,
+    so an agent that restarts during an outage must wait until another member contacts it.
     """
 
     def __init__(self, context: SerfContext) -> None:
@@ -69,7 +69,7 @@ class Rejoin:
     def on_left(self, names: Sequence[str]) -> None:
         """Stop looking for members that a peer lists as left, since their addresses may now belong to another pool.
 
-        A member that is listed here stays in the snapshot, regardless of the peer's view.
+        A member that is in our own table stays in the snapshot, regardless of the peer's view.
         """
         if self._missing:
             for name in names:
@@ -77,7 +77,7 @@ class Rejoin:
                     self._context.effects.notify(RejoinAbandoned(name))
 
     def _addresses(self, names: Iterable[str]) -> list[Address]:
-        """Addresses of these members, without the local one, which the agent may have used under another name."""
+        """The addresses of these members, except our own address, which we may have used under another name."""
         local = self._context.swim.me.address
         addresses = (self._missing[name] for name in names if name in self._missing)
         return [address for address in addresses if address != local]
@@ -90,15 +90,15 @@ class Rejoin:
 
 
 class NameCheck:
-    """Detects whether the first pool that the agent joins already has a member with its name."""
+    """Detects whether the first pool that the agent joins already has a member with the agent's name."""
 
     def __init__(self, context: SerfContext) -> None:
         self._context = context
         self._accepted = False
-        """Whether the agent is in a pool that had no other member of its name."""
+        """Whether the agent has joined a pool without a name conflict."""
 
     def check(self, members: Collection[Member], *, joining: bool) -> None:
-        """Check the members of a push/pull. `joining` is true if it belongs to a join that the program requested."""
+        """Look for a name conflict in a push/pull. `joining` is true during a join that the program requested."""
         if self._accepted:
             return
         me = self._context.swim.me
@@ -120,16 +120,16 @@ class NameCheck:
 
 
 REANNOUNCE_DELAY = 0.2
-"""Seconds between the dead and the alive message, so that the peer processes them in that order."""
+"""Delay in seconds between our dead and alive messages, so that the peer processes them in that order."""
 RECOVERY_INTERVAL = 10.0
 """Minimum number of seconds between two attempts to recover from a prune."""
 
 
 class PruneRecovery:
-    """Makes peers that have pruned the local member list it again.
+    """Restores the local member on peers that have pruned it.
 
-    Swim on such a peer considers the member alive, but Serf does not list it. The peer lists it after a dead and an
-    alive message.
+    Swim on such a peer considers the member alive, but Serf does not list it. A dead message followed by an alive
+    message makes the peer list the member again.
     """
 
     def __init__(self, context: SerfContext, membership: Membership) -> None:

@@ -33,16 +33,16 @@ PING = "_serf_ping"
 """The only internal query that the program may send. Its acks show which members are reachable."""
 OPEN_MAX = 1024
 """Maximum number of open queries."""
-PROGRAM_MAX = 960
+USER_QUERIES_MAX = 960
 """Maximum number of open queries sent by the program. The rest are reserved for key operations."""
 UNKNOWN_SENDERS_MAX = 64
-"""Maximum number of responses per query from unknown names: members that have just joined, or invented ones."""
+"""Maximum number of responses per query from unknown names: members that have just joined, or forged names."""
 SEARCH_EFFORT_MAX = 30_000_000
-"""Regular expression steps, about 0.1 s, for finding the members whose tags match a query. If they do not suffice,
-the query stays open until its deadline.
+"""Limit on the regular expression steps (about 0.1 s) spent predicting which members match a query. If the limit is
+exceeded, the query stays open until its deadline.
 """
 TIMEOUT_MAX = 24 * 3600.0
-TOO_MANY = "{} queries are open already; wait until some have finished"
+TOO_MANY = "{} queries are already open; wait until some have finished"
 
 
 @dataclass(slots=True)
@@ -62,7 +62,7 @@ class OpenQuery:
 
 
 def key_report(operation: str, asked: int, answers: Mapping[str, KeyResponse], silent: Collection[str]) -> KeyReport:
-    """The result of a key operation on `asked` members, with Serf's summary unless all succeeded.
+    """Summarise a key operation. `asked` is the number of members queried. Errors use Serf's wording.
 
     Deviation: Serf only counts responses. A response from a member that has just joined can make up for a missing
     one, so that the operation is reported as successful although a member lacks the key.
@@ -89,19 +89,19 @@ class SentQueries:
     def send(self, now: float, question: Question) -> tuple[Ticket, Query]:
         """Send a query for the program, which receives QueryAcked, QueryAnswered and finally QueryDone events.
 
-        Returns the ticket of these events and the query. Raises CommandError as `_send` does, and for names reserved
-        for agents.
+        Returns `(ticket, query)`; the events carry that ticket. Raises CommandError as `_send` does, and for reserved
+        query names.
         """
         if question.name.startswith(INTERNAL_PREFIX) and (question.name != PING or question.payload):
             raise CommandError(f"Queries cannot contain the '{INTERNAL_PREFIX}' prefix")
-        if len(self._by_ticket) >= PROGRAM_MAX:
-            raise CommandError(TOO_MANY.format(PROGRAM_MAX))
+        if len(self._by_ticket) >= USER_QUERIES_MAX:
+            raise CommandError(TOO_MANY.format(USER_QUERIES_MAX))
         query, opened = self._send(now, question, self._matching(question))
         self._by_ticket[opened.ticket] = (query.ltime, query.id)
         return opened.ticket, query
 
     def key_operation(self, now: float, operation: str, key: bytes = b"") -> Ticket:
-        """Run the key operation "install", "use", "remove" or "list" on all members; ends in KeysDone.
+        """Run the key operation "install", "use", "remove" or "list" on all members. Emits KeysDone when finished.
 
         Raises CommandError when too many queries are open.
         """

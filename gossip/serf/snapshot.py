@@ -1,7 +1,7 @@
 """The snapshot of an agent: the members to join after a restart, and the events that it has already received.
 
-It consists of text lines, which the agent appends as things happen and reads at the start. The format is that of
-Serf's snapshot.go, and both programs can read each other's files:
+It consists of text lines, which the agent appends as events occur and reads at startup. The format is that of Serf's
+snapshot.go, and both programs can read each other's files:
 
     alive: NAME IP:PORT     joined; IPv6 in brackets; NAME may contain spaces
     not-alive: NAME         left, failed or reaped
@@ -11,7 +11,7 @@ Serf's snapshot.go, and both programs can read each other's files:
     # …                     a comment
 
 The line about failed members is an extension. Serf ignores it as a comment, and drops it when it compacts the file.
-It lets an agent that restarts during an outage look for the failed members. Any later line about the same name
+With this line, an agent can look for the failed members even after a restart. Any later line about the same name
 replaces it.
 
 Names are written as the bytes that are on the wire. Members whose names contain a line break or a NUL byte are not
@@ -34,14 +34,14 @@ from moot.gossip.serf.events import MemberChange, MemberEvent, QueryReceived, Re
 from moot.gossip.serf.lamport import LTIME_MAX
 
 COMPACT_SIZE_MIN = 128 * 1024
-"""Smaller files are not compacted."""
+"""Files smaller than this many bytes are not compacted."""
 COMPACT_BYTES_PER_MEMBER = 256
 """A file is compacted when it exceeds this size per listed member."""
 LINE_MAX = 128 * 1024
-"""Longer lines are skipped. An address and the longest name that fits into a packet take half of that."""
+"""Maximum line length in bytes; longer lines are skipped. The longest valid line is about half this size."""
 LISTED_BYTES_MAX = 8 * 1024 * 1024
-"""Maximum size of the members in bytes; the oldest are dropped. The member table has a lower limit."""
-LINE_COST = 64
+"""Maximum total size of the member lines; the oldest are dropped first. The member table has a smaller limit."""
+LINE_OVERHEAD = 64
 """Maximum size of a line without the name."""
 WARNINGS_MAX = 10
 """Number of invalid lines to describe; others are only counted."""
@@ -57,7 +57,7 @@ QUERY_CLOCK = b"query-clock: "
 CLOCKS = (CLOCK, EVENT_CLOCK, QUERY_CLOCK)
 LEAVE = b"leave"
 COORDINATE = b"coordinate: "
-"""Written by old versions of Serf."""
+"""Prefix of a line that only old versions of Serf write."""
 COMMENT = b"#"
 
 _ADDRESS = re.compile(rb"(?:\[([0-9A-Fa-f:.]+)\]|([0-9.]+)):([0-9]{1,5})")
@@ -88,7 +88,7 @@ class Restored:
 
 
 class _AddressBook:
-    """The addresses of alive and failed members, in the order of their changes. The oldest are dropped if needed."""
+    """The addresses of alive and failed members, ordered by last change. The oldest are dropped if needed."""
 
     def __init__(self) -> None:
         self._by_name: dict[str, tuple[bytes, Address]] = {}
@@ -102,7 +102,7 @@ class _AddressBook:
         """Add or replace a member. `kind` is ALIVE or FAILED."""
         self.pop(name)
         self._by_name[name] = (kind, address)
-        self.size += LINE_COST + text_size(name)
+        self.size += LINE_OVERHEAD + text_size(name)
         while self.size > LISTED_BYTES_MAX:
             self.pop(next(iter(self._by_name)))
 
@@ -110,11 +110,10 @@ class _AddressBook:
         """Remove a name. Returns whether it was listed."""
         if self._by_name.pop(name, None) is None:
             return False
-        self.size -= LINE_COST + text_size(name)
+        self.size -= LINE_OVERHEAD + text_size(name)
         return True
 
     def of(self, kind: bytes) -> dict[str, Address]:
-        """The members of one kind."""
         return {name: address for name, (listed_as, address) in self._by_name.items() if listed_as == kind}
 
 
@@ -165,7 +164,7 @@ def _apply(line: bytes, members: _AddressBook, clocks: dict[bytes, int]) -> None
     kind, blank, rest = line.partition(b" ")
     kind += blank
     if kind == ALIVE:
-        members.put(ALIVE, *_member_of(rest))
+        members.put(ALIVE, *_parse_member(rest))
     elif kind == NOT_ALIVE:
         members.pop(_text(rest))
     elif kind in clocks:
@@ -174,7 +173,7 @@ def _apply(line: bytes, members: _AddressBook, clocks: dict[bytes, int]) -> None
             raise ValueError("not a 64-bit number")
         clocks[kind] = int(number[1])
     elif line.startswith(FAILED):
-        members.put(FAILED, *_member_of(line.removeprefix(FAILED)))
+        members.put(FAILED, *_parse_member(line.removeprefix(FAILED)))
     elif not line.startswith((COMMENT, COORDINATE)):
         raise ValueError("unknown line type")
 
@@ -183,7 +182,7 @@ def _text(raw: bytes) -> str:
     return raw.decode("utf-8", "surrogateescape")
 
 
-def _member_of(rest: bytes) -> tuple[str, Address]:
+def _parse_member(rest: bytes) -> tuple[str, Address]:
     """The name and address in a line. Raises ValueError."""
     name, blank, address = rest.rpartition(b" ")
     found = _ADDRESS.fullmatch(address)
@@ -196,7 +195,7 @@ def _member_of(rest: bytes) -> tuple[str, Address]:
 class SnapshotRecorder:
     """Converts events into lines to append, and creates the contents of a compacted file.
 
-    Continues from `restored`. Methods return the lines to append, which are often empty.
+    `restored` is the initial state. Methods return the lines to append, or empty bytes if there are none.
     """
 
     def __init__(self, restored: Restored | None = None) -> None:
@@ -215,7 +214,7 @@ class SnapshotRecorder:
 
     @property
     def size_max(self) -> int:
-        """File size in bytes above which it should be compacted; at least twice the size of a compacted file."""
+        """The file size in bytes that triggers compaction; at least twice the size of a compacted file."""
         return max(COMPACT_SIZE_MIN, COMPACT_BYTES_PER_MEMBER * len(self._members), 2 * self._members.size)
 
     def record(self, event: object, member_time: int) -> bytes:
@@ -241,7 +240,7 @@ class SnapshotRecorder:
         return lines
 
     def leave(self) -> bytes:
-        """Record that the agent leaves."""
+        """Record that the agent is leaving."""
         if self.left:
             return b""
         self._clock_at_leave = self._clocks[CLOCK]

@@ -1,4 +1,4 @@
-"""User events: sending, receiving, and the buffer of recent ones that push/pulls contain."""
+"""Sends and receives user events, and buffers recent ones for push/pulls."""
 
 from collections.abc import Sequence
 
@@ -12,7 +12,7 @@ from moot.gossip.swim.messages import User
 from moot.gossip.wire.serf_codec import encode_serf
 
 BUDGET_BYTES = 4736 * 1024
-"""Maximum size of the event buffer. It can hold an event of the largest legal size (9216) in each of 512 slots.
+"""Maximum size of the event buffer. It can hold an event of the largest legal size (9216 bytes) in each of 512 slots.
 Push/pulls contain the buffer and must stay below 20 MiB together with the members of Swim and Serf.
 """
 SLOT_EVENTS_MAX = 1000
@@ -22,13 +22,13 @@ SLOT_BUDGET_BYTES = 400 * 1024
 COST_BYTES = 64
 """Size of an event in memory without its name and payload; push/pulls need less than half of that."""
 EVENTS_MAX = BUDGET_BYTES // COST_BYTES
-"""Maximum number of events in the buffer, and of events accepted from one push/pull, which takes 50 ms.
+"""Maximum number of events in the buffer, and of events accepted from one push/pull (about 50 ms of work).
 
 Deviation: Serf accepts any number. An empty event takes one byte on the wire, so a state of one megabyte could
 block the agent for half a second.
 """
 WAITING_MAX = 512
-"""Maximum number of events that wait for a join. Further ones are delivered immediately."""
+"""Maximum number of events held back during a join. Further ones are delivered immediately."""
 
 
 class UserEvents:
@@ -75,7 +75,7 @@ class UserEvents:
             self._context.queues.put(now, user)
 
     def begin_join(self, replay: bool) -> None:
-        """Note that a join has started. If `replay` is set, past events are delivered from now on."""
+        """Record that a join has started. If `replay` is set, past events are delivered from now on."""
         self._joining = True
         self.ignore_old &= not replay
 
@@ -92,9 +92,9 @@ class UserEvents:
         return self._slots
 
     def merge(self, now: float, state: SerfPushPull, *, alone: bool) -> None:
-        """Deliver the new events of a push/pull, and those that waited for it.
+        """Deliver the new events of a push/pull, and the events that were held back until it arrived.
 
-        `alone` is true if the peer lists only the local member, which has joined itself.
+        `alone` is true if the peer lists only the local member, which means that the agent has joined itself.
         """
         recent = self.recent
         recent.clock.witness(state.event_ltime - 1)
@@ -110,7 +110,7 @@ class UserEvents:
         if not alone:
             self._merged = True
             if state.event_ltime > 1 or not self._joining:
-                self.ignore_old = False  # a peer without events may itself be new, so it does not count in a join
+                self.ignore_old = False  # during a join, a peer without events does not count: it may be new too
             self._process_waiting(now)
 
     def _process_waiting(self, now: float) -> None:

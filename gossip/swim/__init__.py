@@ -1,4 +1,4 @@
-"""memberlist's protocol: SWIM with Lifeguard's extensions, without a clock or a socket.
+"""memberlist's protocol: SWIM with Lifeguard's extensions, as a sans-I/O state machine.
 
 **Failure detection** (`probe`). Once per interval each member pings one other member, visiting all of them in random
 order. If no ack arrives directly, through other members or over TCP, the target becomes *suspect*. It may still be
@@ -14,9 +14,9 @@ our network or CPU seems to be the problem.
 **Push/pull** (`push_pull`). Members exchange their whole tables over TCP, when they join and at intervals. This
 repairs what gossip missed.
 
-Start with `core`, the entry point. `effects` defines what the driver must do, and `delegate` the callbacks into
-the layer above (Serf).
+Start with `core`, the entry point. `effects` defines what the driver (the code that performs I/O) must do, and
+`delegate` defines the callbacks into the layer above (Serf).
 
 Sources: SWIM (Das, Gupta, Motivala, DSN 2002), Lifeguard (Dadgar, Phillips, Currey, 2018), and memberlist, whose
-behaviour takes precedence where they differ. Deliberate differences from it are marked "Deviation".
+behaviour takes precedence where they differ. Deliberate differences from memberlist are marked "Deviation".
 """

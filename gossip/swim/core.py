@@ -38,9 +38,9 @@ OnBroadcastEnd: TypeAlias = Callable[[float, bool], None]
 class Swim(SwimState):
     """One member of a pool.
 
-    Inputs are method calls whose first argument is `now`, in seconds of a monotonic clock. Outputs are calls of
-    `effects`, whose module gives the rules for drivers. Raises ConfigError if the messages about `member` would
-    not fit into a packet.
+    Inputs are method calls whose first argument is `now`, in seconds of a monotonic clock. Outputs are method calls
+    on `effects`. The `effects` module lists the rules for drivers. Raises ConfigError if the messages about `member`
+    would not fit into a packet.
     """
 
     def __post_init__(self) -> None:
@@ -52,7 +52,7 @@ class Swim(SwimState):
         self.push_pulls = PushPullSync(self, self.member_states, self.gossip.validation)
         self._unreachable_ports = UnreachablePorts(self, self.member_states, self.prober)
         self._stream_ping_seq = -1
-        """Sequence number of the last ping by `ping_member`."""
+        """Sequence number of the last ping sent by `ping_member`."""
 
     # inputs
 
@@ -118,7 +118,7 @@ class Swim(SwimState):
         """Handle the reply on a stream that we opened. If the stream failed, pass None and the reason."""
         self._detect_pause(now)
         on_end, name = self._streams.pop(ticket)
-        if self.contacts is not None and name in self.members:  # entries for other names would never be removed
+        if self.contacts is not None and name in self.members:  # entries for non-members would never be removed
             self.contacts.record(now, name, "stream", reply is not None, reason=reason)
         on_end(now, reply, reason)
 
@@ -130,7 +130,7 @@ class Swim(SwimState):
     def on_slept(self, now: float, seconds: float) -> None:
         """Discard the probes and extend the suspicions after the machine slept or this process was paused.
 
-        `now` need not include the time asleep.
+        The driver's clock may or may not have advanced during the sleep.
         """
         self.prober.discard()
         self._unreachable_ports.discard()
@@ -141,7 +141,7 @@ class Swim(SwimState):
     # commands
 
     def join(self, now: float, addresses: Sequence[Address]) -> Ticket:
-        """Push/pull with each address. Ends with JoinDone. Raises CommandError if there is no address."""
+        """Push/pull with each address. Emits JoinDone when finished. Raises CommandError if the list is empty."""
         return self.push_pulls.join(now, addresses)
 
     def leave(self, now: float, timeout: float, done: OnBroadcastEnd) -> None:
@@ -156,9 +156,9 @@ class Swim(SwimState):
         self.member_states.apply_dead(now, message, on_sent)
 
     def set_meta(self, now: float, meta: bytes, timeout: float, done: OnBroadcastEnd) -> None:
-        """Broadcast new meta under a new incarnation. Calls `done` as `leave` does.
+        """Broadcast new metadata with a new incarnation. Calls `done` as `leave` does.
 
-        Raises ConfigError if the meta is too long, and CommandError if the incarnation is at its maximum.
+        Raises ConfigError if the metadata is too long, and CommandError if the incarnation is at its maximum.
         """
         before = self.me
         self._check_size(replace(before, meta=meta))
@@ -182,27 +182,27 @@ class Swim(SwimState):
     # internals
 
     def _detect_pause(self, now: float) -> None:
-        """If the next probe is long overdue, this process must have been paused. Acks may be waiting unread.
+        """Assume that this process was paused if the next probe is long overdue.
 
-        Deviation: memberlist evaluates the timers that expired meanwhile, and suspects other members for its own
-        pause.
+        Deviation: after a pause, memberlist fires the expired timers while acks may still be unread, so it suspects
+        healthy members.
         """
-        if now > self.prober.late_at:
+        if now > self.prober.overdue_at:
             self.on_slept(now, now - self.prober.tick_due)
 
     def _on_suspect_or_dead(self, now: float, message: Suspect | Dead) -> None:
-        answered = self.prober.answered
+        responder = self.prober.last_responder
         is_old = message.node == self.name and message.incarnation < self.incarnation and not self.leaving
-        if is_old and answered is not None and answered.name == message.source:
+        if is_old and responder is not None and responder.name == message.source:
             # the message came with the ack to our last probe, so its sender has missed our latest alive message
-            self.prober.answered = None
-            self.send(answered.address, Alive(self.me))
+            self.prober.last_responder = None
+            self.send(responder.address, Alive(self.me))
         self.member_states.apply_remote(now, message)
 
     def _await_broadcast(self, timeout: float, done: OnBroadcastEnd, wait: bool = True) -> Action:
-        """Return the callback for a broadcast. It calls `done`, unless the timeout already has.
+        """Start a timeout and return a completion callback for a broadcast. Whichever fires first calls `done`.
 
-        Without live peers, a zero-delay timer calls `done`, so that the command returns first.
+        Without live peers, a zero-delay timer calls `done`, so that the command returns before `done` runs.
         """
         wait = wait and self.has_live_peers()
         timer = self.timers.set(timeout if wait else 0.0, lambda now: done(now, wait), Timer.BROADCAST_TIMEOUT)
@@ -214,7 +214,7 @@ class Swim(SwimState):
         return on_sent
 
     def _check_size(self, me: Member) -> None:
-        """Raises ConfigError if the messages about us would not fit into a packet."""
+        """Raise ConfigError if the messages about us would not fit into a packet."""
         if len(me.meta) > META_MAX:
             raise ConfigError(f"meta of {len(me.meta)} bytes exceeds the limit of {META_MAX} bytes")
         if not (self.gossip.fits(Alive(me)) and self.gossip.fits(Dead(UINT32_MAX, me.name, me.name))):

@@ -1,4 +1,4 @@
-"""The layer above SWIM, like memberlist's six delegates."""
+"""Callbacks from SWIM into the layer above, combining memberlist's six delegate interfaces."""
 
 from collections.abc import Collection
 
@@ -12,21 +12,21 @@ from moot.gossip.swim.messages import PushPull, User
 class Delegate:
     """Calls from Swim to the layer above. This base class passes events to the driver and does nothing else.
 
-    `on_event`, `on_user` and `merge_remote_state` may call commands of Swim.
+    `on_event`, `on_user` and `merge_remote_state` may call back into Swim's commands.
     """
 
     def __init__(self, effects: Effects) -> None:
         self._effects = effects
 
     def on_event(self, now: float, event: ProtocolEvent, /) -> None:
-        """Called for each event in `events`."""
+        """Called for each protocol event; see the `events` module."""
         self._effects.notify(event)
 
     def on_user(self, now: float, user: User, /) -> None:
         """Called for each user message, from a packet or a stream (memberlist NotifyMsg)."""
 
     def get_broadcasts(self, now: float, overhead: int, limit: int, /) -> list[User]:
-        """User messages to gossip now. Each takes `overhead` bytes plus its size, up to a total of `limit`."""
+        """Return user messages to gossip: at most `limit` bytes, counting `overhead` extra bytes per message."""
         return []
 
     def local_state(self) -> object | None:
@@ -37,14 +37,14 @@ class Delegate:
         """Merge `remote.state`, after Swim has merged the members. `join` is set for the reply to `Swim.join`."""
 
     def on_push_pull_reply(self, now: float, peer: Member, reply: PushPull, /) -> None:
-        """A peer replied to a push/pull that was not a join."""
+        """Called when a peer replies to a push/pull that was not a join."""
 
     def guard_merge(self, members: Collection[Member], /) -> str | None:
-        """A reason to refuse the push/pull of a join, or None to merge it."""
+        """Return a reason to refuse a join that involves these members, or None to allow it."""
         return None
 
     def guard_alive(self, member: Member, /) -> str | None:
-        """A reason to ignore an alive message, or None to accept it."""
+        """Return a reason to ignore an alive message, or None to accept it."""
         return None
 
     def ack_payload(self) -> bytes:
@@ -52,4 +52,4 @@ class Delegate:
         return b""
 
     def on_rtt(self, now: float, member: Member, rtt: float, payload: bytes, /) -> None:
-        """A direct probe was answered after `rtt` seconds. `payload` is from the ack."""
+        """Called when a direct probe is answered, with the round-trip time in seconds and the ack's payload."""

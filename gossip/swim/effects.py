@@ -5,14 +5,15 @@ The driver must follow these rules:
 1. Make one call into the core at a time. Perform its effects in order, without calling back into the core.
 2. Pass `now` in seconds of one monotonic clock that never goes back.
 3. Fire every timer once, possibly late but never early. The core ignores timers that it has cancelled; to avoid
-needless wake-ups a driver may ask `awaits(kind, token)` and drop them. 4. Packets may be lost, duplicated and
-reordered. Do not change messages after passing them to the core. 5. End every ticket of `open_stream` with exactly
-one call of `on_stream_end`. 6. Pass a stream that a peer opened to `on_stream`, with a new
-ticket. The core calls `reply_stream` during that call or never; without a reply, close the stream. 7. If possible,
-call `on_refused` when a host reports that nothing listens at an address: by ICMP "port unreachable" for a packet, or
-by refusing a connection. In the second case call it before `on_stream_end`. 8. If possible, call `on_slept` when
-the machine has slept while the clock stood still. 9. After a pause (the process was stopped or the machine was busy)
-pass on waiting packets before firing timers.
+   needless wake-ups a driver may ask `awaits(kind, token)` and drop them.
+4. Do not change messages after passing them to the core. Packets may be lost, duplicated or reordered.
+5. Call `on_stream_end` exactly once for each call of `open_stream`, with the same ticket.
+6. Pass each incoming stream to `on_stream` with a new ticket. The core calls `reply_stream` during that call or not
+   at all. If there is no reply, close the stream.
+7. If possible, call `on_refused` after an ICMP "port unreachable" error or a refused connection. For a connection,
+   call it before `on_stream_end`.
+8. If possible, call `on_slept` when the machine has slept without the clock advancing.
+9. After a pause (the process was stopped or the machine was busy), deliver waiting packets before firing timers.
 """
 
 import enum
@@ -25,8 +26,8 @@ from moot.gossip.swim.messages import PacketMessage, StreamMessage
 
 Action: TypeAlias = Callable[[float], object]
 """A callback that takes the current time."""
-STEP = 60.0
-"""Serf's delays are split into driver timers of at most this many seconds, so that cancelled ones do not pile up."""
+TIMER_MAX = 60.0
+"""Longest SERF_DELAY timer in seconds. Longer delays are split up, so that cancelled timers do not accumulate."""
 
 
 class Timer(enum.IntEnum):
@@ -54,7 +55,7 @@ class Effects(Protocol):
     """Requests from the core to its driver. Implementations must not call back into the core."""
 
     def send_packet(self, to: Address, messages: Sequence[PacketMessage], crc: bool, /) -> None:
-        """Send the messages in one datagram, as a compound if there are several. Add a checksum if `crc` is set."""
+        """Send the messages in one datagram, with a checksum if `crc` is set."""
 
     def open_stream(self, to: Address, first: StreamMessage, ticket: Ticket, timeout: float, /) -> None:
         """Connect, send `first` and wait for one reply. `timeout` applies to each step, in seconds."""
@@ -78,10 +79,10 @@ class Scheduler:
         self.pending: dict[int, Action] = {}
 
     def set(self, after: float, action: Action, kind: Timer = Timer.SERF_DELAY, token: int = 0) -> int:
-        """Call `action(now)` in `after` seconds. Returns a token for `cancel`, which is new unless one is given."""
+        """Call `action(now)` in `after` seconds. Returns a token for `cancel`. Pass `token` to reuse one."""
         token = token or next(self._tokens)
-        if after > STEP and kind is Timer.SERF_DELAY:
-            return self.set(STEP, lambda now: self.set(after - STEP, action, kind, token), kind, token)
+        if after > TIMER_MAX and kind is Timer.SERF_DELAY:
+            return self.set(TIMER_MAX, lambda now: self.set(after - TIMER_MAX, action, kind, token), kind, token)
         self.pending[token] = action
         self._effects.set_timer(after, kind, token)
         return token

@@ -11,13 +11,13 @@ class ProtocolEvent(Struct, frozen=True):
 
 
 class MemberJoined(ProtocolEvent, frozen=True):
-    """An unknown, dead or left member is now alive."""
+    """A new member has appeared, or one that had died or left is alive again."""
 
     member: Member
 
 
 class MemberUpdated(ProtocolEvent, frozen=True):
-    """The meta of an alive member changed."""
+    """The metadata of a live member changed."""
 
     member: Member
     before: Member
@@ -44,14 +44,14 @@ class SuspicionLifted(ProtocolEvent, frozen=True):
 
 
 class SuspicionExpired(ProtocolEvent, frozen=True):
-    """A suspicion timed out here, so we declare the member dead. `confirmed` is the number of confirmations."""
+    """Our suspicion timer expired, so we declare the member dead. `confirmed` is the number of confirmations."""
 
     member: Member
     confirmed: int
 
 
 class MemberForgotten(ProtocolEvent, frozen=True):
-    """A dead or left member was removed from the table."""
+    """A member that had died or left was removed from the table."""
 
     member: Member
 
@@ -64,7 +64,7 @@ class Refutation(ProtocolEvent, frozen=True):
 
 
 class ProbeFailed(ProtocolEvent, frozen=True):
-    """A member answered neither direct nor indirect nor TCP pings."""
+    """A member did not answer any ping: direct, indirect or over TCP."""
 
     member: Member
     nacks_expected: int
@@ -90,7 +90,7 @@ class StreamPingOnly(ProtocolEvent, frozen=True):
 
 
 class NameConflict(ProtocolEvent, frozen=True):
-    """A name was announced at a second address. The table keeps `known`."""
+    """An alive message claimed a known name for a different address. The table keeps the existing record."""
 
     known: Member
     received: Member
@@ -104,14 +104,14 @@ class MergeRefused(ProtocolEvent, frozen=True):
 
 
 class PushPullFailed(ProtocolEvent, frozen=True):
-    """A periodic push/pull failed."""
+    """A push/pull other than a join failed."""
 
     peer: Address
     reason: str
 
 
 class JoinDone(ProtocolEvent, frozen=True):
-    """The end of a join. `results` pairs each address, in the given order, with its error or None for success."""
+    """A join has finished. `results` lists each address in the original order, with its error or None."""
 
     ticket: Ticket
     results: tuple[tuple[Address, str | None], ...]

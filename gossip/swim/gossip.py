@@ -1,4 +1,4 @@
-"""Gossip: broadcasts are sent in rounds to a few peers at a time, and along with pings."""
+"""Gossip: broadcasts are sent in rounds to a few peers at a time, and piggybacked on pings."""
 
 import math
 from bisect import bisect_left, insort
@@ -15,7 +15,7 @@ from moot.gossip.swim.validation import Validation
 from moot.gossip.wire.codec import size_of
 
 COMPOUND_OVERHEAD = 2
-"""Bytes that a compound message adds per part (its length), and once more for its header."""
+"""Size in bytes of a compound message's header, and also of the length field of each part."""
 CRC_PROTOCOL_MIN = 5
 """Lowest memberlist protocol version that supports the CRC header."""
 ROUNDS_PER_INTERVAL_MAX = 10
@@ -34,9 +34,9 @@ class Broadcast(NamedTuple, Generic[M]):
 
     sent: int
     """Number of transmissions so far."""
-    minus_size: int
-    minus_number: int
-    """Messages are numbered as they are queued, so the newest comes first."""
+    negated_size: int
+    negated_serial: int
+    """The negated serial number, so that the newest message sorts first."""
     message: M
     name: str | None
     done: Action | None
@@ -51,12 +51,12 @@ class BroadcastQueue(Generic[M]):
     def __init__(self, retransmit_mult: int, count: Callable[[], int]) -> None:
         self._mult = retransmit_mult
         self._count = count
-        self._number = 0
+        self._serial = 0
         self._queue: list[Broadcast[M]] = []
         """Sorted: fewest transmissions first, then longest first."""
         self._named: dict[str, Broadcast[M]] = {}
         self.fetched_bytes = 0
-        """Bytes that the last call of `get_broadcasts` returned, including overhead."""
+        """Total size of the messages that `get_broadcasts` last returned, including overhead."""
 
     def __len__(self) -> int:
         return len(self._queue)
@@ -66,16 +66,16 @@ class BroadcastQueue(Generic[M]):
 
         `done(now)` is called once, when the message reaches its retransmit limit, or is replaced or dropped.
         """
-        self._number += 1
+        self._serial += 1
         replaced = self._named.get(name) if name is not None else None
         if replaced is not None:
             self._remove(replaced)
-        self._insert(Broadcast(0, -size, -self._number, message, name, done))
+        self._insert(Broadcast(0, -size, -self._serial, message, name, done))
         if replaced is not None and replaced.done is not None:
             replaced.done(now)
 
     def get_broadcasts(self, now: float, overhead: int, limit: int) -> list[M]:
-        """Messages for one packet. Each takes `overhead` bytes plus its size, up to a total of `limit`.
+        """Return messages for one packet: at most `limit` bytes, counting `overhead` extra bytes per message.
 
         Each returned message counts as sent once.
         """
@@ -92,7 +92,7 @@ class BroadcastQueue(Generic[M]):
                 sent = queue[at].sent
                 continue
             taken.append(queue.pop(at))
-            room -= overhead - taken[-1].minus_size
+            room -= overhead - taken[-1].negated_size
         self.fetched_bytes = limit - overhead - room
         if taken:
             transmits_max = retransmit_limit(self._mult, self._count())
@@ -114,7 +114,7 @@ class BroadcastQueue(Generic[M]):
             self._finish(now, broadcast)
 
     def prune(self, now: float, keep: int) -> int:
-        """Drop messages, those sent most often first, until at most `keep` remain. Returns how many were dropped."""
+        """Drop the most frequently sent messages until at most `keep` remain. Returns how many were dropped."""
         dropped = self._queue[keep:]
         del self._queue[keep:]
         for broadcast in reversed(dropped):
@@ -140,20 +140,20 @@ class Gossip:
     """Gossips membership messages and the broadcasts of the layer above.
 
     Rounds run only while something is queued, so an idle member does not wake up for them. The first round starts
-    immediately. Later rounds never send more bytes than memberlist can, and on average no more packets. A few short
-    messages therefore spread faster than in memberlist, while a whole table spreads at the usual rate.
+    immediately. Later rounds are paced to stay within memberlist's maximum byte rate and, on average, its packet
+    rate. A few short messages therefore spread faster than in memberlist, but a whole table does not.
 
-    Deviation: memberlist sends at fixed intervals and only to random peers, so a message may miss some
-    members. Here one peer of each round comes from a ring of all members: first the next member on it, then the
-    one after, and so on, for as many rounds as a message is sent. Without packet loss, a message that reaches one
-    member thus reaches all.
+    Deviation: memberlist sends at fixed intervals and only to random peers, so a message may miss some members. Here
+    the members form a ring, and each round includes one of our nearest successors on it. If a broadcast lasts k
+    rounds, we cycle through the first k successors. Without packet loss, a message that reaches one member thus
+    reaches all.
     """
 
     def __init__(self, state: SwimState) -> None:
         config = state.config
         self._state = state
         self._room = config.packet_size_max - COMPOUND_OVERHEAD - config.packet_overhead
-        """Bytes for messages in a gossip packet."""
+        """Space available for messages in a gossip packet, in bytes."""
         self._round = 0
         self._scheduled = False
         self._next_round = 0.0
@@ -162,7 +162,6 @@ class Gossip:
         self.validation = Validation(state, self._on_valid)
 
     def fits(self, message: PacketMessage) -> bool:
-        """Whether a message fits into a gossip packet."""
         return COMPOUND_OVERHEAD + size_of(message) <= self._room
 
     def broadcast(self, now: float, message: StateMessage, about: str, done: Action | None = None) -> None:
@@ -183,20 +182,20 @@ class Gossip:
                 done(now)
 
     def schedule(self, now: float) -> None:
-        """Schedule a gossip round, because a message was queued here or in the layer above."""
+        """Schedule a gossip round unless one is pending. Call this after queueing a message."""
         if not self._scheduled:
             self._scheduled = True
             self._state.timers.set(max(self._next_round, self._limiter.due(now)) - now, self.on_tick, Timer.GOSSIP)
 
     def on_tick(self, now: float) -> None:
-        """Run a gossip round (memberlist state.go gossip). The next one follows unless nothing was sent."""
+        """Run a gossip round (memberlist state.go gossip). Schedules another if anything was sent."""
         state, config = self._state, self._state.config
         self._scheduled = False
         state.counters.gossip_rounds += 1
         sent = 0
         for peer in self._peers(now):
             if not self.validation.check(now, peer):
-                sent += self._room  # the peer receives its packet when it has answered the ping
+                sent += self._room  # count the packet that will be sent once the peer's host is validated
                 continue
             messages = self.get_broadcasts(now, self._room)
             if not messages:
@@ -226,7 +225,7 @@ class Gossip:
         return messages
 
     def _on_valid(self, now: float, address: Address) -> None:
-        """Send broadcasts to a host that was skipped until it answered."""
+        """Send the queued broadcasts to a host that has just passed address validation."""
         messages = self.get_broadcasts(now, self._room)
         if messages:
             self._state.send(address, *messages)
@@ -247,7 +246,7 @@ class Gossip:
 
         def accept(member: Member) -> bool:
             if not member.is_live:
-                return member.status is Status.DEAD and members.changed_at[member.name] >= died_after
+                return member.status is Status.DEAD and members.gone_at[member.name] >= died_after
             return member is not successor and member.name != state.name
 
         if successor is None:

@@ -36,7 +36,7 @@ NAME_MAX = 256
 
 
 def suspicion_timeout(mult: int, n: int, interval: float) -> float:
-    """Shortest time in seconds that a suspect gets to refute; it applies when enough members confirm.
+    """Return the minimum suspicion timeout in seconds, which applies once enough members have confirmed.
 
     The time grows with the pool, since messages take longer to reach all members: `mult * max(1, log10(max(1, n))) *
     interval`, where the logarithm is truncated to 3 decimals as in memberlist util.go suspicionTimeout. `n` may be 0.
@@ -54,7 +54,8 @@ def suspicion_remaining(confirmed: int, wanted: int, elapsed: float, shortest: f
     """Seconds left until a suspect is declared dead; may be negative (memberlist suspicion.go).
 
     Each confirmation shortens the timeout by less than the one before: `longest - ln(c+1)/ln(k+1) *
-    (longest-shortest)`, in whole milliseconds, never below `shortest`. `wanted` (k) is at least 1.
+    (longest-shortest)`, in whole milliseconds, never below `shortest`. Here c is `confirmed`, and k is `wanted`,
+    which must be at least 1.
     """
     share = math.log(confirmed + 1) / math.log(wanted + 1)
     raw = longest - share * (longest - shortest)
@@ -62,7 +63,7 @@ def suspicion_remaining(confirmed: int, wanted: int, elapsed: float, shortest: f
 
 
 class Suspicion:
-    """The suspicion of one member, with Lifeguard's dynamic timeout (memberlist suspicion.go).
+    """A suspicion against one member, with Lifeguard's dynamic timeout (memberlist suspicion.go).
 
     The timeout shrinks from the longest to the shortest value as other members confirm the suspicion.
     """
@@ -72,13 +73,13 @@ class Suspicion:
         self._longest = config.suspicion_max_timeout_mult * self._shortest
         self.wanted = confirmations_needed(config.suspicion_mult, n) if config.lha_suspicion else 0
         self.sources = [source]
-        """Names of the members that suspect it, in order."""
+        """Names of the members that reported this suspicion, in order of arrival."""
         self.started = now
         self.due = now + (self._longest if self.wanted else self._shortest)
 
     @property
     def confirmed(self) -> int:
-        """Number of confirmations: members that suspect it, not counting the first."""
+        """Number of members that reported this suspicion, not counting the first."""
         return len(self.sources) - 1
 
     def confirm(self, now: float, source: str) -> bool:
@@ -92,12 +93,10 @@ class Suspicion:
 
 
 class Decision(enum.Enum):
-    """The effect of a message."""
-
     STALE = enum.auto()
     """Ignore the message, which is outdated, repeated or about an unknown member."""
     APPLY = enum.auto()
-    """Change the member and broadcast the message."""
+    """Update the member's record and broadcast the message."""
     CONFIRM = enum.auto()
     """Count the message as a confirmation of the suspicion."""
     REFUTE = enum.auto()
@@ -110,8 +109,8 @@ def decide_alive(known: Member | None, received: Member, me: str, reclaimable: b
     """Classify an alive message (memberlist aliveNode).
 
     If `reclaimable` is set, a member that died or left may return at another address with any incarnation above 0.
-    Deviation: messages with incarnation 0, which no live member sends, are ignored. memberlist stores an invisible
-    dead record for an unknown member, and may revive one that left.
+    Deviation: messages with incarnation 0, which no live member sends, are ignored. Given one, memberlist stores a
+    hidden dead record for an unknown member, and may revive one that left.
     """
     if received.incarnation == 0:
         return Decision.STALE
@@ -157,11 +156,10 @@ class MemberStates:
         self.suspicions: dict[str, Suspicion] = {}
         """Current suspicions, by the name of the suspect."""
         self._next_check: dict[str, float] = {}
-        """Time of the next timer of each suspect. If a suspicion ends later, that timer sets the next one."""
-        self.on_new: Action = lambda now: None
-        """Called when a member joins."""
+        """When each suspect's timer fires. If the suspicion has not expired by then, a new timer is set."""
+        self.on_new_member: Action = lambda now: None
         self.on_moved: Callable[[float, Member, Member], bool] = lambda now, known, received: False
-        """Called when an alive message gives a known member a new address. Returns whether the old one is checked."""
+        """Called when a known member announces a new address. Returns whether the old address is being checked."""
 
     def apply_alive(self, now: float, message: Alive, vacated: bool = False) -> None:
         """Apply an alive message. Set `vacated` if nothing listens at the member's old address any more."""
@@ -190,8 +188,8 @@ class MemberStates:
         """Apply a suspect or dead message from a peer.
 
         Deviation: messages with the highest possible incarnation are ignored, as they cannot be refuted. In
-        memberlist two forged messages remove a member from the pool that way. Here each member finds out by its own
-        probes.
+        memberlist, an attacker can exploit this to remove a member with two forged messages. If such a member really
+        fails, each peer detects that with its own probes.
         """
         if message.incarnation < UINT32_MAX:
             if isinstance(message, Suspect):
@@ -221,7 +219,7 @@ class MemberStates:
             state.delegate.on_event(now, MemberSuspected(member, message.source))
 
     def apply_dead(self, now: float, message: Dead, done: Action | None = None) -> None:
-        """Apply a dead message. If it changes the member, `done(now)` is called after its broadcast."""
+        """Apply a dead message. If it is accepted, `done(now)` is called when its broadcast completes."""
         state = self._state
         known = state.members.get(message.node)
         decision = decide_dead(known, message, state.name, state.leaving)
@@ -250,7 +248,7 @@ class MemberStates:
     def announce_self(
         self, now: float, *, above: int = 0, meta: bytes | None = None, done: Action | None = None
     ) -> None:
-        """Broadcast an alive message about us with a new incarnation, which exceeds `above`. May change the meta."""
+        """Broadcast that we are alive, with a new incarnation greater than `above` and optionally new metadata."""
         state = self._state
         state.incarnation = min(max(state.incarnation, above) + 1, UINT32_MAX)
         me = state.me
@@ -314,7 +312,7 @@ class MemberStates:
             self._gossip.broadcast(now, message, member.name)
         if known is None or not known.is_live:
             state.delegate.on_event(now, MemberJoined(member))
-            self.on_new(now)
+            self.on_new_member(now)
             return
         if known.status is Status.SUSPECT:
             state.delegate.on_event(now, SuspicionLifted(member))
@@ -323,12 +321,12 @@ class MemberStates:
 
     def _reclaimable(self, now: float, name: str) -> bool:
         after = self._state.config.dead_node_reclaim_time
-        died_at = self._state.members.changed_at.get(name)
+        died_at = self._state.members.gone_at.get(name)
         return after > 0 and died_at is not None and now - died_at > after
 
 
 def versions_valid(versions: bytes) -> bool:
-    """Whether the protocol range of an alive message is valid. Vectors shorter than three bytes have none."""
+    """Whether the protocol range of an alive message is valid. Vectors shorter than three bytes are accepted."""
     return len(versions) < 3 or 0 < versions[0] <= versions[1]
 
 

@@ -21,7 +21,7 @@ from moot.gossip.record import Address
 
 
 class Status(enum.IntEnum):
-    """The states of a member in memberlist. The numbers are those of push/pull messages."""
+    """The states of a member in memberlist. The values are the ones sent in push/pull messages."""
 
     ALIVE = 0
     SUSPECT = 1
@@ -30,7 +30,7 @@ class Status(enum.IntEnum):
 
 
 VERSIONS = bytes((1, 5, 2, 2, 5, 5))
-"""The versions that memberlist announces: protocol min, max, current, then delegate protocol min, max, current."""
+"""Default version vector: memberlist's minimum, maximum and current protocol, then the same for the delegate."""
 
 
 class Member(Struct, frozen=True):
@@ -66,13 +66,13 @@ T = TypeVar("T")
 
 SHIFT = 6
 PAGE = 1 << SHIFT
-"""Rows per page. A change copies 0.5 KiB."""
+"""Rows per page. Changing a row copies its page, which is 0.5 KiB."""
 MASK = PAGE - 1
 _EMPTY: tuple[None, ...] = (None,) * PAGE
 
 
 class Pages(Generic[T]):
-    """Rows from 0 to `length`, each with an item or None. `pages` may be read directly where speed matters."""
+    """A copy-on-write array whose rows hold an item or None. `pages` may be read directly where speed matters."""
 
     __slots__ = ("length", "pages")
 
@@ -81,7 +81,6 @@ class Pages(Generic[T]):
         self.length = 0
 
     def __iter__(self) -> Iterator[T]:
-        """The items in row order."""
         return (item for item in chain.from_iterable(self.pages) if item is not None)
 
     def get(self, row: int) -> T | None:
@@ -114,16 +113,16 @@ class Pages(Generic[T]):
 
 
 MEMBERS_MAX = 1 << 20
-"""Maximum number of members, the same as in a push/pull."""
+"""Maximum number of members in a table or in a push/pull."""
 TABLE_BYTES_MAX = 12 * 1024 * 1024
 """Maximum size of a table in a push/pull, in bytes. Members beyond that are not accepted.
 
-Deviation: memberlist has no limit, so forged members fill its memory, and its push/pulls exceed the 20 MiB that
-newer releases read. The rest of the 20 MiB is for the layer above. 80,000 ordinary members fit."""
+Deviation: memberlist has no limit, so forged members can fill its memory and grow its push/pulls beyond the 20 MiB
+that newer releases accept. This limit allows 80,000 typical members and leaves 8 MiB for the layer above."""
 _ENTRY_BYTES = 72
-"""Bytes of a member in a push/pull without its address, name and meta."""
+"""Size of a member's push/pull entry in bytes, excluding its address, name and metadata."""
 ROWS_PER_MEMBER_MAX = 4
-"""A table is renumbered when it has more than this many rows per member."""
+"""A table is compacted when it has more than this many rows per member."""
 
 
 def entry_bytes(member: Member) -> int:
@@ -141,14 +140,14 @@ class NameIndex:
     def __init__(self, *, shared: bool = False) -> None:
         self.shared = shared
         self.rows: dict[str, int] = {}
-        """Row by name. May be read directly where speed matters."""
+        """Maps names to rows. May be read directly where speed matters."""
         self._references: list[int] = []
         self._free: list[int] = []
         self._ring: list[tuple[int, str]] | None = None
         """Names in ring order. Created on first use, since Serf's tables do not need it."""
 
     def acquire(self, name: str, times: int = 1) -> int:
-        """The row of a name, created if necessary. Raises its reference count by `times`."""
+        """Return the row for a name, allocating one if necessary, and add `times` to its reference count."""
         row = self.rows.get(name)
         if row is None:
             if self._free:
@@ -173,7 +172,7 @@ class NameIndex:
             heappush(self._free, row)
 
     def following(self, name: str) -> Iterator[str]:
-        """All other names in ring order, starting after this one. The order is the same for all members."""
+        """All other names in ring order, starting after `name`. The order is the same for all members."""
         if self._ring is None:
             self._ring = sorted(map(_ring_position, self.rows))
         ring = self._ring
@@ -185,7 +184,7 @@ class NameIndex:
 
 
 def _ring_position(name: str) -> tuple[int, str]:
-    """Position of a name on the ring. The checksum separates similar names."""
+    """Position of a name on the ring. Hashing spreads similar names around the ring."""
     return crc32(name.encode("utf-8", "surrogateescape")), name
 
 
@@ -201,11 +200,11 @@ def is_versioned(member: Member) -> bool:
 class TableSnapshot(Collection[Member]):
     """A snapshot of a table for a push/pull. Members without versions are left out."""
 
-    def __init__(self, rows: Pages[Member], kinds: Mapping[tuple[bytes, bool], int]) -> None:
+    def __init__(self, rows: Pages[Member], counts: Mapping[tuple[bytes, bool], int]) -> None:
         self.rows = rows
-        self.kinds = {kind: count for kind, count in kinds.items() if len(kind[0]) >= len(VERSIONS)}
+        self.version_counts = {key: count for key, count in counts.items() if len(key[0]) >= len(VERSIONS)}
         """Number of members by version vector and by whether they are ALIVE."""
-        self._length = sum(self.kinds.values())
+        self._length = sum(self.version_counts.values())
 
     def __len__(self) -> int:
         return self._length
@@ -220,7 +219,7 @@ class TableSnapshot(Collection[Member]):
         """Compares contents, so that an encoded snapshot can be reused while the table does not change."""
         if not isinstance(other, TableSnapshot):
             return NotImplemented
-        return self.kinds == other.kinds and all(map(operator.eq, self, other))
+        return self.version_counts == other.version_counts and all(map(operator.eq, self, other))
 
 
 class Named(Protocol):
@@ -232,7 +231,7 @@ N = TypeVar("N", bound=Named)
 
 
 class PagedTable(Generic[N]):
-    """Members by name: the storage of Swim's and Serf's tables."""
+    """Stores members by name. This is the base class of Swim's and Serf's tables."""
 
     def __init__(self, name_index: NameIndex) -> None:
         self._name_index = name_index
@@ -260,7 +259,7 @@ class PagedTable(Generic[N]):
         return None if row is None or row >= rows.length else rows.pages[row >> SHIFT][row & MASK]
 
     def copy_to(self, others: Sequence[Self]) -> None:
-        """Replace the contents of other tables with the same index. The tables share pages until they change."""
+        """Copy this table into others that use the same NameIndex. The tables share pages until they change."""
         for other in others:
             for member in other:
                 self._name_index.release(member.name)
@@ -289,21 +288,21 @@ class PagedTable(Generic[N]):
 class MemberTable(PagedTable[Member]):
     """The members that one node knows, including itself, in any status.
 
-    `changed_at` is when a member died or left, in seconds; other members have no entry.
+    `gone_at` records when each departed member died or left, in seconds.
     """
 
     def __init__(self, name_index: NameIndex) -> None:
         super().__init__(name_index)
-        self._kinds: Counter[tuple[bytes, bool]] = Counter()
+        self._version_counts: Counter[tuple[bytes, bool]] = Counter()
         """Number of members by version vector and by whether they are ALIVE."""
         self.live_count = 0
         """Number of members that are ALIVE or SUSPECT."""
         self.wire_bytes = 0
         """Maximum size of all members in a push/pull, in bytes."""
-        self.changed_at: dict[str, float] = {}
+        self.gone_at: dict[str, float] = {}
 
     def find(self, name: str, address: Address) -> Member | None:
-        """The member with that name if it has that address, else None."""
+        """The member with the given name and address, or None."""
         member = self.get(name)
         return member if member is not None and member.address.plain == address.plain else None
 
@@ -314,15 +313,15 @@ class MemberTable(PagedTable[Member]):
             self._count(known, -1)
         self._count(member, +1)
         if member.is_live:
-            self.changed_at.pop(member.name, None)
+            self.gone_at.pop(member.name, None)
         elif known is None or known.status != member.status:
-            self.changed_at[member.name] = now
+            self.gone_at[member.name] = now
 
     def drop(self, name: str) -> Member:
         """Remove a member and return it. Raises KeyError."""
         member = self._delete(name)
         self._count(member, -1)
-        self.changed_at.pop(name, None)
+        self.gone_at.pop(name, None)
         return member
 
     def has_room_for(self, member: Member) -> bool:
@@ -334,8 +333,8 @@ class MemberTable(PagedTable[Member]):
     def compact(self) -> bool:
         """Renumber the rows if most are empty. Returns whether that happened.
 
-        Random choices and probes take time per row, so forged names would slow them down permanently. Shared indexes
-        are left as they are.
+        Choosing peers and probe targets takes longer the more rows there are, so a flood of forged names would
+        otherwise slow it down permanently. Tables with a shared index are never compacted.
         """
         if self._name_index.shared or self.rows.length <= ROWS_PER_MEMBER_MAX * self._length + 64:
             return False
@@ -346,10 +345,10 @@ class MemberTable(PagedTable[Member]):
         return True
 
     def snapshot(self) -> TableSnapshot:
-        return TableSnapshot(self.rows.copy(), self._kinds)
+        return TableSnapshot(self.rows.copy(), self._version_counts)
 
     def differing(self, members: Collection[Member]) -> list[Member]:
-        """The members of a remote table that differ from our records, in their order.
+        """The members of a remote table that differ from our records, in their original order.
 
         SUSPECT members always count as different, since another peer's suspicion may be a confirmation.
         """
@@ -360,7 +359,7 @@ class MemberTable(PagedTable[Member]):
         return list(filter(is_versioned, changed))
 
     def after(self, name: str, number: int) -> Member | None:
-        """The live member `number` places after `name` on the ring, or None if there are fewer."""
+        """Walk the ring from `name` and return the `number`-th live member, or None if there are too few."""
         for other in self._name_index.following(name):
             member = self.get(other)
             if member is not None and member.is_live:
@@ -372,8 +371,8 @@ class MemberTable(PagedTable[Member]):
     def choose(self, rng: Random, count: int, accept: Callable[[Member], bool]) -> list[Member]:
         """Up to `count` different random members for which `accept` is true (memberlist kRandomNodes).
 
-        Small tables are searched completely, so that the only eligible member is always found. Larger ones get up to
-        three random draws per row.
+        Small tables are searched completely, so that no eligible member is missed. Larger tables are sampled, with at
+        most three times as many draws as there are rows.
         """
         size = self.rows.length
         if self._length <= 3 * count + 8:
@@ -397,17 +396,17 @@ class MemberTable(PagedTable[Member]):
         """Update the totals for a member that is added (+1) or removed (-1)."""
         self.live_count += change * member.is_live
         self.wire_bytes += change * entry_bytes(member)
-        kind = (member.versions, member.status is Status.ALIVE)
-        self._kinds[kind] += change
-        if not self._kinds[kind]:
-            del self._kinds[kind]
+        key = (member.versions, member.status is Status.ALIVE)
+        self._version_counts[key] += change
+        if not self._version_counts[key]:
+            del self._version_counts[key]
 
 
 class ProbeOrder:
-    """Row numbers in random order, each once per pass, without a list of all rows.
+    """Produces row numbers in random order, each once per pass, without storing a list of all rows.
 
     This is a Fisher-Yates shuffle that stores only displaced rows, so its memory grows with the number of draws. Rows
-    that are added during a pass belong to it.
+    that are added during a pass are included in that pass.
     """
 
     def __init__(self) -> None:
@@ -415,7 +414,6 @@ class ProbeOrder:
         self._moved: dict[int, int] = {}
 
     def restart(self) -> None:
-        """Start a new pass, because rows were renumbered."""
         self._at = 0
         self._moved.clear()
 

@@ -12,8 +12,7 @@ from moot.gossip.swim.members import Member
 class Ping(Struct, frozen=True):
     """Asks for an ack. `node` is the name of the member that should answer; if empty, any member does.
 
-    `source` is the address to which memberlist sends the ack; without it, memberlist answers the sender of the
-    packet.
+    memberlist sends the ack to `source` if it is set, and otherwise to the sender of the packet.
     """
 
     seq: int
@@ -23,7 +22,7 @@ class Ping(Struct, frozen=True):
 
 
 def short_ping(seq: int, node: str) -> Ping:
-    """A ping without our address. The dummy port pads it, because agents ignore pings shorter than the ack."""
+    """Build a ping without our address. A dummy port adds padding, since agents ignore pings shorter than the ack."""
     return Ping(seq, node, Address(b"", 1))
 
 
@@ -55,7 +54,7 @@ class Nack(Struct, frozen=True):
 
 
 class Suspect(Struct, frozen=True):
-    """`source` got no answer from `node`."""
+    """Announces that the member named `source` suspects the member named `node` of having failed."""
 
     incarnation: int
     node: str
@@ -63,7 +62,7 @@ class Suspect(Struct, frozen=True):
 
 
 class Alive(Struct, frozen=True):
-    """`member` is alive, with this address and meta. Its status is ALIVE.
+    """Announces that a member is alive, along with its address and metadata. `member.status` is ALIVE.
 
     The member table stores the same object, without a copy.
     """
@@ -72,7 +71,7 @@ class Alive(Struct, frozen=True):
 
 
 class Dead(Struct, frozen=True):
-    """`node` is dead, or has left if `source` is `node` itself."""
+    """Announces that a member is dead. If `source` equals `node`, the member left voluntarily."""
 
     incarnation: int
     node: str
@@ -82,8 +81,8 @@ class Dead(Struct, frozen=True):
 class User(Struct, frozen=True):
     """A message from the layer above, opaque to Swim.
 
-    `raw` contains the received bytes of `body`, without memberlist's type byte, so that the message can be
-    forwarded unchanged. It is empty for messages that were created here.
+    `raw` contains the received bytes of `body`, without memberlist's type byte, so that the message can be forwarded
+    unchanged. It is empty for messages that were created locally.
     """
 
     body: object
@@ -91,7 +90,7 @@ class User(Struct, frozen=True):
 
 
 class PushPull(Struct, frozen=True):
-    """A whole member table, exchanged over TCP. The reply has the same `join` as the request.
+    """A whole member table, exchanged over TCP. The reply has the same `join` flag as the request.
 
     `state` is from the layer above (Serf: a SerfPushPull), or None.
     """

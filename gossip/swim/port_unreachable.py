@@ -1,20 +1,21 @@
 """Port-unreachable detection: a member has crashed if its host reports that nothing listens at its address.
 
 A host answers a UDP packet to a closed port with ICMP "port unreachable", and refuses TCP connections. One such
-report may be late, forged, or about one transport only. It starts a check: we probe the member immediately and try
-the other transport. If both refuse, we ask other members to ping it, and try both again after a pause that allows for
-a quick restart. If both refuse again, the crash is proven. Any ack ends the check, even through another member, so
-that a firewall that rejects only us, or an attacker who can forge packets only to us, cannot remove a member.
+report may be late, forged, or true of only one transport, so it merely starts a check: we probe the member
+immediately and try the other transport. If both are refused, we ask others to ping the member, and try both again
+after a pause that allows for a quick restart. If both are refused again, the crash is proven. Any ack ends the check,
+even through another member, so that a firewall that rejects only us, or an attacker who can forge packets only to us,
+cannot remove a member.
 
-An alive message that moves a name to another address starts a check, too. It is accepted if nothing listens at the
-old address, or if the member left and does not answer there. If the member is recorded as dead or left, an ack
-alone does not block the move, since an agent that changed its address may still answer at the old one. The member
-must also refute that record.
+An alive message that moves a name to another address starts a check, too. The move is accepted if nothing listens at
+the old address, or if the member left and does not answer there. If the member is recorded as dead or left, an ack
+alone does not block the move, since an agent that changed its address may still answer at the old one. To block the
+move, the member must also refute its recorded status.
 
-Deviation: memberlist ignores these reports and waits for a failed probe and the suspicion, 10 s in a pool of a
-hundred. Other members learn of the crash by a normal dead message. In memberlist the name of a crashed member is
-refused at another address for half a minute, and the name of one that left is accepted without a check, so that two
-forged messages remove a live member from the pool.
+Deviation: memberlist ignores these reports and waits for a failed probe and the suspicion timeout, about 10 s with
+100 members. We announce the crash sooner, with a normal dead message. memberlist also keeps a crashed member from
+changing its address for 30 s, but lets a member that left do so unchecked. An attacker can therefore remove a live
+member with two forged messages.
 """
 
 import enum
@@ -32,31 +33,29 @@ from moot.gossip.swim.probe import Prober
 from moot.gossip.swim.state import SwimState
 
 PAUSE = 0.2
-"""Minimum seconds between the two attempts, so that a process that restarts quickly listens again."""
+"""Minimum pause between a check's two attempts, in seconds. Gives a restarting process time to reopen its port."""
 PAUSE_FRACTION = 0.4
-"""The same pause as a fraction of the probe timeout, so that acks through other members arrive in time in a WAN."""
+"""The pause lasts at least this fraction of the probe timeout, so that relayed acks arrive in time on a WAN."""
 CHECKS_MAX = 32
 """Maximum number of addresses that are checked at a time. Ordinary probes detect further crashes."""
 MOVES_MAX = 256
-"""The same limit for announced moves. Push/pulls repeat the messages that were ignored."""
+"""Address changes are ignored while this many checks are running. Later push/pulls announce them again."""
 REPORTS_MAX = 32
 """Maximum number of reports examined per second. Reports can be forged, and each requires a table search."""
 IGNORE_AFTER_RELAY = 60.0
-"""Seconds for which reports about an address are ignored after other members reached it although it refused us."""
+"""How long to ignore reports about an address that refused us but answered other members, in seconds."""
 REFUTE_TIME = 3.0
-"""Seconds that a member has to refute its recorded death or leave before its name may move."""
+"""Time limit in seconds for a member to refute that it died or left. After that, its address may change."""
 IGNORE_AFTER_CRASH = 10.0
-"""Seconds to ignore reports about an address after a crash, so that forged reports cannot make a member flap."""
+"""How many seconds to ignore reports about a crashed member's address, so that forgeries cannot make it flap."""
 
 
 class Stage(enum.Enum):
-    """The progress of a check."""
-
     FIRST = enum.auto()
     PAUSE = enum.auto()
     SECOND = enum.auto()
     ANSWERED = enum.auto()
-    """The old address of a member that is recorded as dead or left answered. The member may refute."""
+    """The member is recorded as dead or left, but its old address answered. We are waiting for a refutation."""
 
 
 class PortCheck:
@@ -66,7 +65,7 @@ class PortCheck:
         self.address = member.address.plain
         self.member = member
         self.moved: Member | None = None
-        """The record with the new address, if the check is about a move."""
+        """The record with the new address, if an address change is being checked."""
         self.seq = seq
         self.stage = Stage.FIRST
         self.refused: set[Transport] = set()
@@ -82,11 +81,11 @@ class UnreachablePorts:
         self._member_states = member_states
         self._prober = prober
         self.checks: dict[Address, PortCheck] = {}
-        """Checks under way by address; nearly always empty."""
+        """Running checks, keyed by address; nearly always empty."""
         self._ignored: dict[Address, float] = {}
         """The time until which reports about an address are ignored."""
         self._answered: dict[Address, float] = {}
-        """The time until which a member counts as reachable at its address, so that announced moves are rejected."""
+        """For each address, the time until which its member is assumed reachable and may not change address."""
         self._reports = RateLimiter(REPORTS_MAX, REPORTS_MAX)
         self._cleanups = RateLimiter(1.0, 1)
         member_states.on_moved = self.on_moved
@@ -143,14 +142,14 @@ class UnreachablePorts:
         moved = check.member.status is Status.LEFT
         if check.stage is Stage.ANSWERED:
             known = self._state.members.get(check.member.name)
-            moved = known is None or not known.is_live  # it did not refute
+            moved = known is None or not known.is_live  # the member did not refute
         if moved:
             self._accept_move(now, check)
         else:
             self._end(now, check, self._state.config.probe_interval)
 
     def on_ack(self, now: float, source: Address, ack: Ack) -> bool:
-        """Handle an ack that belongs to a check: the member was reached. Returns False for other acks."""
+        """Handle an ack if it answers one of the running checks. Returns whether it does."""
         for check in self.checks.values():
             if check.seq == ack.seq:
                 direct = source.plain == check.address
@@ -159,7 +158,7 @@ class UnreachablePorts:
         return False
 
     def on_packet(self, now: float, source: Address) -> None:
-        """End the check of an address from which a packet arrived, unless the check concerns a move."""
+        """Stop checking an address that has sent us a packet, unless an address change is pending."""
         check = self.checks.get(source.plain)
         if check is not None and check.moved is None:
             self._end(now, check, self._state.config.probe_interval)
@@ -183,7 +182,7 @@ class UnreachablePorts:
         return member
 
     def _on_answer(self, now: float, check: PortCheck, ignore: float) -> None:
-        """The address answered. End the check, unless the member is recorded as dead or left and may refute."""
+        """End the check after an answer, unless the member is recorded as dead or left and may refute."""
         if check.moved is None or check.member.is_live:
             self._end(now, check, ignore)
         elif check.stage is not Stage.ANSWERED:
@@ -196,7 +195,7 @@ class UnreachablePorts:
         return check
 
     def _ping(self, check: PortCheck, *transports: Transport) -> None:
-        """Ping the address. A dead or left member also gets the dead message over UDP, so that it can refute."""
+        """Ping the address. If the member is recorded as dead or left, attach a dead message for it to refute."""
         state, member = self._state, check.member
         self._set_timer(check, max(PAUSE, state.config.probe_timeout))
         if "packet" in transports:
@@ -222,7 +221,7 @@ class UnreachablePorts:
         self._accept_move(now, check)
 
     def _accept_move(self, now: float, check: PortCheck) -> None:
-        """End the check, and accept the announced move, if any."""
+        """End the check, and accept the pending address change, if any."""
         moved, check.moved = check.moved, None
         self._end(now, check, IGNORE_AFTER_CRASH)
         if moved is not None:

@@ -1,9 +1,9 @@
 """Failure detection: probes one member at a time, and relays probes for others.
 
-A probe starts with a ping. Without an ack within the probe timeout, we ask other members to ping the target, and ping
-it over TCP. If no ack arrives by the deadline, the target becomes suspect. As in Lifeguard, relays answer with a
-nack if the target is silent. Missing nacks suggest that our own network is at fault, so they worsen our health score,
-which lengthens the following probes.
+A probe starts with a ping. If that times out, we ping the target over TCP and ask other members (relays) to ping it
+too. If no ack arrives by the deadline, the target becomes suspect. As in Lifeguard, relays answer with a nack if the
+target is silent. Missing nacks suggest that our own network is at fault, so they worsen our health score, which
+lengthens the following probes.
 """
 
 from dataclasses import dataclass
@@ -32,15 +32,13 @@ NACK_PROTOCOL_MIN = 4
 RELAYS_MAX = 4096
 """Maximum number of indirect probes that we relay at a time. Each takes up to `probe_timeout`.
 
-Deviation: memberlist has no limit. Requests above it are dropped, which costs the requester one of its relays."""
+Deviation: memberlist has no limit. We drop excess requests, so the requester must rely on its other relays."""
 URGENT_MAX = 32
 """Maximum number of members queued for an early probe. Others are probed in their normal turn."""
 
 
 @dataclass(slots=True)
 class Probe:
-    """The probe under way."""
-
     target: Member
     seq: int
     sent_at: float
@@ -65,12 +63,12 @@ class Prober:
         """The requester, request and timer of each relayed ping, by our sequence number."""
         self._urgent: dict[str, None] = {}
         """Names of members to probe next, in this order."""
-        self.answered: Member | None = None
+        self.last_responder: Member | None = None
         """The last member that acked a probe directly."""
         self.tick_due = inf
         """When the next probe is due."""
-        self.late_at = inf
-        """An input after this time shows that the process was paused. A pause resets it to infinity."""
+        self.overdue_at = inf
+        """Any input after this time means that the process was paused. Infinite from a pause until the next tick."""
 
     def start(self, now: float) -> None:
         """Start at a random time within the first interval, so that members do not probe in lockstep."""
@@ -78,7 +76,7 @@ class Prober:
         self._schedule(now, state.rng.random() * state.config.probe_interval)
 
     def probe_soon(self, now: float, member: Member) -> None:
-        """Probe a member now, or after the probe under way."""
+        """Probe a member now, or after the current probe ends."""
         if self._probe is None:
             self._begin(now, member)
         elif self._probe.target.name != member.name and len(self._urgent) < URGENT_MAX:
@@ -94,10 +92,10 @@ class Prober:
         """Discard all probes after a pause, since answers may be waiting unread, and requesters have given up."""
         self._end()
         self._relays.clear()
-        self.late_at = inf
+        self.overdue_at = inf
 
     def on_tick(self, now: float) -> None:
-        """Start the next probe, unless one is still under way because the health score stretched its deadline."""
+        """Start the next probe, unless a poor health score has kept the previous one running."""
         if self._probe is None:
             target = self._next_target(now)
             if target is not None:
@@ -107,9 +105,9 @@ class Prober:
     def on_ping(self, source: Address, ping: Ping) -> None:
         """Answer a ping, unless it names another member, such as a former owner of our address.
 
-        Deviation: memberlist sends the ack to any address that the ping names, and adds gossip and a coordinate.
-        An attacker can use up its broadcasts that way, or flood a third party. Here the ack goes to the sender of the
-        packet, without gossip, and only acks to validated members are longer than the ping.
+        Deviation: memberlist sends the ack to any address that the ping names, and adds gossip and a coordinate. An
+        attacker can exploit this to drain the broadcast queue, or flood a third party. Here the ack goes to the
+        sender of the packet, without gossip, and only acks to validated members are longer than the ping.
         """
         state = self._state
         if ping.node and ping.node != state.name:
@@ -127,7 +125,7 @@ class Prober:
         state.send(source, *answer)
 
     def on_indirect_ping(self, source: Address, request: IndirectPing) -> None:
-        """Ping a member for the requester, with a packet that is shorter than the request."""
+        """Ping a member on behalf of another. The ping is shorter than the request, to prevent amplification."""
         state = self._state
         if len(self._relays) >= RELAYS_MAX or request.node not in state.members:
             return
@@ -149,7 +147,7 @@ class Prober:
                 self._state.send(requester, Nack(request.seq))
 
     def on_ack(self, now: float, source: Address, ack: Ack) -> None:
-        """Handle the ack of our probe, of a relayed one, or of an address validation. Others are late or forged."""
+        """Match an ack to our probe, a relayed ping or an address validation. Ignore late or forged acks."""
         state, probe = self._state, self._probe
         if probe is None or ack.seq != probe.seq:
             if ack.seq in self._relays:
@@ -165,8 +163,8 @@ class Prober:
         self._record_contact(now, probe.target.name, None if was_relayed else rtt)
         state.change_health(-1)
         if not probe.indirect:
-            self.answered = probe.target
-            self._gossip.validation.answered(now, probe.target.address)
+            self.last_responder = probe.target
+            self._gossip.validation.mark_valid(now, probe.target.address)
             state.counters.probe_rtts.add(rtt)
             state.delegate.on_rtt(now, probe.target, rtt, ack.payload)
 
@@ -201,11 +199,11 @@ class Prober:
         return expected
 
     def on_stream_end(self, now: float, reply: StreamMessage | None, reason: str) -> None:
-        """Record the result of a TCP ping. It counts only at the deadline, since a UDP ack may still arrive."""
+        """Record a TCP ping's result. The probe runs until its deadline, since a UDP ack may still arrive."""
         probe = self._probe
         if probe is not None and isinstance(reply, Ack) and reply.seq == probe.seq:
             probe.stream_answered = True
-            self._gossip.validation.answered(now, probe.target.address)
+            self._gossip.validation.mark_valid(now, probe.target.address)
 
     def on_deadline(self, now: float) -> None:
         """End the probe, and suspect the target unless it answered over TCP."""
@@ -231,7 +229,7 @@ class Prober:
 
     def _schedule(self, now: float, after: float) -> None:
         self.tick_due = now + after
-        self.late_at = self.tick_due + self._state.config.probe_timeout
+        self.overdue_at = self.tick_due + self._state.config.probe_timeout
         self._state.timers.set(after, self.on_tick, Timer.PROBE)
 
     def _begin(self, now: float, target: Member) -> None:
@@ -281,7 +279,7 @@ class Prober:
         """At the end of a pass, remove members that died or left more than `gossip_to_the_dead_time` ago."""
         state, members = self._state, self._state.members
         since = now - state.config.gossip_to_the_dead_time
-        for name in [name for name, at in members.changed_at.items() if at < since and name != state.name]:
+        for name in [name for name, at in members.gone_at.items() if at < since and name != state.name]:
             member = members.drop(name)
             self._gossip.queue.drop(now, name)
             state.delegate.on_event(now, MemberForgotten(member))

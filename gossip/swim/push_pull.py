@@ -1,7 +1,7 @@
 """Push/pull: the exchange of whole member tables over TCP, for joins and at intervals with a random member.
 
-It repairs what gossip missed. A remote entry that is dead only starts a suspicion here, so that the member can
-refute one peer's mistake.
+Push/pull repairs what gossip missed. If the peer lists a member as dead, we only suspect that member, so that it can
+refute the claim if the peer is wrong.
 """
 
 import math
@@ -20,38 +20,38 @@ from moot.gossip.swim.messages import Alive, Dead, ErrorReply, PushPull, StreamM
 from moot.gossip.swim.state import SwimState
 from moot.gossip.swim.validation import Validation
 
-NEW_SHARE = 8
-"""Extra push/pulls start when at least 1/8 of the live members are new. A single join therefore triggers them at no
-more than 8 members on average."""
+NEW_MEMBERS_DIVISOR = 8
+"""Extra push/pulls start when at least 1/8 of the live members are new. On average, a single join therefore causes at
+most 8 members to start one."""
 EXTRA_DELAY = 2
-"""Average delay from the first new members to the first push/pull, in gossip intervals."""
+"""Average delay before the first extra push/pull, in gossip intervals."""
 DOUBLINGS_MAX = 5
-"""Maximum number of times that this delay doubles."""
+"""Maximum number of times that the delay between extra push/pulls doubles."""
 
 JOIN_TIMEOUT_MIN = 10.0
-"""Minimum seconds that a join waits for the response.
+"""Minimum timeout for the response to a join, in seconds.
 
 Deviation: memberlist waits for the stream timeout, 1 s in its local profile. When a whole pool joins one member
-simultaneously on a busy machine, responses take longer, and most agents would stay alone."""
+simultaneously on a busy machine, responses take longer, and most agents would fail to join."""
 
 MERGE_MAX = 1024
 """Maximum number of members merged in one batch. That takes up to 0.1 s if all are new."""
 MERGE_PAUSE = 0.01
-"""Seconds between batches, so that pings are answered."""
+"""Pause between merge batches in seconds, which leaves time to answer pings."""
 
 
 def push_pull_scale(interval: float, n: int) -> float:
-    """Seconds between push/pulls: one interval more per doubling above 32 members (util.go pushPullScale)."""
+    """Scale the push/pull interval: add `interval` each time the pool doubles beyond 32 (util.go pushPullScale)."""
     if n <= 32:
         return interval
     return interval * (math.ceil(math.log2(n) - math.log2(32)) + 1)
 
 
 class ExtraPushPulls:
-    """Starts push/pulls with random members after our table grew, until one brings nothing new to either side.
+    """Runs extra push/pulls with random peers when our table grows, until neither side learns of new members.
 
-    `begin()` starts a push/pull and returns False if there is no peer; call `ended` when it is over. The average
-    delay doubles each time. At most `extra_push_pulls_max` are started per minute.
+    `begin()` starts a push/pull and returns False if there is no peer; call `on_end` when the push/pull finishes. The
+    average delay doubles each time. At most `extra_push_pulls_max` are started per minute.
     """
 
     def __init__(self, state: SwimState, begin: Callable[[], bool]) -> None:
@@ -60,16 +60,16 @@ class ExtraPushPulls:
         per_minute = state.config.extra_push_pulls_max
         self._limiter = RateLimiter(per_minute / 60, per_minute) if per_minute else None
         self._new_count = 0
-        """Members that joined since the last push/pull began."""
+        """Number of members that have joined since the last push/pull began."""
         self._streak = 0
-        """Consecutive push/pulls after which something was still missing."""
+        """Number of consecutive push/pulls that showed one side to be missing members."""
         self._busy = False
         """Whether the timer or a push/pull is running."""
 
     def on_new_member(self, now: float) -> None:
         """Schedule a push/pull if enough of the live members are new."""
         self._new_count += 1
-        if not self._busy and self._new_count * NEW_SHARE >= self._state.members.live_count:
+        if not self._busy and self._new_count * NEW_MEMBERS_DIVISOR >= self._state.members.live_count:
             self._set_timer(now)
 
     def on_timer(self, now: float) -> None:
@@ -78,8 +78,8 @@ class ExtraPushPulls:
         if self._busy and self._limiter is not None:
             self._limiter.use(now)
 
-    def ended(self, now: float, reply: StreamMessage | None) -> None:
-        """Start another push/pull if this one brought new members, or the peer knew fewer than we do."""
+    def on_end(self, now: float, reply: StreamMessage | None) -> None:
+        """Schedule another push/pull if we learned of new members, or if the peer knew fewer than we do."""
         self._busy = False
         peer_count = sum(member.is_live for member in reply.members) if isinstance(reply, PushPull) else math.inf
         if self._new_count or peer_count < self._state.members.live_count:
@@ -98,7 +98,7 @@ class ExtraPushPulls:
 
 
 class PushPullSync:
-    """Joins and periodic push/pulls, as client and as server."""
+    """Handles both sides of joins and periodic push/pulls."""
 
     def __init__(self, state: SwimState, member_states: MemberStates, validation: Validation) -> None:
         self._state = state
@@ -107,7 +107,7 @@ class PushPullSync:
         self._unmerged: Sequence[Member] = ()
         """Members of a large push/pull that are still to be merged."""
         self._extra = ExtraPushPulls(state, partial(self._begin, extra=True))
-        member_states.on_new = self._extra.on_new_member
+        member_states.on_new_member = self._extra.on_new_member
 
     def start(self) -> None:
         """Start the timer: the first push/pull follows after one to two intervals."""
@@ -116,7 +116,6 @@ class PushPullSync:
         state.timers.set(stagger + self._interval(), self.on_tick, Timer.PUSH_PULL)
 
     def on_tick(self, now: float) -> None:
-        """Push/pull with a random alive member."""
         self._begin()
         self._state.timers.set(self._interval(), self.on_tick, Timer.PUSH_PULL)
 
@@ -126,10 +125,10 @@ class PushPullSync:
         self._merge_members(now, members)
 
     def join(self, now: float, addresses: Sequence[Address]) -> Ticket:
-        """Push/pull with all these addresses, `join_parallel_max` at a time. Ends with JoinDone.
+        """Push/pull with all these addresses, `join_parallel_max` at a time. Emits JoinDone when finished.
 
-        Raises CommandError if there is no address. Deviation: memberlist tries one address after another, and
-        waits for each that does not answer.
+        Raises CommandError if there is no address. Deviation: memberlist tries one address after another, and waits
+        for each unresponsive one to time out.
         """
         if not addresses:
             raise CommandError("no address to join")
@@ -177,7 +176,7 @@ class PushPullSync:
         if error is not None:
             self._state.delegate.on_event(now, PushPullFailed(peer.address, error))
         if extra:
-            self._extra.ended(now, reply)
+            self._extra.on_end(now, reply)
         if isinstance(reply, PushPull):
             self._state.delegate.on_push_pull_reply(now, peer, reply)
 
@@ -193,11 +192,11 @@ class PushPullSync:
             return f"remote error: {reply.text}"
         if not isinstance(reply, PushPull):
             return "the peer answered with something other than its state"
-        self._validation.answered(now, peer)
+        self._validation.mark_valid(now, peer)
         return self._merge(now, peer, reply, join is not None, join)
 
     def _merge(self, now: float, peer: Address, remote: PushPull, is_join: bool, join: Ticket | None) -> str | None:
-        """Merge a remote table (memberlist mergeRemoteState). Returns the reason if that is refused, else None."""
+        """Merge a remote table (memberlist mergeRemoteState). Returns the reason for a refusal, or None."""
         state = self._state
         reason = versions_conflict(remote.members, state.members.snapshot())
         if reason is None and is_join:
@@ -213,7 +212,7 @@ class PushPullSync:
     def _differing(self, remote: Collection[Member]) -> Sequence[Member]:
         """The members of a remote table that differ from our records.
 
-        If they take several batches, known members come first, because the delegate merges its own state after the
+        If the merge needs several batches, known members come first: the delegate merges its own state after the
         first batch, and must know by then which members are gone. Unknown members that are not alive are left out,
         since older agents send every member that ever left.
         """
@@ -229,7 +228,8 @@ class PushPullSync:
     def _merge_members(self, now: float, members: Sequence[Member]) -> None:
         """Merge one batch now, and the rest after a pause.
 
-        Only one remainder is kept at a time. Others are dropped, since the next push/pull repeats them.
+        If another merge already has batches pending, the rest of this one is dropped. The next push/pull delivers
+        those members again.
         """
         for member in members[:MERGE_MAX]:
             if member.status is Status.ALIVE:
@@ -244,10 +244,10 @@ class PushPullSync:
             self._state.timers.set(MERGE_PAUSE, self.on_merge, Timer.MERGE)
 
 
-def _kinds(members: Collection[Member]) -> Collection[tuple[bytes, bool]]:
-    """The version vectors in a push/pull, each with whether a member that has it is ALIVE."""
+def _version_pairs(members: Collection[Member]) -> Collection[tuple[bytes, bool]]:
+    """The distinct `(version vector, is alive)` pairs among these members."""
     if isinstance(members, TableSnapshot):
-        return members.kinds
+        return members.version_counts
     examples = {(member.versions, member.status): member for member in members}.values()
     return {(member.versions, member.status is Status.ALIVE) for member in examples if is_versioned(member)}
 
@@ -258,12 +258,12 @@ def versions_conflict(remote: Collection[Member], local: Collection[Member]) -> 
     The current versions of **every** entry, even of dead members, must lie within the range that all alive members
     understand.
     """
-    kinds = {*_kinds(remote), *_kinds(local)}
-    alive = [versions for versions, is_alive in kinds if is_alive]
+    pairs = {*_version_pairs(remote), *_version_pairs(local)}
+    alive = [versions for versions, is_alive in pairs if is_alive]
     for layer, low, high, current in (("protocol", 0, 1, 2), ("delegate protocol", 3, 4, 5)):
         lowest = max((versions[low] for versions in alive), default=0)
         highest = min((versions[high] for versions in alive), default=255)
-        if all(lowest <= versions[current] <= highest for versions, _ in kinds):
+        if all(lowest <= versions[current] <= highest for versions, _ in pairs):
             continue
         for member in filter(is_versioned, (*remote, *local)):
             version = member.versions[current]

@@ -1,4 +1,4 @@
-"""The state that the parts of one Swim share, and the latest contacts with each member."""
+"""State shared by the components of a Swim instance, including the latest attempts to reach each member."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -20,7 +20,7 @@ STREAM_PING_PROTOCOL_MIN = 3
 
 
 class Contact(Struct, frozen=True):
-    """The latest attempts to reach a member over one transport. Times are those of the driver's clock."""
+    """The latest attempts to reach a member over one transport. Times are read from the driver's clock."""
 
     tried_at: float
     """When the last attempt ended."""
@@ -67,7 +67,7 @@ class SwimState:
     """The shared state of one Swim: identity, member table, counters and effects. Contains no protocol logic."""
 
     member: Member
-    """Our own record at the start. `me` is the current one."""
+    """Our initial member record. See `me` for the current record."""
     config: SwimConfig
     effects: Effects
     delegate: Delegate
@@ -83,8 +83,7 @@ class SwimState:
         self.members = MemberTable(self.name_index or NameIndex())
         self.timers = Scheduler(self.effects)
         self.health_score = 0
-        """Lifeguard's score; 0 is healthy. Probes take `health_score + 1` times as long; nothing else depends on
-        it."""
+        """Lifeguard's score; 0 is healthy. Its only effect is to scale the probe deadline by `health_score + 1`."""
         self.leaving = False
         """Set by `leave` and never reset. A leaving member does not refute."""
         self.incarnation = 0
@@ -96,11 +95,10 @@ class SwimState:
 
     @property
     def me(self) -> Member:
-        """Our own record."""
         return self.members[self.name]
 
     def change_health(self, by: int) -> None:
-        """Add `by` to the health score, within its bounds (memberlist awareness.go).
+        """Adjust the health score, keeping it within its bounds (memberlist awareness.go).
 
         Answered probes lower the score. Unanswered probes, missing nacks and refutations raise it.
         """
@@ -130,7 +128,7 @@ class SwimState:
     def open_stream(
         self, to: Address, first: StreamMessage, timeout: float, on_end: OnStreamEnd, name: str = ""
     ) -> None:
-        """Send `first` over TCP and pass the reply to `on_end`. If the peer is named, update `contacts`."""
+        """Send `first` over TCP and pass the reply to `on_end`. If `name` is given, update `contacts`."""
         ticket = self.new_ticket()
         self._streams[ticket] = on_end, name
         self.effects.open_stream(to, first, ticket, timeout)

@@ -14,7 +14,7 @@ from moot.gossip.swim.messages import Ack, User, short_ping
 from moot.gossip.swim.state import SwimState
 
 RETRY_INTERVAL = 5.0
-"""Seconds until a silent host is pinged again for validation."""
+"""Minimum interval between validation pings to an unresponsive host, in seconds."""
 HOSTS_MAX = 65_536
 """Maximum number of hosts to remember. A forgotten host is pinged again."""
 WAITING_MAX = 256
@@ -28,8 +28,7 @@ class Validation:
         self._state = state
         self._on_valid = on_valid
         self._hosts: dict[bytes, tuple[int, float]] = {}
-        """The last ping's sequence number and the time to retry, by IP address. The time is infinite for valid
-        hosts."""
+        """Maps each IP address to `(sequence number, retry time)`. Validated hosts have an infinite retry time."""
         self._waiting: deque[tuple[Member, User]] = deque(maxlen=WAITING_MAX)
 
     def is_valid(self, member: Member) -> bool:
@@ -58,11 +57,11 @@ class Validation:
             self._waiting.append((to, user))
 
     def on_ack(self, now: float, source: Address, ack: Ack) -> None:
-        """Handle an ack that belongs to no probe."""
+        """Mark the sender's host as valid if the ack answers our validation ping."""
         if self._hosts.get(source.plain.ip, (-1, 0.0))[0] == ack.seq:
-            self.answered(now, source)
+            self.mark_valid(now, source)
 
-    def answered(self, now: float, address: Address) -> None:
+    def mark_valid(self, now: float, address: Address) -> None:
         """Mark a host as valid after it answered directly, and send the messages that were waiting for it."""
         ip = address.plain.ip
         if not self._state.config.validate_addresses or self._hosts.get(ip, (0, 0.0))[1] == inf:

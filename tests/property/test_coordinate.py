@@ -6,10 +6,18 @@ from random import Random
 from hypothesis import assume, given
 from hypothesis import strategies as st
 
-from moot.gossip.serf.coordinate import DURATION_MAX, HEIGHT_MIN, NANO, ORIGIN, PART_MAX, CoordinateClient, distance
+from moot.gossip.serf.coordinate import (
+    COMPONENT_MAX,
+    DURATION_MAX,
+    HEIGHT_MIN,
+    NANO,
+    ORIGIN,
+    CoordinateClient,
+    distance,
+)
 from moot.gossip.serf.messages import Coordinate
 
-extreme = st.floats() | st.sampled_from((0.0, -0.0, 1e308, -1e308, 5e-324, PART_MAX, -PART_MAX))
+extreme = st.floats() | st.sampled_from((0.0, -0.0, 1e308, -1e308, 5e-324, COMPONENT_MAX, -COMPONENT_MAX))
 moderate = st.floats(-350.0, 350.0) | st.sampled_from((0.0, 1e-6, 1.1e-6, 2e-6))
 
 
@@ -38,10 +46,10 @@ def test_the_local_coordinate_is_bounded_reproducible_and_accepted_by_peers(
         assert twin.coordinate == local
         assert peer.update("me", local, 0.01)
         assert len(local.vec) == 8
-        assert math.hypot(*local.vec) <= PART_MAX * 1.001
+        assert math.hypot(*local.vec) <= COMPONENT_MAX * 1.001
         assert 0.0 <= local.error <= 1.5
-        assert abs(local.adjustment) <= PART_MAX
-        assert HEIGHT_MIN <= local.height <= PART_MAX
+        assert abs(local.adjustment) <= COMPONENT_MAX
+        assert HEIGHT_MIN <= local.height <= COMPONENT_MAX
         stored = vivaldi.coordinate_of(name)
         assert stored is None or 0.0 <= distance(local, stored) <= DURATION_MAX
 

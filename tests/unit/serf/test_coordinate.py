@@ -6,7 +6,7 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
-from moot.gossip.serf.coordinate import DURATION_MAX, HEIGHT_MIN, ORIGIN, PART_MAX, CoordinateClient, distance
+from moot.gossip.serf.coordinate import COMPONENT_MAX, DURATION_MAX, HEIGHT_MIN, ORIGIN, CoordinateClient, distance
 from moot.gossip.serf.messages import Coordinate
 from moot.gossip.wire.serf_codec import decode_coordinate, encode_coordinate
 from tests.support.serf import SerfDriver
@@ -104,7 +104,7 @@ def test_the_times_of_a_member_are_forgotten_with_it() -> None:
 def test_an_extreme_coordinate_is_reset_together_with_the_adjustment() -> None:
     node, other = client(), client()
     # so close and so high that the push becomes a leap
-    assert node.update("liar", at(2e-6, height=PART_MAX, adjustment=-PART_MAX), 10.0)
+    assert node.update("liar", at(2e-6, height=COMPONENT_MAX, adjustment=-COMPONENT_MAX), 10.0)
     assert (node.resets, node.coordinate) == (1, ORIGIN)
     other._index = 1
     for _ in range(40):

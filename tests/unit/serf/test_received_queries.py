@@ -24,11 +24,11 @@ from moot.gossip.serf.messages import (
     TagFilter,
 )
 from moot.gossip.serf.received_queries import (
-    ANSWERABLE_MAX,
     CONFLICT_DELAY,
     FILTERS_MAX,
     KEY_CHANGES_BURST,
     KEY_CHANGES_RATE,
+    PENDING_MAX,
 )
 from moot.gossip.swim.messages import User
 from moot.gossip.wire.keyring import Keyring
@@ -176,7 +176,7 @@ def test_a_response_has_a_limited_size_and_may_be_repeated_shorter() -> None:
 def test_nothing_is_sent_to_an_address_at_which_no_member_is_known(node: SerfDriver) -> None:
     node.receive(alive("asker"))
     node.receive_serf(query(relay_factor=1), Relay(ASKER, "asker", b"\x05x"), Relay(ASKER, "unknown", b"\x05x"))
-    with pytest.raises(CommandError, match="no member is known"):
+    with pytest.raises(CommandError, match="does not belong to a known member"):
         respond(node, received(node)[0])
     assert node.packets == []
 
@@ -203,14 +203,14 @@ def test_replies_and_relays_are_sent_at_a_limited_rate() -> None:
 def test_the_program_can_respond_to_a_limited_number_of_queries() -> None:
     node = Responder(config=SerfConfig(reply_burst=100_000))
     node.receive_serf(query(3, 0, flags=0, timeout=60.0))
-    node.receive_serf(*(query(4, number, flags=0, timeout=1.0) for number in range(1, ANSWERABLE_MAX)))
+    node.receive_serf(*(query(4, number, flags=0, timeout=1.0) for number in range(1, PENDING_MAX)))
     first = received(node)[0]
     node.timers.clear()
     node.run(2.0)
     node.receive_serf(query(5, 1, flags=0))  # replaces those whose deadline has passed
     respond(node, first)
     node = Responder(config=SerfConfig(reply_burst=100_000))
-    node.receive_serf(*(query(4, number, flags=0) for number in range(ANSWERABLE_MAX + 1)))
+    node.receive_serf(*(query(4, number, flags=0) for number in range(PENDING_MAX + 1)))
     oldest, *others = received(node)
     with pytest.raises(CommandError, match="past the deadline"):
         respond(node, oldest)

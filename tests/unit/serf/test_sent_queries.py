@@ -15,8 +15,8 @@ from moot.gossip.serf.messages import (
     Question,
     TagFilter,
 )
-from moot.gossip.serf.sent_queries import OPEN_MAX, PROGRAM_MAX, UNKNOWN_SENDERS_MAX
-from moot.gossip.swim.effects import STEP, Timer
+from moot.gossip.serf.sent_queries import OPEN_MAX, UNKNOWN_SENDERS_MAX, USER_QUERIES_MAX
+from moot.gossip.swim.effects import TIMER_MAX, Timer
 from moot.gossip.swim.messages import Suspect
 from moot.gossip.wire.serf_codec import decode_filter, encode_serf
 from tests.support.serf import SERF_TIMERS, SerfDriver
@@ -168,13 +168,13 @@ def test_a_query_of_exactly_the_limit_can_be_sent(node: SerfDriver) -> None:
 
 
 def test_a_limited_number_of_queries_can_be_open(node: SerfDriver) -> None:
-    for _ in range(PROGRAM_MAX):
+    for _ in range(USER_QUERIES_MAX):
         send(node, Question("load", timeout=1.0))
-    with pytest.raises(CommandError, match=f"{PROGRAM_MAX} queries are open already"):
+    with pytest.raises(CommandError, match=f"{USER_QUERIES_MAX} queries are already open"):
         send(node, Question("load"))
-    for _ in range(OPEN_MAX - PROGRAM_MAX):  # the rest is reserved for the agent
+    for _ in range(OPEN_MAX - USER_QUERIES_MAX):  # the rest is reserved for the agent
         node.serf.sent_queries.key_operation(0.0, "list")
-    with pytest.raises(CommandError, match=f"{OPEN_MAX} queries are open already"):
+    with pytest.raises(CommandError, match=f"{OPEN_MAX} queries are already open"):
         node.serf.sent_queries.key_operation(0.0, "list")
     node.run(1.1, *SERF_TIMERS)
     send(node, Question("load"))
@@ -190,9 +190,9 @@ def test_abandoned_queries_make_room_and_leave_no_timers(node: SerfDriver) -> No
     assert not reply(node, query, "b")
     assert not reply(node, kept, "b")
     assert len(node.take(QueryAnswered)) == 1
-    node.run(STEP, Timer.SERF_DELAY)
+    node.run(TIMER_MAX, Timer.SERF_DELAY)
     assert len(node.timers) == 1
-    node.run(3600.0 - STEP - 1)
+    node.run(3600.0 - TIMER_MAX - 1)
     assert node.take(QueryDone) == []
     node.run(1.0)
     assert node.take(QueryDone) == [QueryDone(ticket)]

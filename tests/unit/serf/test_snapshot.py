@@ -140,7 +140,7 @@ def test_long_lines_are_skipped() -> None:
 
 
 def test_the_oldest_of_too_many_members_are_dropped(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(snapshot, "LISTED_BYTES_MAX", 10 * (snapshot.LINE_COST + 3))
+    monkeypatch.setattr(snapshot, "LISTED_BYTES_MAX", 10 * (snapshot.LINE_OVERHEAD + 3))
     names = [f"n{number}" for number in range(20, 60)]
     assert list(read(*(f"alive: {name} 127.0.0.1:7946" for name in names)).alive) == names[-10:]
     recorder = SnapshotRecorder()

@@ -58,7 +58,7 @@ def test_a_copied_table_is_independent_and_rows_are_reused_when_no_table_needs_t
     copy.put(1.0, member("b", 2, Status.DEAD))
     copy.drop("c")
     assert list(original) == [member(name) for name in "bac"]
-    assert (len(copy), copy.live_count, copy.changed_at) == (2, 1, {"b": 1.0})
+    assert (len(copy), copy.live_count, copy.gone_at) == (2, 1, {"b": 1.0})
     assert original.differing(copy.snapshot()) == [member("b", 2, Status.DEAD)]
     assert copy.differing(original.snapshot()) == [member("b"), member("c")]
     assert index.rows["c"] == 2
@@ -125,7 +125,7 @@ def test_counts_follow_the_rows(changes: list[tuple[str, Status | None]]) -> Non
         assert {m.name: m.status for m in table} == model
         assert len(table) == len(model)
         assert table.live_count == sum(status <= Status.SUSPECT for status in model.values())
-        assert set(table.changed_at) == {name for name, status in model.items() if status > Status.SUSPECT}
+        assert set(table.gone_at) == {name for name, status in model.items() if status > Status.SUSPECT}
 
 
 @given(st.integers(0, 60), st.integers(0, 20), st.integers(0, 59), st.integers())
