@@ -39,16 +39,14 @@ Seconds: TypeAlias = Annotated[float, Meta(ge=-sys.float_info.max, le=sys.float_
 
 
 class Record(Struct, frozen=True, forbid_unknown_fields=True, tag_field="t"):
-    """The base class of records."""
-
     at: Seconds
 
 
 class Seen(Record, frozen=True, tag="seen"):
     """An observer's view of a subject changed, or the observer learned of a newer incarnation.
 
-    Statuses are `alive suspect leaving left failed none`; `none` means "not listed". The `accuser` reported that the
-    subject is suspect or failed, and `confirmed` counts the confirmations that the observer knows of.
+    Statuses are `alive suspect leaving left failed none`; `none` means "not listed". `accuser` is the member that
+    reported the subject as suspect or failed. `confirmed` is how many confirmations the observer received.
     """
 
     observer: str
@@ -63,10 +61,10 @@ class Seen(Record, frozen=True, tag="seen"):
 
 
 class Life(Record, frozen=True, tag="life"):
-    """An agent `started`, `stopped`, `continued`, is `leaving`, has `left`, was `killed`, or `ended` by itself.
+    """An agent's process changed state.
 
-    `left` means that it exited after leaving. `member` is the agent's name in the pool if it differs, since two
-    agents may claim the same name.
+    `what` is `started`, `stopped` (paused), `continued`, `leaving`, `left` (exited after leaving), `killed` or
+    `ended` (exited by itself). `member` is set only for a clone, and is the member name that the clone claims.
     """
 
     agent: str
@@ -76,13 +74,13 @@ class Life(Record, frozen=True, tag="life"):
 
 
 class FaultBegan(Record, frozen=True, tag="fault-began"):
-    """A fault began. `words` is the operation that causes it, with the names of members."""
+    """A fault began. `words` describes it as an operation, such as `partition moot-1 moot-2`."""
 
     words: str
 
 
 class FaultEnded(Record, frozen=True, tag="fault-ended"):
-    """A fault ended. `words` is the same as in its FaultBegan."""
+    """A fault ended. `words` matches the corresponding FaultBegan record."""
 
     words: str
 
@@ -126,7 +124,7 @@ class EventDelivered(Record, frozen=True, tag="event-delivered"):
 
 
 class Refuted(Record, frozen=True, tag="refuted"):
-    """An agent refuted an accusation, with a new incarnation."""
+    """An agent refuted an accusation by raising its incarnation number."""
 
     agent: str
     incarnation: int
@@ -134,7 +132,7 @@ class Refuted(Record, frozen=True, tag="refuted"):
 
 
 class KeyState(Record, frozen=True, tag="keys"):
-    """The keys of an agent, the primary one first, each as a short hash."""
+    """Short hashes of an agent's gossip keys, with the primary key first."""
 
     agent: str
     keys: tuple[str, ...]
@@ -179,7 +177,7 @@ R = TypeVar("R")
 class History(Struct, tag_field="moot-history", tag=FORMAT):
     """The records of a run. `names` lists the members.
 
-    `began` is the Unix time at which a run on real agents began, for matching records to logs.
+    For a run on real agents, `began` is the Unix start time, which is used to match records to log lines.
     """
 
     names: list[str] = []
@@ -193,7 +191,6 @@ class History(Struct, tag_field="moot-history", tag=FORMAT):
         self.records.append(record)
 
     def of(self, kind: type[R]) -> list[R]:
-        """All records of one kind."""
         return [record for record in self.records if isinstance(record, kind)]
 
     def digest(self) -> str:
@@ -205,22 +202,22 @@ class History(Struct, tag_field="moot-history", tag=FORMAT):
         return blake2b("".join(lines).encode(), digest_size=8).hexdigest()
 
     def dump(self) -> Iterator[str]:
-        """The lines of the file, without line feeds."""
+        """Yield the lines of the history file, without trailing newlines."""
         header = {key: getattr(self, key) for key in ("scenario", "seed", "source", "names")}
         yield json.dumps({"moot-history": FORMAT, **header} | ({"began": self.began} if self.began else {}))
-        yield from map(line_of, self.records)
+        yield from map(encode_record, self.records)
 
 
-def line_of(record: Record) -> str:
+def encode_record(record: Record) -> str:
     """Encode a record as one line. Times are rounded to microseconds."""
-    # msgspec's omit_defaults compares floats by identity
+    # drop default values by hand, because msgspec's omit_defaults compares floats by identity
     defaults = dict(zip(reversed(record.__struct_fields__), reversed(record.__struct_defaults__), strict=False))
     fields = {key: value for key, value in to_builtins(record).items() if value != defaults.get(key)}
     rounded = {key: round(value, 6) if isinstance(value, float) else value for key, value in fields.items()}
     return json.dumps(rounded, separators=(",", ":"))
 
 
-def record_of(line: str) -> Record:
+def decode_record(line: str) -> Record:
     """Parse one line into a record. Raises ConfigError."""
     return _read(line, AnyRecord)  # type: ignore[arg-type]  # mypy does not accept a union as a type object
 
@@ -231,7 +228,7 @@ def load(lines: Iterable[str]) -> History:
     for number, line in enumerate(lines, 1):
         try:
             if history is not None:
-                history.add(record_of(line))
+                history.add(decode_record(line))
             elif "moot-history" in line:
                 history = _read(line, History)
             else:
@@ -244,7 +241,7 @@ def load(lines: Iterable[str]) -> History:
 
 
 def _read(line: str, kind: type[R]) -> R:
-    try:  # msgspec's own JSON decoder refuses lone surrogates, which stand for bytes of names that are not UTF-8
+    try:  # use json, because msgspec rejects the lone surrogates that represent non-UTF-8 bytes in names
         return convert(json.loads(line), kind)
     except ValidationError as error:
         raise ConfigError(str(error)) from None
@@ -262,7 +259,7 @@ class Recorder:
         self._keys: dict[str, tuple[str, ...]] = {}
 
     def event(self, at: float, observer: str, event: object) -> None:
-        """Record an event from an observer's engine. Kinds that histories do not include are ignored."""
+        """Record an event from an observer's engine. Events with no matching record type are ignored."""
         match event:
             case MemberEvent(change=change, member=member, source=accuser):
                 status = "none" if change is MemberChange.REAP else member.status.value
@@ -284,14 +281,14 @@ class Recorder:
                 self._add(EventDelivered(at, observer, received.name, payload, received.ltime))
 
     def life(self, at: float, agent: str, what: str, address: str = "") -> None:
-        """Record a change of an agent's process. A start resets its view."""
+        """Record a process state change. When an agent starts, its previous view is discarded."""
         if what == "started":
             self._views.pop(agent, None)
             self._keys.pop(agent, None)
         self._add(Life(at, agent, what, agent.partition(CLONE)[0] if CLONE in agent else "", address))
 
     def faults(self, at: float, faults: Faults, floods: Sequence[str] = ()) -> None:
-        """Record which faults began or ended since the last call. Stopped members are recorded by `life`."""
+        """Record which faults began or ended since the last call. Pauses are recorded by `life()` instead."""
         current = [fault for fault in (*active(faults), *floods) if not fault.startswith("stop ")]
         for fault in self._faults:
             if fault not in current:
@@ -302,7 +299,7 @@ class Recorder:
         self._faults = current
 
     def keys(self, at: float, agent: str, keys: Sequence[bytes]) -> None:
-        """Record the keys of an agent, the primary one first, if they have changed."""
+        """Record an agent's keys (primary key first) if they have changed."""
         hashes = tuple(blake2b(key, digest_size=6).hexdigest() for key in keys)
         if self._keys.get(agent) != hashes:
             self._keys[agent] = hashes
@@ -318,7 +315,7 @@ class Recorder:
         if status == "failed":
             accuser, confirmed = accuser or last.accuser, last.confirmed
         if status in ("left", "none"):
-            # intents carry no incarnation, and Serf's copy may be older than the last one recorded
+            # intents carry no incarnation, so the Serf layer's value may be older than the last one recorded
             incarnation = max(incarnation, last.incarnation)
         votes = {"accuser": accuser, "confirmed": confirmed}
         self._see(

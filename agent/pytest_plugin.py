@@ -1,6 +1,6 @@
 """The pytest plugin: fixtures that start clusters. It imports nothing from moot until a test uses one of them.
 
-`@pytest.mark.moot(5, profile="lan")` describes the cluster of a test, with the arguments of `BlockingCluster`.
+`@pytest.mark.moot(5, profile="lan")` configures a test's cluster. It takes the same arguments as `BlockingCluster`.
 """
 
 from collections.abc import Iterator
@@ -13,8 +13,7 @@ if TYPE_CHECKING:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Register the marker."""
-    config.addinivalue_line("markers", "moot(size, **options): describes the cluster of moot's fixtures")
+    config.addinivalue_line("markers", "moot(size, **options): configure the cluster that moot's fixtures start")
 
 
 @pytest.fixture
@@ -29,7 +28,7 @@ def moot_blocking_cluster(request: pytest.FixtureRequest) -> "Iterator[BlockingC
 
 @pytest.fixture
 def moot_cluster(moot_blocking_cluster: "BlockingCluster") -> "LocalCluster":
-    """The same cluster for tests on trio or asyncio, a `moot.testing.LocalCluster`."""
+    """A `moot.testing.LocalCluster` that wraps `moot_blocking_cluster` for trio or asyncio tests."""
     from moot.agent.testing import LocalCluster
 
     return LocalCluster.of(moot_blocking_cluster)

@@ -2,7 +2,7 @@
 
 ```toml
 name = "partition"
-story = "Two halves lose each other, and find each other again."
+story = "The network splits in two, and then heals."
 source = ["hashicorp/memberlist#222"]
 
 [cluster]
@@ -40,7 +40,7 @@ import msgspec
 from msgspec import Meta, Struct, field
 
 from moot.agent.lab.checkers import CHECKERS, Bound, bounds_of
-from moot.agent.lab.nemesis import DRAWS
+from moot.agent.lab.nemesis import FAULT_GENERATORS
 from moot.gossip.config import PROFILES, SerfConfig, SwimConfig
 from moot.gossip.errors import ConfigError
 from moot.gossip.faults.amounts import Seconds, from_text
@@ -59,12 +59,12 @@ _LISTS: Final = ("source", "keys", "islands", "labels", "do", "random")
 
 
 class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The members of a cluster.
+    """The `[cluster]` table of a scenario.
 
-    `keys` are names from which the gossip encryption keys are derived, the primary one first. `serf` is the number of
-    real serf agents, which the simulator ignores. `islands` select members that start as separate pools, and `labels`
-    are their labels. If `snapshots` is true, snapshots survive restarts. `settings` are fields of SwimConfig and
-    SerfConfig.
+    Gossip keys are derived from the names in `keys`, primary key first. `serf` is the number of real serf agents; the
+    simulator ignores it. Each entry in `islands` selects members that start as a separate pool, and `labels` gives
+    each of those pools a gossip label. If `snapshots` is true, snapshots survive restarts. `settings` overrides
+    SwimConfig and SerfConfig fields.
     """
 
     size: Annotated[int, Meta(ge=1, le=10_000)] = 5
@@ -88,7 +88,7 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
 
     @property
     def names(self) -> list[str]:
-        """The names of the members, in the simulator and in a cluster called `moot`."""
+        """The member names, which are the same in the simulator and on real agents."""
         return [f"moot-{number}" for number in range(1, self.size + 1)]
 
     @property
@@ -114,17 +114,19 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
         return 2 * self.serf > self.size
 
     def configs(self) -> tuple[SwimConfig, SerfConfig]:
-        """The profile's configuration, changed by `settings`. Raises ConfigError."""
+        """The profile's configuration with `settings` applied. Raises ConfigError."""
         serf: dict[str, Any] = dict(self.settings or {})
         swim = {info.name: serf.pop(info.name) for info in dataclasses.fields(SwimConfig) if info.name in serf}
         return dataclasses.replace(PROFILES[self.profile], **swim), SerfConfig(**serf)
 
 
 class Goal(str):
-    """The goal of a step that waits. Raises ConfigError for invalid text.
+    """A condition that a step can wait for. Raises ConfigError for invalid text.
 
-    `agreed`: each running agent sees all running agents alive, and no others. `MEMBERS alive|failed|left`: each
-    sees them with this status; `MEMBERS gone`: none lists them. `groups 2`: the agents form two pools.
+    - `agreed`: every running agent sees exactly the running agents as alive.
+    - `MEMBERS alive|failed|left`: every running agent sees these members with that status.
+    - `MEMBERS gone`: no running agent lists these members.
+    - `groups 2`: the agents form two pools.
     """
 
     kind: str
@@ -164,7 +166,7 @@ class Goal(str):
 
 
 class _AnyStep(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A step starts at a time since the members first agreed (`at`), or since the previous step (`after`)."""
+    """A step's start time: `at` counts from when the members first agreed, and `after` from the previous step."""
 
     at: Seconds | None = None
     after: Seconds = 0.0
@@ -194,7 +196,7 @@ class Step(_AnyStep, frozen=True, kw_only=True, tag=True):
 
 
 class Wait(_AnyStep, frozen=True, kw_only=True, tag=True):
-    """Wait until a goal is reached. If that takes longer than `within`, the `reached` checker is violated."""
+    """Wait until a goal is reached. If that takes longer than `within`, the `reached` check fails."""
 
     until: Goal
     within: Seconds = 60.0
@@ -210,8 +212,10 @@ class RandomFaults(_AnyStep, frozen=True, kw_only=True, tag=True):
 
     def __post_init__(self) -> None:
         super().__post_init__()
-        if unknown := [fault for fault in self.faults if fault not in DRAWS]:
-            raise ConfigError(f"random: {unknown[0]!r} is not a random fault; choose from {', '.join(DRAWS)}")
+        if unknown := [fault for fault in self.faults if fault not in FAULT_GENERATORS]:
+            raise ConfigError(
+                f"random: {unknown[0]!r} is not a random fault; choose from {', '.join(FAULT_GENERATORS)}"
+            )
         if not self.every:
             raise ConfigError("every: must be above zero")
 
@@ -220,7 +224,7 @@ AnyStep: TypeAlias = Step | Wait | RandomFaults
 
 
 class Expect(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A checker and its bounds, which share a table in scenario files. `on` restricts it to one driver.
+    """An `[[expect]]` table: a checker and its bounds. `on` restricts the check to simulated or real runs.
 
     `verdict` is the expected outcome. `serf` overrides it if most members are real serf agents.
     """
@@ -307,7 +311,7 @@ class _File:
         return ConfigError(f"{self._name}:{self._line_of(path)}: {key}{': ' * bool(key)}{text}")
 
     def _line_of(self, path: Sequence[str | int]) -> int:
-        """The line number of the deepest key in the path that starts a line."""
+        """The line number of the path's last key, or of its nearest parent if that key does not start a line."""
         found = 0
         for key, number in zip_longest(path, path[1:]):
             written = re.compile(rf"\s*\[*\s*([\w-]+\.)*{re.escape(str(key))}\s*[]=]")
@@ -318,7 +322,7 @@ class _File:
 
 
 def _types(kind: type) -> dict[str | int, Any]:
-    """The types of a struct's fields, by their keys in files."""
+    """The types of a struct's fields, keyed by their TOML names."""
     return {info.encode_name: info.type for info in msgspec.structs.fields(kind)}
 
 
@@ -347,7 +351,7 @@ def _step(file: _File, table: dict[str, Any], number: int) -> AnyStep:
     for key, kind in kinds.items():
         if key in table:
             return file.read(kind, table, "step", number)
-    raise file.error("must have one of do, until and random", "step", number)
+    raise file.error("needs one of the keys `do`, `until` or `random`", "step", number)
 
 
 def _expect(file: _File, table: dict[str, Any], number: int) -> Expect:
@@ -361,7 +365,7 @@ def _expect(file: _File, table: dict[str, Any], number: int) -> Expect:
 
 
 def _check_members(file: _File, scenario: Scenario) -> None:
-    """Raises ConfigError for a step about members that do not exist."""
+    """Raises ConfigError if a step refers to a member that does not exist."""
     members = scenario.cluster.names
     operations = [operation for step in scenario.steps if isinstance(step, Step) for operation in step.do]
     agents = members + [

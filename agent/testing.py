@@ -1,6 +1,6 @@
 """Pools of real agents for tests. The module `moot.testing` exports these classes.
 
-`BlockingCluster` is for plain tests, `LocalCluster` for tests on trio or asyncio. The agents are processes, which
+Use `BlockingCluster` in synchronous tests, and `LocalCluster` with trio or asyncio. The agents are processes, which
 never outlive the test process.
 """
 
@@ -38,10 +38,10 @@ class NotReached(AssertionError):
 
 
 class BlockingCluster:
-    """Real agents `moot-1`, `moot-2` and so on, which have all seen each other when the `with` block begins.
+    """A cluster of real agents named `moot-1`, `moot-2` and so on. Entering it waits until they all see each other.
 
-    `real_serf` is how many of them are real serf agents, which come last. `timing` has keys of the configuration's
-    `moot.timing` block, and `engine` has fields of SwimConfig and SerfConfig. A failed start raises GossipError.
+    The last `real_serf` agents run the real serf binary. `timing` sets the `moot.timing` configuration block, and
+    `engine` overrides SwimConfig and SerfConfig fields. Raises GossipError if the cluster fails to start.
     """
 
     def __init__(
@@ -90,17 +90,17 @@ class BlockingCluster:
 
     @property
     def agents(self) -> Sequence[ClusterAgent]:
-        """All agents with their addresses and processes, including those that have exited. Numbers count from 1."""
+        """All agents with their addresses and processes, including those that have exited."""
         return self.cluster.status().agents
 
     def agent(self, member: str | int) -> ClusterAgent:
-        """An agent by its name or number."""
+        """Look up an agent by name, or by number starting from 1."""
         agents = {agent.name: agent for agent in self.agents}
         (name,) = select(str(member), list(agents))
         return agents[name]
 
     def client(self, member: str | int, *, timeout: float = 10.0) -> ApiClient:
-        """A client of an agent's HTTP API. Raises ConfigError for a real serf agent, which has none."""
+        """A client for an agent's HTTP API. Raises ConfigError for a real serf agent, which has none."""
         agent = self.agent(member)
         if not agent.url:
             raise ConfigError(f"{agent.name} is a real serf agent, which has no HTTP API")
@@ -133,7 +133,7 @@ class BlockingCluster:
             views = [f"  {name}: {view}" for name, view in status.views.items()]
             faults = f"  faults: {'; '.join(status.faults) or 'none'}"
             label = f"`{condition}`" if isinstance(condition, str) else "the condition"
-            raise NotReached("\n".join([f"not within {within:g} s: {label}", *views, faults]))
+            raise NotReached("\n".join([f"timed out after {within:g} s waiting for {label}", *views, faults]))
         return time.monotonic() - began
 
 

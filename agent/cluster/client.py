@@ -18,7 +18,7 @@ SERVER: Final = (sys.executable, "-P", "-m", "moot.agent.cluster.server")
 
 
 class Cluster:
-    """A running cluster. Leaving the `with` block shuts it down, if this object started it and has not detached."""
+    """A running cluster. If it came from `start` and was not detached, leaving the `with` block shuts it down."""
 
     def __init__(self, name: str, supervisor: "subprocess.Popen[bytes] | None" = None) -> None:
         self.name = name
@@ -26,7 +26,7 @@ class Cluster:
 
     @classmethod
     def start(cls, config: ClusterConfig) -> "Cluster":
-        """Start the supervisor of a new cluster, which ends with this process. Raises ClusterError.
+        """Start a new cluster's supervisor, which exits when this process does. Raises ClusterError.
 
         Call `start_agents` next.
         """
@@ -53,7 +53,7 @@ class Cluster:
             self.end()
 
     def start_agents(self) -> None:
-        """Start all agents. Returns when they are listening. Raises ClusterError."""
+        """Start all agents and wait until they are listening. Raises ClusterError."""
         self._request("start")
 
     def status(self) -> ClusterStatus:
@@ -70,7 +70,7 @@ class Cluster:
     def wait(self, goal: str, within: float, *, starting: bool = False) -> float | None:
         """Wait until a goal such as `agreed` is reached, and return the elapsed seconds.
 
-        Returns None after `within` seconds. If `starting` is true, raises ClusterError as soon as an agent exits.
+        Returns None if `within` seconds pass first. If `starting` is true, raises ClusterError when an agent exits.
         """
         took: float | None = self._request("wait", until=str(goal), within=within, starting=starting)
         return took

@@ -1,7 +1,7 @@
 """Each cluster has a directory: `$XDG_RUNTIME_DIR/moot/NAME/`, or `moot-UID/NAME/` in the temporary directory.
 
-The directory contains the supervisor's socket, and the logs, snapshots and keyrings of the agents. A socket
-without a listener means that the supervisor was killed; the next command removes the directory.
+The directory contains the supervisor's socket, and the logs, snapshots and keyrings of the agents. If nothing is
+listening on the socket, the supervisor was killed, and the next moot command removes the directory.
 """
 
 import fcntl
@@ -25,7 +25,7 @@ LOG = "supervisor.log"
 
 
 def clusters_directory() -> Path:
-    """The private directory of all clusters of this user, created if missing. Raises ConfigError."""
+    """Return the private directory that holds this user's clusters, creating it if needed. Raises ConfigError."""
     base = os.environ.get("XDG_RUNTIME_DIR")
     path = Path(base) / "moot" if base else Path(tempfile.gettempdir()) / f"moot-{os.getuid()}"
     try:
@@ -74,7 +74,7 @@ def claim(name: str, *, numbered: bool) -> tuple[Path, socket.socket]:
 
 
 def release(path: Path) -> None:
-    """Remove the directory of a cluster. Call this only once, because a new cluster may take the name."""
+    """Remove the directory of a cluster. Call this only once, because a new cluster may then reuse the path."""
     with _locked():
         shutil.rmtree(path, ignore_errors=True)
 
@@ -104,7 +104,7 @@ def _is_running(directory: Path) -> bool:
 
 @contextmanager
 def socket_path(directory: Path) -> Iterator[str]:
-    """A path to the socket that is short enough for the kernel, whose limit is 107 bytes. Raises OSError."""
+    """Yield a short path to the supervisor's socket, as Linux limits socket paths to 107 bytes. Raises OSError."""
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         yield f"/proc/self/fd/{descriptor}/{SOCKET}"

@@ -1,6 +1,6 @@
-"""Simulates an attacker without the key. It sends forged messages, garbage, false lengths and compression bombs.
+"""Simulates an attacker who does not have the gossip key. All traffic stays on this machine.
 
-The attacker uses UDP and TCP, and also opens idle connections. All traffic stays on this machine.
+It sends forged messages, garbage, bogus lengths and decompression bombs over UDP and TCP, and opens idle connections.
 """
 
 import socket
@@ -19,13 +19,12 @@ from moot.gossip.wire.limits import PACKET_MAX
 from moot.gossip.wire.packet import PacketCodec, compressed
 
 PACKETS_PER_CONNECTION: Final = 10
-OPEN_MAX: Final = 16
-"""Maximum number of connections that the attacker keeps open."""
+CONNECTIONS_MAX: Final = 16
 CONNECT_TIMEOUT: Final = 0.5
 GARBAGE_MAX: Final = 1400
 BOMB: Final = compressed(b"\x08\xee" + bytes(PACKET_MAX))
 """A decompression bomb that exceeds the size limit for packets."""
-FALSE_LENGTHS: Final = (
+BOGUS_LENGTHS: Final = (
     b"\x06\xdf\xff\xff\xff\xff",  # a push/pull whose header has four billion fields
     b"\x06\x83\xa5Nodes\xce\x7f\xff\xff\xff\xacUserStateLen\xce\x7f\xff\xff\xff\xa4Join\xc3",
     b"\x0a\xff\xff\xff\xff",  # an encrypted stream of 4 GiB
@@ -51,15 +50,15 @@ async def flood(host: str, members: Sequence[str], victims: Callable[[], Sequenc
                 elif draw < 0.9:
                     packet = rng.randbytes(rng.randrange(GARBAGE_MAX))
                 else:
-                    packet = rng.choice((BOMB, *FALSE_LENGTHS))
+                    packet = rng.choice((BOMB, *BOGUS_LENGTHS))
                 with suppress(OSError):  # the port is closed, or the buffer is full
                     packets.sendto(packet, target)
                 if sent % PACKETS_PER_CONNECTION == 0:
                     with suppress(OSError, trio.BrokenResourceError), trio.move_on_after(CONNECT_TIMEOUT):
                         connection = await trio.open_tcp_stream(*target, local_address=host)
                         connections.append(connection)
-                        await connection.send_all(rng.choice((b"", rng.randbytes(GARBAGE_MAX), *FALSE_LENGTHS)))
-                while len(connections) > OPEN_MAX:
+                        await connection.send_all(rng.choice((b"", rng.randbytes(GARBAGE_MAX), *BOGUS_LENGTHS)))
+                while len(connections) > CONNECTIONS_MAX:
                     connections.popleft().socket.close()
             await trio.sleep(FLOOD_INTERVAL)
     for connection in connections:

@@ -1,16 +1,15 @@
-"""The fork server starts the agents of a cluster, and reports when one of them ends, stops or continues.
+"""The fork server starts the agents of a cluster, and reports when one of them exits, pauses or resumes.
 
-It has loaded all modules that an agent needs, so a fork takes tens of milliseconds, and the agents share this memory.
-It has one thread and no event loop, because only such a process can fork safely. The supervisor forks it before
-starting trio.
+The server preloads every module that an agent needs, so agents start in tens of milliseconds and share that memory.
+To make forking safe, it has a single thread and no event loop. The supervisor forks it before starting trio.
 
-No process outlives the supervisor: the kernel kills the fork server when its parent ends (PR_SET_PDEATHSIG), and then
-the agents for the same reason. SIGKILL also ends stopped processes.
+No process outlives the supervisor: the kernel kills the fork server when its parent exits (PR_SET_PDEATHSIG), and
+then kills the agents in the same way. It uses SIGKILL, which works even on paused processes.
 """
 
 import array
 import contextlib
-import encodings.idna  # noqa: F401  # needed by the first socket that is bound
+import encodings.idna  # noqa: F401  # preloaded, because binding a socket imports it
 import gc
 import os
 import select
@@ -33,13 +32,13 @@ from moot.agent.cluster.records import Records
 from moot.agent.history import Life
 
 MESSAGE_MAX: Final = 128 * 1024
-CHANGES: Final = os.WEXITED | os.WSTOPPED | os.WCONTINUED | os.WNOHANG
-NAMES: Final = {os.CLD_STOPPED: "stopped", os.CLD_CONTINUED: "continued", os.CLD_EXITED: "exited"}
+WAIT_FLAGS: Final = os.WEXITED | os.WSTOPPED | os.WCONTINUED | os.WNOHANG
+EVENT_NAMES: Final = {os.CLD_STOPPED: "stopped", os.CLD_CONTINUED: "continued", os.CLD_EXITED: "exited"}
 DESCRIPTORS_MAX: Final = 1024
 SIGNAL_TIMEOUT: Final = 30.0
-"""Seconds that a process may take to react to a signal."""
+"""How long to wait for a signal to take effect, in seconds."""
 END_TIMEOUT: Final = 3.0
-"""Seconds that an agent may take to end after SIGTERM."""
+"""How long to wait for an agent to exit after SIGTERM, in seconds."""
 
 
 class ForkRequest(Struct, omit_defaults=True):
@@ -50,7 +49,7 @@ class ForkRequest(Struct, omit_defaults=True):
     name: str = ""
     log: str = ""
     command: list[str] = []
-    """The program to run. If this is empty, the fork runs a moot agent with `settings` and `engine`."""
+    """The program to run. If this is empty, the child runs a moot agent with `settings` and `engine`."""
     settings: dict[str, Any] = {}
     engine: dict[str, Any] = {}
 
@@ -65,10 +64,10 @@ class ProcessChange(Struct):
 
 
 def start_fork_server() -> socket.socket:
-    """Fork the fork server and return its control socket. Call this before starting any thread.
+    """Start the fork server and return its control socket. Call this before starting any thread.
 
-    A start request comes with file descriptors: the agent's channel to the supervisor, and the two ends of a pipe
-    that the agents hold until all of them are listening.
+    A request to start a moot agent carries three file descriptors: the agent's channel to the supervisor, and both
+    ends of a pipe that reaches EOF once all agents are listening.
     """
     supervisor_end, control = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     supervisor = os.getpid()
@@ -117,9 +116,9 @@ class ForkServer:
                     self._start(request, fds)
 
     def _report_changes(self) -> None:
-        while self._pids and (change := os.waitid(os.P_ALL, 0, CHANGES)) is not None:
+        while self._pids and (change := os.waitid(os.P_ALL, 0, WAIT_FLAGS)) is not None:
             name = next(name for name, pid in self._pids.items() if pid == change.si_pid)
-            event = NAMES.get(change.si_code, "killed")
+            event = EVENT_NAMES.get(change.si_code, "killed")
             if event in ("exited", "killed"):
                 del self._pids[name]
             self._report(ProcessChange(name, event, change.si_status))
@@ -173,10 +172,10 @@ class Processes:
         self._records = records
         self._changed = trio.Event()
         self._expected: dict[str, tuple[str, float]] = {}
-        """For each agent, the event to record when its process next changes, and when it was requested."""
+        """For each agent, the event and timestamp to record when its process next changes state."""
 
     async def until(self, condition: Callable[[], bool]) -> None:
-        """Wait until a condition holds. It is checked when a process has changed, and after `notify`."""
+        """Wait until `condition()` is true, rechecking after each process state change and each call to `notify`."""
         while not condition():
             await self._changed.wait()
 
@@ -191,7 +190,7 @@ class Processes:
         await self._control.sendmsg([encode(request)], rights)
 
     async def follow(self) -> None:
-        """Record the changes of the processes. Raises ClusterError if the fork server ends."""
+        """Record process state changes as they arrive. Raises ClusterError if the fork server exits."""
         decoder = Decoder(ProcessChange)
         while data := await self._control.recv(MESSAGE_MAX):
             change = decoder.decode(data)
@@ -209,10 +208,10 @@ class Processes:
                     event = event or ("killed" if change.event == "killed" else "ended")
                 self._records.add(Life(at, agent.name, event))
             self.notify()
-        raise ClusterError("the fork server has ended, and with it all agents")
+        raise ClusterError("the fork server exited, which killed all agents")
 
     def expect(self, agents: Sequence[ClusterAgent], event: str) -> None:
-        """When these processes next change state, record that as `event`, backdated to this call."""
+        """Arrange for each agent's next state change to be recorded as `event`, with the time of this call."""
         self._expected |= {agent.name: (event, self._records.now()) for agent in agents}
 
     async def send_signal(
@@ -230,7 +229,7 @@ class Processes:
             raise ClusterError(f"{number.name} had no effect within {SIGNAL_TIMEOUT:g} s")
 
     async def end(self, agents: Sequence[ClusterAgent]) -> None:
-        """Terminate agents with SIGTERM, or with SIGKILL if they take too long. They do not leave the pool."""
+        """Terminate agents without a graceful leave: send SIGTERM, then SIGKILL if they take too long."""
         agents = [agent for agent in agents if agent.state in ("running", "stopped")]
         self.expect(agents, "killed")
         await self._send(agents, signal.SIGTERM)

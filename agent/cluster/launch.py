@@ -22,24 +22,22 @@ NETWORKS: Final = [f"127.{77 + number // 250}.{number % 250}" for number in rang
 PORTS: Final = ((4646, 4647, 4648), (24646, 24647, 24648))
 """Ports for HTTP, RPC and gossip. The second set is a fallback if a port in the first is taken."""
 ATTACKER_HOST: Final = 253
-"""The host number from which `flood` sends."""
+"""The last octet of the IP address that `flood` sends from."""
 CLAIM_HOST: Final = 254
-"""A socket bound to this host number keeps other clusters out of the network."""
+"""A cluster reserves its /24 network by binding a socket to the address with this last octet."""
 
 
-def snapshot_of(directory: Path, agent: ClusterAgent) -> Path:
-    """The file in which an agent keeps the members that it knows."""
+def snapshot_path(directory: Path, agent: ClusterAgent) -> Path:
     return directory / f"{agent.name}.snapshot"
 
 
-def keyring_of(directory: Path, agent: ClusterAgent) -> Path:
-    """The file in which an agent keeps the pool's keys."""
+def keyring_path(directory: Path, agent: ClusterAgent) -> Path:
     return directory / f"{agent.name}.keyring"
 
 
 def write_keyring(directory: Path, agent: ClusterAgent, config: ClusterConfig) -> None:
     """Give an agent the pool's keys, unless it has a keyring from an earlier start."""
-    path = keyring_of(directory, agent)
+    path = keyring_path(directory, agent)
     if config.keys and agent.kind != "client" and not path.exists():
         save_keys(path, [b64decode(key) for key in config.keys])
 
@@ -62,10 +60,10 @@ def agent_settings(
         "moot.profile": config.profile,
         "moot.label": agent.label,
         "moot.tags": config.tags,
-        "moot.snapshot": str(snapshot_of(directory, agent)),
+        "moot.snapshot": str(snapshot_path(directory, agent)),
     }
     if config.keys:
-        settings |= {"server.encrypt": config.keys[0], "moot.keyring_file": str(keyring_of(directory, agent))}
+        settings |= {"server.encrypt": config.keys[0], "moot.keyring_file": str(keyring_path(directory, agent))}
     return common | settings | {f"moot.timing.{key}": value for key, value in timing.items()}
 
 
@@ -77,11 +75,11 @@ def serf_command(directory: Path, agent: ClusterAgent, config: ClusterConfig, jo
         "advertise": agent.gossip,
         "rpc-addr": agent.rpc,
         "profile": config.profile,
-        "snapshot": snapshot_of(directory, agent),
+        "snapshot": snapshot_path(directory, agent),
         "retry-interval": RETRY_INTERVAL,
     }
     if config.keys:
-        options["keyring-file"] = keyring_of(directory, agent)
+        options["keyring-file"] = keyring_path(directory, agent)
     repeated = [("retry-join", address) for address in join] + [("tag", "=".join(tag)) for tag in config.tags.items()]
     return [serf_program(), "agent", *(f"-{name}={value}" for name, value in [*options.items(), *repeated])]
 
@@ -123,7 +121,7 @@ def _claim_network() -> tuple[str, tuple[int, int, int], socket.socket]:
 
 
 def is_free(host: str, port: int) -> bool:
-    """Whether a port can be bound, for UDP and TCP."""
+    """Whether a port can be bound for both UDP and TCP."""
     for kind in (socket.SOCK_STREAM, socket.SOCK_DGRAM):
         with socket.socket(socket.AF_INET, kind) as probe:
             if kind == socket.SOCK_STREAM:

@@ -19,7 +19,7 @@ from msgspec.json import decode
 
 from moot.agent.agent import Agent
 from moot.agent.config.files import load
-from moot.agent.history import SAMPLE_INTERVAL, Record, Recorder, Sample, line_of
+from moot.agent.history import SAMPLE_INTERVAL, Record, Recorder, Sample, encode_record
 from moot.agent.logs import Logs
 from moot.gossip.errors import CommandError, GossipError
 from moot.gossip.faults.model import Faults
@@ -28,20 +28,20 @@ from moot.gossip.net.node import Node
 from moot.gossip.record import Address
 
 BATCH_TIME: Final = 0.005
-"""Seconds for which records are batched, because a starting pool produces hundreds of them."""
+"""How long to collect records before sending them, in seconds. A pool produces hundreds of records at startup."""
 
 Send = Callable[[str], Awaitable[None]]
 
 
 class FaultUpdate(Struct):
-    """The faults of a cluster as the supervisor sends them to each agent. A higher `version` is newer."""
+    """The active faults, sent by the supervisor to each agent. `version` increases with every update."""
 
     version: int
     faults: Faults
     addresses: dict[str, list[tuple[str, int]]]
     """The gossip addresses of each agent, as host and port."""
     serf_pids: dict[str, int] = {}
-    """The processes of real serf agents, which apply no faults themselves."""
+    """The pids of real serf agents. They cannot inject faults, so their peers do it for them."""
 
 
 def apply_faults(injector: FaultInjector, update: FaultUpdate) -> None:
@@ -56,11 +56,11 @@ def run_agent(
 ) -> int:
     """Run an agent and return its exit code.
 
-    `settings` has configuration keys, and `engine` has fields of SwimConfig and SerfConfig. `channel` connects to the
-    supervisor. `gate` is a pipe that closes when all agents that started together are listening.
+    `settings` holds configuration values, and `engine` overrides SwimConfig and SerfConfig fields. `channel` connects
+    to the supervisor. `gate` is a pipe that reaches EOF once all agents in the same batch are listening.
     """
     try:
-        channel.recv(1, socket.MSG_PEEK)  # faults arrive once the supervisor has started all agents
+        channel.recv(1, socket.MSG_PEEK)  # wait for the first FaultUpdate, which is sent after all agents are forked
         injector = FaultInjector(name)
         config = load(options=settings)
         config.engine, config.injector = engine, injector
@@ -100,9 +100,9 @@ async def _run(agent: Agent, injector: FaultInjector, channel: socket.socket) ->
 
 
 async def read_lines(stream: trio.SocketStream) -> AsyncIterator[list[bytes]]:
-    """The complete lines of a stream, in batches as they arrive."""
+    """Yield complete lines from a stream, in batches as they arrive."""
     partial = b""
-    with contextlib.suppress(trio.BrokenResourceError):  # the process was killed with unread data
+    with contextlib.suppress(trio.BrokenResourceError):  # the peer was killed before it had read everything
         async for data in stream:
             *lines, partial = (partial + data).split(b"\n")
             if lines:
@@ -141,7 +141,7 @@ class Reporter:
 
     async def send_records(self) -> None:
         self._arrived = trio.Event()
-        lines = [line_of(record) for record in self._waiting]
+        lines = [encode_record(record) for record in self._waiting]
         self._waiting.clear()
         if lines:
             await self._send("\n".join(lines))

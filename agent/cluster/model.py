@@ -12,7 +12,7 @@ Kind = Literal["moot", "serf", "client"]
 """A moot agent, a real serf agent, or a moot agent that is only a client."""
 State = Literal["new", "running", "stopped", "ended"]
 Views = dict[str, dict[str, str]]
-"""The status of each member, by observer and member. `history.Seen` lists the statuses."""
+"""`views[observer][member]` is the member's status as the observer sees it. See `history.Seen` for the values."""
 
 
 class ClusterError(GossipError):
@@ -20,18 +20,18 @@ class ClusterError(GossipError):
 
 
 class ClusterConfig(Struct, kw_only=True, omit_defaults=True):
-    """The cluster to start. Members are named `PREFIX-1` and so on. Raises ConfigError if it is invalid."""
+    """The settings of a new cluster. Raises ConfigError if they are invalid."""
 
     size: int
     serf: int = 0
-    """How many of the members are real serf agents. They come last."""
+    """How many of the members are real serf agents. They get the highest numbers."""
     clients: int = 0
     """The number of additional client-only agents."""
     name: str = "moot"
     numbered: bool = False
     """If the name is taken, use `NAME-2` and so on."""
     prefix: str = ""
-    """Defaults to the cluster's name."""
+    """Members are named `PREFIX-1`, `PREFIX-2` and so on. The prefix defaults to the cluster's name."""
     profile: Literal["local", "lan", "wan"] = "local"
     pool: Literal["nomad", "serf"] = "nomad"
     keys: list[str] = []
@@ -39,9 +39,9 @@ class ClusterConfig(Struct, kw_only=True, omit_defaults=True):
     label: str = ""
     tags: dict[str, str] = {}
     timing: dict[str, Any] | None = None
-    """The `moot.timing` block of the configuration; None selects values for many agents on one machine."""
+    """The `moot.timing` block of the configuration; None selects defaults tuned for many agents on one machine."""
     engine: dict[str, Any] = {}
-    """Fields of SwimConfig and SerfConfig that have no key in the configuration."""
+    """Overrides for SwimConfig and SerfConfig fields that the agent configuration does not expose."""
     islands: list[list[str]] = []
     """Groups of agents that start as separate pools. The remaining agents form another pool."""
     labels: dict[str, str] = {}
@@ -65,7 +65,7 @@ class ClusterAgent(Struct):
 
     name: str
     member: str
-    """The name in the pool, which ends with the region in nomad pools. A clone shares it with the original."""
+    """The agent's member name, with a region suffix in nomad pools. A clone has the same name as its original."""
     kind: Kind
     host: str
     http_port: int
@@ -91,7 +91,7 @@ class ClusterAgent(Struct):
 
     @property
     def url(self) -> str:
-        """The base URL of its HTTP API; empty for a real serf agent, which has none."""
+        """The base URL of the agent's HTTP API; empty for a real serf agent, which has none."""
         return "" if self.kind == "serf" else f"http://{self.host}:{self.http_port}"
 
 
@@ -105,20 +105,19 @@ class ClusterStatus(Struct, kw_only=True):
     pid: int
     """The process id of the supervisor."""
     directory: str
-    """Contains the logs, as `AGENT.log`."""
+    """The cluster's directory, which contains an `AGENT.log` for each agent."""
     agents: list[ClusterAgent]
     views: Views
     """The views of all members that are running and not paused."""
     faults: list[str]
     """The active faults, written as operations."""
     age: float
-    """Seconds since the cluster began."""
+    """Seconds since the cluster started."""
     busy: bool
     """Whether operations are under way in the background."""
 
     @property
     def members(self) -> list[ClusterAgent]:
-        """All agents but the clients."""
         return [agent for agent in self.agents if agent.kind != "client"]
 
 

@@ -18,11 +18,11 @@ from moot.gossip.faults.selectors import CLONE
 RECORDS_MAX: Final = 200_000
 """When there are more records than this, the older half is compacted."""
 SETTLE: Final = 20.0
-"""Seconds that a saved scenario continues after its last step, to show whether the pool stays in agreement."""
+"""How long a saved scenario keeps running after its last step, in seconds, to check that the views still agree."""
 
 
 class Records:
-    """All records, in the order of their arrival. Times are seconds since the cluster began."""
+    """A cluster's history records, in arrival order. Times are seconds since the cluster started."""
 
     def __init__(self) -> None:
         self.began = time.monotonic()
@@ -36,16 +36,15 @@ class Records:
         self._added = trio.Event()
 
     def now(self) -> float:
-        """Seconds since the cluster began."""
         return time.monotonic() - self.began
 
     def history(self, names: Sequence[str]) -> History:
-        """All records in chronological order. Agents that are starved of CPU may report up to 2 s late."""
+        """The records sorted by time. They arrive out of order, because busy agents may report up to 2 s late."""
         ordered = sorted(self.records, key=lambda record: record.at)
         return History(list(names), source="processes", began=self._began_at, records=ordered)
 
     async def wait(self, position: int) -> None:
-        """Wait until there are records after a position."""
+        """Wait until more than `position` records have been added."""
         while self.position <= position:
             await self._added.wait()
 
@@ -59,7 +58,7 @@ class Records:
         self._added = trio.Event()
 
     def add_observed(self, record: Record) -> None:
-        """Append a record from an agent, converting its monotonic time and its member names."""
+        """Add an agent's record, converting monotonic time to cluster time and member names to agent names."""
         record = replace(record, at=round(record.at - self.began, 6))
         if isinstance(record, Refuted):
             record = replace(record, accuser=self._agent(record.accuser))
@@ -76,7 +75,7 @@ class Records:
         return self.agents.get(member, member)
 
     def since(self, position: int) -> list[Record]:
-        """The records after a position, except any that have been dropped."""
+        """The records added since `position`, except any that compaction has dropped."""
         first = len(self.records) - (self.position - position)
         return self.records[first:] if 0 <= first <= len(self.records) else list(self.records)
 
@@ -98,10 +97,10 @@ def _compact(records: Sequence[Record]) -> list[Record]:
 
 
 def scenario_of(status: ClusterStatus, records: Sequence[Record]) -> str:
-    """The text of a scenario file with all operations that succeeded, at their times. Raises ConfigError.
+    """Return scenario TOML that replays the successful operations with their original timing. Raises ConfigError.
 
     Scenarios cannot add members, or refer to clients or outside addresses. Such operations are omitted, and listed
-    in the scenario's story.
+    in the scenario's `story` field.
     """
     done = sorted(
         (record.at - record.seconds, record.words)

@@ -20,14 +20,15 @@ from moot.http.client import ApiClient, ApiError
 TIMEOUT: Final = 120.0
 HTTP_INTERVAL: Final = 1.0
 HTTP_TIMEOUT: Final = 10.0
-HTTP_START_TIME: Final = 15.0
-"""Seconds after an agent's start during which a missing response is not recorded."""
+HTTP_GRACE_PERIOD: Final = 15.0
+"""The grace period for a starting agent, in seconds. Unanswered requests are not recorded during this time."""
 
 
 def run_command(agent: ClusterAgent, operation: Operation) -> str:
     """Run an operation on an agent, and block until it returns a result.
 
-    MEMBER must be a name in the pool, and TARGETS must be addresses. Raises CommandError with the agent's message.
+    The operation's MEMBER must already be resolved to a member name, and its TARGETS to addresses. If the operation
+    fails, this raises CommandError with the agent's message.
     """
     try:
         return _over_rpc(agent, operation) if agent.kind == "serf" else _over_http(agent, operation)
@@ -86,7 +87,7 @@ def _over_rpc(agent: ClusterAgent, operation: Operation) -> str:
 
 def _joined(count: int, asked: int, error: str) -> str:
     if not count:
-        raise CommandError(error or "no member could be joined")
+        raise CommandError(error or "could not join any member")
     return f"joined {count} of {asked}"
 
 
@@ -118,6 +119,6 @@ async def _measure(agent: ClusterAgent, records: Records, starting: dict[int, fl
             if await stream.receive_some():
                 seconds = records.now() - began
                 starting[pid] = -inf
-    is_starting = records.now() - starting[pid] < HTTP_START_TIME
+    is_starting = records.now() - starting[pid] < HTTP_GRACE_PERIOD
     if agent.state == "running" and agent.pid == pid and not is_starting:
         records.add(Sample(began, agent.name, http=seconds))

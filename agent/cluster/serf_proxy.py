@@ -1,7 +1,7 @@
 """Applies faults to a real serf agent through a proxy, and observes the agent through its client RPC.
 
-The agent advertises the proxy's address as its own. Messages from other members pass through the proxy, and so do the
-responses. The agent's own messages go straight to the others, which apply the faults when they receive them.
+The agent advertises the proxy's address as its own. Incoming messages and the agent's responses pass through the
+proxy. Traffic that the agent initiates bypasses the proxy, so the receiving members apply the faults instead.
 """
 
 import contextlib
@@ -26,16 +26,16 @@ from moot.gossip.record import Address
 ROUTES_MAX: Final = 512
 """Maximum number of peers with a forwarding socket. The least recently active peer is evicted first."""
 STREAMS_MAX: Final = 256
-STREAM_TIME: Final = 120.0
+STREAM_TIMEOUT: Final = 120.0
 """Maximum lifetime of a connection in seconds: six times the longest timeout on either side."""
 READ_SIZE: Final = 65_536
 POLL_INTERVAL: Final = 0.2
-"""Seconds between requests for the agent's members."""
+"""Seconds between polls of the agent's member list."""
 RPC_TIMEOUT: Final = 30.0
 
 
 class SerfProxy:
-    """Forwards packets and streams between `transport` and the agent at `to`."""
+    """Forwards packets and streams between `transport` and the serf agent, which listens on the address `to`."""
 
     def __init__(self, transport: FaultyTransport, to: Address) -> None:
         self._transport = transport
@@ -55,7 +55,7 @@ class SerfProxy:
         if route is None:
             route = self._routes[source] = socket.socket(socket.AF_INET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
             route.connect((self._to.host, self._to.port))
-            self._nursery.start_soon(self._return, route, source)
+            self._nursery.start_soon(self._forward_responses, route, source)
             if len(self._routes) > ROUTES_MAX:
                 _, oldest = self._routes.popitem(last=False)
                 trio.lowlevel.notify_closing(oldest)
@@ -64,8 +64,7 @@ class SerfProxy:
         with contextlib.suppress(OSError):  # drop the packet if the buffer is full or the agent has exited
             route.send(data)
 
-    async def _return(self, route: socket.socket, peer: Address) -> None:
-        """Forward responses to a peer."""
+    async def _forward_responses(self, route: socket.socket, peer: Address) -> None:
         with route, contextlib.suppress(trio.ClosedResourceError):
             while route.fileno() >= 0:
                 await trio.lowlevel.wait_readable(route)
@@ -78,7 +77,7 @@ class SerfProxy:
             return
         self._streams += 1
         try:
-            with trio.move_on_after(STREAM_TIME), contextlib.suppress(OSError, trio.BrokenResourceError):
+            with trio.move_on_after(STREAM_TIMEOUT), contextlib.suppress(OSError, trio.BrokenResourceError):
                 async with stream, await trio.open_tcp_stream(self._to.host, self._to.port) as agent:
                     await _connect(stream, agent)
         finally:
@@ -100,11 +99,11 @@ async def _connect(first: ByteStream, second: ByteStream) -> None:
 
 
 Report = Callable[[Record], None]
-"""A callback that receives each record, in the observer's thread."""
+"""A callback for each new record. It is called from the worker thread that observes the agent."""
 
 
 def observe_members(agent: ClusterAgent, keyring: Path, report: Report) -> None:
-    """Report what a real serf agent sees. This blocks until its process ends.
+    """Report what a real serf agent sees. Blocks until the agent exits.
 
     Serf reports neither incarnations nor suspicions. Its keys are read from its keyring file, if there is one.
     Times are seconds on the machine's monotonic clock.
@@ -140,7 +139,7 @@ def observe_members(agent: ClusterAgent, keyring: Path, report: Report) -> None:
 
 
 def observe_events(agent: ClusterAgent, report: Report) -> None:
-    """Report the user events that a real serf agent delivers. This blocks until its process ends."""
+    """Report the user events that a real serf agent delivers. Blocks until the agent exits."""
     while not agent.has_ended:
         with contextlib.suppress(OSError, GossipError), RpcClient(agent.rpc, timeout=RPC_TIMEOUT) as client:
             for event in client.events("user"):

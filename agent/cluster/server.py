@@ -1,10 +1,10 @@
-"""The process of a supervisor, and the socket on which it serves its clients.
+"""The supervisor's entry point and control socket.
 
     python -m moot.agent.cluster.server
 
 The first line of standard input describes the cluster (`ClusterConfig`). The first line of standard output is
-`{"name": ...}` when the socket is ready, or `{"error": ...}`. The cluster ends when standard input ends, unless a
-client has asked for `detach`.
+`{"name": ...}` when the socket is ready, or `{"error": ...}`. The cluster shuts down when standard input closes,
+unless a client has sent `detach`.
 
 On the socket, a request is a line of JSON such as `{"call": "do", "operation": "kill 3"}`, and so is the response:
 `{"result": ...}` or `{"error": ...}`.
@@ -49,7 +49,7 @@ class ControlServer:
         self._detached = False
 
     async def serve(self, stream: trio.SocketStream) -> None:
-        """Respond to the requests of one connection, one after the other, until the client closes it."""
+        """Handle a connection's requests in order until the client disconnects."""
         with suppress(trio.BrokenResourceError):
             async with stream:
                 async for lines in read_lines(stream):
@@ -106,7 +106,7 @@ class ControlServer:
         ]
         return "".join(f"{line}\n" for line in history.dump())
 
-    async def end_with_input(self) -> None:
+    async def shut_down_on_eof(self) -> None:
         """Shut down the cluster when standard input closes, which means that the parent process has exited."""
         async with trio.lowlevel.FdStream(os.dup(0)) as stream:
             while await stream.receive_some():
@@ -128,23 +128,22 @@ async def supervise(config: ClusterConfig, path: Path, listener: socket.socket, 
                 return
             server = ControlServer(supervisor, nursery)
             nursery.start_soon(supervisor.processes.follow)
-            nursery.start_soon(server.end_with_input)
+            nursery.start_soon(server.shut_down_on_eof)
             clients = trio.SocketListener(trio.socket.from_stdlib_socket(listener))
             nursery.start_soon(trio.serve_listeners, server.serve, [clients])
             _report_start({"name": path.name})
             await anext(signals)
             await supervisor.processes.end(list(supervisor.agents.values()))
-            directory.release(path)  # if the supervisor fails, its log remains until the next command
+            directory.release(path)  # skipped after a crash, so that clients can read the supervisor's log
             nursery.cancel_scope.cancel()
 
 
 def _report_start(message: Mapping[str, str]) -> None:
-    """Send the cluster's name, or an error, to the process that started it."""
+    """Send the cluster's name, or an error, to the parent process."""
     print(encode(message).decode(), flush=True)
 
 
 def main() -> None:
-    """Read the configuration, and run the cluster."""
     signal.pthread_sigmask(signal.SIG_SETMASK, ())  # the parent process may have blocked signals
     line = sys.stdin.buffer.readline()
     if not line:  # the parent process was interrupted

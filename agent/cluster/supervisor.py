@@ -29,7 +29,7 @@ from moot.agent.cluster.model import (
 from moot.agent.cluster.records import Records
 from moot.agent.cluster.requests import measure_http, run_command
 from moot.agent.cluster.serf_proxy import SerfProxy, observe_events, observe_members
-from moot.agent.history import Command, EventSent, Life, Record, Recorder, record_of
+from moot.agent.history import Command, EventSent, Life, Record, Recorder, decode_record
 from moot.agent.scenario import Goal
 from moot.gossip.counters import Counters
 from moot.gossip.errors import CommandError, ConfigError, GossipError
@@ -43,7 +43,7 @@ T = TypeVar("T")
 ADD: Final = re.compile(r"add(?: (?P<count>\d{1,3}))?(?: (?P<kind>serf))?(?: (?P<alone>alone))?")
 """`add 2` starts two more agents, which join the others. With `alone` they do not join."""
 FAULTS_TIMEOUT: Final = 30.0
-"""Seconds that the agents may take to apply new faults, or to start listening."""
+"""How long to wait for the agents to apply new faults or to start listening, in seconds."""
 PEERS_MAX: Final = 3
 """How many members a restarted agent tries to join."""
 POLL_INTERVAL: Final = 0.02
@@ -51,7 +51,7 @@ POLL_INTERVAL: Final = 0.02
 
 
 class Supervisor:
-    """Owns the agents. Its tasks run in `nursery`, and `control` is the fork server's socket. Raises ConfigError."""
+    """Runs a cluster's tasks in `nursery`. `control` is the fork server's socket. Raises ConfigError."""
 
     def __init__(self, config: ClusterConfig, directory: Path, control: socket.socket, nursery: trio.Nursery) -> None:
         self.config = config
@@ -95,7 +95,6 @@ class Supervisor:
 
     @property
     def members(self) -> list[ClusterAgent]:
-        """All agents but the clients."""
         return [agent for agent in self.agents.values() if agent.kind != "client"]
 
     @property
@@ -104,7 +103,7 @@ class Supervisor:
 
     @property
     def _names(self) -> list[str]:
-        """The names of all agents. Clients come last, so that a number means the same member in every operation."""
+        """All agent names. Clients come last, so members have the same numbers here as in `_member_names`."""
         return sorted(self.agents, key=lambda name: self.agents[name].kind == "client")
 
     def faults(self) -> list[str]:
@@ -113,7 +112,7 @@ class Supervisor:
         return [*active(self._faults), *stopped, *self._floods()]
 
     async def do(self, text: str) -> OperationResult:
-        """Run and record an operation or `add`, and return once it has taken effect. Raises GossipError."""
+        """Run an operation (including `add`), wait for it to take effect, and record it. Raises GossipError."""
         began, result = self.records.now(), ""
         if added := ADD.fullmatch(text):
             kind: Kind = "serf" if added["kind"] else "moot"
@@ -142,7 +141,7 @@ class Supervisor:
         self._in_background -= 1
 
     async def wait(self, goal: Goal, within: float, *, starting: bool = False) -> float | None:
-        """Wait until a goal is reached. Returns the elapsed seconds, or None after `within` seconds.
+        """Wait until a goal is reached. Returns the elapsed seconds, or None if `within` seconds pass first.
 
         If `starting` is true, raises ClusterError as soon as an agent exits.
         """
@@ -150,7 +149,7 @@ class Supervisor:
         while not self._is_reached(goal):
             ended = next((agent for agent in self.agents.values() if agent.state == "ended"), None)
             if starting and ended is not None:
-                last_lines = self.log_of(ended).read_text(errors="replace").splitlines()[-5:]
+                last_lines = self.log_path(ended).read_text(errors="replace").splitlines()[-5:]
                 raise ClusterError("\n  ".join([f"{ended.name} has ended:", *last_lines]))
             if trio.current_time() - began > within:
                 return None
@@ -164,8 +163,7 @@ class Supervisor:
         running = [agent.name for agent in self.members if agent.state == "running"]
         return goal.is_reached(self._member_names, running, lambda name: self.records.views.get(name, {}))
 
-    def log_of(self, agent: ClusterAgent) -> Path:
-        """The file with an agent's output."""
+    def log_path(self, agent: ClusterAgent) -> Path:
         return self.directory / f"{agent.name}.log"
 
     # starting agents
@@ -180,9 +178,9 @@ class Supervisor:
             self._create(f"{self._prefix}-client-{number}", "client", config.label)
 
     def _create(self, name: str, kind: Kind, label: str) -> ClusterAgent:
-        """Give an agent a name and addresses."""
+        """Register a new agent and allocate its address, without starting it."""
         if kind == "serf":
-            launch.serf_program()  # fail before the agent is listed
+            launch.serf_program()  # if serf is not installed, fail before registering the agent
         node = name.partition(CLONE)[0]
         member = f"{node}.global" if self.config.pool == "nomad" else node
         agent = self.agents[name] = self._addresses.next(name, member, kind, label)
@@ -191,7 +189,7 @@ class Supervisor:
         return agent
 
     async def start_all(self) -> None:
-        """Start all agents. Each member joins the first member of its island."""
+        """Start all agents. Each member joins the first member of its initial pool."""
         apart = {name for island in self.config.islands for name in island}
         rest = [agent.name for agent in self.members if agent.name not in apart]
         joins = {agent.name: [server.rpc for server in self.members[:PEERS_MAX]] for agent in self.agents.values()}
@@ -220,7 +218,7 @@ class Supervisor:
     async def _start_moot(self, agent: ClusterAgent, join: Sequence[str], gate: Sequence[int]) -> None:
         settings = launch.agent_settings(self.directory, agent, self.config, join)
         request = ForkRequest(
-            name=agent.name, log=str(self.log_of(agent)), settings=settings, engine=self.config.engine
+            name=agent.name, log=str(self.log_path(agent)), settings=settings, engine=self.config.engine
         )
         supervisor_end, agent_end = socket.socketpair()
         with agent_end:
@@ -232,20 +230,20 @@ class Supervisor:
 
     async def _start_serf(self, agent: ClusterAgent, join: Sequence[str]) -> None:
         command = launch.serf_command(self.directory, agent, self.config, join)
-        await self.processes.until(lambda: agent.name not in self._proxies)  # an earlier proxy still has the port
+        await self.processes.until(lambda: agent.name not in self._proxies)  # the old proxy must release the port
         injector = FaultInjector(agent.name, relays=True)
         transport = FaultyTransport.bind(agent.host, agent.gossip_port, Counters(), injector)
         self._proxies[agent.name] = injector
         self._record_start(agent)
-        await self.processes.start(ForkRequest(name=agent.name, log=str(self.log_of(agent)), command=command))
+        await self.processes.start(ForkRequest(name=agent.name, log=str(self.log_path(agent)), command=command))
         await self.processes.until(lambda: agent.state != "new")
         self._nursery.start_soon(self._run_proxy, agent, transport)
-        await self._distribute_faults()  # the others need its pid to apply faults to its connections
+        await self._distribute_faults()  # peers identify the serf agent's connections by its pid
 
         def report(record: Record) -> None:
             trio.from_thread.run_sync(self.records.add_observed, record)
 
-        keyring = launch.keyring_of(self.directory, agent)
+        keyring = launch.keyring_path(self.directory, agent)
         self._nursery.start_soon(self._run_in_thread, observe_members, agent, keyring, report)
         self._nursery.start_soon(self._run_in_thread, observe_events, agent, report)
 
@@ -269,7 +267,7 @@ class Supervisor:
     # exchanging records and faults with agents
 
     async def _follow(self, agent: ClusterAgent, stream: trio.SocketStream) -> None:
-        """Exchange faults and records with an agent until it ends."""
+        """Exchange faults and records with an agent until it exits."""
         async with stream, trio.open_nursery() as nursery:
             nursery.start_soon(self._send_faults, stream)
             async for lines in read_lines(stream):
@@ -278,13 +276,13 @@ class Supervisor:
                         self._applied[agent.name] = int(line)
                         self.processes.notify()
                     else:
-                        self.records.add_observed(record_of(line.decode()))
+                        self.records.add_observed(decode_record(line.decode()))
             nursery.cancel_scope.cancel()
 
     async def _send_faults(self, stream: trio.SocketStream) -> None:
         """Send the faults whenever they change. A paused agent blocks only this task, and catches up later."""
         sent = 0
-        with suppress(trio.BrokenResourceError):  # the agent has ended
+        with suppress(trio.BrokenResourceError):  # the agent has exited
             while True:
                 await self.processes.until(lambda: self._faults_version > sent)  # noqa: B023  # not called later
                 sent = self._faults_version
@@ -294,12 +292,12 @@ class Supervisor:
         addresses = {agent.name: [(agent.host, agent.gossip_port)] for agent in self.members}
         real = [agent for agent in self.members if agent.kind == "serf"]
         for agent in real:
-            addresses[agent.name].append((agent.host, agent.http_port))  # behind its proxy
+            addresses[agent.name].append((agent.host, agent.http_port))  # serf's own port, behind the proxy
         pids = {agent.name: agent.pid for agent in real}
         return FaultUpdate(self._faults_version, self._faults, addresses, pids)
 
     async def _distribute_faults(self) -> None:
-        """Send the faults to all agents. Returns when the running ones have applied them. Raises ClusterError."""
+        """Send the faults to all agents, and wait until every running agent has applied them. Raises ClusterError."""
         self._faults_version = version = self._faults_version + 1
         self.processes.notify()
         for injector in self._proxies.values():
@@ -369,7 +367,7 @@ class Supervisor:
             stopped = [agent for agent in self.agents.values() if agent.state == "stopped"]
             await self.processes.send_signal(stopped, signal.SIGCONT, "running", "")
         await self._distribute_faults()
-        # a fault begins when the first agent applies it, and ends when the last one does
+        # a fault begins when the first agent applies it, and ends when the last agent removes it
         at = self.records.now() if operation.verb in ("clear", "heal") else began
         self._recorder.faults(at, self._faults, self._floods())
 
@@ -427,19 +425,19 @@ class Supervisor:
             if running and verb == "start":
                 raise ConfigError(f"{running[0].name} is running; use `restart`")
             await self.processes.end(running)
-            started = [self._renew(agent, moved=verb == "move") for agent in agents]
+            started = [self._reset_for_restart(agent, moved=verb == "move") for agent in agents]
         fresh = bool(parts["fresh"]) or self.config.restart_with == "peers"
         joins = {}
         for agent in started:
             if fresh:
-                launch.snapshot_of(self.directory, agent).unlink(missing_ok=True)
+                launch.snapshot_path(self.directory, agent).unlink(missing_ok=True)
             has_snapshot = self.config.restart_with == "snapshot" and not fresh and verb != "clone"
             joins[agent.name] = [] if has_snapshot and not via else self._peers(agent, via)
         await self._start(joins)
         return list(joins)
 
-    def _renew(self, agent: ClusterAgent, *, moved: bool) -> ClusterAgent:
-        """Copy an agent for a restart. Tasks that still follow the old process keep the old object."""
+    def _reset_for_restart(self, agent: ClusterAgent, *, moved: bool) -> ClusterAgent:
+        """Replace an agent's entry with a fresh copy. Tasks that monitor the old process keep the old entry."""
         if moved:
             agent = self._addresses.next(agent.name, agent.member, agent.kind, agent.label)
         self.agents[agent.name] = fresh = replace(agent, state="new", pid=0)

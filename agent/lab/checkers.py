@@ -1,7 +1,7 @@
 """Each checker tests one property of a simulated or real run, and returns a verdict.
 
-A checker is a function of a timeline. Its keyword arguments are its bounds: durations in seconds, counts, or
-switches. Scenario files write them with hyphens. The first line of its docstring appears next to its verdict.
+A checker is a function that takes a Timeline. Its keyword arguments, called bounds, are durations in seconds, counts
+or flags; scenario files spell their names with hyphens. Reports show the first line of each checker's docstring.
 """
 
 import inspect
@@ -23,17 +23,17 @@ Bound: TypeAlias = float | bool
 
 
 def detections(run: Timeline, gone: Lifetime, window: float) -> Iterator[tuple[str, float, float]]:
-    """For each observer of a member's exit: its name, its detection latency, and when it stopped observing.
+    """Yield (observer, detection latency, end of observation) for each agent that could detect a member's exit.
 
-    The latency is `inf` for an observer that missed the exit in the window. An observer is any agent that listed the
-    member at its exit, and then stayed running and connected.
+    These are the agents that listed the member when it exited, and then stayed running and connected. The latency is
+    `inf` if the observer did not detect the exit in `window` seconds.
     """
     last = min(gone.ended + window, run.absent_until(gone.member, gone.ended))
     for observer in run.lives:
         life = run.life_at(observer, gone.ended)
         if life is None or observer == gone.agent or run.status(observer, gone.member, gone.ended) in GONE:
             continue
-        seen_at = run.when(observer, gone.member, GONE, gone.ended, life.ended)
+        seen_at = run.first_seen(observer, gone.member, GONE, gone.ended, life.ended)
         until = min(seen_at, last)
         others = run.running(until) - {observer}
         isolated = others and any(others <= period.cuts(observer)[0] for period in run.periods(gone.ended, until))
@@ -42,9 +42,9 @@ def detections(run: Timeline, gone: Lifetime, window: float) -> Iterator[tuple[s
 
 
 def completeness(run: Timeline, *, within: float = 30.0) -> Verdict:
-    """Every view lists a crashed member as failed or left, or not at all, `within` seconds after the crash.
+    """At most `within` seconds after a crash, every view has marked the member as failed or left, or dropped it.
 
-    Until then, the member is sent requests that it cannot answer. Paused and isolated observers are ignored.
+    Until then, agents keep sending requests to the dead member. Paused and isolated observers are ignored.
     """
     missed = []
     judged = undecided = 0
@@ -57,7 +57,7 @@ def completeness(run: Timeline, *, within: float = 30.0) -> Verdict:
             judged += 1
             if latency == inf:
                 status = run.status(observer, crash.member, deadline)
-                text = f"{observer} sees {crash.member} {status}, {took(within)} after it crashed"
+                text = f"{observer} sees {crash.member} as {status} {took(within)} after the crash"
                 missed.append(Evidence(deadline, text))
     if missed:
         return violated(f"{count(len(missed), 'view')} missed a crash", missed, missed=len(missed), judged=judged)
@@ -69,10 +69,10 @@ def completeness(run: Timeline, *, within: float = 30.0) -> Verdict:
 
 
 def detection(run: Timeline, *, last: float = inf, window: float = 120.0) -> Verdict:
-    """All observers detect a crash within `last` seconds.
+    """All observers detect each crash in time. `last` is the limit for the slowest observer, in seconds.
 
-    The figures are the latencies for the slowest crash, in seconds: minimum, median, 99th percentile and maximum. An
-    observer that needs more than `window` seconds counts as one that never detects the crash.
+    The verdict reports the minimum, median, 99th percentile and maximum latency in seconds, each for its worst crash.
+    An observer that needs more than `window` seconds is treated as never detecting the crash.
     """
     figures = {"first": 0.0, "median": 0.0, "p99": 0.0, "last": 0.0}
     late = []
@@ -87,7 +87,7 @@ def detection(run: Timeline, *, last: float = inf, window: float = 120.0) -> Ver
             for which, part in (("first", 0.0), ("median", 0.5), ("p99", 0.99), ("last", 1.0)):
                 figures[which] = max(figures[which], quantile(latencies, part))
             if latencies[-1] > last:
-                text = f"{crash.member}: last took {took(latencies[-1])}, more than {took(last)}"
+                text = f"{crash.member}: the slowest observer took {took(latencies[-1])}, more than {took(last)}"
                 late.append(Evidence(crash.ended, text))
     if late:
         return violated("a crash was detected late", late, **figures)
@@ -105,11 +105,11 @@ def quantile(ordered: Sequence[float], part: float) -> float:
 def accuracy(
     run: Timeline, *, most: float = 0.0, suspicions: float = inf, healthy_only: bool = False, grace: float = 30.0
 ) -> Verdict:
-    """Running members are rarely accused without cause. `most` limits false failures, `suspicions` false suspicions.
+    """Wrongful accusations are rare. `most` limits false failures, and `suspicions` limits false suspicions.
 
-    An accusation has a cause if, in the last `grace` seconds, the member was down, paused, leaving, or cut off from
+    An accusation is justified if, in the last `grace` seconds, the member was down, paused, leaving, or cut off from
     the observer or from half of the agents. The same applies if an accuser was paused, or cut off from the member in
-    both directions. If `healthy-only` is set, slow members and wrong clocks also count as causes.
+    both directions. If `healthy-only` is set, accusing a slow member or one with a clock fault is also justified.
     """
     false: dict[str, list[Evidence]] = {"failed": [], "suspect": []}
     longest = 0.0
@@ -118,7 +118,7 @@ def accuracy(
         for seen in reversed(views):
             if seen.status == "alive":
                 alive_at = seen.at
-            elif seen.status in false and _is_false(run, seen, grace, healthy_only):
+            elif seen.status in false and _is_unjustified(run, seen, grace, healthy_only):
                 false[seen.status].append(_accusation(run, seen, alive_at - seen.at))
                 if seen.status == "failed":
                     longest = max(longest, alive_at - seen.at)
@@ -141,15 +141,15 @@ def accuracy(
 
 
 def flaps(run: Timeline, *, most: float = 0.0, total: float = inf, grace: float = 30.0) -> Verdict:
-    """Members rarely fail without cause and then recover. `most` is the limit per view, `total` for all views.
+    """Members rarely flap. `most` is the limit per view, and `total` is the limit across all views.
 
-    Each flap moves work away from a member and back. Causes and `grace` are as for `accuracy`.
+    A flap is a false failure (see `accuracy`) followed by a recovery. Each one moves work off a member and back.
     """
     returns: dict[tuple[str, str], list[Seen]] = {}
     for pair, views in run.views.items():
         failure = None
         for seen in views:
-            if seen.status == "alive" and failure and _is_false(run, failure, grace):
+            if seen.status == "alive" and failure and _is_unjustified(run, failure, grace):
                 returns.setdefault(pair, []).append(seen)
             if seen.status in ("alive", "failed", "none"):
                 failure = seen if seen.status == "failed" else None
@@ -158,7 +158,7 @@ def flaps(run: Timeline, *, most: float = 0.0, total: float = inf, grace: float 
     number = sum(map(len, returns.values()))
     worst = max(map(len, returns.values()), default=0)
     evidence = [
-        Evidence(seen.at, f"{seen.observer} sees {seen.subject} back after it had failed")
+        Evidence(seen.at, f"{seen.observer} sees {seen.subject} alive again after a false failure")
         for records in returns.values()
         for seen in records
         if len(records) > most or number > total
@@ -168,11 +168,11 @@ def flaps(run: Timeline, *, most: float = 0.0, total: float = inf, grace: float 
     return holds(count(number, "flap"), flaps=number, worst=worst)
 
 
-def _is_false(run: Timeline, seen: Seen, grace: float, healthy_only: bool = False) -> bool:
-    """Whether a running member is suspected or declared failed without a cause, as defined by `accuracy`."""
+def _is_unjustified(run: Timeline, seen: Seen, grace: float, healthy_only: bool = False) -> bool:
+    """Whether a running member was suspected or declared failed without justification, as defined by `accuracy`."""
     subject, observer, at = seen.subject, seen.observer, seen.at
     since = max(0.0, at - grace)
-    lives = run.named.get(subject, [])
+    lives = run.lives_by_member.get(subject, [])
     current = [life for life in lives if life.began <= at < life.ended]
     if not any(run.runs(life.agent, max(since, life.began), at) for life in current):
         return False
@@ -180,7 +180,7 @@ def _is_false(run: Timeline, seen: Seen, grace: float, healthy_only: bool = Fals
         return False
     if not run.life_at(observer, at):
         return False
-    # resumed agents repeat old claims, and those that lost touch with the member accuse it
+    # excuse accusers that just resumed with stale state, or that were cut off from the member
     misled = {agent for agent, stops in run.stops.items() for stop in stops if since <= stop.ended <= at}
     agent = current[-1].agent
     for period in run.periods(since, at):
@@ -214,7 +214,7 @@ def _accusation(run: Timeline, seen: Seen, lasted: float) -> Evidence:
 
 
 def convergence(run: Timeline, *, within: float = 60.0, listed: bool = False) -> Verdict:
-    """All views agree about the running members `within` seconds after a disturbance, until the next one.
+    """Views agree on the running members at most `within` seconds after a disturbance, and then stay in agreement.
 
     A disturbance is a change of faults, an agent starting, pausing or exiting, a join, a force-leave or a prune. If
     `listed` is set, views must also agree about members that are gone. Paused agents and an isolated minority are
@@ -231,7 +231,7 @@ def convergence(run: Timeline, *, within: float = 60.0, listed: bool = False) ->
             text = f"views agreed {took(agreed_at - at)} after the last disturbance"
             if disputed:
                 member, statuses = next(iter(disputed.items()))
-                opinions = ", ".join(f"{status} to {number}" for status, number in sorted(statuses.items()))
+                opinions = ", ".join(f"{status} in {count(n, 'view')}" for status, n in sorted(statuses.items()))
                 text = f"no agreement; {member} is {opinions}"
             late.append(Evidence(at + within, text))
         elif until == run.end:
@@ -242,14 +242,14 @@ def convergence(run: Timeline, *, within: float = 60.0, listed: bool = False) ->
     if not run.disturbances:
         return unknown("there was no disturbance")
     if cut_short:
-        return unknown("the run ended too early after the last disturbance; set a longer settle")
+        return unknown("the run ended too early after the last disturbance; increase `settle`")
     if not settled:
         return unknown("faults and disturbances left no time to agree")
     return holds(f"views agreed at most {took(slowest)} after a disturbance", slowest=slowest, times=len(settled))
 
 
 def zombie(run: Timeline, *, within: float = 60.0) -> Verdict:
-    """A member that was pruned while it was down disappears from all views `within` seconds, until it restarts.
+    """A dead member that is pruned leaves all views in at most `within` seconds, and stays out until it restarts.
 
     If the member stays in one view, it can spread to all the others again.
     """
@@ -265,8 +265,8 @@ def zombie(run: Timeline, *, within: float = 60.0) -> Verdict:
             continue
         for observer in (agent for agent in run.lives if run.runs(agent, at, at)):
             judged += 1
-            removed_at = run.when(observer, member, ("none",), at, until)
-            back_at = run.when(observer, member, (*RUNNING, "failed", "left"), removed_at, until)
+            removed_at = run.first_seen(observer, member, ("none",), at, until)
+            back_at = run.first_seen(observer, member, (*RUNNING, "failed", "left"), removed_at, until)
             if back_at < inf:
                 text = f"{observer} lists {member} again, as {run.status(observer, member, back_at)}"
                 evidence.append(Evidence(back_at, text))
@@ -287,20 +287,20 @@ def zombie(run: Timeline, *, within: float = 60.0) -> Verdict:
 
 
 def resurrection(run: Timeline) -> Verdict:
-    """Once a view shows a member as failed or left, it must not show it as running until the member restarts.
+    """A dead member that a view has marked as failed or left never reappears there as running, unless it restarts.
 
-    Otherwise an old message has overridden the news that the member is gone.
+    A violation means that a stale message overrode newer state.
     """
     evidence = []
     judged = 0
-    for gone in (life for life in run.lifetimes if life.how):
+    for gone in (life for life in run.lifetimes if life.exit_reason):
         member, until = gone.member, run.absent_until(gone.member, gone.ended)
         for observer in run.lives:
-            gone_at = run.when(observer, member, ("failed", "left"), gone.ended, until)
+            gone_at = run.first_seen(observer, member, ("failed", "left"), gone.ended, until)
             if gone_at == inf or until == gone.ended:
                 continue
             judged += 1
-            back_at = run.when(observer, member, RUNNING, gone_at, until)
+            back_at = run.first_seen(observer, member, RUNNING, gone_at, until)
             if back_at < inf and run.runs(observer, gone.ended, back_at):
                 seen = run.view(observer, member, back_at)
                 text = f"{observer} sees {member} {seen.status}, incarnation {seen.incarnation}, but it is gone"
@@ -315,14 +315,14 @@ def resurrection(run: Timeline) -> Verdict:
 
 
 def left_stays_left(run: Timeline, *, within: float = 30.0) -> Verdict:
-    """Every view shows a departed member as left, or omits it, `within` seconds and until the member restarts.
+    """At most `within` seconds after a member leaves, every view marks it as left or drops it, until it restarts.
 
-    Agents try to reconnect to failed members, not to those that left. Observers that were cut off from the member do
-    not count.
+    The status matters because agents keep trying to reconnect to failed members. Observers that were cut off from the
+    member are ignored.
     """
     evidence = []
     judged = undecided = 0
-    for gone in (life for life in run.lifetimes if life.how == "left"):
+    for gone in (life for life in run.lifetimes if life.exit_reason == "left"):
         at, member = gone.ended, gone.member
         until = run.absent_until(member, at)
         deadline = min(until, at + within)
@@ -332,7 +332,7 @@ def left_stays_left(run: Timeline, *, within: float = 30.0) -> Verdict:
                 continue
             if any(gone.agent in cut for period in periods for cut in period.cuts(observer)):
                 continue
-            wrong_at = run.when(observer, member, (*RUNNING, "failed"), deadline, until)
+            wrong_at = run.first_seen(observer, member, (*RUNNING, "failed"), deadline, until)
             if wrong_at == deadline and deadline < at + within:
                 undecided += 1
                 continue
@@ -351,23 +351,23 @@ def left_stays_left(run: Timeline, *, within: float = 30.0) -> Verdict:
 
 
 def never_falls(run: Timeline) -> Verdict:
-    """A running member's incarnation and Lamport time never decrease in any view, nor does an agent's clock.
+    """A running member's incarnation and Lamport time never decrease in any view, nor does an agent's Lamport clock.
 
     Members distinguish new messages from old ones by these numbers.
     """
     evidence = []
     judged = 0
     for (observer, subject), views in run.views.items():
-        lives = run.named.get(subject, [])
+        lives = run.lives_by_member.get(subject, [])
         for before, seen in pairwise(views):
             if "none" in (before.status, seen.status):
                 continue
             if any(before.at <= life.began <= seen.at for life in lives):
-                continue  # a restarted agent begins again at 1
+                continue  # a restart resets the counters to 1
             if len(lives) > 1 and before.address != seen.address:
                 continue  # another agent with the same name
             judged += 1
-            if seen.incarnation < before.incarnation and not _is_outlived(run, before, seen.at):
+            if seen.incarnation < before.incarnation and not _predates_restart(run, before, seen.at):
                 text = f"{observer}: incarnation of {subject} fell from {before.incarnation} to {seen.incarnation}"
                 evidence.append(Evidence(seen.at, text))
             if seen.ltime < before.ltime:
@@ -389,9 +389,9 @@ def never_falls(run: Timeline) -> Verdict:
     return holds(f"no counter decreased in {count(judged, 'comparison')}", judged=judged)
 
 
-def _is_outlived(run: Timeline, old: Seen, at: float) -> bool:
-    """Whether a view predates a restart: the running agent never claimed such a high incarnation."""
-    lives = run.named.get(old.subject, [])
+def _predates_restart(run: Timeline, old: Seen, at: float) -> bool:
+    """Whether `old` describes an earlier process, because the current process never reached that incarnation."""
+    lives = run.lives_by_member.get(old.subject, [])
     current = [life for life in lives if life.began <= at < life.ended]
     claims = [
         refuted.incarnation

@@ -27,7 +27,6 @@ FILE_NAME_MAX: Final = 80
 
 
 def names() -> list[str]:
-    """The sorted names of the built-in scenarios."""
     return sorted(file.name.removesuffix(SUFFIX) for file in SCENARIOS.iterdir() if file.name.endswith(SUFFIX))
 
 
@@ -41,7 +40,7 @@ def text(name: str) -> str:
             raise ConfigError(f"{name}: {getattr(error, 'strerror', None) or error}") from None
     if name not in names():
         close = get_close_matches(name, names(), n=1)
-        hint = f"did you mean {close[0]}?" if close else f"there are {', '.join(names())}"
+        hint = f"did you mean {close[0]}?" if close else f"choose from {', '.join(names())}"
         raise ConfigError(f"there is no scenario {name}; {hint}")
     return (SCENARIOS / f"{name}{SUFFIX}").read_text()
 
@@ -64,7 +63,7 @@ def quick(scenario: Scenario) -> Scenario:
 
 
 def file_name(text: str) -> str:
-    """A name for the files of a scenario or run, without suffix: letters, digits, `-` and `_`."""
+    """Turn text into a safe file name stem that contains only letters, digits, `-` and `_`."""
     return re.sub(r"[^A-Za-z0-9_-]+", "-", text)[:FILE_NAME_MAX].strip("-") or "scenario"
 
 
@@ -97,7 +96,7 @@ def logs_beside(file: Path) -> dict[str, Path]:
 def judged(file: Path, by: str | None = None) -> Result:
     """Load a history file and judge the run. Raises ConfigError.
 
-    `by` names the scenario. The default is a file next to the history, or else the scenario that the history names.
+    `by` is the scenario to check. It defaults to a scenario file next to the history, or the one named in its header.
     """
     recorded = history_of(file)
     beside = [file.with_suffix(SUFFIX), file.with_name(f"{file_name(recorded.scenario)}{SUFFIX}")]
@@ -105,7 +104,7 @@ def judged(file: Path, by: str | None = None) -> Result:
     try:
         judge_by = scenario(name)
     except ConfigError as error:
-        raise ConfigError(f"{error}. Name the scenario of {file} with --scenario") from None
+        raise ConfigError(f"{error}. Specify the scenario for {file} with --scenario") from None
     try:
         return Result(judge_by, recorded, judge(judge_by, recorded), logs=logs_beside(file))
     except ConfigError as error:

@@ -6,14 +6,14 @@ from typing import Final
 
 from moot.gossip.faults.operations import Operation
 
-Draw = Callable[[Random, Sequence[str]], str]
+FaultGenerator = Callable[[Random, Sequence[str]], str]
 
 
-def _on_member(template: str) -> Draw:
+def _on_member(template: str) -> FaultGenerator:
     return lambda rng, names: template.format(rng.choice(names))
 
 
-def _on_link(template: str) -> Draw:
+def _on_link(template: str) -> FaultGenerator:
     return lambda rng, names: (
         template.format(*rng.sample(names, 2)) if len(names) > 1 else template.format(names[0], "all")
     )
@@ -24,7 +24,7 @@ def _partition(rng: Random, names: Sequence[str]) -> str:
     return f"partition {','.join(sorted(rng.sample(names, count)))}"
 
 
-DRAWS: Final[dict[str, Draw]] = {
+FAULT_GENERATORS: Final[dict[str, FaultGenerator]] = {
     "kill": _on_member("kill {}"),
     "stop": _on_member("stop {}"),
     "restart": _on_member("restart {}"),
@@ -43,8 +43,9 @@ DRAWS: Final[dict[str, Draw]] = {
 def draw(
     seed: int, faults: Sequence[str], names: Sequence[str], lasts: float, every: float
 ) -> list[tuple[float, Operation]]:
-    """Draw operations of the given kinds for the named members. Each comes with its start time in seconds."""
+    """Generate random faults of the given kinds for the named members, as (start in seconds, operation) pairs."""
     rng = Random(f"monkey/{seed}")  # the recorded digests depend on this prefix
     return [
-        (number * every, Operation(DRAWS[rng.choice(faults)](rng, names))) for number in range(int(lasts / every))
+        (number * every, Operation(FAULT_GENERATORS[rng.choice(faults)](rng, names)))
+        for number in range(int(lasts / every))
     ]

@@ -19,10 +19,10 @@ from moot.agent.scenario import ClusterSpec, Goal, Scenario
 from moot.gossip.errors import GossipError
 from moot.gossip.faults.operations import Operation, key_of
 
-LONG_VERBS: Final = ("leave", "join", "force-leave", "prune", "event", "query", "key")
+BACKGROUND_VERBS: Final = ("leave", "join", "force-leave", "prune", "event", "query", "key")
 """Operations that run in the background while the scenario continues."""
-DRAIN: Final = 0.5
-"""Seconds to wait for the last records of the agents."""
+DRAIN_TIME: Final = 0.5
+"""How long to wait for the agents' final records, in seconds."""
 
 
 def config_of(spec: ClusterSpec) -> ClusterConfig:
@@ -81,14 +81,14 @@ class ProcessDriver:
         return self._cluster.status().busy
 
     def pass_time(self, until: float) -> None:
-        """Raises ClusterError when the run takes too long, or is stopped."""
+        """Sleep until the given time. Raises ClusterError if the run times out or is aborted."""
         if self._stop.wait(max(0.0, min(until - self.now, self._deadline - time.monotonic()))):
             raise ClusterError("the run was stopped")
         if time.monotonic() >= self._deadline:
             raise ClusterError("the run took longer than --timeout")
 
     def do(self, operation: Operation) -> None:
-        if operation.verb in LONG_VERBS:
+        if operation.verb in BACKGROUND_VERBS:
             self._cluster.begin(operation)
         else:
             self._cluster.do(operation)
@@ -105,7 +105,7 @@ class ProcessDriver:
             raise ClusterError(f"the agents of {scenario.name} did not find each other")
         runner.play()
         end = self.now
-        time.sleep(DRAIN)
+        time.sleep(DRAIN_TIME)
         observed = load(self._cluster.history().splitlines())
         records = [record for record in (*self.history.records, *observed.records, Ended(end)) if record.at <= end]
         self.history.records = sorted(records, key=lambda record: record.at)
@@ -121,7 +121,7 @@ def run_on_agents(
     logs: Path | None = None,
     timeout: float = 600.0,
 ) -> Iterator[Result]:
-    """Run trials on real agents, `jobs` at a time. `progress` receives a line for each step.
+    """Run trials on real agents, with up to `jobs` running in parallel. `progress` receives a line for each step.
 
     If `keep` is true, the clusters are left running. The agents' logs are copied to one folder per run below `logs`.
     A run fails after `timeout` seconds.

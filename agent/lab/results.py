@@ -1,4 +1,4 @@
-"""Judges the history of a run by the expectations of its scenario."""
+"""Checks a run's history against the scenario's expectations."""
 
 from collections.abc import Mapping
 from pathlib import Path
@@ -14,8 +14,6 @@ from moot.agent.scenario import Expect, Scenario, Wait
 
 
 class Trial(NamedTuple):
-    """A scenario, and the seed to run it with."""
-
     scenario: Scenario
     seed: int
 
@@ -49,7 +47,6 @@ class Result(Struct, frozen=True):
 
     @property
     def as_expected(self) -> bool:
-        """Whether every outcome is the expected one."""
         return not self.error and all(self.is_expected(expect, verdict) for expect, verdict in self.verdicts)
 
     @property
@@ -71,7 +68,7 @@ class Result(Struct, frozen=True):
 
 
 def judge(scenario: Scenario, history: History) -> tuple[tuple[Expect, Verdict], ...]:
-    """Run the scenario's checkers. Add `reached` if a step waited for a goal, or the members never agreed."""
+    """Run the scenario's checkers, plus the `reached` checker if a step waited or the cluster never formed."""
     timeline = Timeline(history)
     expects = [expect for expect in scenario.expects if expect.on in ("", history.source)]
     recorded = history.of(Waited)  # a cluster that was operated by hand records no waits

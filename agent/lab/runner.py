@@ -19,7 +19,7 @@ POLL_INTERVAL: Final = 0.1
 """Seconds between checks of a goal."""
 READY_WITHIN: Final = 120.0
 TIME_DIGITS: Final = 6
-"""Times are rounded, so that a sum of pauses does not depend on their order."""
+"""Times are rounded to this many decimal places, so that a sum of delays does not depend on their order."""
 
 
 class Driver(Protocol):
@@ -42,7 +42,7 @@ class Driver(Protocol):
         """Wait until the given time."""
 
     def do(self, operation: Operation) -> None:
-        """Run an operation, or begin a long one. Raises GossipError."""
+        """Run an operation. Slow operations continue in the background. Raises GossipError."""
 
     def is_reached(self, goal: Goal) -> bool:
         """Whether all running members see that a goal is reached."""
@@ -58,12 +58,12 @@ class ScenarioRunner:
         self._seed = seed
         self._driver = driver
         self._progress = progress
-        self._undoing: list[tuple[float, int, Operation]] = []
-        """A heap of the operations that end lasting faults: time, sequence number, operation."""
+        self._undo_queue: list[tuple[float, int, Operation]] = []
+        """A heap of (due time, sequence number, operation) for the operations that will undo timed faults."""
         self._order = count()
 
     def await_ready(self) -> bool:
-        """Wait until the members of the cluster, or of each island, agree. Returns whether they do."""
+        """Wait until each initial pool has formed. Returns False on timeout."""
         return self._wait(self._scenario.cluster.formed, READY_WITHIN, "ready")
 
     def play(self) -> None:
@@ -81,20 +81,20 @@ class ScenarioRunner:
         if self._scenario.settle:
             self._progress(f"observing for {seconds_text(self._scenario.settle)}")
         self._advance(driver.now + self._scenario.settle)
-        while self._undoing or driver.busy:
-            self._advance(max(driver.now + POLL_INTERVAL, self._undoing[0][0] if self._undoing else 0.0))
+        while self._undo_queue or driver.busy:
+            self._advance(max(driver.now + POLL_INTERVAL, self._undo_queue[0][0] if self._undo_queue else 0.0))
 
     def _run_step(self, step: Step, due: float) -> None:
         for operation in step.do:
             if self._do(operation, strict=not step.lenient) and step.lasts is not None and operation.undoing:
                 # count from the scheduled time, because a late undo could cancel the next fault of the same kind
                 end = round(due + step.lasts, TIME_DIGITS)
-                heapq.heappush(self._undoing, (end, next(self._order), operation.undoing))
+                heapq.heappush(self._undo_queue, (end, next(self._order), operation.undoing))
 
     def _wait(self, goal: Goal, within: float, text: str) -> bool:
         driver = self._driver
         began = driver.now
-        deadline = round(began + within, TIME_DIGITS)  # otherwise the simulated clock may never reach it
+        deadline = round(began + within, TIME_DIGITS)  # otherwise the simulated clock may stop just short
         self._progress(f"waiting until {text}, {seconds_text(within)} at most")
         while not (reached := driver.is_reached(goal)) and driver.now < deadline:
             self._advance(min(driver.now + POLL_INTERVAL, deadline))
@@ -103,7 +103,7 @@ class ScenarioRunner:
         return reached
 
     def _do(self, operation: Operation, *, strict: bool = True) -> bool:
-        """Run an operation, and return whether it may have had an effect. Only `strict` calls record failures."""
+        """Run an operation and return whether it may have had an effect. Records a failure if `strict` is true."""
         self._progress(operation)
         try:
             self._driver.do(operation)
@@ -111,11 +111,11 @@ class ScenarioRunner:
             self._progress(f"{operation}: {error}")
             if strict:
                 self._driver.history.add(Command(self._driver.now, str(operation), error=str(error)))
-            return not isinstance(error, CommandError | ConfigError)  # other errors may follow a partial effect
+            return not isinstance(error, CommandError | ConfigError)  # these two mean that nothing changed
         return True
 
     def _undo(self, undoing: Operation) -> None:
-        """End a fault. If that fails, retry for each member, because some may have started or ended meanwhile."""
+        """Undo a fault. If that fails, retry member by member, because some may have started or exited since."""
         if self._do(undoing, strict=False) or undoing.verb not in PROCESS_VERBS:
             return
         with suppress(ConfigError):  # raised for a clone, which is one member and needs no retry
@@ -127,8 +127,8 @@ class ScenarioRunner:
         """Let time pass, and end the faults that expire meanwhile."""
         until = round(until, TIME_DIGITS)
         while True:
-            while self._undoing and self._undoing[0][0] <= self._driver.now:
-                self._undo(heapq.heappop(self._undoing)[2])
+            while self._undo_queue and self._undo_queue[0][0] <= self._driver.now:
+                self._undo(heapq.heappop(self._undo_queue)[2])
             if self._driver.now >= until:
                 return
-            self._driver.pass_time(min(until, self._undoing[0][0] if self._undoing else inf))
+            self._driver.pass_time(min(until, self._undo_queue[0][0] if self._undo_queue else inf))

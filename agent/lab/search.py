@@ -103,7 +103,7 @@ def _dask(address: str) -> Iterator[Executor]:
 
 @contextmanager
 def _quiet_threads() -> Iterator[None]:
-    """Ignore errors in threads, because the executor's thread fails if workers exit during a cancellation."""
+    """Silence uncaught errors in threads. The executor's thread raises one if workers exit during cancellation."""
     before, threading.excepthook = threading.excepthook, lambda _: None
     try:
         yield
@@ -112,7 +112,7 @@ def _quiet_threads() -> Iterator[None]:
 
 
 class Measurement(Struct, frozen=True):
-    """Whether the verdicts of a run were as expected, and the checkers' figures, such as `detection.last`."""
+    """A run's summary: whether it went as expected, and the checkers' measurements, such as `detection.last`."""
 
     as_expected: bool
     figures: dict[str, float]

@@ -14,7 +14,7 @@ from moot.gossip.text import count
 def delivery(run: Timeline, *, within: float = 30.0) -> Verdict:
     """Each user event is delivered once to every agent that keeps running, in at most `within` seconds.
 
-    Agents run programs for events, so a lost or repeated event means a lost or repeated action.
+    Events trigger handler scripts, so a lost or repeated event means a lost or repeated action.
     """
     sent: dict[tuple[str, str], list[float]] = {}
     for event in run.history.of(EventSent):
@@ -41,7 +41,7 @@ def delivery(run: Timeline, *, within: float = 30.0) -> Verdict:
                 elif arrived == inf and at + within > run.end:
                     undecided += 1
                 elif arrived == inf:
-                    text = f"{agent} did not get {name}, {took(within)} after it was sent"
+                    text = f"{agent} did not get {name} within {took(within)}"
                     wrong.append(Evidence(at + within, text))
     if wrong:
         return violated(f"events were missing, late or repeated {count(len(wrong), 'time')}", wrong, judged=judged)
@@ -51,7 +51,7 @@ def delivery(run: Timeline, *, within: float = 30.0) -> Verdict:
 
 
 def _matched(sends: Sequence[float], arrivals: Sequence[float], within: float) -> list[float]:
-    """Match each send to an arrival, preferably a timely one, or to `inf`. Equal events are interchangeable."""
+    """Pair each send of a repeated event with an arrival time (`inf` if none), preferring on-time arrivals."""
     rest = list(arrivals)
     found = [inf] * len(sends)
     for limit in (within, inf):
@@ -80,12 +80,12 @@ def key_coverage(run: Timeline) -> Verdict:
         if state.keys != keys
     ]
     if other:
-        return violated(f"{count(len(other), 'agent')} with other keys", other, same=number, agents=len(running))
+        return violated(f"{count(len(other), 'agent')} with different keys", other, same=number, agents=len(running))
     return holds(f"{count(number, 'agent')} with {common}", same=number, agents=len(running))
 
 
 def answered(run: Timeline, *, within: float = 1.0) -> Verdict:
-    """Every agent that is not stopped answers each HTTP request in at most `within` seconds.
+    """Every agent that is not paused answers each HTTP request in at most `within` seconds.
 
     An agent can gossip well while its API hangs.
     """
@@ -102,12 +102,12 @@ def answered(run: Timeline, *, within: float = 1.0) -> Verdict:
     if late:
         return violated(f"{count(len(late), 'answer')} late or missing", late, slowest=slowest, asked=len(latencies))
     if not latencies:
-        return unknown("no agent was asked over HTTP")
+        return unknown("no HTTP response times were measured")
     return holds(f"{len(latencies)} answers within {took(slowest)}", slowest=slowest, asked=len(latencies))
 
 
 def commands(run: Timeline, *, failed: float = 0.0, within: float = inf) -> Verdict:
-    """Commands succeed in time. `failed` limits the number of failures, and `within` the duration in seconds."""
+    """Commands succeed in time. `failed` limits the number of failures, and `within` is the time limit in seconds."""
     given = run.history.of(Command)
     wrong = [Evidence(command.at, f"{command.words}: {command.error}") for command in given if command.error]
     slow = [command for command in given if command.seconds > within]

@@ -10,7 +10,7 @@ from moot.agent.history import Command, History
 from moot.agent.lab.results import Trial
 from moot.agent.lab.simulation import run_trial
 from moot.agent.lab.timeline import Timeline
-from moot.agent.lab.variations import renamed
+from moot.agent.lab.variations import renumber
 from moot.agent.lab.verdicts import Evidence, Outcome
 from moot.agent.scenario import AnyStep, Expect, Goal, Scenario, Step
 from moot.gossip.errors import ConfigError
@@ -20,7 +20,7 @@ from moot.gossip.faults.selectors import select
 SEEDS: Final = 3
 """Shrinking changes how a run unfolds, so each candidate is tried with this many seeds."""
 CRASH: Final = "crash"
-"""Replaces a checker's name when the engine raised an exception."""
+"""The value of `Finding.check` when the engine raised an exception."""
 
 
 class Finding(Struct, frozen=True):
@@ -33,7 +33,7 @@ class Finding(Struct, frozen=True):
     faults: frozenset[str] = frozenset()
     """The kinds of faults active at the violation. `down` and `stop` stand for exited and paused agents."""
     cause: tuple[str, ...] = ()
-    """The operations that a wait depends on. For example, `3 failed` always times out if the `kill` is removed."""
+    """The operations that a failed wait depends on, such as the `kill` before `3 failed`. Shrinking keeps them."""
 
     def is_like(self, other: "Finding") -> bool:
         """Whether another run went wrong in the same way, and not just because more faults were active."""
@@ -68,7 +68,7 @@ def _active_faults(run: Timeline, at: float) -> frozenset[str]:
 
 
 def _cause(history: History, failed_wait: Evidence, faults: frozenset[str]) -> tuple[str, ...]:
-    """The operations on the members that a wait names, or all joins if it concerns the whole pool."""
+    """Compute `Finding.cause` from the operations on the goal's members, or from joins if the goal names none."""
     text = failed_wait.text.partition(":")[0]
     if text == "ready":
         return ()
@@ -133,7 +133,7 @@ def fewer_members(scenario: Scenario) -> Iterator[Scenario]:
     size = scenario.cluster.size
     for first, last in _chunks(size):
         kept = [number for number in range(1, size + 1) if not first < number <= last]
-        yield renamed(scenario, {number: index for index, number in enumerate(kept, 1)})
+        yield renumber(scenario, {number: index for index, number in enumerate(kept, 1)})
 
 
 def fewer_operations(scenario: Scenario) -> Iterator[Scenario]:
@@ -145,7 +145,7 @@ def fewer_operations(scenario: Scenario) -> Iterator[Scenario]:
 
 
 def shorter(scenario: Scenario) -> Iterator[Scenario]:
-    """Shorten pauses and faults. Wait timeouts are kept, because they are part of the expectation."""
+    """Shorten delays and fault durations. Wait timeouts are kept, because they are part of the expectation."""
     for less in _shorter_times(scenario.settle):
         yield replace(scenario, settle=less)
     for index, step in enumerate(scenario.steps):
@@ -157,7 +157,7 @@ def shorter(scenario: Scenario) -> Iterator[Scenario]:
 
 
 def _chunks(count: int) -> Iterator[tuple[int, int]]:
-    """Index ranges of a list, the last ones first: halves, quarters, down to single items. Never the whole list."""
+    """Yield index ranges for a list's halves, then its quarters, down to single items. Each pass runs backwards."""
     size = (count + 1) // 2
     while size >= 1:
         for last in range(count, 0, -size):

@@ -25,28 +25,26 @@ from moot.gossip.sim.network import Traffic
 from moot.gossip.swim.events import JoinDone
 
 BOOT_SPREAD: Final = 1.0
-"""Seconds within which all members start."""
+"""Member start times are spread over this many seconds."""
 RETRY_JOIN: Final = 5.0
-"""Seconds after which a member repeats a failed join, as agents do."""
+"""The delay before a member retries a failed join, in seconds. Real agents retry too."""
 PEERS_MAX: Final = 3
 """How many peers a starting member joins, unless the operation names them."""
-STRANGER: Final = Address(bytes((10, 255, 255, 254)), 7946)
-"""The source of a flood."""
-BUGS: Final = (AssertionError, ArithmeticError, AttributeError, LookupError, TypeError, ValueError)
-"""Exceptions that indicate a bug in the engine."""
+ATTACKER: Final = Address(bytes((10, 255, 255, 254)), 7946)
+ENGINE_BUGS: Final = (AssertionError, ArithmeticError, AttributeError, LookupError, TypeError, ValueError)
 
 
 def run(scenario: Scenario, seed: int = 0, *, wire: bool = False) -> Result:
-    """Simulate a scenario and judge the run. If `wire` is true, messages are encoded, with the same result."""
+    """Simulate a scenario and judge the run. `wire=True` also serializes messages, without changing the result."""
     history = Simulation(scenario, seed, wire=wire).play()
     return Result(scenario, history, judge(scenario, history))
 
 
 def run_trial(trial: Trial) -> Result:
-    """Like `run`, but return an exception in the engine as a result."""
+    """Like `run`, but catch exceptions from the engine and report them in the Result."""
     try:
         return run(trial.scenario, trial.seed)
-    except BUGS as error:
+    except ENGINE_BUGS as error:
         function = traceback.extract_tb(error.__traceback__)[-1].name
         text = f"{type(error).__name__} in {function}: {error}\n{traceback.format_exc()}"
         return Result(trial.scenario, History(seed=trial.seed), error=text, crashed=True)
@@ -91,7 +89,7 @@ class Simulation:
         self.starts: list[tuple[float, str, Sequence[str]]] = []
         """Pending starts and join retries: time, member, peers."""
         self._rejected: list[str] = []
-        """Members that must end because they lost a name conflict."""
+        """Members that must exit because they lost a name conflict."""
         self._flooded: list[str] = []
         self._flood_rng = Random(f"{seed}/flood")
         self._next_forged = 0.0
@@ -106,7 +104,7 @@ class Simulation:
         return self.end()
 
     def boot(self) -> None:
-        """Schedule the start of all members. Each joins the first members of its island."""
+        """Schedule the start of all members. Each joins the first few members of its initial pool."""
         stagger = self.cluster.random("lab boot")
         for island in self.scenario.cluster.groups:
             for name in island:
@@ -115,7 +113,7 @@ class Simulation:
                 self.starts.append((self.now + delay, name, peers))
 
     def end(self) -> History:
-        """Complete the history."""
+        """Take a final sample, record the end of the run, and return the history."""
         self._sample()
         self.history.add(Ended(self.now))
         return self.history
@@ -137,8 +135,8 @@ class Simulation:
 
     def pass_time(self, until: float) -> None:
         while True:
-            often = self._commands or self.starts or self._flooded
-            step = min(until, self._next_sample, self.now + POLL_INTERVAL if often else inf)
+            polling = self._commands or self.starts or self._flooded
+            step = min(until, self._next_sample, self.now + POLL_INTERVAL if polling else inf)
             self.cluster.run_for(max(0.0, step - self.now))
             self._start_due()
             for name in self._rejected:
@@ -214,7 +212,7 @@ class Simulation:
             self._start(name, self._peers(name, operation.parts["VIA"]))
 
     def _peers(self, name: str, via: str) -> list[str]:
-        """The peers that a starting member joins: `via` if given, or a few running ones if it has no snapshot."""
+        """The peers to join at startup: `via` if given, none if the member has a snapshot, or a few running ones."""
         cluster = self.cluster
         if via:
             return [other for other in select(via, list(cluster.addresses)) if other != name]
@@ -290,7 +288,7 @@ class Simulation:
                 self._commands.append(command)
             elif command.operation:
                 self._record(
-                    command.operation, command.host.name, command.began, "the agent ended before the command did"
+                    command.operation, command.host.name, command.began, "the agent exited during the command"
                 )
 
     def _finish(self, command: _Command, end: Done) -> None:
@@ -316,17 +314,17 @@ class Simulation:
     # the flood
 
     def _send_forged(self) -> None:
-        """Send the forged claims that are due."""
+        """Send the forged messages that are due."""
         self._next_forged = max(self._next_forged, self.now - FLOOD_INTERVAL)
         while self._next_forged <= self.now:
             self._next_forged += FLOOD_INTERVAL
             for name in self._flooded:
-                claim = forged_claim(self._flood_rng, self.names, STRANGER)
+                claim = forged_claim(self._flood_rng, self.names, ATTACKER)
                 host = self.cluster.hosts.get(name)
                 if host is None or host.keyring is not None or host.label:
                     continue
-                for _ in self.cluster.faults.packet(str(STRANGER), name, self._flood_rng):
-                    host.receive(host.core.on_packet, STRANGER, [claim])
+                for _ in self.cluster.faults.packet(str(ATTACKER), name, self._flood_rng):
+                    host.receive(host.core.on_packet, ATTACKER, [claim])
 
     # records
 

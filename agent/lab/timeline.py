@@ -15,7 +15,7 @@ from moot.gossip.faults.operations import Operation, apply
 
 GONE: Final = ("failed", "left", "none")
 RUNNING: Final = ("alive", "suspect", "leaving")
-"""The statuses that a member can have in a view; `none` means not listed."""
+"""GONE and RUNNING together cover every status in a view; `none` means not listed."""
 
 
 class Span(NamedTuple):
@@ -29,16 +29,15 @@ class Span(NamedTuple):
 class Lifetime:
     """One run of an agent's process. `member` is its name in the pool, which two agents can share.
 
-    `how` says how the process ended: `killed`, `left` or `ended`. It is empty while the process runs.
+    `exit_reason` is `killed`, `left` or `ended`. It is empty while the process runs.
     """
 
     agent: str
     member: str
     began: float
     ended: float = inf
-    how: str = ""
+    exit_reason: str = ""
     leaving_at: float = inf
-    """When the agent began to leave."""
 
 
 class Period:
@@ -53,12 +52,12 @@ class Period:
         self.affects_all = bool(floods or self.faults.slow) or any(
             fault.loss < 1.0 or fault.transport is not None for fault in links
         )
-        """Whether agents that can reach each other may have wrong views."""
+        """Whether the faults can distort even the views of agents that can reach each other."""
         self._agents = agents
         self._cuts: dict[str, tuple[frozenset[str], frozenset[str]]] = {}
 
     def cuts(self, agent: str) -> tuple[frozenset[str], frozenset[str]]:
-        """The agents that `agent` cannot reach, and those that cannot reach it, over either transport."""
+        """The agents that `agent` cannot reach, and those that cannot reach it, by UDP or by TCP."""
 
         def is_cut(source: str, to: str) -> bool:
             return self.faults.is_cut(source, to, "packet") and self.faults.is_cut(source, to, "stream")
@@ -83,7 +82,7 @@ class Timeline:
         self.stops: dict[str, list[Span]] = {}
         """The intervals during which each agent was paused."""
         self.faults: list[tuple[Span, str]] = []
-        """Faults in the order in which they began, each as an operation."""
+        """Each fault's time span and operation, sorted by start time."""
         self.disturbances: list[float] = []
         """The times of faults and operations that change views. The initial starts are not included."""
         self.refutations: dict[str, list[Refuted]] = {}
@@ -93,10 +92,9 @@ class Timeline:
         self._read(history)
         self._find_disturbances(history)
         self.lifetimes = [life for lives in self.lives.values() for life in lives]
-        self.named: dict[str, list[Lifetime]] = {}
-        """Agent lifetimes by member name."""
+        self.lives_by_member: dict[str, list[Lifetime]] = {}
         for life in self.lifetimes:
-            self.named.setdefault(life.member, []).append(life)
+            self.lives_by_member.setdefault(life.member, []).append(life)
         agents = list(dict.fromkeys([*history.names, *self.lives]))
         marks = sorted({at for span, _ in self.faults for at in span} | {-inf, inf})
         self._periods: list[Period] = []
@@ -137,11 +135,11 @@ class Timeline:
             stops.append(Span(at, inf))
         elif what != "leaving" and stops and stops[-1].ended == inf:
             stops[-1] = Span(stops[-1].began, at)
-        if lives and not lives[-1].how:
+        if lives and not lives[-1].exit_reason:
             if what == "leaving":
                 lives[-1].leaving_at = at
             elif what in ("killed", "left", "ended"):
-                lives[-1].ended, lives[-1].how = at, what
+                lives[-1].ended, lives[-1].exit_reason = at, what
 
     def _find_disturbances(self, history: History) -> None:
         changes = [record for record in history.records if isinstance(record, Life | FaultBegan | FaultEnded)]
@@ -160,7 +158,7 @@ class Timeline:
 
     def crashes(self) -> list[Lifetime]:
         """The lifetimes that ended without a leave."""
-        return [life for life in self.lifetimes if life.how in ("killed", "ended") and life.leaving_at == inf]
+        return [life for life in self.lifetimes if life.exit_reason in ("killed", "ended") and life.leaving_at == inf]
 
     def running(self, at: float) -> set[str]:
         """The agents that were running or paused at time `at`."""
@@ -173,25 +171,26 @@ class Timeline:
         )
 
     def absent_until(self, member: str, since: float) -> float:
-        """When the member next runs, or else when the run ends. Returns `since` if it is still running."""
-        starts = [max(since, life.began) for life in self.named.get(member, ()) if since < life.ended]
+        """When the member next starts, or else when the run ends. Returns `since` if the member is already up."""
+        starts = [max(since, life.began) for life in self.lives_by_member.get(member, ()) if since < life.ended]
         return min([self.end, *starts])
 
     # views
 
     def view(self, observer: str, subject: str, at: float) -> Seen:
-        """An observer's view of a subject at that time."""
+        """An observer's view of a subject at the given time."""
         views = self.views.get((observer, subject), [])
         place = bisect_right(views, at, key=attrgetter("at"))
         known = place and self.life_at(observer, at)
         return views[place - 1] if known else Seen(at, observer, subject, "none", "none")
 
     def status(self, observer: str, subject: str, at: float) -> str:
-        """A subject's status in an observer's view."""
         return self.view(observer, subject, at).status
 
-    def when(self, observer: str, subject: str, statuses: Sequence[str], since: float, until: float = inf) -> float:
-        """The first time in a period when an observer sees a subject with one of these statuses, or `inf`."""
+    def first_seen(
+        self, observer: str, subject: str, statuses: Sequence[str], since: float, until: float = inf
+    ) -> float:
+        """The first time in the interval at which the observer sees the subject in one of `statuses`, or `inf`."""
         if self.status(observer, subject, since) in statuses:
             return since
         views = self.views.get((observer, subject), [])

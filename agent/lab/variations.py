@@ -13,10 +13,10 @@ from moot.gossip.faults.operations import ARROW, SELECTORS, Operation
 from moot.gossip.faults.selectors import CLONE, numbered, select
 
 JITTER: Final = 0.25
-"""A pause becomes longer or shorter by up to this fraction."""
+"""A step's delay becomes longer or shorter by up to this fraction."""
 SHIFT: Final = 0.2
-"""Seconds by which a step may shift even without a pause: one gossip round in most profiles."""
-Places: TypeAlias = Mapping[int, int]
+"""The maximum random delay added to every step, in seconds. This is one gossip round in most profiles."""
+Renumbering: TypeAlias = Mapping[int, int]
 """Maps old member numbers to new ones, counting from 1. Members that are not listed are removed."""
 
 
@@ -24,7 +24,7 @@ def varied(scenario: Scenario, seed: int) -> Scenario:
     """Vary a scenario by seed: shuffle the members, shift the steps, and expand random faults into steps."""
     rng = Random(f"{seed}/schedule")
     numbers = range(1, scenario.cluster.size + 1)
-    shuffled = renamed(scenario, dict(zip(numbers, rng.sample(numbers, len(numbers)), strict=True)))
+    shuffled = renumber(scenario, dict(zip(numbers, rng.sample(numbers, len(numbers)), strict=True)))
     steps: list[AnyStep] = [_shifted(step, rng) for step in shuffled.steps]
     return drawn(replace(shuffled, steps=tuple(steps)), seed)
 
@@ -56,61 +56,64 @@ def _drawn(spec: RandomFaults, seed: int, names: Sequence[str]) -> list[AnyStep]
     return [replace(steps[0], at=spec.at, after=0.0).with_delay(spec.delay + steps[0].after), *steps[1:]]
 
 
-def renamed(scenario: Scenario, places: Places) -> Scenario:
+def renumber(scenario: Scenario, mapping: Renumbering) -> Scenario:
     """Renumber a scenario's members, and drop steps that involve only removed members."""
     cluster = scenario.cluster
     names = cluster.names
-    islands = [moved(island, names, places) for island in cluster.islands]
+    islands = [renumber_selector(island, names, mapping) for island in cluster.islands]
     labels = [label for label, island in zip(cluster.labels, islands, strict=False) if island]
     smaller = replace(
         cluster,
-        size=len(places),
-        serf=min(cluster.serf, len(places) - 1),
+        size=len(mapping),
+        serf=min(cluster.serf, len(mapping) - 1),
         islands=tuple(island for island in islands if island),
         labels=tuple(labels),
     )
-    steps = (renamed_step(step, names, places) for step in scenario.steps)
+    steps = (_renumber_step(step, names, mapping) for step in scenario.steps)
     return replace(scenario, cluster=smaller, steps=tuple(step for step in steps if step is not None))
 
 
-def renamed_step(step: AnyStep, names: Sequence[str], places: Places) -> AnyStep | None:
+def _renumber_step(step: AnyStep, names: Sequence[str], mapping: Renumbering) -> AnyStep | None:
     """Renumber a step's members. Returns None if they were all removed."""
     if isinstance(step, Step):
-        operations = [renamed_operation(operation, names, places) for operation in step.do]
+        operations = [_renumber_operation(operation, names, mapping) for operation in step.do]
         do = tuple(operation for operation in operations if operation is not None)
         return replace(step, do=do) if do else None
     if isinstance(step, Wait):
         if not step.until.members:
             return step
-        members = moved(step.until.members, names, places)
+        members = renumber_selector(step.until.members, names, mapping)
         return replace(step, until=Goal(f"{members} {step.until.kind}")) if members else None
-    members = moved(step.members, names, places)
+    members = renumber_selector(step.members, names, mapping)
     return replace(step, members=members) if members else None
 
 
-def renamed_operation(operation: Operation, names: Sequence[str], places: Places) -> Operation | None:
-    """Renumber an operation's members. Returns None if they were all removed, not counting `via` and `by`."""
+def _renumber_operation(operation: Operation, names: Sequence[str], mapping: Renumbering) -> Operation | None:
+    """Renumber an operation's members. Returns None if that empties a selector other than `via` or `by`."""
     parts = {}
     for part in SELECTORS:
         if selector := operation.parts.get(part):
             if part == "GROUPS":
-                groups = [moved(group, names, places) for group in selector.split()]
+                groups = [renumber_selector(group, names, mapping) for group in selector.split()]
                 parts[part] = " ".join(filter(None, groups))
             else:
-                ends = [end if ARROW.fullmatch(end) else moved(end, names, places) for end in ARROW.split(selector)]
+                ends = [
+                    end if ARROW.fullmatch(end) else renumber_selector(end, names, mapping)
+                    for end in ARROW.split(selector)
+                ]
                 parts[part] = "".join(ends) if all(ends) else ""
             if not parts[part] and part not in ("VIA", "BY"):
                 return None
     return operation.having(**parts)
 
 
-def moved(selector: str, names: Sequence[str], places: Places) -> str:
+def renumber_selector(selector: str, names: Sequence[str], mapping: Renumbering) -> str:
     """Renumber the members in a selector. The result is empty if they were all removed."""
     if CLONE in selector:
         parts = selector.split(",")
         others = ",".join(part for part in parts if CLONE not in part)
-        clones = [_moved_clone(part, names, places) for part in parts if CLONE in part]
-        return ",".join(filter(None, (moved(others, names, places) if others else "", *clones)))
+        clones = [_renumber_clone(part, names, mapping) for part in parts if CLONE in part]
+        return ",".join(filter(None, (renumber_selector(others, names, mapping) if others else "", *clones)))
     if selector == "all":
         return selector
     try:
@@ -118,15 +121,15 @@ def moved(selector: str, names: Sequence[str], places: Places) -> str:
     except ConfigError:
         return selector  # not a member of the initial cluster
     return numbered(
-        sorted(places[number] for number, name in enumerate(names, 1) if name in selected and number in places)
+        sorted(mapping[number] for number, name in enumerate(names, 1) if name in selected and number in mapping)
     )
 
 
-def _moved_clone(name: str, names: Sequence[str], places: Places) -> str:
-    """`moot-3~1` becomes `moot-5~1` if the third member is now the fifth. Empty if it is removed."""
+def _renumber_clone(name: str, names: Sequence[str], mapping: Renumbering) -> str:
+    """Renumber a clone: `moot-3~2` becomes `moot-5~2` if member 3 is now 5. Empty if the member was removed."""
     member, clone, number = name.partition(CLONE)
     bare = member.removeprefix("!")
     if bare not in names:
         return name
-    place = places.get(names.index(bare) + 1)
-    return f"{member.removesuffix(bare)}{names[place - 1]}{clone}{number}" if place else ""
+    new_number = mapping.get(names.index(bare) + 1)
+    return f"{member.removesuffix(bare)}{names[new_number - 1]}{clone}{number}" if new_number else ""

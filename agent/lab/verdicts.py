@@ -34,7 +34,7 @@ class Verdict(Struct, frozen=True):
     evidence: tuple[Evidence, ...] = ()
     figures: dict[str, float] = {}
     evidence_count: int = 0
-    """The total before `evidence` was truncated."""
+    """The number of observations before `evidence` was truncated."""
 
 
 def holds(summary: str, **figures: float) -> Verdict:
@@ -47,7 +47,7 @@ def unknown(summary: str, **figures: float) -> Verdict:
 
 
 def violated(summary: str, evidence: Sequence[Evidence], **figures: float) -> Verdict:
-    """A verdict of violation, with the earliest `EVIDENCE_MAX` pieces of evidence."""
+    """Build a VIOLATED verdict that keeps the earliest `EVIDENCE_MAX` pieces of evidence."""
     first = tuple(sorted(evidence, key=lambda piece: piece.at)[:EVIDENCE_MAX])
     return Verdict(Outcome.VIOLATED, summary, first, figures, len(evidence))
 

@@ -1,1 +1,1 @@
-"""The live page shows a running pool or a recorded run, and can break and repair a local cluster."""
+"""The live page shows a running pool or a recorded run, and can inject faults into a local cluster."""

@@ -11,7 +11,7 @@ from msgspec.json import decode, encode
 from moot.agent.cluster.model import ClusterAgent
 from moot.agent.cluster.records import scenario_of
 from moot.agent.cluster.supervisor import Supervisor
-from moot.agent.page.server import Handler, number_of, records_handlers
+from moot.agent.page.server import Handler, int_parameter, records_handlers
 from moot.gossip.errors import ConfigError, GossipError
 from moot.gossip.faults.operations import Operation
 from moot.http.client import ApiClient, ApiError
@@ -20,7 +20,7 @@ from moot.http.messages import JSON, TEXT, HttpError, Parameters, Request, Respo
 CAPABILITIES: Final = ("process", "faults", "agents", "logs")
 OPERATION_MAX: Final = 4096
 OBSERVERS_MAX: Final = 8
-"""How many agents are asked about a selected member."""
+"""Maximum number of agents to ask for their view of the member selected on the page."""
 LOG_MAX: Final = 20_000
 """Maximum number of log bytes per response."""
 
@@ -50,7 +50,6 @@ class LivePage:
         return {"scenario": status.name, "names": [agent.name for agent in status.members], "can": CAPABILITIES}
 
     async def do(self, request: Request) -> Response:
-        """Run an operation."""
         if request.headers.get("content-type") != "application/json":
             raise HttpError(415, "send application/json")
         try:
@@ -89,11 +88,9 @@ class LivePage:
         return Response(encode({"views": views, "tags": tags}), JSON)
 
     async def log(self, request: Request) -> Response:
-        """The end of an agent's log, after a byte offset."""
-        path, after = (
-            trio.Path(self._supervisor.log_of(self._agent(request.query))),
-            number_of(request.query, "after"),
-        )
+        """The tail of an agent's log, starting no earlier than the byte offset in the `after` parameter."""
+        path = trio.Path(self._supervisor.log_path(self._agent(request.query)))
+        after = int_parameter(request.query, "after")
         async with await path.open("rb") as file:
             end = await file.seek(0, 2)
             await file.seek(max(after, end - LOG_MAX))

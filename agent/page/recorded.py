@@ -16,8 +16,8 @@ from moot.gossip.text import printable
 from moot.http.messages import LINES, HttpError, Request, Response
 
 LINES_MAX: Final = 2000
-"""Only the last lines of each log are kept."""
-LINE_MAX: Final = 400
+"""How many lines to keep from the end of each log."""
+LINE_LENGTH_MAX: Final = 400
 TIME: Final = re.compile(r"\d{4}([-/])\d\d\1\d\d[T ]\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:\d\d)?")
 
 
@@ -29,7 +29,7 @@ class RecordedRuns:
         self.handlers: dict[tuple[str, str], Handler] = {("GET", "history"): self.history}
 
     async def history(self, request: Request) -> Response:
-        """The lines of one history. Its header also lists the names of all runs."""
+        """Serve one run's history and logs, with the names of all runs added to the header."""
         run = request.query.first("run") or next(iter(self._files))
         if run not in self._files:
             raise HttpError(404, "there is no such run")
@@ -57,5 +57,5 @@ def log_lines(began: float, logs: Mapping[str, Path]) -> Iterator[str]:
             for line in lines:
                 if time := TIME.match(line):
                     at = datetime.datetime.fromisoformat(time[0].replace("/", "-")).timestamp() - began
-                entries.append((round(at, 3), printable(line.rstrip("\n"))[:LINE_MAX]))
+                entries.append((round(at, 3), printable(line.rstrip("\n"))[:LINE_LENGTH_MAX]))
         yield json.dumps({"t": "log", "agent": agent, "lines": entries[-LINES_MAX:]})

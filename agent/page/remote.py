@@ -1,4 +1,4 @@
-"""Shows agents outside a local cluster on the live page."""
+"""Lets the live page show agents that are not part of a local cluster."""
 
 import time
 from collections.abc import Sequence
@@ -14,9 +14,9 @@ from moot.http.client import ApiClient, EventFollower, Unreachable
 
 RECONNECT_AFTER: Final = 1.0
 OVERLAP: Final = "5s"
-"""A new connection also requests recent events, so that none is missed."""
+"""How far back a new connection replays events, so that none is missed."""
 STATUSES: Final = {"suspected": "suspect", "reaped": "none", "pruned": "none"}
-"""The status after these kinds of events. Other events contain the status."""
+"""The member status that each of these event kinds implies. For other kinds, the event's own status is used."""
 
 
 class RemotePool:
@@ -36,7 +36,7 @@ class RemotePool:
                 nursery.start_soon(partial(trio.to_thread.run_sync, follow, abandon_on_cancel=True))
 
     def _follow(self, name: str, client: ApiClient) -> None:
-        """Report the views of an agent, and when it stops responding. This does not return."""
+        """Record an agent's view as it changes, and record an exit if it stops responding. Never returns."""
         responds = False
         while True:
             try:

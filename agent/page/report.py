@@ -54,7 +54,7 @@ def write_report(runs: Sequence[Result], directory: Path) -> Path:
             return directory / f"{names[0]}.html"
         _write(directory / "index.html", _table(runs, names))
     except OSError as error:
-        raise ConfigError(f"the report cannot be written: {error.filename}: {error.strerror}") from None
+        raise ConfigError(f"cannot write the report: {error.filename}: {error.strerror}") from None
     return directory / "index.html"
 
 
@@ -172,7 +172,7 @@ def _evidence(verdict: Verdict) -> list[str]:
 
 
 def _count(element: Xml.Element) -> None:
-    """Add the numbers of cases, failures and errors."""
+    """Set the element's `tests`, `failures` and `errors` counts."""
     for name, tag in {"tests": "testcase", "failures": "failure", "errors": "error"}.items():
         element.set(name, str(sum(1 for _ in element.iter(tag))))
 

@@ -1,4 +1,4 @@
-"""The server of the live page. Anyone who reaches it can stop this user's agents, so each request needs a token."""
+"""Serves the live page. Its API can kill this user's agents, so every API request needs a token."""
 
 import hashlib
 import secrets
@@ -12,7 +12,7 @@ import trio
 from msgspec.json import decode, encode
 
 from moot.agent.cluster.records import Records
-from moot.agent.history import Record, line_of
+from moot.agent.history import Record, encode_record
 from moot.agent.page.bundle import ASSETS, VERDICTS
 from moot.gossip.errors import GossipError
 from moot.gossip.record import Address
@@ -42,12 +42,12 @@ HEADERS: Final[Headers] = (
     ("Referrer-Policy", "no-referrer"),
 )
 TYPES: Final = {".js": "text/javascript; charset=utf-8", ".css": "text/css; charset=utf-8"}
-FOREVER: Final = (*HEADERS, ("Cache-Control", "max-age=31536000, immutable"))
-NOT_STORED: Final = (*HEADERS, ("Cache-Control", "no-store"))
+IMMUTABLE_HEADERS: Final = (*HEADERS, ("Cache-Control", "max-age=31536000, immutable"))
+NO_STORE_HEADERS: Final = (*HEADERS, ("Cache-Control", "no-store"))
 
 Handler = Callable[[Request], Awaitable[Response]]
-GATHER: Final = 0.02
-"""Seconds to batch records for, because agents report the same change milliseconds apart, in any order."""
+BATCH_TIME: Final = 0.02
+"""How long to collect records before sending, in seconds. Agents report a change milliseconds apart, in any order."""
 CLOCK_INTERVAL: Final = 1.0
 
 
@@ -60,7 +60,7 @@ class Page:
         files = {path.name: path.read_bytes() for path in sorted(ASSETS.iterdir()) if path.suffix in TYPES}
         digest = hashlib.sha256(b"\0".join(files.values())).hexdigest()[:12]
         self._assets = {
-            f"/assets/{digest}/{name}": Response(body, TYPES[Path(name).suffix], headers=FOREVER)
+            f"/assets/{digest}/{name}": Response(body, TYPES[Path(name).suffix], headers=IMMUTABLE_HEADERS)
             for name, body in files.items()
         }
         page = (ASSETS / "index.html").read_text().replace(VERDICTS, "")
@@ -69,7 +69,6 @@ class Page:
         self._index = Response(page.encode(), HTML)
 
     async def __call__(self, request: Request) -> Response:
-        """Answer a request."""
         try:
             check_host(request)
             check_origin(request)
@@ -81,7 +80,7 @@ class Page:
             response = text_response(error.status, str(error))
         except GossipError as error:
             response = text_response(400, str(error))
-        response.headers = NOT_STORED
+        response.headers = NO_STORE_HEADERS
         return response
 
     async def _answer(self, request: Request) -> Response:
@@ -110,24 +109,24 @@ async def listen(page: Page, host: str = "127.0.0.1", port: int = 0) -> tuple[Ht
 
 
 def records_handlers(records: Records, header: Callable[[], dict[str, object]]) -> dict[tuple[str, str], Handler]:
-    """The handlers of a Page that serve records. `header` returns extra fields for the first line."""
+    """Build the `history` and `stream` handlers for a Page. `header` returns extra fields for the history header."""
 
     async def history(_request: Request) -> Response:
-        """All records so far, after a header with the position at which the stream continues."""
+        """Serve all records so far. The header gives the position from which to stream newer ones."""
         first, *lines = records.history([]).dump()
         live = {"live": True, "now": records.now(), "position": records.position}
         return Response("\n".join([encode(decode(first) | header() | live).decode(), *lines]).encode(), LINES)
 
     async def stream(request: Request) -> Response:
         """Stream arrays of new records as Server-Sent Events, and the current time once a second."""
-        position = number_of(request.query, "after")
+        position = int_parameter(request.query, "after")
 
         async def write(send: Send) -> None:
             sent = position
             while True:
                 with trio.move_on_after(CLOCK_INTERVAL):
                     await records.wait(sent)
-                    await trio.sleep(GATHER)
+                    await trio.sleep(BATCH_TIME)
                 fresh, sent = records.since(sent), records.position
                 if fresh:
                     await send(_event(fresh, sent))
@@ -139,11 +138,11 @@ def records_handlers(records: Records, header: Callable[[], dict[str, object]]) 
 
 
 def _event(records: Sequence[Record], position: int) -> bytes:
-    lines = [line_of(record) for record in sorted(records, key=lambda record: record.at)]
+    lines = [encode_record(record) for record in sorted(records, key=lambda record: record.at)]
     return f"id: {position}\ndata: [{','.join(lines)}]\n\n".encode()
 
 
-def number_of(query: Parameters, name: str) -> int:
+def int_parameter(query: Parameters, name: str) -> int:
     text = query.first(name) or "0"
     if not (text.isascii() and text.isdecimal()):
         raise HttpError(400, f"{name} must be a number")

@@ -153,7 +153,7 @@ def test_a_saved_history_is_judged_again() -> None:
     ("arguments", "expected"),
     [
         ("run", "give a scenario's name or file"),
-        ("run nowhere", "there is no scenario nowhere; there are broken-link, "),
+        ("run nowhere", "there is no scenario nowhere; choose from broken-link, "),
         ("run prune-live-gost", "there is no scenario prune-live-gost; did you mean prune-live-ghost?"),
         ("run nowhere.toml", "nowhere.toml: No such file"),
         ("run tcp-cut --keep --repeat 2", "only a single run"),

@@ -62,7 +62,7 @@ def test_completeness_holds_if_all_running_members_see_a_crash_in_time() -> None
     assert outcome(run, "completeness", within=4.9) is VIOLATED
     missed = [crash(10, "c"), *all_saw(15, "c", "failed", by="a")]
     found = verdict(history(missed), "completeness", within=30.0)
-    assert found.evidence[0].text == "b sees c alive, 30s after it crashed"
+    assert found.evidence[0].text == "b sees c as alive 30s after the crash"
     assert outcome(history(missed, Life(11, "b", "stopped")), "completeness") is HOLDS
     cut = history(missed, saw(15, "d", "c", "failed"), fault(9, 90, "cut b"), names="abcd")
     assert outcome(cut, "completeness") is HOLDS
@@ -167,7 +167,7 @@ def test_views_converge_if_they_agree_after_the_fault_and_do_not_part_again() ->
     assert found.figures["slowest"] == pytest.approx(8.0)
     assert outcome(run, "convergence", within=7.9) is VIOLATED
     parted = healed(*back(25, "ac bc ca cb"), saw(50, "a", "c", "failed"))
-    assert "alive to 2, failed to 1" in verdict(parted, "convergence", within=10.0).evidence[0].text
+    assert "alive in 2 views, failed in 1 view" in verdict(parted, "convergence", within=10.0).evidence[0].text
 
 
 @pytest.mark.parametrize(
@@ -181,7 +181,7 @@ def test_views_converge_if_they_agree_after_the_fault_and_do_not_part_again() ->
 def test_a_lasting_fault_of_one_member_does_not_hide_that_others_disagree(lasting: list[Record]) -> None:
     assert outcome(history(lasting, names="abcd"), "convergence", within=30.0) is HOLDS
     wrong = history(lasting, saw(15, "a", "c", "failed"), names="abcd")
-    assert "c is alive to " in verdict(wrong, "convergence", within=30.0).evidence[0].text
+    assert "c is alive in " in verdict(wrong, "convergence", within=30.0).evidence[0].text
 
 
 @pytest.mark.parametrize("words", ["loss 30%", "slow d 1s", "cut all>d", "cut d udp", "flood d", "partition a,b"])
@@ -194,7 +194,7 @@ def test_a_run_must_continue_after_its_last_fault() -> None:
     early = fault(5, 6, "loss 5%")
     found = verdict(healed(*early, end=20.0), "convergence", within=10.0)
     assert found.outcome is UNKNOWN
-    assert "a longer settle" in found.summary
+    assert "increase `settle`" in found.summary
     assert outcome(healed(*early, end=25.0), "convergence", within=10.0) is UNKNOWN
     assert outcome(healed(end=25.0), "convergence", within=60.0) is UNKNOWN
     assert outcome(healed(*early, *back(25, "ac bc ca cb"), end=26.0), "convergence", within=10.0) is HOLDS
@@ -285,7 +285,7 @@ SENT = EventSent(10, "a", "deploy", "v")
     [
         ([SENT, *delivered(11, "abc")], []),
         ([SENT, *delivered(11, "abcc")], ["c got deploy 2 times"]),
-        ([SENT, *delivered(11, "ab")], ["c did not get deploy, 30s after it was sent"]),
+        ([SENT, *delivered(11, "ab")], ["c did not get deploy within 30s"]),
         ([SENT, *delivered(11, "ab"), *delivered(45, "c")], ["c got deploy only 35s after it was sent"]),
         ([SENT, *delivered(11, "ab"), crash(12, "c")], []),
         # the same event sent twice
@@ -293,7 +293,7 @@ SENT = EventSent(10, "a", "deploy", "v")
         ([SENT, EventSent(10.05, "a", "deploy", "v"), *delivered(10.01, "a"), *delivered(10.1, "abbcc")], []),
         (
             [SENT, EventSent(10.05, "a", "deploy", "v"), *delivered(11, "aabbc")],
-            ["c did not get deploy, 30s after it was sent"],
+            ["c did not get deploy within 30s"],
         ),
         ([SENT, EventSent(10.05, "a", "deploy", "v"), *delivered(11, "aabbccc")], ["c got deploy 3 times"]),
     ],

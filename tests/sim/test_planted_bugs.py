@@ -118,7 +118,7 @@ def event_lost(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(RecentMessages, "add", lambda self, *event: add(self, *event) and False)
 
 
-BUGS: dict[str, tuple[Plant, str, Sequence[str]]] = {
+ENGINE_BUGS: dict[str, tuple[Plant, str, Sequence[str]]] = {
     "no probes": (no_probes, "dark-host", ("completeness", "detection")),
     "failed probes ignored": (failed_probes_ignored, "dark-host", ("completeness", "detection")),
     "suspicion never ends": (skip(MemberStates, "on_suspicion_timer"), "dark-host", ("completeness", "detection")),
@@ -138,9 +138,9 @@ BUGS: dict[str, tuple[Plant, str, Sequence[str]]] = {
 }
 
 
-@pytest.mark.parametrize("bug", BUGS)
+@pytest.mark.parametrize("bug", ENGINE_BUGS)
 def test_checkers_notice_a_planted_bug(bug: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    plant, scenario, checkers = BUGS[bug]
+    plant, scenario, checkers = ENGINE_BUGS[bug]
     plant(monkeypatch)
 
     def violated(seed: int) -> set[str]:

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from moot.agent.history import Command, FaultBegan, FaultEnded, History, Life, Waited
 from moot.agent.history import load as load_history
-from moot.agent.lab.nemesis import DRAWS, draw
+from moot.agent.lab.nemesis import FAULT_GENERATORS, draw
 from moot.agent.lab.results import Result, judge
 from moot.agent.lab.runner import ScenarioRunner
 from moot.agent.lab.simulation import Simulation, run
@@ -111,7 +111,7 @@ def test_a_scenario_is_read_and_written() -> None:
         ('"loss 10%"]', '"loss 10% 9"]', "22: step.1.do: there is no member 9"),
         ('"loss 10%"]', '"start 2 via moot-7"]', "22: step.1.do: there is no member moot-7"),
         ('at = "2s"', 'at = "2s"\nafter = 1', "22: step.1.after: cannot be combined with at"),
-        ('until = "3 failed"', "", "25: step.2: must have one of do, until and random"),
+        ('until = "3 failed"', "", "25: step.2: needs one of the keys `do`, `until` or `random`"),
         ('until = "3 failed"', 'until = "3 tired"', "27: step.2.until: '3 tired' is not a goal"),
         ('until = "3 failed"', 'until = "moot-3~2 alive"', "27: step.2.until: there is no member moot-3~2"),
         ('["kill", "cut"]', '["dance"]', "31: step.3.random: 'dance' is not a random fault"),
@@ -167,9 +167,9 @@ def test_an_invalid_history_is_refused_with_the_number_of_the_line(lines: list[s
 
 
 def test_a_seed_always_draws_the_same_faults() -> None:
-    drawn = draw(7, list(DRAWS), ["a", "b", "c"], 300.0, 5.0)
-    assert drawn == draw(7, list(DRAWS), ["a", "b", "c"], 300.0, 5.0)
-    assert drawn != draw(8, list(DRAWS), ["a", "b", "c"], 300.0, 5.0)
+    drawn = draw(7, list(FAULT_GENERATORS), ["a", "b", "c"], 300.0, 5.0)
+    assert drawn == draw(7, list(FAULT_GENERATORS), ["a", "b", "c"], 300.0, 5.0)
+    assert drawn != draw(8, list(FAULT_GENERATORS), ["a", "b", "c"], 300.0, 5.0)
     assert [at for at, _ in drawn] == [5.0 * number for number in range(60)]
     assert len({operation.verb for _, operation in drawn}) >= 5
 
@@ -281,7 +281,7 @@ def test_expectations_of_the_other_driver_are_not_checked() -> None:
 
 def test_random_faults_end_with_their_time() -> None:
     scenario = scenario_of(
-        RandomFaults(faults=tuple(DRAWS), lasts=60.0, every=3.0), Wait(until=Goal("agreed")), size=6
+        RandomFaults(faults=tuple(FAULT_GENERATORS), lasts=60.0, every=3.0), Wait(until=Goal("agreed")), size=6
     )
     lab = Simulation(scenario, 3)
     history = lab.play()

@@ -9,7 +9,7 @@ from moot.agent.lab import library
 from moot.agent.lab.results import Trial
 from moot.agent.lab.shrink import findings, smaller_trials
 from moot.agent.lab.simulation import run
-from moot.agent.lab.variations import drawn, moved, renamed, varied
+from moot.agent.lab.variations import drawn, renumber, renumber_selector, varied
 from moot.agent.scenario import ClusterSpec, Expect, Goal, RandomFaults, Scenario, Step, Wait, dump, load
 from moot.gossip.faults.selectors import numbered
 from moot.gossip.serf.membership import Membership
@@ -61,7 +61,7 @@ def test_only_the_operations_that_are_needed_remain() -> None:
     ],
 )
 def test_selectors_follow_members_that_are_renumbered(selector: str, renumbered: str) -> None:
-    assert moved(selector, NAMES, {1: 1, 3: 2, 4: 3, 5: 4}) == renumbered
+    assert renumber_selector(selector, NAMES, {1: 1, 3: 2, 4: 3, 5: 4}) == renumbered
     assert numbered([1, 2, 3, 5, 7, 8]) == "1-3,5,7-8"
 
 
@@ -76,7 +76,7 @@ def test_operations_on_removed_members_are_removed() -> None:
         "kill 2", "cut 2>1", "cut 1<>3 tcp", "join 2 1", "prune 3 by 2", "start 3 via 2", "event deploy by 1"
     )
     scenario = Scenario(name="less", steps=(*acts, Wait(until=Goal("2 failed")), Wait(until=Goal("agreed"))))
-    fewer = renamed(scenario, {1: 1, 3: 2})
+    fewer = renumber(scenario, {1: 1, 3: 2})
     assert operations_of(fewer) == ["cut 1<>2 tcp", "prune 2", "start 2", "event deploy by 1"]
     assert [str(step.until) for step in fewer.steps if isinstance(step, Wait)] == ["agreed"]
 

@@ -44,7 +44,7 @@ def test_the_verdict_is_plain_text_with_times_that_lead_there(tmp_path: Path) ->
         ("delivery", "unknown"),
         ("zombie", "violated"),
     ]
-    assert '<a href="#t=40.000">40s</a> b sees c alive, 30s after it crashed' in verdicts
+    assert '<a href="#t=40.000">40s</a> b sees c as alive 30s after the crash' in verdicts
     assert "and &lt;b&gt;no&lt;/b&gt; more." in verdicts
 
 
@@ -75,7 +75,7 @@ def test_junit_tells_violated_and_unknown_and_expected_apart(tmp_path: Path) -> 
         "delivery within=1000.0": ["error"],
     }
     failure = next(root.iter("failure")).text or ""
-    assert "40s: b sees c alive, 30s after it crashed" in failure
+    assert "40s: b sees c as alive 30s after the crash" in failure
     assert f"replay: moot lab run {tmp_path}/by-hand-processes-1.toml --seed 1" in failure
     assert page.name == "index.html"
     assert "0 of 3 runs as expected" in page.read_text()
