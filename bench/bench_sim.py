@@ -41,7 +41,7 @@ def busy(size: int) -> dict[str, float]:
     cluster.run_for(10)
     first, last = cluster.names[0], cluster.names[-1]
     cluster.serf(first).user_events.send(cluster.now, "deploy", b"42")
-    cluster.crash(last, dark=True)
+    cluster.crash(last, host_down=True)
     cluster.run_for(50)
     spent = time.process_time() - began
     assert cluster.all_see({last: "failed"}), "a member missed the crash"

@@ -23,7 +23,7 @@ def _require(condition: bool, text: str) -> None:
 
 
 def _check_fields(config: "SwimConfig | SerfConfig", *, positive: tuple[str, ...]) -> None:
-    """Raises ConfigError for a flag that is not a boolean, a negative number, or a zero in a `positive` field."""
+    """Raise ConfigError if a flag is not a boolean, a number is negative, or a field listed in `positive` is zero."""
     for field in fields(config):
         value = getattr(config, field.name)
         if field.type is bool:
@@ -46,14 +46,14 @@ class SwimConfig:
     awareness_max: int = 8
     """The health score stays below this value."""
     lha_probe: bool = True
-    """Lifeguard's LHA-Probe: the health score lengthens probes, and relays are asked for nacks. Without it the score
-    stays 0. This and the next two settings exist to measure the effect of each part. Members of a pool may set them
-    differently."""
+    """Lifeguard's LHA-Probe: the health score lengthens probes, and relays are asked for nacks. If disabled, the
+    score stays 0. Each part of Lifeguard has its own switch, so that its effect can be measured. The members of a
+    pool need not agree on these switches."""
     lha_suspicion: bool = True
-    """Lifeguard's LHA-Suspicion: suspicions start with a long timeout, which confirmations shorten, and confirmations
-    are gossiped. Without it all suspicions have the shortest timeout, as in SWIM."""
+    """Lifeguard's LHA-Suspicion: a suspicion starts with a long timeout. Each confirmation shortens the timeout and
+    is gossiped. If disabled, all suspicions have the minimum timeout, as in SWIM."""
     buddy: bool = True
-    """Lifeguard's buddy system: a ping to a suspect carries the suspicion, so that it can refute immediately."""
+    """Lifeguard's buddy system: a ping to a suspect includes the suspicion, so the suspect can refute it at once."""
     retransmit_mult: int = 4
     gossip_interval: float = 0.2
     gossip_nodes: int = 3
@@ -69,15 +69,15 @@ class SwimConfig:
     packet_size_max: int = 1400
     """Maximum size of a packet in bytes, before label, encryption and checksum (memberlist's UDPBufferSize)."""
     packet_overhead: int = 0
-    """Bytes that the label and encryption add to a packet. Set it to `PacketCodec.overhead`."""
+    """Number of bytes added to each packet by the label and encryption. Set it to `PacketCodec.overhead`."""
     join_parallel_max: int = 8
     """Maximum number of addresses that a join tries concurrently."""
     crash_evidence: str = "fail"
-    """Reaction when a member's host reports twice, over UDP and TCP, that nothing listens at its address: "fail"
-    declares the member dead, "suspect" starts a suspicion, "off" does nothing."""
+    """What to do when a member's host reports that both its UDP and its TCP port are closed: "fail" declares the
+    member dead, "suspect" starts a suspicion, "off" does nothing."""
     validate_addresses: bool = False
-    """Send only pings to a new host until one of its members has answered. Agents enable this in unencrypted pools,
-    where an attacker can announce members."""
+    """Send nothing but pings to a new host until a member on that host has answered. Agents enable this in
+    unencrypted pools, where an attacker can announce fake members."""
 
     def __post_init__(self) -> None:
         durations = ("probe_interval", "probe_timeout", "gossip_interval", "stream_timeout")
@@ -108,8 +108,8 @@ LOCAL = SwimConfig(
     probe_timeout=0.2,
     indirect_checks=1,
     suspicion_mult=3,
-    # Deviation: memberlist has 2 here. In a pool of six, one message in twelve then misses some member, so that a
-    # join or leave may have to wait for a push/pull, and a prune may never arrive.
+    # Deviation: memberlist uses 2. With that value, one message in twelve fails to reach all members of a pool of
+    # six, so a join or leave may have to wait for a push/pull, and a prune may never arrive.
     retransmit_mult=4,
     gossip_interval=0.1,
     gossip_to_the_dead_time=15.0,
@@ -121,7 +121,7 @@ PROFILES = {"lan": LAN, "wan": WAN, "local": LOCAL}
 
 @dataclass(frozen=True, kw_only=True)
 class SerfConfig:
-    """Settings of Serf's layer, with Serf's defaults."""
+    """Settings of the Serf layer. The defaults match Serf's."""
 
     broadcast_timeout: float = 5.0
     leave_propagate_delay: float = 1.0
@@ -138,7 +138,7 @@ class SerfConfig:
     """A pruned member that is still alive after this time is listed again."""
     queue_check_interval: float = 30.0
     queue_depth_warning: int = 128
-    """Report a queue when it reaches this many messages (Serf's QueueDepthWarning)."""
+    """Warn when a broadcast queue holds this many messages (Serf's QueueDepthWarning)."""
     queue_depth_max: int = 4096
     event_buffer: int = 512
     query_buffer: int = 512
@@ -155,7 +155,7 @@ class SerfConfig:
     replay: bool = False
     """Whether a new member receives the past user events of its pool."""
     reply_rate: float = 256.0
-    """Acks, responses and relays sent per second for other members' queries, on average.
+    """Maximum average number of acks, responses and relayed messages sent per second in reply to queries.
 
     Deviation: Serf has no limit, so a forged query can make a whole pool flood any address."""
     reply_burst: int = 1024

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 BOUNDS: Final = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5)
-"""Upper bounds of the histogram's buckets in seconds. The longest probe timeout is 3 s."""
+"""Upper bounds of the histogram's buckets in seconds. Probes time out after at most 3 s in the built-in profiles."""
 
 
 class Durations:
@@ -25,7 +25,7 @@ class Durations:
 
 @dataclass(slots=True)
 class Counters:
-    """Counts since the start. Only the core and its driver change them."""
+    """Totals since the node started. Only the protocol core and the node that runs it update them."""
 
     packets_in: int = 0
     packets_out: int = 0
@@ -52,7 +52,7 @@ class Counters:
     unknown_messages: Counter[int] = field(default_factory=Counter)
     """Serf messages of unknown types, by type number."""
     replies_withheld: int = 0
-    """Acks, responses and relays that were not sent because of `reply_rate`."""
+    """Acks, responses and relayed messages that were not sent because they would have exceeded `reply_rate`."""
     probes: int = 0
     probes_failed: int = 0
     probe_rtts: Durations = field(default_factory=Durations)
@@ -60,11 +60,11 @@ class Counters:
     suspicions: int = 0
     refutations: int = 0
     refusals: int = 0
-    """Port-unreachable errors that led to a check of a member."""
+    """Port-unreachable errors that triggered a check of whether a member had crashed."""
     crashes_proven: int = 0
     """Members declared crashed because their host refused both UDP and TCP."""
     pauses: int = 0
-    """Times this process was paused for so long that its probes were discarded."""
+    """How often this process was paused for so long that its probes were discarded."""
     flaps: int = 0
     """How often members returned shortly after a failure."""
     gossip_rounds: int = 0
@@ -76,7 +76,7 @@ class Counters:
 
 @dataclass(slots=True)
 class RpcCounters:
-    """Counts since the start of an RPC server. Unknown methods count as `other`."""
+    """Totals since the RPC server started. Unknown methods are counted as `other`."""
 
     connections: int = 0
     connections_refused: int = 0

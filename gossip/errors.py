@@ -11,12 +11,12 @@ class GossipError(Exception):
 class ConfigError(GossipError, ValueError):
     """An invalid setting. The message names the setting and the problem.
 
-    It is a ValueError so that msgspec adds the position in the file.
+    This class derives from ValueError so that msgspec adds the setting's location to the message.
     """
 
 
 class WireError(GossipError):
-    """Invalid input from a peer. It is dropped, and counted by `kind`, a short fixed word such as "truncated"."""
+    """Invalid input from a peer. `kind` is a short label for the metrics, such as "truncated"."""
 
     def __init__(self, kind: str, detail: str = "") -> None:
         super().__init__(f"{kind}: {detail}" if detail else kind)
@@ -25,11 +25,11 @@ class WireError(GossipError):
 
 
 class CryptoError(WireError):
-    """Decryption failed: the key is wrong or missing, or the input is not encrypted although it must be."""
+    """Decryption failed because the key is wrong or missing, or plaintext arrived where encryption is required."""
 
 
 class LimitExceeded(WireError):
-    """A length or count above its limit. Raised before memory is allocated for it."""
+    """A length or count exceeds its limit. Raised before any memory is allocated for the data."""
 
 
 class KeyringError(GossipError):
@@ -45,7 +45,7 @@ class CommandError(GossipError):
 
 
 class LeaveUnderWay(CommandError):
-    """A leave is already in progress. Its caller will receive the result."""
+    """A leave is already in progress. Only the caller that started it receives the result."""
 
     def __init__(self) -> None:
         super().__init__("Leave already in progress")

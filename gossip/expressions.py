@@ -1,17 +1,16 @@
 """Regular expressions in Go's syntax, for the tag filters of queries and the member filters of the client RPC.
 
 Serf uses Go's regexp package, which has RE2's syntax and runs in linear time. Python's `re` has a different syntax
-and can take exponential time, so this module uses RE2 itself (google-re2). RE2 blocks the event loop while it runs.
-Therefore `price` estimates the time to compile an expression from its text, and `MEMORY_MAX` limits the time of one
-search. `serf.received_queries` limits the total.
+and can take exponential time, so this module uses RE2 itself (google-re2). RE2 blocks the event loop while it runs,
+so its work is limited: `price` estimates the cost of compiling an expression, and `MEMORY_MAX` bounds the compiled
+size and thus the duration of a search. `serf.received_queries` limits the total work for all queries.
 
 RE2 and Go's package differ in a few ways:
 
 - `\\C` (any single byte) exists only in RE2. It is refused, as in Go.
-- Invalid UTF-8 matches `.` in Go and nothing in RE2. In the searched text each such byte becomes U+FFFD, as in Go.
-  Both refuse it in expressions.
-- `(?<name>x)` is accepted; Go accepts it since 1.22. `(?P<name>x)` is accepted by both, in Go only with an ASCII
-  name.
+- An invalid UTF-8 byte matches `.` in Go, but nothing in RE2. To get Go's behaviour, this module replaces such bytes
+  in the searched text with U+FFFD. Both libraries refuse invalid UTF-8 in expressions.
+- Both accept `(?P<name>x)`, although Go requires an ASCII name. RE2 also accepts `(?<name>x)`, as Go does since 1.22.
 - Expressions that are expensive to compile, or larger than `MEMORY_MAX` when compiled, are refused, for example
   `\\pL{100}`. Go accepts them.
 - Go refuses more than 1000 nested groups, and repetition counts of nine digits or more. RE2 accepts the former, and
@@ -33,12 +32,11 @@ PRICE_MAX = 8_000_000
 """Maximum number of steps for compiling the expressions of one request. A million steps take about 3 ms."""
 PRICE_OF_CHARACTER = 1000
 PRICE_OF_EXPANSION = 250_000
-"""The cost of a class such as `\\pL`, which has 600 ranges, or a count such as `{9}`, which copies its operand."""
+"""Compilation cost of a Unicode class (`\\pL` has 600 ranges) or a repetition (`{9}` copies its operand)."""
 MEMORY_MAX = 64 * 1024
-"""Maximum size of a compiled expression in bytes; compiling takes up to twice as much. Such an expression has about
-2,500 steps, and searching a tag of 512 bytes takes up to 15 ms."""
+"""Maximum size of a compiled expression in bytes; compiling needs up to twice as much memory. An expression of this
+size has about 2,500 instructions, and takes up to 15 ms to search a 512-byte tag."""
 CACHE_MAX = 64
-"""Number of compiled expressions in the cache."""
 
 _SURROGATE = re.compile("[\ud800-\udfff]")
 _EXPANSION = re.compile(r"\\[pP]|\{")
@@ -56,16 +54,16 @@ class Expression(NamedTuple):
     program: Any  # google-re2 has no type annotations
 
     def search(self, text: str) -> bool:
-        """Whether the expression matches anywhere in `text`, unless it is anchored with `^` and `$`."""
+        """Whether the expression matches anywhere in `text`."""
         return self.program.search(_SURROGATE.sub("\ufffd", text).encode()) is not None
 
     def effort(self, text: str) -> int:
-        """Maximum number of steps for searching `text`."""
+        """An upper bound on the number of steps needed to search `text`."""
         return 2 * int(self.program.programsize) * len(text)
 
 
 def price(*texts: str) -> int:
-    """Maximum number of steps for compiling these expressions, valid or not."""
+    """An upper bound on the number of steps needed to compile these expressions, even if they are invalid."""
     return sum(PRICE_OF_CHARACTER * len(text) + PRICE_OF_EXPANSION * len(_EXPANSION.findall(text)) for text in texts)
 
 

@@ -23,7 +23,7 @@ from moot.gossip.errors import CommandError, LimitExceeded, WireError
 
 T = TypeVar("T")
 Fields: TypeAlias = Mapping[bytes, object]
-"""A decoded structure by Go's field names. Both strings and byte strings are bytes."""
+"""A decoded structure, keyed by Go's field names. Both strings and byte strings are represented as `bytes`."""
 Slices: TypeAlias = Generator[None, None, T]
 """A long computation. It yields every few milliseconds, so that other tasks can run, and returns the result."""
 
@@ -33,10 +33,10 @@ FIELDS_MAX: Final = 64
 """Maximum number of fields in a structure that a cursor reads. Real structures have up to 11."""
 OBJECT_MAX: Final = 16 * 1024
 """Maximum size in bytes of one decoded object of a stream. A member in a push/pull is under 1 KiB."""
-PIECE: Final = 16 * 1024
-"""Bytes that a cursor reads per slice."""
+SLICE_BYTES: Final = 16 * 1024
+"""Maximum number of bytes that a cursor reads before it yields to other tasks."""
 SLICE_OBJECTS: Final = 1024
-"""Objects that a cursor reads per slice."""
+"""Maximum number of objects that a cursor reads before it yields to other tasks."""
 READ_SIZE: Final = 4096
 """Initial buffer size of a cursor's decoder. The default of 1 MiB would be allocated for every open stream."""
 
@@ -47,7 +47,7 @@ _STRING_HEADERS: Final = {0xC5: 3, 0xC6: 5, 0xDA: 3, 0xDB: 5}
 _DECODER_ERRORS: Final = (ValueError, TypeError, OverflowError, RecursionError, msgpack.UnpackException)
 
 pack: Final[Callable[[object], bytes]] = msgpack.Packer(use_bin_type=False, unicode_errors="surrogateescape").pack
-"""Encode a value. Maps keep their order, so pass them with sorted keys."""
+"""Encode a value. Map keys are written in the order given, so the caller must sort them."""
 
 pack_typed: Final[Callable[[object], bytes]] = msgpack.Packer(
     use_bin_type=True, unicode_errors="surrogateescape"
@@ -81,7 +81,7 @@ def unpack_first(data: bytes) -> tuple[object, bytes]:
 
 
 def as_fields(value: object, keys: Sequence[bytes]) -> Fields:
-    """A decoded structure as a mapping. `keys` are the field names in declaration order, in case it is an array."""
+    """Convert a decoded structure to a mapping. If it was encoded as an array, `keys` names the elements in order."""
     if type(value) is dict:
         return value
     if type(value) is list:
@@ -97,8 +97,6 @@ def _mismatch(expected: str, value: object, key: bytes = b"") -> WireError:
 
 
 def _integer(minimum: int, maximum: int) -> Callable[[Fields, bytes], int]:
-    """A reader for integer fields with this range."""
-
     def read(fields: Fields, key: bytes) -> int:
         value = fields.get(key)
         if value is None:
@@ -120,7 +118,7 @@ i64: Final = _integer(-(2**63), 2**63 - 1)
 
 
 def flag(fields: Fields, key: bytes) -> bool:
-    """A boolean field; 0 and 1 are accepted."""
+    """Read a boolean field. The integers 0 and 1 are also accepted."""
     value = fields.get(key)
     if value is None or (isinstance(value, int) and value in (0, 1)):
         return bool(value)
@@ -128,12 +126,11 @@ def flag(fields: Fields, key: bytes) -> bool:
 
 
 def octets(fields: Fields, key: bytes) -> bytes:
-    """A byte string field."""
     return octets_of(fields.get(key))
 
 
 def octets_of(value: object) -> bytes:
-    """A byte string; nil and arrays of integers below 256 are accepted."""
+    """Convert a decoded value to bytes. Also accepts nil and arrays of byte values."""
     if type(value) is bytes:
         return value
     if value is None:
@@ -144,12 +141,11 @@ def octets_of(value: object) -> bytes:
 
 
 def text(fields: Fields, key: bytes) -> str:
-    """A string field."""
     return text_of(fields.get(key), key)
 
 
 def text_of(value: object, key: bytes = b"") -> str:
-    """A string; nil is the empty string. `key` names the field in errors."""
+    """Convert a decoded value to a string, treating nil as empty. `key` is the field name for error messages."""
     if type(value) is bytes:
         return value.decode("utf-8", "surrogateescape")
     if value is None:
@@ -158,19 +154,19 @@ def text_of(value: object, key: bytes = b"") -> str:
 
 
 def text_map_of(value: object) -> dict[str, str]:
-    """A map of tags, whose keys and values are strings; nil is the empty map."""
+    """Convert a decoded value to a dict of tags, treating nil as empty."""
     if not isinstance(value, dict | None):
         raise _mismatch("map of tags", value)
     return {text_of(key): text_of(item) for key, item in (value or {}).items()}
 
 
 def text_size(value: str) -> int:
-    """Number of bytes of the encoded text."""
+    """The length of a string in bytes when encoded as UTF-8."""
     return len(value) if value.isascii() else len(value.encode("utf-8", "surrogateescape"))
 
 
 def check_text(*texts: str) -> None:
-    """Raises CommandError if a text cannot be encoded, because it has a surrogate that is not an escaped byte."""
+    """Raise CommandError if a string contains a lone surrogate that `surrogateescape` cannot encode."""
     for text in texts:
         try:
             text_size(text)
@@ -179,7 +175,7 @@ def check_text(*texts: str) -> None:
 
 
 def list_of(value: object, read: Callable[[object], T]) -> list[T]:
-    """An array whose elements are read by `read`; nil is the empty array."""
+    """Convert each element of a decoded array with `read`, treating nil as an empty array."""
     if value is None:
         return []
     if type(value) is not list:
@@ -211,7 +207,7 @@ class DecodeCache(dict[bytes, T]):
 
 
 def run_slices(work: Slices[T]) -> T:
-    """Run all slices without a pause and return the result."""
+    """Run a `Slices` generator to completion, and return its result."""
     while True:
         try:
             next(work)
@@ -221,42 +217,40 @@ def run_slices(work: Slices[T]) -> T:
 
 
 class Cursor:
-    """Reads one object after another, in slices. The methods that read raise WireError.
+    """Reads consecutive msgpack objects, yielding regularly to other tasks. Invalid input raises WireError.
 
-    A scanner first finds the end of an object without building it, so its size is known before it is decoded. If
-    `waits` is set, the end of the input is not an error: the method sets `needs_data` and yields until `feed` is
-    called.
+    A scanner first finds the end of each object, so that the size can be checked before decoding. If `waits` is true,
+    running out of input is not an error: the cursor sets `needs_data` and yields until `feed` is called.
     """
 
     def __init__(self, data: bytes = b"", *, waits: bool = False) -> None:
         self.needs_data = False
         self.received = len(data)
-        """Bytes of input so far."""
+        """Number of bytes received so far."""
         self.overhead = 0
-        """Bytes that the decoded objects take in addition to their encoded size."""
+        """Memory used by the decoded objects beyond their encoded size, in bytes."""
         self._waits = waits
         self._unread = bytearray(data)
         self._restart_scanner()
 
     def _restart_scanner(self) -> None:
         self._scanner = msgpack.Unpacker(read_size=READ_SIZE)
-        self._fed = 0  # bytes that the scanner has received
-        self._start = 0  # the scanner's position of the first unread byte
+        self._fed = 0  # number of bytes passed to the scanner
+        self._start = 0  # offset of the first unread byte in the scanner's input
 
     @property
     def memory_used(self) -> int:
-        """Approximate bytes taken by the input, the scanner's copy of it, and the decoded objects."""
+        """Approximate memory use in bytes: the input, the scanner's copy of it, and the decoded objects."""
         return self.received + self._fed - self._start + self.overhead
 
     def feed(self, data: bytes) -> None:
-        """Add input."""
         self._unread += data
         self.received += len(data)
 
     def expect(self, count: int, size_min: int = 1) -> None:
         """Raises LimitExceeded if the input is complete and too short for `count` objects of `size_min` bytes."""
         if not self._waits and count * size_min > len(self._unread):
-            raise LimitExceeded("count", f"{count} values announced in fewer bytes than they need")
+            raise LimitExceeded("count", f"the input is too short for the {count} values announced")
 
     def end_after(self, count: int) -> Slices[None]:
         """Wait for `count` more bytes, and treat them as the end of the input."""
@@ -266,7 +260,7 @@ class Cursor:
         self._restart_scanner()
 
     def take(self, count: int) -> Slices[bytes]:
-        """The next `count` bytes, not decoded."""
+        """Read the next `count` bytes without decoding them."""
         yield from self._wait_for(count)
         data = self._peek(count)
         self._advance(count)
@@ -293,9 +287,9 @@ class Cursor:
         return raw[_STRING_HEADERS[raw[0]] :] if raw[0] in _STRING_HEADERS else octets_of(unpack_small(raw))
 
     def structure(self, readers: Mapping[bytes, Callable[[], Slices[object]]]) -> Slices[dict[bytes, Any]]:
-        """Decode a structure with large fields. `readers` has the reader of each field, in declaration order.
+        """Decode a structure with large fields. `readers` maps each field name to its reader, in declaration order.
 
-        Unknown fields are skipped. So are repeated ones, which would otherwise multiply the limits of their readers.
+        Unknown and duplicate fields are skipped. A sender could otherwise evade a size limit by repeating a field.
         """
         count, is_map = yield from self._header(FIELDS_MAX)
         fields: dict[bytes, object] = {}
@@ -325,7 +319,7 @@ class Cursor:
         `overhead` is the memory in bytes that a decoded entry takes in addition to its encoded size.
         """
         skip, tell, width = self._scanner.skip, self._scanner.tell, 2 if pairs else 1
-        window, start = self._peek(self._fed - self._start), 0  # the scanner's input, and the next entry in it
+        window, start = self._peek(self._fed - self._start), 0  # the scanner's input; the next entry's offset
         for number in range(1, count * width + 1):
             try:
                 skip()  # try without `_scan` first, because a generator per object would double the time
@@ -360,7 +354,7 @@ class Cursor:
         return count, is_map
 
     def _scan(self, method: Callable[[], T]) -> Slices[T]:
-        """Call a method of the scanner until it has enough input. Each call continues where the last one stopped."""
+        """Retry a scanner method with more input until it succeeds. The scanner resumes where it stopped."""
         while True:
             try:
                 return method()
@@ -371,7 +365,7 @@ class Cursor:
             if self._fed:
                 yield
             yield from self._wait_for(offset + 1)
-            piece = self._unread[offset : offset + PIECE]
+            piece = self._unread[offset : offset + SLICE_BYTES]
             self._scanner.feed(piece)
             self._fed += len(piece)
 

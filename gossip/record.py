@@ -8,7 +8,7 @@ MAPPED_IPV4 = bytes(10) + b"\xff\xff"
 
 Transport: TypeAlias = Literal["packet", "stream"]
 Ticket = NewType("Ticket", int)
-"""Identifies a command or a stream until its end is reported. Unique within one core."""
+"""Identifies a command or stream until it finishes. Tickets are unique within one protocol core."""
 
 
 class Address(NamedTuple):
@@ -28,7 +28,7 @@ class Address(NamedTuple):
 
     @property
     def host(self) -> str:
-        """The IP address as text, or an empty string if it is invalid. Mapped IPv4 addresses are in dotted form."""
+        """The IP address as text, or an empty string if it is invalid. IPv4-mapped addresses are shown as IPv4."""
         if len(self.ip) == 4:
             return ".".join(map(str, self.ip))
         if len(self.ip) != 16:
@@ -38,7 +38,7 @@ class Address(NamedTuple):
 
     @property
     def plain(self) -> "Address":
-        """This address with a mapped IPv4 address reduced to 4 bytes, the form that the kernel reports."""
+        """The same address, with an IPv4-mapped IP shortened to the 4-byte form that the kernel reports."""
         if len(self.ip) == 16 and self.ip.startswith(MAPPED_IPV4):
             return Address(self.ip[len(MAPPED_IPV4) :], self.port)
         return self

@@ -6,8 +6,8 @@ from typing import Any, Final
 
 JOIN_HINTS: Final = {
     "lookup |failed to resolve ": "check the name, or use an IP address",
-    "invalid msgtype|state is not encrypted": "check the key and the port; the default gossip port is 4648, for serf"
-    " agents 7946",
+    "invalid msgtype|state is not encrypted": "check the key and the port; the default gossip port is 4648, or 7946"
+    " for serf agents",
     "crypt": "check the key, which all agents of a pool share; a keyring file overrides --encrypt",
     "is not a server": "join pools of serf agents with --pool serf",
     "speaks (delegate )?protocol": "the two agents have no common protocol version",
@@ -20,14 +20,14 @@ JOIN_HINTS: Final = {
 
 
 def printable(text: str) -> str:
-    """Text from the network with its control characters and lone surrogates escaped, such as `\\x1b`."""
+    """Make untrusted text safe to print by escaping control characters and lone surrogates, as in `\\x1b`."""
     if text.isprintable():
         return text
     return "".join(char if char.isprintable() else ascii(char)[1:-1] for char in text)
 
 
 def address_of(member: Mapping[str, Any]) -> str:
-    """The gossip address of a member of /v1/agent/members, as `ip:port`."""
+    """Format the gossip address in an entry of /v1/agent/members as `ip:port`."""
     host = member["Addr"]
     return f"{f'[{host}]' if ':' in host else host}:{member['Port']}"
 
@@ -43,5 +43,5 @@ def count(number: int, noun: str, plural: str = "") -> str:
 
 
 def join_hint(error: str) -> str:
-    """Advice about the error of a failed join; empty if there is none."""
+    """Suggest a fix for a join error. Returns an empty string if no hint matches."""
     return next((advice for pattern, advice in JOIN_HINTS.items() if re.search(pattern, error, re.IGNORECASE)), "")

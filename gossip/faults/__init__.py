@@ -1,1 +1,1 @@
-"""Faults of links and members: their effects, and the operations that cause them."""
+"""Network and member faults: their effects, and the operations that inject them."""

@@ -40,7 +40,7 @@ else:
 
 
 def from_text(kind: type[Any], value: object) -> object:
-    """The `dec_hook` with which msgspec reads `Seconds` and subclasses of `str`, such as operations."""
+    """A msgspec `dec_hook` that decodes `Seconds` and subclasses of `str`, such as `Operation`."""
     if issubclass(kind, str) and not isinstance(value, str):
         raise ConfigError("must be a string")
     return kind(value)

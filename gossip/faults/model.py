@@ -2,7 +2,7 @@
 
 The simulated network and the sockets of real agents call `Faults.packet` and `Faults.stream` to find out
 whether and when a message arrives. `operations` contains the commands that change the faults. The supervisor of a
-cluster sends them to its agents as JSON.
+cluster sends the active faults to its agents as JSON.
 """
 
 from collections.abc import Iterable
@@ -26,11 +26,11 @@ RETRY_FIRST, RETRY_MAX = 0.2, 1.0
 
 
 class LinkFault(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
-    """A fault of the links from the members in `source` to those in `to`, where None means all members.
+    """A fault on the links from the members in `source` to those in `to`. In both fields, None means all members.
 
-    `loss`, `duplicate` and `reorder` are fractions of the packets; a loss of 1 cuts the link. A reordered packet is
+    `loss`, `duplicate` and `reorder` are probabilities per packet; a loss of 1 cuts the link. A reordered packet is
     delayed by `reorder_delay`, so that later ones overtake it. Streams are never duplicated or reordered, and they
-    resend lost data, which takes time. Every message is delayed by `delay` plus a random part of `jitter`. If
+    resend lost data, which takes time. Every message is delayed by `delay` plus a random time of up to `jitter`. If
     `transport` is None, the fault affects both packets and streams.
     """
 
@@ -49,9 +49,9 @@ class LinkFault(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_un
         """Whether the fault applies to messages from `source` to `to` over this transport."""
         if self.transport is not None and self.transport != transport:
             return False
-        return self._on_way(source, to) or (self.both_ways and self._on_way(to, source))
+        return self._matches_link(source, to) or (self.both_ways and self._matches_link(to, source))
 
-    def _on_way(self, source: str, to: str) -> bool:
+    def _matches_link(self, source: str, to: str) -> bool:
         return (self.source is None or source in self.source) and (self.to is None or to in self.to)
 
 
@@ -70,17 +70,17 @@ TRUE_CLOCK = Clock()
 
 
 class SkewedClock:
-    """A member's clock, which is subject to changing clock faults.
+    """A member's clock, which injected faults can shift, speed up or slow down.
 
-    The clock never runs backwards. After a negative jump, it stands still for the length of the jump. With
-    `TRUE_CLOCK` it runs at the correct speed again, but keeps its offset. Timers use this clock.
+    The clock never runs backwards. After a negative jump, it stands still for the length of the jump. When the fault
+    is cleared, the clock runs at the correct speed again, but keeps its offset. Timers use this clock.
     """
 
     def __init__(self) -> None:
         self._clock = TRUE_CLOCK
         self._anchor = 0.0
         self._reading = 0.0
-        """The time on the clock at the true time `_anchor`."""
+        """What this clock showed when the true time was `_anchor`."""
         self._last = 0.0
 
     def read(self, now: float, clock: Clock) -> float:
@@ -92,7 +92,7 @@ class SkewedClock:
         return self._last
 
     def until(self, now: float, clock: Clock, due: float) -> float:
-        """The true seconds from `now` until the clock reaches `due`."""
+        """How long this clock takes to reach `due`, in seconds of true time from `now`."""
         self.read(now, clock)
         return max(0.0, (due - self._at(now)) / (1.0 + clock.drift))
 
@@ -101,10 +101,10 @@ class SkewedClock:
 
 
 class Faults(Struct, omit_defaults=True, forbid_unknown_fields=True):
-    """All active faults: those of links, those of members, and at most one partition.
+    """All active faults: link faults, member faults, and at most one partition.
 
-    A paused member is a stopped process: it processes all messages and timers when it is resumed. A slow member
-    processes each message after a delay. A member with a full disk cannot write its snapshot.
+    A paused member handles no messages or timers until it is resumed, and then catches up. A slow member processes
+    each message after a delay. A member with a full disk cannot write its snapshot.
     """
 
     links: dict[str, LinkFault] = {}
@@ -113,7 +113,6 @@ class Faults(Struct, omit_defaults=True, forbid_unknown_fields=True):
     paused: set[str] = set()
     slow: dict[str, Seconds] = {}
     clocks: dict[str, Clock] = {}
-    """Clock faults, by member."""
     disk_full: set[str] = set()
 
     def partition(self, *groups: Iterable[str]) -> None:
@@ -128,25 +127,24 @@ class Faults(Struct, omit_defaults=True, forbid_unknown_fields=True):
         return [sorted(groups[number], key=natural) for number in sorted(groups)]
 
     def heal(self) -> None:
-        """End the partition and all faults of the network, but not those of members."""
+        """Remove the partition and all link faults. Member faults stay active."""
         self.links.clear()
         self.sides.clear()
 
     def clear(self) -> None:
-        """End all faults."""
         self.heal()
         for faulty in (self.paused, self.slow, self.clocks, self.disk_full):
             faulty.clear()
 
     def is_cut(self, source: str, to: str, transport: Transport) -> bool:
         """Whether the faults block every message on this link and transport."""
-        return self._is_divided(source, to) or any(
+        return self._is_partitioned(source, to) or any(
             fault.loss == 1.0 and fault.affects(source, to, transport) for fault in self.links.values()
         )
 
     def packet(self, source: str, to: str, rng: Random) -> list[float]:
-        """The added delay in seconds for each copy of a packet that arrives. The list is empty if it is lost."""
-        if self._is_divided(source, to):
+        """The extra delay in seconds for each delivered copy of a packet, or an empty list if the packet is lost."""
+        if self._is_partitioned(source, to):
             return []
         delay, copies = 0.0, 1
         for fault in self.links.values():
@@ -162,7 +160,7 @@ class Faults(Struct, omit_defaults=True, forbid_unknown_fields=True):
 
     def stream(self, source: str, to: str, rng: Random) -> float | None:
         """The added delay in seconds for data on a stream, including retransmissions, or None if it never arrives."""
-        if self._is_divided(source, to):
+        if self._is_partitioned(source, to):
             return None
         delay = 0.0
         for fault in self.links.values():
@@ -176,5 +174,5 @@ class Faults(Struct, omit_defaults=True, forbid_unknown_fields=True):
                 delay += fault.delay + fault.jitter * rng.random()
         return delay
 
-    def _is_divided(self, source: str, to: str) -> bool:
+    def _is_partitioned(self, source: str, to: str) -> bool:
         return self.sides.get(source) != self.sides.get(to)

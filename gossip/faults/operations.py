@@ -47,10 +47,10 @@ FORMS: Final = {
     "query": "NAME [by BY]",
     "key": "KEY [by BY]",
 }
-"""The parts after each verb; those in brackets are optional."""
+"""The syntax of each verb's arguments. Arguments in brackets are optional."""
 PROCESS_VERBS: Final = ("kill", "stop", "cont", "leave", "start", "restart", "move", "clone")
 LINK_VERBS: Final = ("loss", "duplicate", "delay", "reorder", "cut")
-UNDOING: Final = {
+INVERSES: Final = {
     **{verb: f"heal {verb} {{WAY}} {{udp|tcp}}" for verb in LINK_VERBS},
     "partition": "heal partition",
     "slow": "slow {MEMBERS} off",
@@ -67,7 +67,7 @@ ARROW: Final = re.compile("(<>|>|↔|→)")
 WORD: Final = r"\S+"
 _PART: Final = re.compile(r"(via |by )?(udp\|tcp|off|fresh|[A-Z]+)")
 _PARTS: Final = {verb: {part: before for before, part in _PART.findall(form)} for verb, form in FORMS.items()}
-"""For each verb, maps its parts to the keywords that introduce them."""
+"""For each verb, maps each placeholder to the keyword that precedes it (`via` or `by`), if any."""
 _PATTERNS: Final = {
     "GROUPS": r"\S+(?: \S+)*",
     "WAY": r"(?!(?:udp|tcp)$)\S+",
@@ -78,11 +78,11 @@ _PATTERNS: Final = {
     "off": "off",
     "fresh": "fresh",
 }
-"""The patterns of parts that are not simply one word."""
+"""Regular expressions for placeholders. A placeholder that is not listed matches any single word."""
 
 
 def _pattern(verb: str) -> re.Pattern[str]:
-    """The pattern of all operations with this verb, with a group for each part of its form."""
+    """Build the regular expression for a verb, with one capture group per placeholder in `FORMS`."""
     form = f" {FORMS[verb]}".rstrip().replace(" [", "(?: ").replace("]", ")?")
     return re.compile(verb + _PART.sub(lambda match: f"{match[1] or ''}({_PATTERNS.get(match[2], WORD)})", form))
 
@@ -118,8 +118,8 @@ class Operation(str):
 
     @property
     def undoing(self) -> "Operation | None":
-        """The operation that undoes this one, if it has a lasting effect."""
-        template = UNDOING.get(self.verb)
+        """The inverse operation, or None if there is none."""
+        template = INVERSES.get(self.verb)
         parts = {**self.parts, "WAY": self.parts.get("WAY") or "all"}  # `heal loss` alone would heal every link
         return None if template is None else Operation(template.format_map(parts))
 
@@ -134,7 +134,7 @@ def apply(faults: Faults, operation: Operation, names: Sequence[str]) -> bool:
     match operation.verb:
         case verb if verb in LINK_VERBS:
             fault = _fault(operation, names)
-            faults.links[f"{verb} {_way_of(fault)}".strip()] = fault
+            faults.links[f"{verb} {_format_links(fault)}".strip()] = fault
         case "partition":
             groups = [select(group, names) for group in parts["GROUPS"].split()]
             if twice := [name for name in names if sum(name in group for group in groups) > 1]:
@@ -160,8 +160,8 @@ def active(faults: Faults) -> list[str]:
     """All active faults, written as operations."""
     operations = ["partition " + " ".join(map(",".join, faults.groups))] if faults.groups else []
     for label, fault in faults.links.items():
-        effect = _effect_of(label.split()[0], fault)
-        operations.append(f"{effect} {_way_of(fault) or 'all' * (effect == 'cut')}".strip())
+        effect = _format_effect(label.split()[0], fault)
+        operations.append(f"{effect} {_format_links(fault) or 'all' * (effect == 'cut')}".strip())
     operations += [f"stop {name}" for name in sorted(faults.paused)]
     operations += [f"slow {name} {seconds_text(delay)}" for name, delay in sorted(faults.slow.items())]
     for name, clock in sorted(faults.clocks.items()):
@@ -180,7 +180,7 @@ def _set(faulty: dict[str, T], names: Sequence[str], value: T, normal: T) -> Non
 
 
 def key_of(name: str) -> bytes:
-    """The key derived from a name, as in `key install second`. This keeps secrets out of scenario files.
+    """Derive an encryption key from a name, as in `key install second`, so that scenario files need no secrets.
 
     If the name is a base64-encoded key of 16, 24 or 32 bytes, that key is returned instead.
     """
@@ -194,7 +194,7 @@ def key_of(name: str) -> bytes:
 
 
 def _fault(operation: Operation, names: Sequence[str]) -> LinkFault:
-    """Build the LinkFault for a link operation. For `heal`, it only identifies the links."""
+    """Build the LinkFault for a link operation. For `heal`, the result only identifies which links to heal."""
     parts = operation.parts
     effects: dict[str, Any] = {}
     match operation.verb:
@@ -221,16 +221,16 @@ def _heal(operation: Operation, faults: Faults, names: Sequence[str]) -> None:
     elif kind == "partition":
         faults.partition()
     else:
-        where = _way_of(_fault(operation, names)) if way or transport else None
+        where = _format_links(_fault(operation, names)) if way or transport else None
         for label, fault in list(faults.links.items()):
             # `heal cut` also ends a loss of 100%.
             kinds = (label.split()[0], "cut" if fault.loss == 1.0 else "")
-            if kind in kinds and where in (None, _way_of(fault)):
+            if kind in kinds and where in (None, _format_links(fault)):
                 del faults.links[label]
 
 
-def _way_of(fault: LinkFault) -> str:
-    """Format a fault's links and transport, using member names; empty for all links."""
+def _format_links(fault: LinkFault) -> str:
+    """Format a fault's links and transport, such as `a>b udp`. Each is omitted if it is unrestricted."""
     source, to = ("all" if end is None else ",".join(sorted(end, key=natural)) for end in (fault.source, fault.to))
     if fault.both_ways and "all" in (source, to):
         way = to if source == "all" else source
@@ -240,8 +240,8 @@ def _way_of(fault: LinkFault) -> str:
     return f"{'' if way in ('all', 'all>all') else way} {transport}".strip()
 
 
-def _effect_of(verb: str, fault: LinkFault) -> str:
-    """The verb and amount of the operation that caused a fault."""
+def _format_effect(verb: str, fault: LinkFault) -> str:
+    """Format a fault's verb and amount, such as `loss 10%`."""
     match verb:
         case "delay":
             variation = fault.jitter / 2
@@ -284,7 +284,7 @@ def _signed(amount: float, text: Callable[[float], str]) -> str:
 
 
 def _ends(way: str) -> tuple[str, str, bool]:
-    """The source and the target, and whether the fault applies in both directions."""
+    """Parse `a>b`, `a<>b` or `a` into the source, the target, and whether both directions are affected."""
     source, *rest = ARROW.split(way, maxsplit=1)
     arrow, to = rest or ("<>", "all")
     return check(source), check(to), arrow in ("<>", "↔")
@@ -305,5 +305,5 @@ _CHECKS: Final[Mapping[str, Callable[[str], object]]] = {
     "LATE": _slowness,
     "CLOCK": _clock,
 }
-"""Functions that raise ConfigError for an invalid part."""
+"""The validator for each placeholder. Validators raise ConfigError."""
 _GRAMMAR: Final = {verb: _pattern(verb) for verb in FORMS}

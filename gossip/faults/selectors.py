@@ -7,7 +7,7 @@ from fnmatch import fnmatchcase
 from moot.gossip.errors import ConfigError
 
 CLONE = "~"
-"""The agent `moot-3~2` is a clone of `moot-3`: in the pool both claim the name `moot-3`."""
+"""The separator in a clone's name: `moot-3~2` is a clone of `moot-3`, and both join the pool as `moot-3`."""
 _RANGE = re.compile(r"(\d{1,9})(?:-(\d{1,9}))?")
 _FORBIDDEN = re.compile(r"[\s<>→↔]")
 
@@ -20,9 +20,10 @@ def check(selector: str) -> str:
 
 
 def select(selector: str, names: Sequence[str]) -> list[str]:
-    """The selected members, in the order of `names`; numbers count from 1. An exact name takes precedence.
+    """Return the selected members in the order of `names`. Members are numbered from 1.
 
-    A selector that has only exclusions selects all remaining members. Raises ConfigError if a part selects no member.
+    An exact name takes precedence over a number or glob. A selector that has only exclusions selects all remaining
+    members. Raises ConfigError if any item of the selector matches no member.
     """
     parts = check(selector).split(",")
     selected = {name for part in parts if part[0] != "!" for name in _members_of(part, names)}
@@ -49,7 +50,7 @@ def _members_of(part: str, names: Sequence[str]) -> Sequence[str]:
 
 
 def select_one(selector: str, names: Sequence[str]) -> str:
-    """The selected member, or the selector itself if it selects none. Raises ConfigError if it selects several."""
+    """Resolve a selector to one name, or return it as is if nothing matches. Raises ConfigError if several match."""
     try:
         selected = select(selector, names)
     except ConfigError:

@@ -14,21 +14,21 @@ from moot.gossip.serf.messages import Query
 from moot.gossip.swim.events import ProtocolEvent
 
 BUFFER = 1024
-"""Default number of events that a reader may fall behind. This is enough for joining a large pool."""
+"""Default size of a reader's event buffer. It is big enough for the burst of events on joining a large pool."""
 REPORT_INTERVAL = 60.0
-"""Seconds during which the same error from the same address is not reported again."""
+"""Minimum number of seconds between reports of the same error from the same address."""
 REPORTS_MAX = 16
-"""Maximum number of errors reported per REPORT_INTERVAL, because source addresses can be forged."""
+"""Maximum number of errors reported per REPORT_INTERVAL. Otherwise forged source addresses could flood the log."""
 
 
 class PeerUnreadable(Struct, frozen=True):
-    """No key decrypts the messages of this peer. It uses other keys or no encryption."""
+    """A peer's messages cannot be decrypted, because the peer uses a different key or no encryption."""
 
     peer: Address
 
 
 class StreamRefused(Struct, frozen=True):
-    """A stream was refused because its label or encryption differs."""
+    """A stream was refused because its label or encryption does not match this node's settings."""
 
     peer: Address
     reason: str
@@ -41,7 +41,7 @@ class EventsLost(Struct, frozen=True):
 
 
 class SnapshotNote(Struct, frozen=True):
-    """A problem with the node's snapshot, as a message for the log."""
+    """A log message about the node's snapshot file."""
 
     text: str
 
@@ -81,7 +81,7 @@ class EventFeed:
 
     @contextmanager
     def subscribe(self, buffer: int = BUFFER) -> Iterator[trio.MemoryReceiveChannel[NodeEvent]]:
-        """Open a channel of all events from now on. It closes when the block ends or the feed is closed."""
+        """Open a channel of all future events. The channel closes when the `with` block ends or the feed closes."""
         send, receive = trio.open_memory_channel[NodeEvent](buffer)
         with send, receive:
             if self._closed:
@@ -120,7 +120,7 @@ Reply: TypeAlias = QueryAcked | QueryAnswered
 
 
 class Answers:
-    """An asynchronous iterator over the replies to a query. Ends with the query, or when the node stops."""
+    """An asynchronous iterator over the replies to a query. Iteration stops when the query ends or the node stops."""
 
     def __init__(self, query: Query, replies: trio.MemoryReceiveChannel[Reply | QueryDone]) -> None:
         self.query = query

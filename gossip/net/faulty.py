@@ -25,17 +25,16 @@ from moot.gossip.record import Address
 DELAYED_MAX = 10_000
 """Maximum number of delayed packets. Further ones are dropped and counted."""
 READ_AHEAD = 1024 * 1024
-"""Maximum size of one read from a connection. It ignores the caller's limit, so that data which arrived together is
-delayed together.
-"""
+"""Maximum size of one read from a connection. Reads use this size instead of the caller's limit, so that data that
+arrived together is delayed only once."""
 
 
 class FaultInjector:
-    """The injected faults as they affect the member `me`, and the addresses of all members.
+    """Holds one member's copy of the injected faults, and the addresses of all members. `me` is that member's name.
 
-    If `relays` is true, this process is a proxy for the passive member `me`. It applies faults to that member's
-    packets only if the receiver is passive as well, because other receivers do it themselves. `owner` takes both ends
-    of a connection and returns the name of the passive member that opened it, or None.
+    If `relays` is true, this process is a proxy for a passive member. The proxy applies faults to that member's
+    packets only if the receiver is also passive, because other receivers apply the faults themselves. The `owner`
+    callback takes a connection's two addresses and returns the name of the passive member that opened it, or None.
     """
 
     def __init__(
@@ -52,7 +51,7 @@ class FaultInjector:
         self.rng = Random(seed)
         self.owner = owner
         self.changed: Callable[[], None] = lambda: None
-        """Called after the faults have changed, because the clock may be different."""
+        """Called after the faults change, so that timers can be adjusted to a new clock fault."""
         self.passive: frozenset[str] = frozenset()
         self._clock = SkewedClock()
         self._names: dict[Address, str] = {}
@@ -70,7 +69,7 @@ class FaultInjector:
         return self._names.get(address) or str(address)
 
     def is_passive(self, name: str) -> bool:
-        """Whether the receiver must apply the faults for this sender. This is true for unknown senders, too."""
+        """Whether the receiver must apply the faults on behalf of this sender. Unknown senders count as passive."""
         return name in self.passive or name not in self._members
 
     @property
@@ -82,12 +81,12 @@ class FaultInjector:
         """The time on the member's clock."""
         return self._clock.read(trio.current_time(), self.faults.clocks.get(self.me, TRUE_CLOCK))
 
-    def wakes_at(self, due: float) -> float:
+    def to_trio_time(self, due: float) -> float:
         """Convert a time on the member's clock to trio's clock, assuming that the faults stay the same."""
         now = trio.current_time()
         return now + self._clock.until(now, self.faults.clocks.get(self.me, TRUE_CLOCK), due)
 
-    async def cross_stream(self, source: str, to: str) -> None:
+    async def wait_for_link(self, source: str, to: str) -> None:
         """Wait as long as the faults delay or block data on a stream."""
         pause = RETRY_FIRST
         while (delay := self.faults.stream(source, to, self.rng)) is None:
@@ -97,7 +96,7 @@ class FaultInjector:
 
 
 class DelayLine:
-    """Runs callbacks after a delay. Simultaneous ones run in the order in which they were added."""
+    """Runs callbacks after a delay. Callbacks that are due at the same time run in the order they were added."""
 
     def __init__(self) -> None:
         self._heap: list[tuple[float, int, Callable[[], object]]] = []
@@ -105,7 +104,7 @@ class DelayLine:
         self._sleep = trio.CancelScope()
 
     def add(self, after: float, call: Callable[[], object]) -> bool:
-        """Schedule a call in `after` seconds. Returns False when too many are waiting."""
+        """Schedule a call with a delay in seconds. Returns False, and drops the call, if the queue is full."""
         if len(self._heap) >= DELAYED_MAX:
             return False
         due = trio.current_time() + after
@@ -125,8 +124,6 @@ class DelayLine:
 
 
 class FaultyTransport(Transport):
-    """A Transport with fault injection."""
-
     def __init__(self, udp: socket.socket, tcp: socket.socket, counters: Counters, injector: FaultInjector) -> None:
         super().__init__(udp, tcp, counters)
         self.injector = injector
@@ -152,7 +149,7 @@ class FaultyTransport(Transport):
         super().drain(functools.partial(self._receive, handle), count_max, within)
 
     def report_refusals(self, handle: Callable[[Address], None]) -> None:
-        """Apply the faults of the return path to ICMP errors."""
+        """Report ICMP errors, which faults on the return path can drop or delay like any other packet."""
         injector = self.injector
 
         def receive(to: Address) -> None:
@@ -200,10 +197,10 @@ class FaultyTransport(Transport):
         """Connect to a peer. Waits for as long as the faults block the connection. Raises OSError."""
         injector = self.injector
         target = injector.name_of(to)
-        await injector.cross_stream(injector.me, target)
+        await injector.wait_for_link(injector.me, target)
         stream = await super().dial(to)
         try:
-            await injector.cross_stream(target, injector.me)
+            await injector.wait_for_link(target, injector.me)
         except BaseException:  # close the socket on cancellation, too
             stream.socket.close()
             raise
@@ -211,7 +208,7 @@ class FaultyTransport(Transport):
 
 
 class FaultyStream(trio.abc.AsyncResource):
-    """A connection with faults in both directions. If `peer` is None, only this member's slowness applies."""
+    """A connection with injected faults. If `peer` is None, only the local member's `slow` fault applies."""
 
     def __init__(self, stream: ByteStream, injector: FaultInjector, peer: str | None, *, is_client: bool) -> None:
         self._stream = stream
@@ -227,22 +224,21 @@ class FaultyStream(trio.abc.AsyncResource):
         return self._stream.socket
 
     async def send_all(self, data: bytes | bytearray) -> None:
-        """Send data after its delay."""
         if self._peer is not None:
-            await self._injector.cross_stream(self._injector.me, self._peer)
+            await self._injector.wait_for_link(self._injector.me, self._peer)
             if not self._is_client:
                 await trio.sleep(self._injector.faults.slow.get(self._peer, 0.0))
         self._starts_message = True
         await self._stream.send_all(data)
 
     async def receive_some(self, max_bytes: int | None = None) -> bytes | bytearray:
-        """Return received data after its delay, or no bytes at the end of the stream."""
+        """Return received data after the injected delay. An empty result means that the stream has ended."""
         if not self._buffer:
             self._buffer += await self._stream.receive_some(READ_AHEAD)
             extra_delay = self._injector.slowness if self._starts_message else 0.0
             self._starts_message = False
             if self._peer is not None and self._buffer:
-                await self._injector.cross_stream(self._peer, self._injector.me)
+                await self._injector.wait_for_link(self._peer, self._injector.me)
             if extra_delay:
                 await trio.sleep(extra_delay)
         data = bytes(self._buffer[:max_bytes])

@@ -1,4 +1,4 @@
-"""Atomic replacement of files, reads that do not block, and keyring files.
+"""Helpers that replace files atomically, open them without blocking, and load and save keyrings.
 
 Keyring files have Serf's format: a JSON array of base64 keys, the primary one first.
 """
@@ -20,7 +20,7 @@ KEYRING_SIZE_MAX = 64 * 1024
 
 
 def replace_file(path: Path, content: bytes, mode: int = 0o600) -> None:
-    """Replace a file atomically, so that a crash leaves either the old or the new one.
+    """Replace a file atomically, so that a crash leaves either the old or the new contents.
 
     Follows symbolic links. On OSError, the file is unchanged.
     """
@@ -38,7 +38,7 @@ def replace_file(path: Path, content: bytes, mode: int = 0o600) -> None:
         with suppress(OSError):
             temporary.unlink()
         raise
-    with suppress(OSError):  # the folder may not be readable
+    with suppress(OSError):  # syncing the directory is optional, because it may not be readable
         handle = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
             os.fsync(handle)
@@ -47,7 +47,7 @@ def replace_file(path: Path, content: bytes, mode: int = 0o600) -> None:
 
 
 def open_regular(path: Path) -> BinaryIO:
-    """Open a regular file for reading. Raises OSError, including for pipes and devices, which could block."""
+    """Open a regular file for reading, or raise OSError. Pipes and devices are rejected because they could block."""
     file = open(path, "rb", opener=lambda path, flags: os.open(path, flags | os.O_NONBLOCK))  # noqa: SIM115  # the caller closes it
     if not stat.S_ISREG(os.fstat(file.fileno()).st_mode):
         file.close()
@@ -56,7 +56,7 @@ def open_regular(path: Path) -> BinaryIO:
 
 
 def load_keys(path: Path) -> list[bytes]:
-    """Read a keyring file. Raises ConfigError, whose message contains no keys."""
+    """Read a keyring file. Raises ConfigError; the message never reveals a key."""
     try:
         with open_regular(path) as file:
             raw = file.read(KEYRING_SIZE_MAX + 1)
@@ -77,5 +77,5 @@ def load_keys(path: Path) -> list[bytes]:
 
 
 def save_keys(path: Path, keys: list[bytes]) -> None:
-    """Replace a keyring file atomically, readable only by its owner. Raises OSError."""
+    """Replace a keyring file atomically, and make it readable only by its owner. Raises OSError."""
     replace_file(path, json.dumps([b64encode(key).decode() for key in keys], indent=2).encode())

@@ -26,7 +26,7 @@ class MessageQueue:
         self._handle = handle
         self._waiting: deque[tuple[Address, Sequence[PacketMessage]]] = deque(maxlen=WAITING_MAX)
         self._is_behind = False
-        """Whether a task is processing waiting messages."""
+        """Whether a background task is working through a backlog."""
 
     def add(self, source: Address, messages: Sequence[PacketMessage], nursery: trio.Nursery) -> None:
         """Process the messages of one packet. Any backlog is handled by a task in `nursery`."""
@@ -41,7 +41,7 @@ class MessageQueue:
             nursery.start_soon(self._catch_up)
 
     def _process(self) -> bool:
-        """Process waiting messages for a short time. Returns whether any are left."""
+        """Process queued messages for about `BATCH_TIME` seconds. Returns whether any are left."""
         waiting, until = self._waiting, trio.current_time() + BATCH_TIME
         while waiting and trio.current_time() < until:
             source, messages = waiting.popleft()

@@ -1,7 +1,7 @@
 """Node: a Serf core with sockets, clock and timers.
 
-The core makes all protocol decisions, and the node only performs I/O for it. Events are published when the call
-into the core has returned, because their listeners may call the node.
+The core makes all protocol decisions, and the node only performs I/O for it. Events are published only after the call
+into the core has returned, because listeners may call back into the node.
 """
 
 import dataclasses
@@ -58,7 +58,7 @@ End: TypeAlias = JoinDone | CommandDone | KeysDone
 
 
 class _Effects:
-    """Executes the effects of the core. Events wait until the call into the core returns."""
+    """Performs I/O and sets timers for the core. Events are queued until the call into the core returns."""
 
     def __init__(self, node: "Node") -> None:
         self._node = node
@@ -96,7 +96,7 @@ class Node:
         self.settings = settings
         self.counters = Counters()
         self.contacts = Contacts()
-        """The latest contacts with each member over UDP and TCP."""
+        """The result of the latest attempt to reach each member over UDP and over TCP."""
         self._feed = EventFeed(self.counters)
         self._unreadable = ErrorReports(self._feed.publish)
         self._keyring = settings.keyring()
@@ -117,26 +117,26 @@ class Node:
 
     @property
     def serf(self) -> Serf:
-        """The core, for read-only use. Raises CommandError until `run` has reported that it started."""
+        """The protocol core, for read-only use. Raises CommandError if the node has not started."""
         if self._serf is None:
             raise CommandError("the node is not running")
         return self._serf
 
     @property
     def bind_address(self) -> Address:
-        """The address of the sockets, with the actual port."""
+        """The address that the sockets are bound to. Port 0 is replaced by the port that the kernel assigned."""
         if self._transport is None:
             raise CommandError("the node is not running")
         return self._transport.address
 
     @property
     def address(self) -> Address:
-        """The address that other members use for this one."""
+        """The address that this node advertises to other members."""
         return self.serf.swim.me.address
 
     @property
     def encrypted(self) -> bool:
-        """Whether all messages are encrypted, in both directions."""
+        """Whether the node has a keyring and rejects unencrypted messages."""
         return self._keyring is not None and self.settings.wire.verify_incoming
 
     @property
@@ -146,7 +146,7 @@ class Node:
 
     @property
     def members_version(self) -> int:
-        """Increases with every change of any member."""
+        """A counter that increases whenever the member list changes."""
         return self.serf.table.version
 
     def members(self) -> list[SerfMember]:
@@ -161,7 +161,6 @@ class Node:
 
     @property
     def tags(self) -> Mapping[str, str]:
-        """The tags that this member announces."""
         return self.serf.tags
 
     def coordinate(self, name: str | None = None) -> Coordinate | None:
@@ -175,12 +174,12 @@ class Node:
     def subscribe(self, buffer: int = BUFFER) -> AbstractContextManager[trio.MemoryReceiveChannel[NodeEvent]]:
         """Open a channel of future events. A reader that falls `buffer` events behind receives EventsLost.
 
-        Also works before `run`, so that no event is missed. The channel ends with the node.
+        Subscribe before calling `run` to receive all events. The channel closes when the node stops.
         """
         return self._feed.subscribe(buffer)
 
     def listen(self, listener: Callable[[NodeEvent], object]) -> None:
-        """Call `listener` for every event, without a buffer. The listener must not block."""
+        """Call `listener` synchronously for every event. The listener must not block."""
         self._feed.listeners.append(listener)
 
     # commands
@@ -188,7 +187,7 @@ class Node:
     async def join(
         self, targets: Sequence[str], *, replay: bool = False, skip_live: bool = False
     ) -> list[JoinOutcome]:
-        """Join through every address of every target `[name/]host[:port]`. Returns one outcome per address, in order.
+        """Join through all addresses of the targets (`[name/]host[:port]`). Returns an outcome per address, in order.
 
         If `replay` is true, a new member also delivers the pool's past user events. If `skip_live` is true, the
         addresses of live members, including the local one, count as joined without being contacted. Raises
@@ -212,7 +211,7 @@ class Node:
     async def leave(self) -> None:
         """Leave the pool. The node continues to answer until `run` is cancelled."""
         if self._snapshotter is not None and self.serf.state is SerfState.ALIVE:
-            # If this were cancelled, the snapshot could record a leave that never happened.
+            # Cancellation at this point could leave the snapshot with a record of a leave that never happened.
             with trio.CancelScope(shield=True):
                 await self._snapshotter.leave()
         await self._finish(self.serf.leave)
@@ -235,7 +234,7 @@ class Node:
             raise CommandError(done.error)
 
     def user_event(self, name: str, payload: bytes = b"", *, coalesce: bool = False) -> None:
-        """Send a user event to all members, including this one. Raises CommandError when it is too large."""
+        """Send a user event to all members, including this node. Raises CommandError if the event is too large."""
         self._call(self.serf.user_events.send, name, payload, coalesce)
 
     @contextmanager
@@ -288,14 +287,13 @@ class Node:
             del self._results[ticket]
 
     def _call(self, command: Callable[..., T], *args: object) -> T:
-        """Call a command of the core."""
         if not self._running:
             raise CommandError("the node has stopped")
         return self._drive(command, *args)
 
     @trio.lowlevel.enable_ki_protection
     def _drive(self, call: Callable[..., T], *args: object) -> T:
-        """Call the core, then publish its events, even if it raised an exception.
+        """Call the core, then publish its events, even if the call raised an exception.
 
         A KeyboardInterrupt is deferred until both steps have finished.
         """
@@ -325,7 +323,7 @@ class Node:
         self._transport, snapshotter, timers = transport, self._snapshotter, self._timers
         try:
             serf = self._serf = self._make_core(transport)
-            timers.awaited = serf.swim.awaits
+            timers.is_needed = serf.swim.awaits
             if snapshotter is not None:
                 await snapshotter.open()
                 snapshotter.clocks = lambda: serf.clocks
@@ -444,7 +442,7 @@ class Node:
                 return  # replies go only to the caller that sent the query
         if self._snapshotter is not None:
             self._snapshotter.record(event)
-        self._feed.publish(cast(NodeEvent, event))  # all other events of the core are public
+        self._feed.publish(cast(NodeEvent, event))  # every event that gets this far is a NodeEvent
         if isinstance(event, NameInUse):
             self._name_taken = True
             self._nursery.cancel_scope.cancel()

@@ -1,4 +1,4 @@
-"""`moot.member`: membership for other programs, under trio and asyncio."""
+"""Implements `moot.member`, which lets a trio or asyncio program join a pool."""
 
 import asyncio
 import logging
@@ -18,7 +18,7 @@ from moot.gossip.serf.events import MemberEvent
 from moot.gossip.serf.members import MemberStatus, SerfMember, is_nomad_server
 
 RETRY_FIRST, RETRY_MAX = 1.0, 30.0
-"""Seconds before the second attempt to join, and the maximum between two attempts."""
+"""The initial and the maximum delay between join attempts, in seconds."""
 NOMAD_TAGS = {"role": "nomad", "region": "programs", "build": "1", "port": "0"}
 """The minimal tags that a Nomad pool requires. A separate region keeps the member from being elected leader."""
 DEFAULT_PORTS = {"serf": 7946, "nomad": 4648}
@@ -49,7 +49,7 @@ class EventIterator:
 
 
 class RunningMember:
-    """A running member. `moot.member` creates it."""
+    """A handle to the local member, as returned by `async with moot.member(...)`."""
 
     def __init__(self, node: Node) -> None:
         self.node = node
@@ -57,7 +57,7 @@ class RunningMember:
         self._readers = WeakSet[EventIterator]()
 
     def members(self) -> list[SerfMember]:
-        """All known members of any status, including this one, sorted by name."""
+        """All known members of any status, including the local member, sorted by name."""
         return self.node.members()  # safe to call from asyncio's thread, because entries are immutable
 
     def events(self) -> EventIterator:
@@ -88,8 +88,8 @@ async def member(
     """Join a pool for the duration of the block, then leave it. Works under trio and asyncio.
 
     `join` lists addresses `host[:port]` of other members; the port defaults to 7946, or to 4648 in a Nomad pool. The
-    block starts after the first attempt to join. While the member is alone, further attempts follow, at most 30
-    seconds apart.
+    block starts after the first attempt to join. As long as the member has no live peers, it keeps retrying at
+    intervals of up to 30 seconds.
 
     `bind` is the IP address to listen on. It defaults to 127.0.0.1 if all addresses in `join` begin with 127, and
     otherwise to all interfaces. `port` is used for both UDP and TCP; 0 selects a free one. `keys` are the pool's
@@ -148,7 +148,7 @@ def _with_port(target: str, default: int) -> str:
 
 @contextmanager
 def _unwrap_group() -> Iterator[None]:
-    """Unwrap an exception group with a single error, so that `except` works as if there were no tasks."""
+    """If an exception group contains a single error, raise that error, so that a plain `except` can catch it."""
     try:
         yield
     except BaseExceptionGroup as group:
@@ -159,7 +159,7 @@ def _unwrap_group() -> Iterator[None]:
 
 @asynccontextmanager
 async def _run(node: Node, join: Sequence[str], publish: Callable[[MemberEvent], object]) -> AsyncIterator[None]:
-    """Run the node and keep it joined, in a trio program."""
+    """Run the node in a trio program, and rejoin whenever it has no live peers."""
     node.listen(lambda event: publish(event) if isinstance(event, MemberEvent) else None)
     running = trio.CancelScope(shield=True)  # the node must still be able to leave when the program is cancelled
 
@@ -198,7 +198,7 @@ async def _stay_joined(node: Node, join: Sequence[str]) -> None:
 
 
 async def _join(node: Node, join: Sequence[str]) -> None:
-    """Join once, and log failures. Raises JoinRefused."""
+    """Make one attempt to join, and log any failures. Raises JoinRefused."""
     try:
         outcomes = await node.join(join)
     except CommandError:

@@ -41,7 +41,7 @@ def advertised(advertise: tuple[str, int] | None, bound: Address) -> Address:
     """The address that other members use. This is `advertise` if it is set, and otherwise the bound address.
 
     Port 0 stands for the bound port. A wildcard bind address is replaced by the host's first private address, as in
-    Nomad. Raises ConfigError when there is none, or when `advertise` is not an IP address.
+    Nomad. Raises ConfigError if the host has no private address, or if `advertise` is not an IP address.
     """
     if advertise is not None:
         try:
@@ -53,7 +53,7 @@ def advertised(advertise: tuple[str, int] | None, bound: Address) -> Address:
     for address in interface_addresses():
         if address.is_private and not address.is_loopback and not address.is_link_local:
             return Address(address.packed, bound.port)
-    raise ConfigError("this host has no private address to advertise; set the address to listen on or to advertise")
+    raise ConfigError("this host has no private address to advertise; set a bind address or an advertise address")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -64,7 +64,7 @@ class NodeSettings:
     bind_host: str = "127.0.0.1"
     bind_port: int = 0
     advertise: tuple[str, int] | None = None
-    """Host and port that other members use, if different from the bound address. Port 0 is the bound port."""
+    """The host and port to advertise instead of the bound address. Port 0 stands for the bound port."""
     tags: Mapping[str, str] = field(default_factory=dict)
     swim: SwimConfig = LAN
     serf: SerfConfig = field(default_factory=SerfConfig)
@@ -72,7 +72,7 @@ class NodeSettings:
     keys: Sequence[bytes] = field(default=(), repr=False)
     """Encryption keys, the primary one first. Without keys, encryption is disabled."""
     keyring_file: Path | None = None
-    """File that stores the keys. If it exists, its contents replace `keys`; otherwise it is created with them."""
+    """The file that stores the keyring. An existing file overrides `keys`; a missing file is created from `keys`."""
     snapshot: Path | None = None
     """File in Serf's format that lists the pool's members, so that the node can rejoin after a restart."""
     rejoin_after_leave: bool = False
@@ -94,7 +94,7 @@ class NodeSettings:
         """Create the timers. Injected clock faults affect them."""
         if self.injector is None:
             return Timers(fire)
-        timers = Timers(fire, self.injector.now, self.injector.wakes_at)
+        timers = Timers(fire, self.injector.now, self.injector.to_trio_time)
         self.injector.changed = timers.update_sleep
         return timers
 

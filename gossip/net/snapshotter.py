@@ -6,7 +6,7 @@ Serf. This avoids waiting for the disk, and the first member that answers after 
 information.
 
 After a failed append the file may end with an incomplete line, so nothing more is appended. Instead the file is
-compacted, which writes all current information, and this is retried every 30 s.
+compacted, that is, rewritten from the current state. A failed compaction is retried every 30 s.
 
 Deviation: Serf does not start if it cannot read its snapshot. Here the agent reports the problem and starts without
 the snapshot, and does not change the file.
@@ -36,7 +36,7 @@ MODE_KEPT = 0o664
 """The permission bits that compaction preserves. This drops the executable bits that Serf sets."""
 FLUSH_INTERVAL = 0.5
 CLOCK_INTERVAL = 10.0
-"""Seconds between writes of the clocks when there are no other lines to write."""
+"""How often the Lamport clocks are saved when there is nothing else to write, in seconds."""
 COMPACT_INTERVAL = 30.0
 """Minimum number of seconds between attempts to compact the file."""
 
@@ -44,10 +44,10 @@ COMPACT_INTERVAL = 30.0
 class Snapshotter:
     """Writes one snapshot file.
 
-    Call `open` and assign `clocks`, then `record` every event while `run` is running, and finally `close`. File
-    errors are not raised, but passed to `report` as messages for the log; a persistent error is reported once. If the
-    file cannot be read, it is never written. While `is_full` returns True, writes fail as on a full disk, for fault
-    injection.
+    Call `open` and assign `clocks`. Then start `run` in a task, pass every event to `record`, and finally call
+    `close`. File errors are not raised, but passed to `report` as log messages; a persistent error is reported once.
+    If the file cannot be read, it is never written. `is_full` is a hook for fault injection: while it returns True,
+    writes fail as if the disk were full.
     """
 
     def __init__(
@@ -63,7 +63,7 @@ class Snapshotter:
         self.clocks: Callable[[], tuple[int, int, int]] = lambda: (1, 1, 1)
         """Returns the member, event and query clocks. Must be assigned before the first event."""
         self._path = path
-        self._rejoins = rejoin_after_leave
+        self._rejoin_after_leave = rejoin_after_leave
         self._report: Callable[[str], None] = lambda text: report(f"snapshot {path}: {text}")
         self._is_full = is_full
         self._recorder = SnapshotRecorder()
@@ -111,7 +111,7 @@ class Snapshotter:
                 file.seek(-READ_MAX, os.SEEK_END)
                 notes.append(f"has {size} bytes, of which only the last {READ_MAX} were read")
             chunks = iter(functools.partial(file.read, READ_SIZE), b"")
-            self.restored = replay(chunks, rejoin_after_leave=self._rejoins)
+            self.restored = replay(chunks, rejoin_after_leave=self._rejoin_after_leave)
             self._recorder = SnapshotRecorder(self.restored)
 
     def _open_for_append(self, torn_size: int = 0) -> None:
@@ -130,7 +130,7 @@ class Snapshotter:
                 self._has_pending.set()
 
     async def run(self) -> None:
-        """Write new lines after 500 ms, until cancelled."""
+        """Flush new lines to the file in batches, at most every 500 ms, until cancelled."""
         while True:
             with trio.move_on_after(0 if self._broken else CLOCK_INTERVAL):
                 await self._has_pending.wait()
@@ -166,7 +166,7 @@ class Snapshotter:
                     self._close_file()
 
     async def _save(self) -> None:
-        """Append the waiting lines, or compact the file if it is incomplete or too large."""
+        """Append the pending lines, then compact the file if it is incomplete or too large."""
         self._append()
         is_needed = self._broken or self._needs_compaction or self._size > self._recorder.size_max
         if is_needed and trio.current_time() - self._tried_at >= COMPACT_INTERVAL:

@@ -21,16 +21,15 @@ from moot.gossip.net.transport import ByteStream, Transport, peer_address, to_ad
 from moot.gossip.record import Address
 from moot.gossip.swim.messages import Ack, ErrorReply, PacketMessage, Ping, PushPull, StreamMessage, User
 from moot.gossip.wire.keyring import Keyring
-from moot.gossip.wire.stream import FIRST_BYTES, StreamReader, content, error_text, wrapped
+from moot.gossip.wire.stream import FIRST_BYTES, StreamReader, encode_content, error_text, wrap_content
 
 STREAMS_MAX = 256
 """Maximum number of connections served concurrently: a quarter of the usual limit of 1,024 file descriptors."""
 PUSH_PULLS_MAX = 128
 """Maximum number of push/pulls and other large requests served concurrently, as in memberlist."""
 MEMORY_MAX = 128 * 1024 * 1024
-"""Maximum total bytes of incomplete requests and unsent replies; also the limit for one received reply. A push/pull
-of 100,000 members needs three quarters of this.
-"""
+"""Maximum total size in bytes of all incomplete requests and unsent replies. The same limit applies to each received
+reply. A push/pull of 100,000 members needs about 96 MiB."""
 READ_SIZE = 65_536
 RPC: Final = "an RPC port"
 GOSSIP: Final = "a gossip port"
@@ -40,7 +39,7 @@ _REPLIES: dict[type, tuple[tuple[type, ...], str]] = {
     PushPull: ((PushPull, ErrorReply), "pushPullMsg (6)"),
     Ping: ((Ack, ErrorReply), "ackRespMsg (2)"),
 }
-"""The valid replies to each request, and the name and number that memberlist's errors use for them."""
+"""For each request type: the valid reply types, and how memberlist's error messages name the expected reply."""
 _KINDS: dict[type, str] = {}
 """The names of message classes in snake case, such as `push_pull`, for the metrics."""
 
@@ -68,7 +67,7 @@ class _Incoming:
 
 
 class Streams:
-    """The client and server side of streams. `timeout` applies to each step of a served stream, in seconds."""
+    """Sends and serves stream requests. `timeout` limits each step of serving a request, in seconds."""
 
     def __init__(
         self,
@@ -94,7 +93,7 @@ class Streams:
         self._last_content = b""
 
     async def request(self, to: Address, first: StreamMessage, within: float) -> StreamMessage:
-        """Connect, send a request and return the reply; each step may take `within` seconds.
+        """Connect, send a request and return the reply. `within` is the timeout for each step, in seconds.
 
         Raises StreamError with the cause, such as `dial tcp 10.0.0.1:7946: i/o timeout`.
         """
@@ -136,7 +135,7 @@ class Streams:
     async def _read(
         self, stream: ByteStream, reader: StreamReader, track_memory: Callable[[int], None]
     ) -> StreamMessage:
-        """Read one message. Calls `track_memory` with the memory used so far whenever it changes."""
+        """Read one message, and report its memory use to `track_memory` while it is incomplete."""
         is_first = True
         while True:
             data = bytes(await stream.receive_some(READ_SIZE))
@@ -216,8 +215,8 @@ class Streams:
     def _limit(self, maximum: int, weight: Callable[[_Incoming], int]) -> None:
         """Close connections until the sum of their weights is at most `maximum`.
 
-        The address with the largest share loses its largest connection, so that no host can block others by keeping
-        connections open. In a tie the oldest connection is closed, because it is the most likely to be stalled.
+        The host with the highest total weight loses its heaviest connection, so that no host can block others by
+        keeping connections open. In a tie the oldest connection is closed, because it is most likely stalled.
         """
         while sum(map(weight, self._served)) > maximum:
             shares: Counter[bytes] = Counter()
@@ -242,14 +241,14 @@ class Streams:
         """
         count_messages(self._counters.messages_out, (message,))
         if not isinstance(message, PushPull):
-            return wrapped(content(message, wire), wire, self._keyring, dialer=dialer)
+            return wrap_content(encode_content(message, wire), wire, self._keyring, dialer=dialer)
         if message != self._last_push_pull:
-            self._last_push_pull, self._last_content = message, content(message, wire)
-        return wrapped(self._last_content, wire, self._keyring, dialer=dialer)
+            self._last_push_pull, self._last_content = message, encode_content(message, wire)
+        return wrap_content(self._last_content, wire, self._keyring, dialer=dialer)
 
 
 async def refuse_protocol(stream: ByteStream, service: str) -> None:
-    """Respond to a client of another protocol, and wait until it disconnects."""
+    """Tell a client that it has connected to the wrong port, and wait until it disconnects."""
     host, port, *_ = stream.socket.getsockname()
     text = f"{to_address(host, port)} is {service}; HTTP uses 4646 by default"
     await stream.send_all(f"HTTP/1.0 400 Bad Request\r\n\r\n{text}".encode())
@@ -259,7 +258,7 @@ async def refuse_protocol(stream: ByteStream, service: str) -> None:
 
 
 def wrong_port(response: bytes, address: object, remedy: str) -> str:
-    """A message that names the service which sent `response`, and the remedy; empty for unknown services."""
+    """Build an error message that names the service that sent `response`. Returns "" if the service is unknown."""
     service = next((service for service, mark in _SERVICES.items() if mark in response), "")
     return service and f"{address} is {service}; {remedy}"
 

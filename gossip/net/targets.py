@@ -31,7 +31,7 @@ class JoinOutcome(Struct, frozen=True):
 
     @property
     def ip(self) -> str:
-        """The IP address tried, empty if the target could not be resolved."""
+        """The IP address that was tried, or an empty string if the target could not be resolved."""
         return self.address.host if self.address else ""
 
     @property
@@ -97,7 +97,7 @@ async def resolve_target(text: str, default_port: int, within: float) -> Sequenc
 async def resolve_targets(
     targets: Sequence[str], default_port: int, within: float
 ) -> Sequence[Sequence[Address] | ResolveError]:
-    """Resolve all join targets at the same time. Returns the addresses or the error of each."""
+    """Resolve all join targets concurrently. Returns either a list of addresses or an error for each target."""
     results: list[Sequence[Address] | ResolveError] = [() for _ in targets]
 
     async def resolve(index: int, target: str) -> None:

@@ -10,14 +10,14 @@ import trio
 
 from moot.gossip.swim.effects import Timer
 
-LATE = 0.05
-"""A timer that is this many seconds late shows that the process was paused or the machine overloaded."""
-SLEPT = 0.5
-"""System suspends shorter than this many seconds are not reported to the core."""
+LATENESS_MAX = 0.05
+"""If a timer is more than this many seconds late, the process was probably paused or the machine overloaded."""
+SUSPEND_MIN = 0.5
+"""Minimum duration in seconds for a system suspend to be reported to the core."""
 
 
-def asleep() -> float:
-    """Seconds that the machine has slept since it started. trio's clock does not include them."""
+def time_suspended() -> float:
+    """How long the machine has been suspended since boot, in seconds. trio's clock does not count this time."""
     boot = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)  # macOS has no such clock
     return time.clock_gettime(boot) - time.clock_gettime(time.CLOCK_MONOTONIC)
 
@@ -26,29 +26,29 @@ class Timers:
     """Calls `fire` once for each timer, never early. Timers with equal deadlines fire in the order they were set.
 
     One task sleeps until the next timer is due, so that an idle node wakes up only for its probes. Timers for which
-    `awaited` returns False do not wake it. The node uses this object as a context manager around each batch of
-    packets. Timers that are due at the end of the block fire there, without waking the task.
+    `is_needed` returns False do not wake the task. The node uses this object as a context manager around each batch
+    of packets. Timers that are due when the block exits fire immediately, which saves waking the task.
     """
 
     def __init__(
         self,
         fire: Callable[[Timer, int], None],
         now: Callable[[], float] = trio.current_time,
-        wakes_at: Callable[[float], float] = lambda due: due,
+        to_trio_time: Callable[[float], float] = lambda due: due,
     ) -> None:
         self._fire = fire
         self.now = now
-        """The current time in seconds."""
-        self.wakes_at = wakes_at
-        """Converts a time to trio's clock."""
-        self.awaited: Callable[[Timer, int], bool] = lambda kind, token: True
+        """Returns the time on the node's clock, in seconds."""
+        self.to_trio_time = to_trio_time
+        """Converts a time on the node's clock to trio's clock."""
+        self.is_needed: Callable[[Timer, int], bool] = lambda kind, token: True
         self._heap: list[tuple[float, int, Timer, int]] = []
         self._order = itertools.count()
         self._sleep: trio.CancelScope | None = None
         self._in_block = False
 
     def add(self, deadline: float, kind: Timer, token: int) -> None:
-        """Fire at the time `deadline`, or as soon afterwards as the task can run."""
+        """Schedule a timer to fire at `deadline`, or as soon as possible afterwards."""
         heapq.heappush(self._heap, (deadline, next(self._order), kind, token))
         if self._heap[0][0] == deadline and not self._in_block:
             self.update_sleep()
@@ -65,7 +65,7 @@ class Timers:
         """Fire the timers that are due, unless they are so late that `run` must first read the waiting packets."""
         self._in_block = False
         now = self.now()
-        if self._heap and now - self._heap[0][0] <= LATE:
+        if self._heap and now - self._heap[0][0] <= LATENESS_MAX:
             self._fire_due(now)
         self.update_sleep()
 
@@ -77,27 +77,27 @@ class Timers:
             self._fire(kind, token)
 
     def _wake_at(self) -> float:
-        while self._heap and not self.awaited(*self._heap[0][2:]):
+        while self._heap and not self.is_needed(*self._heap[0][2:]):
             heapq.heappop(self._heap)
-        return self.wakes_at(self._heap[0][0]) if self._heap else inf
+        return self.to_trio_time(self._heap[0][0]) if self._heap else inf
 
-    async def run(self, catch_up: Callable[[], None], slept: Callable[[float], None]) -> None:
+    async def run(self, catch_up: Callable[[], None], on_resume: Callable[[float], None]) -> None:
         """Fire timers until cancelled. Timers that are set by other timers fire in the next round.
 
-        After the process was paused or the machine overloaded, `catch_up` is called first to read the waiting
-        packets. Otherwise a probe could time out although the ack has already arrived. After the machine slept,
-        `slept` is called with the duration in seconds before any timer fires.
+        If the process was paused or the machine overloaded, `catch_up` is called first to read the waiting packets.
+        Otherwise a probe could time out although the ack has already arrived. After a system suspend, `on_resume` is
+        called with the duration in seconds before any timer fires.
         """
-        before = asleep()
+        before = time_suspended()
         while True:
             with trio.CancelScope(deadline=self._wake_at()) as self._sleep:
                 await trio.sleep_forever()
             self._sleep = None
-            duration = asleep() - before
-            if duration >= SLEPT:
+            duration = time_suspended() - before
+            if duration >= SUSPEND_MIN:
                 before += duration
-                slept(duration)
+                on_resume(duration)
             now = self.now()
-            if self._heap and now - self._heap[0][0] > LATE:
+            if self._heap and now - self._heap[0][0] > LATENESS_MAX:
                 catch_up()
             self._fire_due(now)

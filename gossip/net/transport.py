@@ -1,9 +1,8 @@
 """A UDP and a TCP socket on the same address and port.
 
 One task waits for the UDP socket and then reads all waiting packets. Packets are sent immediately with a non-blocking
-`sendto` on the same socket, so that peers see the right source address. There is no trio call per packet, because
-waiting for each packet would double the cost of the system call, and passing packets between tasks would quadruple
-it.
+`sendto` on the same socket, so that peers see the right source address. Packets are not read through trio: awaiting
+each packet would cost twice as much as the bare system call, and passing it between tasks four times as much.
 """
 
 import contextlib
@@ -26,11 +25,11 @@ DATAGRAM_MAX = 65_535
 RECEIVE_BUFFER = 2 * 1024 * 1024
 """Requested size of the kernel's receive buffer in bytes, as in memberlist, so that bursts of gossip are not lost."""
 DRAIN_MAX = 64
-"""Number of packets to process before timers and streams can run."""
+"""Maximum number of packets to process before yielding to timers and streams."""
 DRAIN_TIME = 0.005
 """Time limit for one batch in seconds. Finishing the last packet can take a few milliseconds more."""
 CATCH_UP_MAX = 4096
-"""Number of packets to process after a pause of the process. This is more than the kernel's buffer can hold."""
+"""Maximum number of packets to read after the process was paused. This is more than the kernel's buffer holds."""
 CATCH_UP_TIME = 0.1
 """Time limit for catching up, in seconds. Only a flood takes that long."""
 BIND_ATTEMPTS = 64
@@ -50,7 +49,7 @@ _ERROR = struct.Struct("=IBBBBII")
 _FROM_ICMP: Final = frozenset({2, 3})
 """The origin codes for ICMP and ICMPv6. All other codes stand for local errors."""
 ERRORS_MAX = 64
-"""Number of errors to read in one batch, so that a flood of forged ones does not delay other tasks."""
+"""Maximum number of ICMP errors to read in one batch, so that a flood of forged errors cannot delay other tasks."""
 
 PacketHandler: TypeAlias = Callable[[bytes, Address], None]
 """A function that takes a datagram and its source address."""
@@ -79,7 +78,7 @@ class Transport:
         self.address = to_address(host, port)
         self._refused: Callable[[Address], None] | None = None
         self._has_errors = False
-        """Whether a call on the UDP socket failed, so that its error queue may contain an entry."""
+        """Whether a call on the UDP socket has failed, in which case the error queue may contain an entry."""
 
     @classmethod
     def bind(cls, host: str, port: int, counters: Counters, *options: object) -> Self:
@@ -114,10 +113,10 @@ class Transport:
             self._refused = handle
 
     def send_packet(self, data: bytes, to: Address) -> None:
-        """Send a datagram. If the kernel's buffer is full or there is no route, drop and count it.
+        """Send a datagram. If the kernel's buffer is full or there is no route, the datagram is dropped and counted.
 
-        The kernel reports the ICMP error for an earlier packet at the next call, whatever its destination, so a
-        failed call is repeated once. The error also stays in the error queue, which wakes the reader.
+        An ICMP error for an earlier packet makes the next `sendto` fail, even to a different destination, so a failed
+        call is retried once. The error also stays in the socket's error queue, and wakes the receiving task.
         """
         counters = self._counters
         for is_retry in (False, True):
@@ -147,7 +146,7 @@ class Transport:
                 self.drain(handle, DRAIN_MAX, DRAIN_TIME)
 
     def drain(self, handle: PacketHandler, count_max: int, within: float) -> None:
-        """Pass up to `count_max` waiting datagrams to `handle`, stopping after `within` seconds."""
+        """Pass up to `count_max` waiting datagrams to `handle`. `within` is the time limit in seconds."""
         udp, counters = self._udp, self._counters
         until = trio.current_time() + within
         for _ in range(count_max):
@@ -174,8 +173,8 @@ class Transport:
     async def accept_streams(self, serve: Callable[[ByteStream], Awaitable[None]], nursery: trio.Nursery) -> None:
         """Start `serve` in `nursery` for each connection, until cancelled.
 
-        trio accepts one connection per iteration of its event loop. When a whole pool joins through this member,
-        iterations are long, so all waiting connections are accepted together.
+        trio accepts only one connection per iteration of its event loop, which is too slow when a whole pool joins
+        through this member. This method therefore accepts waiting connections in batches.
         """
         while True:
             try:
@@ -216,7 +215,7 @@ class Transport:
 def refused_packets(udp: socket.socket) -> Iterator[Address]:
     """Read the error queue and yield the destinations of packets that were refused because the port is closed.
 
-    Only errors from the destination itself count. Those from a router do not show whether the process is running.
+    Errors sent by a router are ignored, because only the destination host knows whether the process is running.
     """
     for _ in range(ERRORS_MAX):
         try:
@@ -250,7 +249,7 @@ def to_address(host: str, port: int) -> Address:
 
 @functools.lru_cache(maxsize=4096)
 def _sockaddr(to: Address, family: int) -> tuple[str, int]:
-    """Convert an address for a socket of that family. Raises OSError when the socket cannot reach it."""
+    """Convert an Address to a socket address of the given family. Raises OSError if they are incompatible."""
     host = to.host
     if not host or (family == socket.AF_INET and ":" in host):
         raise OSError(errno.EAFNOSUPPORT, "no such address on this socket")

@@ -25,20 +25,20 @@ E = TypeVar("E")
 
 SERF: Final = SerfConfig()
 PORT: Final = 7946
-COMMANDS_WAIT: Final = 60.0
+COMMAND_TIMEOUT: Final = 60.0
 """Every command finishes or times out within this many virtual seconds."""
 
 
 class SimCluster:
     """A pool of `n` simulated members, which are called `n0`, `n1` and so on unless `names` is given.
 
-    If `serf` is None, they run only memberlist's protocol. If `wire` is true, messages are encoded and decoded, which
-    does not change the history. Members with different `labels` ignore each other. Keyrings and snapshots survive a
-    restart.
+    If `serf` is None, the members run only memberlist's protocol. If `wire` is true, messages are really encoded and
+    decoded; the outcome is the same either way. Members with different labels ignore each other. Keyrings and
+    snapshots survive a restart.
     """
 
     host_type = Host
-    """The class of simulated members, which experiments can replace."""
+    """The class used for simulated members. Experiments can substitute a subclass."""
 
     def __init__(
         self,
@@ -84,18 +84,17 @@ class SimCluster:
         self.network = Network(self.random("network"), wire=wire, overhead=self._swim.packet_overhead)
         self.queue = self.network.queue
         self.faults = self.network.faults
-        """The faults of the network and of members."""
         for name in self.names:
             self.assign_address(name)
 
     def random(self, purpose: str) -> Random:
-        """A random generator for one purpose. Draws for other purposes do not affect it."""
+        """Create an independent random generator, seeded from the cluster's seed and `purpose`."""
         return Random(f"{self.seed}/{purpose}")
 
     # members
 
     def boot_cold(self, *, spread: float = 1.0) -> None:
-        """Start the first member now. The others start within `spread` seconds, and join it."""
+        """Start the first member now. The others start and join it at random times within `spread` seconds."""
         stagger = self.random("boot")
         first, *others = self.names
         self.queue.after(0.0, self.start, first)
@@ -118,7 +117,7 @@ class SimCluster:
         self.history.clear()
 
     def assign_address(self, name: str) -> None:
-        """Assign an unused address to a member, which may be new, for its next start."""
+        """Assign an unused address to a new or existing member. The address takes effect at the next start."""
         number = self._address_count
         self._address_count += 1
         self.addresses[name] = Address(bytes((10, number >> 16, number >> 8 & 255, number & 255)), PORT)
@@ -171,9 +170,9 @@ class SimCluster:
             serf_name_index=listed,
         )
 
-    def crash(self, name: str, *, dark: bool = False) -> None:
-        """Kill a member's process. If `dark` is true, its machine goes down too, so that connections time out."""
-        self.network.detach(self.hosts.pop(name), dark=dark)
+    def crash(self, name: str, *, host_down: bool = False) -> None:
+        """Kill a member's process. If `host_down` is true, its machine goes down too, so connections time out."""
+        self.network.detach(self.hosts.pop(name), host_down=host_down)
 
     def restart(self, name: str, join: Sequence[str]) -> None:
         """Start a member, after killing it if it is running."""
@@ -182,29 +181,28 @@ class SimCluster:
         self.start(name, join)
 
     def pause(self, name: str) -> None:
-        """Stop a member's process, as SIGSTOP does."""
+        """Pause a member's process, as SIGSTOP does."""
         self.faults.paused.add(name)
 
     def resume(self, name: str) -> None:
-        """Continue a stopped process. It first processes the messages and timers that are pending."""
+        """Resume a paused member, which first handles its pending messages and timers."""
         self.faults.paused.discard(name)
         self.hosts[name].catch_up()
 
     # commands
 
     def serf(self, name: str) -> Serf:
-        """The engine of a running member. Its commands need the time, and return a ticket for `finish`."""
+        """The Serf core of a running member. Its commands take the current time and return a ticket for `finish`."""
         core = self.hosts[name].core
         assert isinstance(core, Serf)
         return core
 
     def join(self, name: str, targets: Sequence[str]) -> Ticket:
-        """Make a member join others."""
         host = self.hosts[name]
         return host.core.join(host.now, [self.addresses[target] for target in targets])
 
     def begin_leave(self, name: str) -> Ticket:
-        """Make a member start leaving."""
+        """Start a member's graceful leave, without waiting for it to finish."""
         host = self.hosts[name]
         if host.disk:
             host.disk.append(host.disk.recorder.leave(), is_full=name in self.faults.disk_full)
@@ -216,13 +214,13 @@ class SimCluster:
         self.crash(name)
 
     def force_leave(self, name: str, gone: str, *, prune: bool = False) -> None:
-        """Issue a force-leave on the member `name`, and run until the command finishes."""
+        """Make one member (`name`) force another (`gone`) to leave, and run until the command finishes."""
         self.finish(name, self.serf(name).force_leave(self.hosts[name].now, gone, prune))
 
     def finish(self, name: str, ticket: Ticket) -> Done:
-        """Run until a command of a member has ended. Raises CommandError if it has failed."""
+        """Run the simulation until a member's command finishes. Raises CommandError if the command failed."""
         ends = self.hosts[name].ends
-        self.run_until(lambda: ticket in ends, COMMANDS_WAIT)
+        self.run_until(lambda: ticket in ends, COMMAND_TIMEOUT)
         end = ends[ticket]
         if isinstance(end, CommandDone) and end.error is not None:
             raise CommandError(end.error)
@@ -232,11 +230,10 @@ class SimCluster:
 
     @property
     def now(self) -> float:
-        """Virtual seconds since the beginning."""
+        """The virtual time in seconds since the simulation started."""
         return self.queue.now
 
     def run_for(self, seconds: float) -> None:
-        """Let virtual time pass."""
         clocks = self.faults.clocks
         if clocks != self._clocks:
             for name, host in self.hosts.items():
@@ -244,7 +241,7 @@ class SimCluster:
                     host.on_clock_change()
             self._clocks = dict(clocks)
         was_enabled = gc.isenabled()
-        gc.disable()  # events leave no cyclic garbage, and looking for it would take a third of the time
+        gc.disable()  # events create no reference cycles, and the collector would take a third of the run time
         try:
             self.queue.run_until(self.now + seconds)
         finally:
@@ -252,7 +249,7 @@ class SimCluster:
                 gc.enable()
 
     def run_until(self, condition: Callable[[], bool], timeout: float, *, step: float = 0.1) -> float:
-        """Run until a condition holds, checking it every `step` seconds. Returns the seconds that it took.
+        """Run until a condition holds, checking it every `step` seconds. Returns the elapsed virtual time.
 
         Raises TimeoutError after `timeout` seconds.
         """
@@ -279,7 +276,7 @@ class SimCluster:
         )
 
     def converged(self) -> bool:
-        """Whether all members have started, and the running ones see exactly each other as alive."""
+        """Whether all members have started, and each running member lists exactly the running members as alive."""
         return self.starts.keys() >= set(self.names) and all(
             {other for other, status in self.view(name).items() if status == "alive"} == self.hosts.keys()
             for name in self.hosts

@@ -22,13 +22,13 @@ class EventQueue:
     def __init__(self) -> None:
         self.now = 0.0
         self.event_count = 0
-        """The number of calls so far."""
+        """The number of calls that have run so far."""
         self._tick = 0
         self._slots: dict[int, list[tuple[Callable[..., object], tuple[Any, ...]]]] = {}
         self._ticks: list[int] = []
 
     def at(self, when: float, call: Callable[..., object], *args: object) -> None:
-        """Schedule a call. If its time has passed, it runs after those that are due now."""
+        """Schedule a call. A call scheduled in the past runs after the calls that are already due."""
         tick = ceil(when * TICKS_PER_SECOND)
         if tick / TICKS_PER_SECOND < when:
             tick += 1  # the product was rounded down to the tick below

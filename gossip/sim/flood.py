@@ -13,12 +13,12 @@ from moot.gossip.wire.serf_codec import encode_serf
 FLOOD_INTERVAL: Final = 0.05
 """Seconds between packets to one member."""
 INCARNATIONS: Final = 20
-"""Upper limit of forged incarnations. Members cannot refute the maximum 32-bit value."""
+"""Upper bound for forged incarnations. It is kept low because members could not refute the maximum 32-bit value."""
 GHOSTS: Final = 5
 
 
 def forged_claim(rng: Random, names: Sequence[str], source: Address) -> PacketMessage:
-    """A random message about one of these members, or about an invented member whose address is `source`."""
+    """Forge a random message about one of the named members, or about a fake member at the address `source`."""
     name, sender = rng.choice(names), rng.choice(names)
     incarnation = rng.randrange(INCARNATIONS)
     ghost = Member(f"ghost-{rng.randrange(GHOSTS)}", source, 1 + incarnation, Status.ALIVE)

@@ -1,4 +1,4 @@
-"""Simulated members, and the disks with their snapshots."""
+"""Simulated members, and the simulated disks that hold their snapshots."""
 
 from collections.abc import Callable, Sequence
 from typing import TypeAlias
@@ -21,7 +21,7 @@ Done: TypeAlias = CommandDone | JoinDone | KeysDone | QueryDone
 
 
 class Disk:
-    """The contents of a member's snapshot file. They survive the member's process."""
+    """A member's simulated snapshot file, which survives restarts."""
 
     def __init__(self) -> None:
         self.content = b""
@@ -35,7 +35,7 @@ class Disk:
         return restored
 
     def append(self, lines: bytes, *, is_full: bool) -> None:
-        """Append lines from `recorder`. Once a full disk has space again, rewrite the whole snapshot."""
+        """Append lines from `recorder`. If a full disk lost earlier lines, rewrite the whole snapshot instead."""
         if is_full:
             self._is_incomplete = self._is_incomplete or bool(lines)
         elif self._is_incomplete:
@@ -51,7 +51,7 @@ class Host:
     """
 
     core: Swim | Serf
-    """The engine. Assigned by SimCluster, because its constructor needs the host."""
+    """The protocol core. SimCluster assigns it later, because the host must exist before the core can be created."""
 
     def __init__(
         self,
@@ -71,9 +71,9 @@ class Host:
         self.keyring = keyring
         self.disk = disk
         self.ends: dict[Ticket, Done] = {}
-        """The results of commands."""
+        """The results of finished commands, by ticket."""
         self.alive = True
-        self.dark = False
+        self.host_down = False
         """Whether the whole machine is down, so that traffic is dropped instead of refused."""
         self.unanswered: list[RequestStream] = []
         """Incoming streams that are awaiting a reply."""
@@ -99,7 +99,6 @@ class Host:
 
     @property
     def swim(self) -> Swim:
-        """The SWIM layer of the engine."""
         return self.core.swim if isinstance(self.core, Serf) else self.core
 
     def status_of(self, name: str) -> str | None:
@@ -144,14 +143,14 @@ class Host:
             self._queue.after(delay, self.process, call, *args)
 
     def process(self, call: Callable[..., None], *args: object) -> None:
-        """Call a function with the time and `args`. If the process is stopped, the call waits until it continues."""
+        """Call a function with the current time and `args`. While the member is paused, defer the call."""
         if self.name in self._faults.paused:
             self._deferred.append((call, args))
         elif self.alive:
             call(self.now, *args)
 
     def catch_up(self) -> None:
-        """Process the calls that waited while the process was stopped: first messages, then timers."""
+        """Run the calls that were deferred while the member was paused: first messages, then timers."""
         deferred, self._deferred = self._deferred, []
         for call, args in sorted(deferred, key=lambda entry: entry[0] == self.core.on_timer):
             self.process(call, *args)

@@ -1,4 +1,4 @@
-"""The network between simulated hosts: it delivers packets and the messages of streams."""
+"""The simulated network, which delivers packets and stream messages between hosts."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -33,7 +33,7 @@ class Traffic:
 
 
 class RequestStream(NamedTuple):
-    """A connection for one request and its reply. The client identifies it by its ticket."""
+    """A connection that carries one request and its reply. `ticket` is the client's ID for the connection."""
 
     client: "Host"
     server: "Host"
@@ -44,8 +44,8 @@ class RequestStream(NamedTuple):
 class Network:
     """Delivers messages by address, unless a fault in `faults` stops them.
 
-    If `wire` is true, messages are encoded and decoded, which does not change the course of a run. Encryption adds
-    `overhead` bytes to a packet.
+    If `wire` is true, messages are really encoded and decoded; the outcome is the same either way. `overhead` is the
+    number of bytes that encryption adds to a packet.
     """
 
     def __init__(self, rng: Random, *, wire: bool, overhead: int) -> None:
@@ -59,24 +59,23 @@ class Network:
         self._wire = wire
         self._overhead = overhead
         self.hosts: dict[Address, Host] = {}
-        """The latest host at each address."""
+        """The host that most recently started at each address."""
 
-    def detach(self, host: "Host", *, dark: bool) -> None:
-        """End a member's process. Its machine then refuses packets and resets streams, unless `dark` is true."""
-        host.alive, host.dark = False, dark
+    def detach(self, host: "Host", *, host_down: bool) -> None:
+        """End a member's process. Unless `host_down` is true, its machine then refuses packets and resets streams."""
+        host.alive, host.host_down = False, host_down
         for stream in host.unanswered:
             self._reset(stream)
 
     # packets
 
     def send_packet(self, source: "Host", to: Address, messages: Sequence[PacketMessage], crc: bool) -> None:
-        """Send a datagram."""
         self._count(source, messages, self._overhead + (2 + 2 * len(messages) if len(messages) > 1 else 0))
         target = self.hosts.get(to)
         if target is None or not target.alive:
-            self._report(source, to, "udp", messages, (), self._absence(to))
-            if not self._is_dark(to):
-                self._cross(source.name, self._name_at(to), self._refuse_packet, source, to)
+            self._report(source, to, "udp", messages, (), self._unreachable_reason(to))
+            if not self._is_host_down(to):
+                self._transmit(source.name, self._name_at(to), self._refuse_packet, source, to)
             return
         latency = self._rng.uniform(*LATENCY)
         if not _can_read(source, target):
@@ -95,14 +94,14 @@ class Network:
         target = self.hosts[to]
         if target.alive:
             target.receive(target.core.on_packet, source.address, messages)
-        elif source.alive and not target.dark:
+        elif source.alive and not target.host_down:
             self._refuse_packet(source, to)
 
     def _refuse_packet(self, source: "Host", to: Address) -> None:
         """Report a closed port to the sender, as ICMP does."""
-        self._cross(self._name_at(to), source.name, source.process, source.core.on_refused, to, "packet")
+        self._transmit(self._name_at(to), source.name, source.process, source.core.on_refused, to, "packet")
 
-    def _cross(self, source: str, to: str, call: Callable[..., None], *args: object) -> None:
+    def _transmit(self, source: str, to: str, call: Callable[..., None], *args: object) -> None:
         """Schedule a call for each copy of a packet that arrives."""
         latency = self._rng.uniform(*LATENCY)
         for delay in self.faults.packet(source, to, self._rng):
@@ -121,8 +120,8 @@ class Network:
             self._count(client, [request])
             self._send(stream, request, RETRY_FIRST, False)
             return
-        self._report(client, to, "tcp", [request], (), self._absence(to))
-        delay = None if self._is_dark(to) else self._cross_stream(client.name, self._name_at(to), client.name)
+        self._report(client, to, "tcp", [request], (), self._unreachable_reason(to))
+        delay = None if self._is_host_down(to) else self._stream_delay(client.name, self._name_at(to), client.name)
         if delay is not None:
             self.queue.after(delay, client.process, client.core.on_refused, to, "stream")
             self._fail(client, ticket, delay, f"dial tcp {to}: connect: connection refused")
@@ -134,18 +133,18 @@ class Network:
         self._send(stream, reply, RETRY_FIRST, True)
 
     def _send(self, stream: RequestStream, message: StreamMessage | None, pause: float, is_reply: bool) -> None:
-        """Send one message of a stream. If a fault blocks it, try again after `pause`, as TCP does."""
+        """Send one message on a stream. If a fault blocks it, retry with exponential backoff, as TCP does."""
         client, server, ticket, deadline = stream
         source, target = (server, client) if is_reply else (client, server)
         if is_reply and not server.alive:
             return self._reset(stream)
         connect = () if is_reply else (source.name, target.name)
-        delay = self._cross_stream(*connect, source.name, target.name)
+        delay = self._stream_delay(*connect, source.name, target.name)
         readable = _can_read(source, target)
         if message is not None and (delay is not None or pause == RETRY_FIRST):
-            fate = "lost" if delay is None else "" if readable else "unreadable"
-            delays = () if fate or delay is None else (delay,)
-            self._report(source, target.address, "tcp", [message], delays, fate)
+            failure = "lost" if delay is None else "" if readable else "unreadable"
+            delays = () if failure or delay is None else (delay,)
+            self._report(source, target.address, "tcp", [message], delays, failure)
         if delay is None:
             if self.queue.now + pause < deadline:
                 self.queue.after(pause, self._send, stream, message, min(2 * pause, RETRY_MAX), is_reply)
@@ -171,8 +170,8 @@ class Network:
 
     def _reset(self, stream: RequestStream) -> None:
         """Reset a stream after the server process has exited, unless the machine is down."""
-        if not self._is_dark(stream.server.address):
-            delay = self._cross_stream(stream.server.name, stream.client.name)
+        if not self._is_host_down(stream.server.address):
+            delay = self._stream_delay(stream.server.name, stream.client.name)
             if delay is not None:
                 reason = f"read tcp {stream.server.address}: connection reset by peer"
                 self._fail(stream.client, stream.ticket, delay, reason)
@@ -180,8 +179,8 @@ class Network:
     def _fail(self, client: "Host", ticket: Ticket, delay: float, reason: str) -> None:
         self.queue.after(delay, client.process, client.on_stream_end, ticket, None, reason)
 
-    def _cross_stream(self, *names: str) -> float | None:
-        """The seconds that data needs to travel along this path of hosts, or None if a fault blocks it."""
+    def _stream_delay(self, *names: str) -> float | None:
+        """The travel time in seconds along a path of hosts, or None if a fault blocks the path."""
         total = 0.0
         for source, to in pairwise(names):
             delay = self.faults.stream(source, to, self._rng)
@@ -192,12 +191,12 @@ class Network:
 
     # helpers
 
-    def _is_dark(self, to: Address) -> bool:
-        return to in self.hosts and self.hosts[to].dark
+    def _is_host_down(self, to: Address) -> bool:
+        return to in self.hosts and self.hosts[to].host_down
 
-    def _absence(self, to: Address) -> str:
-        """The result of a message to an address without a running member."""
-        return "host down" if self._is_dark(to) else "refused"
+    def _unreachable_reason(self, to: Address) -> str:
+        """The failure reason to show in the trace when no member is running at an address."""
+        return "host down" if self._is_host_down(to) else "refused"
 
     def _name_at(self, to: Address) -> str:
         return self.hosts[to].name if to in self.hosts else str(to)
@@ -215,15 +214,15 @@ class Network:
         protocol: Literal["udp", "tcp"],
         messages: Sequence[Message],
         delays: Sequence[float],
-        fate: str,
+        failure: str,
     ) -> None:
         if self.trace is not None:
             now, name = self.queue.now, self._name_at(to)
-            self.trace(Sent(now, source.name, name, protocol, messages, delays, "" if delays else fate))
+            self.trace(Sent(now, source.name, name, protocol, messages, delays, "" if delays else failure))
 
 
 def _can_read(source: "Host", to: "Host") -> bool:
-    """Whether a host has the same label as the sender, and the sender's primary key."""
+    """Whether the receiver uses the same label as the sender, and has the sender's primary key."""
     if source.label != to.label:
         return False
     if source.keyring is None or to.keyring is None:

@@ -10,14 +10,14 @@ from moot.gossip.serf.messages import SerfPushPull
 from moot.gossip.swim.messages import Ack, Alive, Dead, Message, PushPull, Suspect, User
 
 _HIDDEN: Final = ("source", "source_node", "filters", "flags", "relay_factor", "timeout_ns", "coalesce", "inner")
-"""Fields that traces omit."""
+"""Message fields that are omitted from traces."""
 
 
 class Sent(Struct, frozen=True):
     """A packet or stream message, with the time at which it was sent.
 
-    `to` is the name of the receiver, or its address if no member ever used that address. `delays` contains the travel
-    time of each copy of the message. If no copy arrives, `fate` is `lost`, `refused`, `unreadable` or `host down`.
+    `to` is the name of the receiver, or its address if no member ever used that address. `delays` contains each
+    copy's travel time. If no copy arrives, `failure` is `lost`, `refused`, `unreadable` or `host down`.
     """
 
     at: float
@@ -26,11 +26,11 @@ class Sent(Struct, frozen=True):
     protocol: Literal["udp", "tcp"]
     messages: Sequence[Message]
     delays: Sequence[float]
-    fate: str
+    failure: str
 
     def __str__(self) -> str:
         copies = f", {len(self.delays)} copies" if len(self.delays) > 1 else ""
-        end = f"{seconds_text(round(min(self.delays), 6))}{copies}" if self.delays else self.fate
+        end = f"{seconds_text(round(min(self.delays), 6))}{copies}" if self.delays else self.failure
         return f"{'; '.join(map(describe, self.messages))} ({self.protocol}, {end})"
 
 

@@ -4,6 +4,6 @@
 `layout`. `packet` adds the layers of a datagram, and `stream` those of a TCP stream. `limits` lists the size limits.
 
 Decoding returns messages or raises WireError. Lengths are checked before they are used, and the decompressed size is
-limited to 16 KiB for a packet and 20 MiB for a stream. Streams are decoded in slices, so that large ones do not block
-other tasks.
+limited to 16 KiB for a packet and 20 MiB for a stream. Streams are decoded incrementally, so that a large message
+does not block other tasks.
 """

@@ -1,4 +1,4 @@
-"""memberlist's messages as bytes.
+"""Encodes and decodes memberlist's messages.
 
 A message is a type byte and a msgpack structure. A user message is a type byte and a Serf message.
 `packet` and `stream` add the outer layers.
@@ -120,7 +120,6 @@ def encode(message: Message) -> bytes:
 
 
 def size_of(message: Message) -> int:
-    """The size of the encoded message in bytes."""
     return len(encode(message))
 
 

@@ -1,6 +1,6 @@
 """Keyring: AES-GCM encryption with several keys. The primary key encrypts; all keys are tried for decryption.
 
-The cryptography library is imported by the first keyring, since it takes 6 MB that unencrypted pools do not need.
+`cryptography` is imported only when the first keyring is created, which saves 6 MB of memory in unencrypted pools.
 """
 
 from collections.abc import Callable, Sequence
@@ -28,7 +28,7 @@ class Keyring:
     """
 
     save: Callable[[list[bytes]], None] | None = None
-    """Stores the keys before a change takes effect. If it raises KeyringError, nothing changes."""
+    """A callback that saves the keys before a change takes effect. It can raise KeyringError to abort the change."""
 
     def __init__(self, keys: Sequence[bytes], nonce: Callable[[], bytes]) -> None:
         if not keys:
@@ -49,7 +49,7 @@ class Keyring:
 
     @property
     def primary(self) -> bytes:
-        """The key that encrypts."""
+        """The key that encrypts outgoing messages."""
         return next(iter(self._ciphers))
 
     def add(self, key: bytes) -> None:
@@ -94,14 +94,14 @@ class Keyring:
     def decrypt(self, encrypted: bytes, aad: bytes = b"") -> bytes:
         """Decrypt with the first key that works. Raises CryptoError.
 
-        For large messages only the first keys are tried, see `TRIED_BYTES_MAX`. Deviation: the padding of version 0
-        is verified. memberlist trusts its last byte, and may crash.
+        For large messages, `TRIED_BYTES_MAX` limits how many keys are tried. Deviation: the padding of version 0 is
+        verified, whereas memberlist trusts the last padding byte and may crash.
         """
         if not encrypted or encrypted[0] not in OVERHEAD:
             raise CryptoError("crypto", "unknown encryption version")
         version = encrypted[0]
         if len(encrypted) < OVERHEAD[version]:
-            raise CryptoError("crypto", f"{len(encrypted)} bytes are too few for an encrypted message")
+            raise CryptoError("crypto", f"the encrypted message is too short ({len(encrypted)} bytes)")
         nonce, body = encrypted[1 : 1 + NONCE_SIZE], encrypted[1 + NONCE_SIZE :]
         for cipher in islice(self._ciphers.values(), TRIED_BYTES_MAX // len(encrypted)):
             try:

@@ -11,7 +11,7 @@ from moot.gossip.wire.limits import NAME_MAX
 T = TypeVar("T", covariant=True)
 
 PORT_KEYS = {b"Addr": b"Port", b"Target": b"Port", b"IP": b"Port", b"SourceAddr": b"SourcePort"}
-"""Go stores an address in two fields. This maps the name of the first to the name of the second."""
+"""Go's structures store the IP address and the port separately. This maps each IP field to its port field."""
 
 
 class Layout(Generic[T]):
@@ -51,7 +51,6 @@ def address(fields: Fields, key: bytes) -> Address:
 
 
 def node_name(fields: Fields, key: bytes) -> str:
-    """Read a member's name."""
     value = fields.get(key)
     if type(value) is bytes and len(value) > NAME_MAX:
         raise LimitExceeded("name", f"a name of more than {NAME_MAX} bytes")

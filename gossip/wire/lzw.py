@@ -18,19 +18,19 @@ WIDTH_MAX: Final = 12
 CODES_MAX: Final = 1 << WIDTH_MAX
 
 TABLE_SIZE_MAX: Final = 8 * 1024 * 1024
-"""Maximum memory of the table, in which each string is one byte longer than an earlier one."""
+"""Upper bound on the code table's memory use. In the worst case, each entry is one byte longer than the last."""
 
 _FIRST: Final = 258
 """The first code that is added to the table."""
 _BATCH: Final = 256
 """Number of codes that are unpacked together, a power of two."""
 _FEW: Final = 36
-"""Up to this many codes are faster to unpack one by one than as a batch."""
+"""For this many codes or fewer, unpacking them one by one is faster than unpacking a batch."""
 _SHORTS: Final = Struct(f"<{_BATCH}H")
 _CHUNK: Final = 8192
 """Number of codes per chunk of output."""
 _CHUNK_SIZE: Final = 128 * 1024
-"""Bytes after which a chunk ends early."""
+"""A chunk ends early once it holds this many bytes."""
 _CLEAR_EVERY: Final = 40_000
 """Minimum number of input bits between clear codes. Go clears only when its table is full, at 43,255 bits."""
 _LITERALS: Final = [bytes((value,)) for value in range(256)] + [b"", b""]
@@ -39,8 +39,8 @@ _LITERALS: Final = [bytes((value,)) for value in range(256)] + [b"", b""]
 def decompress(data: bytes, limit: int) -> bytes:
     """Decompress LZW data. Raises LimitExceeded above `limit` bytes of output, and WireError for invalid data.
 
-    Bytes after the end code are ignored. Uses twice the memory of the output, while its pieces are joined, and at
-    most `TABLE_SIZE_MAX` for the table.
+    Bytes after the end code are ignored. Peak memory use is twice the size of the output, plus at most
+    `TABLE_SIZE_MAX` for the code table.
     """
     return b"".join(decompress_chunks(data, limit))
 
@@ -74,7 +74,7 @@ def decompress_chunks(data: bytes, limit: int) -> Iterator[bytes]:
             yield b"".join(pieces)
             pieces, yielded = [], size
         if control == CLEAR:
-            # a clear code produces no output, so neither the limit nor the chunks would stop a long run of them
+            # clear codes produce no output, so a long run of them would never reach the size limit or yield
             clears += 1
             if clears > 1 + at // _CLEAR_EVERY:
                 raise WireError("malformed", "too many clear codes in compressed data")
@@ -93,8 +93,8 @@ def decompress_chunks(data: bytes, limit: int) -> Iterator[bytes]:
 def _codes(data: bytes, at: int, count: int, width: int) -> Sequence[int]:
     """Unpack `count` codes of `width` bits each, starting at bit `at`.
 
-    Many codes are spread to 16 bits each in a few steps: first the upper half of all codes is moved, then the upper
-    half of each half, and so on.
+    A large batch is treated as one integer, in which each code is padded to 16 bits with a few shifts: first the
+    upper half of the codes is shifted left, then the upper half of each half, and so on.
     """
     stop = at + count * width
     bits = int.from_bytes(data[at >> 3 : (stop + 7) >> 3], "little") >> (at & 7)
@@ -108,7 +108,7 @@ def _codes(data: bytes, at: int, count: int, width: int) -> Sequence[int]:
 
 @cache
 def _steps(width: int) -> Sequence[tuple[int, int, int]]:
-    """For each halving: the masks of the lower and upper halves, and by how many bits the upper ones move."""
+    """The masks for the lower and upper halves, and the shift distance, for each step in `_codes`."""
     steps = []
     half = _BATCH // 2
     while half:
@@ -142,7 +142,7 @@ def _expand(codes: Sequence[int], table: list[bytes], last: bytes, pieces: list[
 
 
 def compress(data: bytes) -> bytes:
-    """Compress data to the same bytes as Go does."""
+    """Compress data. The output is identical to Go's."""
     digits, highest = [], END  # `highest` is the highest code in the table, and determines the width
     for code in _compress_to_codes(data):
         digits.append(f"{code:0{highest.bit_length()}b}")

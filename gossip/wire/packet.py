@@ -1,4 +1,4 @@
-"""Datagrams: the layers around messages.
+"""Encodes and decodes datagrams, which wrap messages in several layers.
 
 From outside to inside: label, encryption, checksum, compression, then one message or a compound of several.
 """
@@ -22,7 +22,7 @@ gossip_cache = DecodeCache(decode, limits.GOSSIP_CACHE_MAX)
 
 
 def label_header(label: bytes) -> bytes:
-    """Prefix of a packet or stream with this label; empty for an empty label."""
+    """The header that carries the label of a packet or stream. An empty label has no header."""
     return bytes((HAS_LABEL, len(label))) + label if label else b""
 
 
@@ -33,12 +33,12 @@ def check_label(label: bytes, config: WireConfig) -> None:
 
 
 def compressed(plain: bytes) -> bytes:
-    """A compress message that contains `plain`."""
+    """Compress an encoded message, and wrap the result in memberlist's `compress` structure."""
     return bytes((COMPRESS,)) + pack({b"Algo": 0, b"Buf": lzw.compress(plain)})
 
 
 def lzw_data(value: object) -> bytes:
-    """The compressed bytes in the decoded body of a compress message. Raises WireError."""
+    """Extract the LZW data from a decoded `compress` structure. Raises WireError."""
     fields = as_fields(value, (b"Algo", b"Buf"))
     if u8(fields, b"Algo") != 0:
         raise WireError("unsupported", "a compression algorithm other than LZW")
@@ -53,7 +53,7 @@ def _response_size(request: Ping | IndirectPing) -> int:
 
 
 class DecodedPacket:
-    """The `messages` of a packet in order, and the `errors` of its invalid parts.
+    """A packet's valid messages, in order, and an error for each invalid part.
 
     `data` is the packet without label, encryption and checksum. Raises WireError if it is invalid as a whole.
     """
@@ -83,7 +83,7 @@ class DecodedPacket:
         elif depth >= limits.DEPTH_MAX:
             raise LimitExceeded("depth", f"more than {limits.DEPTH_MAX} layers")
         elif kind == COMPRESS:
-            if self._was_compressed:  # each layer would cost as much as a whole packet
+            if self._was_compressed:  # each extra decompression could take as long as decoding a whole packet
                 raise LimitExceeded("compress", "compressed more than once")
             self._was_compressed = True
             self._add(lzw.decompress(lzw_data(unpack(data[1:])), limits.PACKET_MAX), depth + 1)
@@ -91,13 +91,13 @@ class DecodedPacket:
             self._add_compound(data, depth + 1)
 
     def _add_compound(self, data: bytes, depth: int) -> None:
-        """Decode the parts of a compound. Invalid parts do not affect the others; a truncated part ends it."""
+        """Decode the parts of a compound message. Skips invalid parts, and stops at a truncated part."""
         count = data[1] if len(data) > 1 else 0
         offset = 2 + 2 * count
         if len(data) < offset:
             raise WireError("truncated", "a compound without all its lengths")
         for index in range(2, offset, 2):
-            if len(self.errors) >= limits.PACKET_FAULTS_MAX:
+            if len(self.errors) >= limits.PACKET_ERRORS_MAX:
                 return
             size = data[index] << 8 | data[index + 1]
             if size > len(data) - offset:
@@ -129,7 +129,7 @@ class PacketCodec:
     def encode(self, messages: Sequence[PacketMessage], crc: bool) -> bytes:
         """Encode one datagram: either a single message, or a compound of up to 255.
 
-        Raises LimitExceeded if they do not fit into a compound. The size of the datagram is not checked.
+        Raises LimitExceeded if the messages do not fit into a compound. The size of the datagram is not checked.
         """
         parts = [encode(part) for part in messages]
         plain = parts[0] if len(parts) == 1 else compound(*parts)
@@ -166,7 +166,7 @@ class PacketCodec:
         return DecodedPacket(plain)
 
     def _label_and_rest(self, data: bytes) -> tuple[bytes, bytes]:
-        """The label, which may be empty, and the bytes after it."""
+        """Split a packet into its label, which may be empty, and the remaining bytes."""
         if not data:
             raise WireError("empty", "an empty packet")
         label, rest = b"", data
@@ -180,7 +180,7 @@ class PacketCodec:
 
 
 def compound(*parts: bytes) -> bytes:
-    """A compound of encoded messages. Raises LimitExceeded if there are too many or one is too long."""
+    """Combine encoded messages into a compound. Raises LimitExceeded if there are too many or one is too long."""
     if len(parts) > limits.COMPOUND_MAX:
         raise LimitExceeded("parts", f"{len(parts)} messages in one compound")
     sizes = [len(part) for part in parts]

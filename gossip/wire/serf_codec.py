@@ -1,4 +1,4 @@
-"""Serf's messages as bytes: a type byte and a msgpack body. They travel in user messages and push/pulls."""
+"""Encodes and decodes Serf's messages (a type byte and a msgpack body), carried in user messages and push/pulls."""
 
 from collections.abc import Callable
 from functools import partial
@@ -10,7 +10,7 @@ from msgspec.structs import astuple
 from moot.gossip.config import EVENT_SLOTS_MAX
 from moot.gossip.errors import LimitExceeded, WireError
 from moot.gossip.pack import (
-    PIECE,
+    SLICE_BYTES,
     Cursor,
     DecodeCache,
     Fields,
@@ -121,7 +121,7 @@ _coordinate_decoder = msgspec.msgpack.Decoder(Coordinate)
 def decode_serf(data: bytes) -> SerfMessage:
     """Decode a Serf message that starts with its type byte. Raises WireError.
 
-    Returns Unknown for other types, and for the state of a push/pull, which only `read_state` decodes.
+    Returns Unknown for an unrecognised type, and also for push/pull state, which only `read_state` decodes.
     """
     if not data:
         raise WireError("empty", "an empty user message")
@@ -220,7 +220,7 @@ def decode_coordinate(payload: bytes) -> Coordinate | None:
 
 
 def read_state(cursor: Cursor, on_error: Callable[[WireError], None]) -> Slices[SerfPushPull]:
-    """Decode Serf's part of a push/pull, which starts with its type byte and can be 20 MiB. Raises WireError.
+    """Decode Serf's part of a push/pull: a type byte and up to 20 MiB of state. Raises WireError.
 
     Invalid event slots and overlong names, which Serf accepts, are left out and reported to `on_error`.
     """
@@ -244,7 +244,7 @@ def read_state(cursor: Cursor, on_error: Callable[[WireError], None]) -> Slices[
 
     def read_entries(add: Callable[[bytes], None], pairs: bool) -> Slices[None]:
         count = yield from cursor.length(limits.NODES_MAX, pairs=pairs)
-        yield from cursor.for_each(count, add, limits.ENTRY_SIZE, pairs=pairs)
+        yield from cursor.for_each(count, add, limits.ENTRY_OVERHEAD, pairs=pairs)
 
     fields = yield from cursor.structure(
         {
@@ -261,7 +261,7 @@ def read_state(cursor: Cursor, on_error: Callable[[WireError], None]) -> Slices[
 
 
 def _read_slots(cursor: Cursor, on_error: Callable[[WireError], None]) -> Slices[list[EventSlot | None]]:
-    """Decode the event buffer. Invalid slots are left out, and the first one is reported to `on_error`."""
+    """Decode the event buffer, skipping invalid slots. Only the first error is reported to `on_error`."""
     encoded: list[bytes] = []
     yield from cursor.for_each((yield from cursor.length(EVENT_SLOTS_MAX)), encoded.append)
     slots: list[EventSlot | None] = []
@@ -279,9 +279,9 @@ def _read_slots(cursor: Cursor, on_error: Callable[[WireError], None]) -> Slices
             if len(slots) == index:
                 on_error(error)
         event_count += len(events)
-        cursor.overhead += limits.ENTRY_SIZE * (1 + len(events))
-        work += len(raw) + limits.ENTRY_SIZE * (1 + len(events))
-        if work > PIECE:
+        cursor.overhead += limits.ENTRY_OVERHEAD * (1 + len(events))
+        work += len(raw) + limits.ENTRY_OVERHEAD * (1 + len(events))
+        if work > SLICE_BYTES:
             work = 0
             yield
     return slots

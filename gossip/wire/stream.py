@@ -1,7 +1,7 @@
 """TCP streams: an incremental parser and an encoder. A stream carries one message in each direction.
 
 From outside to inside: label (sent only by the client), encryption, compression, message. Only encrypted frames have
-a length; otherwise the end follows from the structure of the message.
+a length prefix; in other streams, the end of the message is found by parsing it.
 """
 
 from typing import Final
@@ -19,7 +19,7 @@ from moot.gossip.wire.packet import check_label, compressed, label_header, lzw_d
 from moot.gossip.wire.serf_codec import decode_serf, read_state
 
 FIRST_BYTES: Final = frozenset({PING, ACK, PUSH_PULL, USER, ERROR, HAS_LABEL, ENCRYPT, COMPRESS})
-"""Valid first bytes of a stream. Others belong to other protocols."""
+"""The bytes that a gossip stream can start with. Any other first byte indicates a different protocol."""
 LENGTH_SIZE: Final = 4
 
 member_cache = DecodeCache(lambda data: codec.MEMBER.read(unpack_small(data)), limits.MEMBER_CACHE_MAX)
@@ -29,7 +29,7 @@ class StreamReader:
     """Parses the message that a stream carries in one direction.
 
     Set `expect_label` if the peer is the client, which sends the label first. The input and its decompressed content
-    are limited to 20 MiB each. The decoded message may take several times as much memory, see `memory_used`.
+    are limited to 20 MiB each. The decoded message may take several times as much memory; see `memory_used`.
     """
 
     def __init__(self, config: WireConfig, keyring: Keyring | None, *, expect_label: bool) -> None:
@@ -37,7 +37,7 @@ class StreamReader:
         self._keyring = keyring
         self._expect_label = expect_label
         self._cursor = Cursor(waits=True)
-        """Reads the stream at first, and later the content of each layer."""
+        """The cursor for the current layer: first the raw stream, then the decrypted or decompressed content."""
         self._parser = self._message()
         self.label = config.label
         """The client's label, which also authenticates encrypted frames in both directions."""
@@ -57,7 +57,7 @@ class StreamReader:
         return self._cursor.needs_data
 
     def feed(self, data: bytes) -> StreamMessage | None:
-        """Call `add`, then `parse` until it needs more bytes. The largest messages take seconds."""
+        """Add bytes and parse as far as possible without pausing. This can take seconds for the largest messages."""
         self.add(data)
         message = self.parse()
         while message is None and not self.needs_data:
@@ -65,13 +65,12 @@ class StreamReader:
         return message
 
     def add(self, data: bytes) -> None:
-        """Add received bytes."""
         self._cursor.feed(data)
 
     def parse(self) -> StreamMessage | None:
         """Parse for a millisecond or two. Returns the message when it is complete, and ignores bytes after it.
 
-        If it returns None and `needs_data` is not set, call it again. After a WireError the reader is unusable.
+        If the result is None and `needs_data` is false, call `parse` again. After a WireError the reader is unusable.
         """
         try:
             next(self._parser)
@@ -86,7 +85,7 @@ class StreamReader:
         return (yield from self._cursor.take(1))[0]
 
     def _add_error(self, error: WireError) -> None:
-        if len(self.errors) < limits.FAULTS_MAX:
+        if len(self.errors) < limits.STREAM_ERRORS_MAX:
             self.errors.append(WireError(error.kind, error.detail))  # a traceback would keep the input in memory
 
     def _message(self) -> Slices[StreamMessage]:
@@ -156,14 +155,14 @@ class StreamReader:
             except WireError as error:
                 self._add_error(error)
 
-        self._cursor.expect(count, limits.NODE_MIN)
-        yield from self._cursor.for_each(count, add, limits.MEMBER_SIZE)
+        self._cursor.expect(count, limits.MEMBER_SIZE_MIN)
+        yield from self._cursor.for_each(count, add, limits.MEMBER_OVERHEAD)
         return PushPull(flag(header, b"Join"), members, (yield from self._state(state_size)) if state_size else None)
 
     def _state(self, size: int) -> Slices[SerfPushPull | None]:
         """Read Serf's state. An invalid state is recorded as an error, but does not invalidate the members."""
         yield from self._cursor.end_after(size)
-        self._cursor.overhead += size  # the decoded strings take about as much again
+        self._cursor.overhead += size  # the decoded strings need about as much memory as the encoded state
         try:
             return (yield from read_state(self._cursor, self._add_error))
         except WireError as error:
@@ -182,19 +181,19 @@ class StreamReader:
 
 def frame(message: StreamMessage, config: WireConfig, keyring: Keyring | None, *, dialer: bool) -> bytes:
     """Encode a message for a stream. `dialer` is true for the client, which sends the label first."""
-    return wrapped(content(message, config), config, keyring, dialer=dialer)
+    return wrap_content(encode_content(message, config), config, keyring, dialer=dialer)
 
 
-def content(message: StreamMessage, config: WireConfig) -> bytes:
+def encode_content(message: StreamMessage, config: WireConfig) -> bytes:
     """Encode a message without encryption and label. The result may be reused for several streams."""
     data = codec.encode(message)
-    if isinstance(message, User):  # on a stream, its length follows the type byte
+    if isinstance(message, User):  # on a stream, a user message has a length header after the type byte
         data = data[:1] + pack({b"UserMsgLen": len(data) - 1}) + data[1:]
     return compressed(data) if config.compress else data
 
 
-def wrapped(data: bytes, config: WireConfig, keyring: Keyring | None, *, dialer: bool) -> bytes:
-    """Add encryption and label to the result of `content`."""
+def wrap_content(data: bytes, config: WireConfig, keyring: Keyring | None, *, dialer: bool) -> bytes:
+    """Add encryption and the label to the output of `encode_content`."""
     if keyring is not None and config.verify_outgoing:
         # the length is authenticated, so it must be known before encryption
         padding = 0 if config.encryption_version == 1 else BLOCK_SIZE - len(data) % BLOCK_SIZE
@@ -212,5 +211,5 @@ _TEXTS: Final = {
 
 
 def error_text(error: WireError) -> str:
-    """The text of an ErrorReply. Errors that memberlist 0.2 also reports use its wording."""
+    """The text for an ErrorReply, in memberlist 0.2's wording where it has an equivalent error."""
     return _TEXTS.get(error.kind, str(error))

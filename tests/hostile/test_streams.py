@@ -22,7 +22,7 @@ from moot.gossip.swim.members import Member, Status
 from moot.gossip.swim.messages import Ack, ErrorReply, Ping, PushPull, StreamMessage, User
 from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.packet import PacketCodec
-from moot.gossip.wire.stream import StreamReader, content, frame
+from moot.gossip.wire.stream import StreamReader, encode_content, frame
 from tests.support.counting import another_task
 from tests.support.pool import PATIENCE, open_pool, settings_of, until
 
@@ -252,9 +252,9 @@ async def test_an_unchanged_push_pull_is_encoded_once(monkeypatch: pytest.Monkey
 
     def counted(message: StreamMessage, config: WireConfig) -> bytes:
         encoded.append(message)
-        return content(message, config)
+        return encode_content(message, config)
 
-    monkeypatch.setattr(streams_module, "content", counted)
+    monkeypatch.setattr(streams_module, "encode_content", counted)
     async with serving() as server:
         for _ in range(3):
             server.reply = PushPull(False, [])

@@ -7,7 +7,7 @@ import pytest
 
 from moot.gossip.config import WireConfig
 from moot.gossip.errors import LimitExceeded, WireError
-from moot.gossip.pack import PIECE, Cursor, pack, run_slices
+from moot.gossip.pack import SLICE_BYTES, Cursor, pack, run_slices
 from moot.gossip.record import Address
 from moot.gossip.serf.messages import SerfPushPull
 from moot.gossip.swim.messages import IndirectPing, PushPull, StreamMessage, User, short_ping
@@ -15,12 +15,12 @@ from moot.gossip.wire import limits, lzw
 from moot.gossip.wire.codec import encode
 from moot.gossip.wire.limits import (
     DEPTH_MAX,
-    FAULTS_MAX,
     NODES_MAX,
-    PACKET_FAULTS_MAX,
+    PACKET_ERRORS_MAX,
     PACKET_MAX,
     PARTS_MAX,
     REQUESTS_MAX,
+    STREAM_ERRORS_MAX,
     STREAM_FRAMING_MAX,
     STREAM_MAX,
 )
@@ -109,10 +109,10 @@ def test_a_packet_has_a_limited_number_of_requests_errors_messages_and_layers() 
     assert isinstance(packet.messages[-1], User)
     assert {error.kind for error in packet.errors} == {"requests"}
 
-    for errors, messages in ((PACKET_FAULTS_MAX - 1, 2), (PACKET_FAULTS_MAX, 1), (253, 1)):
+    for errors, messages in ((PACKET_ERRORS_MAX - 1, 2), (PACKET_ERRORS_MAX, 1), (253, 1)):
         packet = decode(compound(USER, *[b"\x63"] * errors, USER))
         assert len(packet.messages) == messages
-        assert len(packet.errors) == min(errors, PACKET_FAULTS_MAX)
+        assert len(packet.errors) == min(errors, PACKET_ERRORS_MAX)
 
     full = compound(*[USER] * 255)
     assert len(decode(full).messages) == PARTS_MAX
@@ -154,7 +154,7 @@ def test_the_size_of_a_decompressed_stream_is_limited() -> None:
     bomb = compressed(push_pull(0, 2 * MIB) + bytes(2 * MIB))
     with memory_below(6 * MIB), pytest.raises(LimitExceeded):  # table, output, and the last chunks
         read(bomb)
-    with pytest.raises(LimitExceeded, match="announced in"):
+    with pytest.raises(LimitExceeded, match="values announced"):
         read(compressed(push_pull(NODES_MAX) + b"\x91\xa1x" * 200_000))
     for inner, kind in ((compressed(b"\x08"), 9), (b"\x0a\0\0\0\x20", 10)):
         with pytest.raises(WireError, match=f"message type {kind}"):
@@ -215,10 +215,10 @@ def test_a_stream_of_endless_members_is_refused_at_its_limit() -> None:
 
 
 def test_only_the_first_errors_of_a_stream_are_listed() -> None:
-    message, reader = read(push_pull(3 * FAULTS_MAX + 1) + b"\x80" * 3 * FAULTS_MAX + NODE)
+    message, reader = read(push_pull(3 * STREAM_ERRORS_MAX + 1) + b"\x80" * 3 * STREAM_ERRORS_MAX + NODE)
     assert isinstance(message, PushPull)
     assert len(message.members) == 1
-    assert len(reader.errors) == FAULTS_MAX
+    assert len(reader.errors) == STREAM_ERRORS_MAX
 
 
 # Serf's state in a push/pull
@@ -238,7 +238,7 @@ def test_a_large_state_is_read_in_slices_and_its_entries_are_counted(tail: bytes
     cursor = Cursor(b"\x02\x81" + tail)
     slices = [cursor.overhead for _ in read_state(cursor, errors.append)]
     assert not errors
-    assert len(slices) >= len(tail) // PIECE
+    assert len(slices) >= len(tail) // SLICE_BYTES
     assert slices == sorted(slices)
     assert slices[-1] > 0x10000 * 150
 

@@ -23,7 +23,7 @@ class Log:
         self.start = trio.current_time()
         self.timers = Timers(self.fire)
         if injector is not None:
-            self.timers = Timers(self.fire, injector.now, injector.wakes_at)
+            self.timers = Timers(self.fire, injector.now, injector.to_trio_time)
             injector.changed = self.timers.update_sleep
 
     def note(self, what: object) -> None:
@@ -86,20 +86,20 @@ async def test_waiting_packets_are_read_first_after_a_pause_of_the_process(autoj
 async def test_a_sleep_of_the_machine_is_reported_before_any_timer_fires(
     autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    asleep = 0.0
-    monkeypatch.setattr(timers_module, "asleep", lambda: asleep)
+    time_suspended = 0.0
+    monkeypatch.setattr(timers_module, "time_suspended", lambda: time_suspended)
     log = Log()
     log.add(1, 2, 3)
     async with log.running():
         await trio.sleep(1.5)
-        asleep = 3600.0
+        time_suspended = 3600.0
         await trio.sleep(5)
     assert log.calls == [(1, 0), (2, 3600.0), (2, 1), (3, 2)]
 
 
 async def test_stale_timers_wake_no_task(autojump_clock: MockClock) -> None:
     log = Log()
-    log.timers.awaited = lambda kind, token: token == 2
+    log.timers.is_needed = lambda kind, token: token == 2
     log.add(1, 2, 3)
     async with log.running():
         assert log.timers._sleep is not None

@@ -82,14 +82,14 @@ def test_a_refused_connection_crosses_the_same_link() -> None:
     assert str(reason).endswith("connection refused")
 
 
-@pytest.mark.parametrize(("dark", "error"), [(False, "connection reset by peer"), (True, "i/o timeout")])
-def test_a_stream_ends_with_the_process_and_times_out_if_the_host_is_down(dark: bool, error: str) -> None:
+@pytest.mark.parametrize(("host_down", "error"), [(False, "connection reset by peer"), (True, "i/o timeout")])
+def test_a_stream_ends_with_the_process_and_times_out_if_the_host_is_down(host_down: bool, error: str) -> None:
     cluster = settled(2)
     cluster.faults.slow["n1"] = 5.0  # it has received the request, and would answer later
-    cluster.queue.after(1.0, lambda: cluster.crash("n1", dark=dark))
+    cluster.queue.after(1.0, lambda: cluster.crash("n1", host_down=host_down))
     took, reason = join(cluster, 30.0)
     assert error in str(reason)
-    assert (took < 1.1) is not dark
+    assert (took < 1.1) is not host_down
 
 
 @pytest.mark.parametrize(("seconds", "joins"), [(3.0, True), (30.0, False)])

@@ -142,10 +142,10 @@ def test_a_wait_ends_with_its_command_or_times_out_with_the_seed() -> None:
 # crashes that a host reports with "port unreachable"
 
 
-def detection(cluster: SimCluster, name: str, *, dark: bool = False) -> tuple[float, float]:
+def detection(cluster: SimCluster, name: str, *, host_down: bool = False) -> tuple[float, float]:
     """Kill a member; seconds until the first and until all others see it as failed."""
     began = cluster.now
-    cluster.crash(name, dark=dark)
+    cluster.crash(name, host_down=host_down)
     cluster.run_until(lambda: cluster.all_see({name: "failed"}), 90.0)
     times = [at - began for at, _, event in cluster.events_of(MemberEvent) if event.change is MemberChange.FAILED]
     return min(times), max(times)
@@ -163,7 +163,7 @@ def test_a_crash_is_known_everywhere_within_seconds_unless_the_host_is_down() ->
     assert median(firsts) < 1.9
     assert median(lasts) < 2.4
     cluster = settled(100)
-    assert detection(cluster, "n50", dark=True)[0] > 6.0
+    assert detection(cluster, "n50", host_down=True)[0] > 6.0
     assert cluster.events_of(CrashProven) == []
     assert cluster.events_of(MemberSuspected)
     assert detection(settled(30, swim=replace(LAN, crash_evidence="off")), "n05")[0] > 4.0

@@ -14,7 +14,7 @@ from tests.sim.support import joined, settled
 def pruned(seed: int, swim: SwimConfig = LAN, *, missed_by: str = "") -> SimCluster:
     """A pool in which n5 failed and was pruned, while one member was cut off."""
     cluster = settled(8, seed, swim)
-    cluster.crash("n5", dark=True)
+    cluster.crash("n5", host_down=True)
     cluster.run_until(lambda: cluster.all_see({"n5": "failed"}), 120.0)
     if missed_by:
         cluster.faults.partition([missed_by])

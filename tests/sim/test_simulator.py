@@ -109,15 +109,15 @@ def traced(*, wire: bool = False) -> list[Sent]:
     cluster.run_for(6)
     cluster.faults.links["loss"] = LinkFault(loss=0.3, duplicate=0.3, transport="packet")
     cluster.crash("n2")
-    cluster.crash("n3", dark=True)
+    cluster.crash("n3", host_down=True)
     cluster.run_for(20)
     return sent
 
 
 def test_the_trace_has_each_message_and_its_fate() -> None:
     trace = traced()
-    assert {"", "lost", "refused", "host down"} <= {sent.fate for sent in trace}
-    assert all(bool(sent.delays) == (sent.fate == "") for sent in trace)
+    assert {"", "lost", "refused", "host down"} <= {sent.failure for sent in trace}
+    assert all(bool(sent.delays) == (sent.failure == "") for sent in trace)
     assert any(len(sent.delays) == 2 and str(sent).endswith("2 copies)") for sent in trace)
     assert any(sent.protocol == "tcp" and str(sent).startswith("PushPull") for sent in trace)
     assert [str(sent) for sent in trace] == [str(sent) for sent in traced(wire=True)]

@@ -55,5 +55,5 @@ def test_an_invalid_version_or_length_is_refused_before_any_key_is_tried() -> No
     encrypted = ring(A).encrypt(b"")
     assert ring(A).decrypt(encrypted) == b""
     for junk in (b"", b"\x02" + encrypted[1:], encrypted[:-1], b"\x00" + encrypted[1:] + bytes(15)):
-        with pytest.raises(CryptoError, match=r"unknown encryption version|too few"):
+        with pytest.raises(CryptoError, match=r"unknown encryption version|too short"):
             ring(A).decrypt(junk)

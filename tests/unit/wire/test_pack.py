@@ -7,7 +7,7 @@ import pytest
 from moot.gossip.errors import LimitExceeded, WireError
 from moot.gossip.pack import (
     OBJECT_MAX,
-    PIECE,
+    SLICE_BYTES,
     Cursor,
     DecodeCache,
     Fields,
@@ -99,9 +99,9 @@ def test_the_first_object_is_separated_from_the_rest() -> None:
             unpack_first(broken)
 
 
-@pytest.mark.parametrize("cut", [1, 7, 999, PIECE, 3 * PIECE])
+@pytest.mark.parametrize("cut", [1, 7, 999, SLICE_BYTES, 3 * SLICE_BYTES])
 def test_a_cursor_reads_the_same_however_its_input_is_split(cut: int) -> None:
-    largest, long = b"x" * (OBJECT_MAX - 3), bytes(range(256)) * (PIECE // 128)
+    largest, long = b"x" * (OBJECT_MAX - 3), bytes(range(256)) * (SLICE_BYTES // 128)
     data = pack([1, b"abc"]) + pack(largest) + 2 * pack(long) + long + pack(largest + b"x")
     pieces = (data[start : start + cut] for start in range(0, len(data), cut))
     cursor = Cursor(waits=True)
@@ -123,7 +123,7 @@ def test_a_cursor_reads_the_same_however_its_input_is_split(cut: int) -> None:
 def test_a_cursor_checks_counts_against_the_remaining_input() -> None:
     assert run_slices(Cursor(b"\xc0").length(3, pairs=True)) == 0
     for data, pairs, error in (
-        (b"\xdc\x00\x03\x01\x01", False, "announced in fewer bytes"),
+        (b"\xdc\x00\x03\x01\x01", False, "too short for the 3 values"),
         (b"\x94\x01\x01\x01\x01", False, "more than 3"),
         (b"\x91\x01", True, "array instead of map"),
         (b"\x81\xa1a\x01", False, "map instead of array"),
