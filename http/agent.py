@@ -16,9 +16,9 @@ class Identity:
     """The names and the role of the agent."""
 
     node_name: str
-    """Without the region."""
+    """The node's name without the region suffix."""
     gossip_name: str
-    """Name in the pool: `NODE.REGION` in a nomad pool, else the node name."""
+    """The agent's name in the pool: `NODE.REGION` in a nomad pool, otherwise the node name."""
     region: str
     datacenter: str
     pool: Literal["nomad", "serf"]
@@ -28,7 +28,7 @@ class Identity:
 
 @dataclass(frozen=True, kw_only=True)
 class ApiSettings:
-    """Settings of the API. A reload replaces them."""
+    """The API settings that can change when the configuration is reloaded."""
 
     token: str = field(default="", repr=False)
     """The access token; empty if there is no access control."""
@@ -49,7 +49,7 @@ class ApiAgent(Protocol):
     @property
     def client(self) -> "ClientRole | None": ...
     @property
-    def rpc(self) -> "ServerCalls": ...
+    def rpc(self) -> "NomadRpc": ...
     @property
     def counters(self) -> Mapping[str, Any]: ...
     @property
@@ -82,15 +82,15 @@ class Keys(Protocol):
 
 
 class ClientRole(Protocol):
-    """The list of servers that an agent with the client role keeps: `moot.agent.client_mode.ClientMode`."""
+    """A client agent's list of servers: `moot.agent.client_mode.ClientMode`."""
 
     @property
     def servers(self) -> list[str]: ...
     async def set_servers(self, addresses: Sequence[str]) -> Sequence[str]: ...
 
 
-class ServerCalls(Protocol):
-    """Nomad's RPC: `moot.agent.nomad_rpc.client.NomadRpcClient`."""
+class NomadRpc(Protocol):
+    """A client for Nomad's RPC: `moot.agent.nomad_rpc.client.NomadRpcClient`."""
 
     async def call_any(
         self, servers: list[str], method: str, kind: type[T], *, region: str, stale: bool, token: str

@@ -1,8 +1,8 @@
 """Nomad's agent API: https://developer.hashicorp.com/nomad/api-docs/agent
 
-Keys, status codes and error texts are Nomad's. Leaders, peers and regions come from the member list, because moot has
-no Raft. The leader of a region is its live server with the lowest name; nothing depends on it. Agents with different
-views can name different leaders.
+JSON keys, status codes and error messages match Nomad's. Because moot has no Raft, leaders, peers and regions are
+derived from the member list. A region's leader is the live server whose name sorts first. The leader has no special
+duties, and agents with different views may report different leaders.
 """
 
 import re
@@ -24,7 +24,7 @@ T = TypeVar("T")
 
 VALUES_MAX: Final = 64
 LEADER_TIMEOUT: Final = 5.0
-"""Seconds that a request waits for a leader."""
+"""How long a request waits for a leader, in seconds."""
 NO_PATH: Final = "No path to region"
 VERSIONS: Final = ("protocol_min", "protocol_max", "protocol_cur", "delegate_min", "delegate_max", "delegate_cur")
 
@@ -54,7 +54,7 @@ class MemberInfo(msgspec.Struct, rename="pascal"):
 
 
 class MembersResponse(msgspec.Struct):
-    """The response of /v1/agent/members, and of the call `Status.Members`."""
+    """The response body of /v1/agent/members and of the `Status.Members` RPC."""
 
     members: list[MemberInfo] = msgspec.field(name="Members")
     server_dc: str = msgspec.field(name="ServerDC")
@@ -80,8 +80,8 @@ class RegionServer(NamedTuple):
 class Regions:
     """Leaders, peers and regions, for the HTTP API and for Nomad's RPC.
 
-    A server agent reads its member list, and asks a server of another region about that region. An agent that is only
-    a client asks its servers. A serf pool has no RPC, so an agent responds for all regions.
+    A server answers from its member list, but forwards requests about another region to a server there. A client-only
+    agent forwards all requests to its servers. A serf pool has no RPC, so each agent answers for all regions.
     """
 
     def __init__(self, agent: ApiAgent, leader_timeout: float = LEADER_TIMEOUT) -> None:
@@ -91,7 +91,7 @@ class Regions:
         self._servers: list[RegionServer] = []
 
     def servers(self) -> list[RegionServer]:
-        """The servers in the member list, by name. Cached until a member changes."""
+        """The servers in the member list, sorted by name. Cached until a member changes."""
         node, identity = self._agent.node, self._agent.identity
         if self._version != node.members_version:
             self._version = node.members_version
@@ -107,10 +107,10 @@ class Regions:
         return [peer.rpc_address for peer in self.servers() if peer.region == region and peer.status in statuses]
 
     async def leader(self, region: str = "", *, stale: bool = False) -> str:
-        """The leader's RPC address. If there is none, return "" if `stale`, or else wait, then raise HttpError."""
+        """The leader's RPC address. Raises HttpError if no leader appears in time; stale reads return "" instead."""
         own = self._agent.identity.region
         region = region or own
-        if self._is_elsewhere(region):
+        if self._must_forward(region):
             return await self.ask("Status.Leader", str, region, stale=stale)
         if region != own and not self.alive(region):
             raise HttpError(500, NO_PATH)
@@ -124,15 +124,15 @@ class Regions:
         return alive[0]
 
     async def peers(self, region: str = "", *, stale: bool = False) -> list[str]:
-        """RPC addresses of the servers that have not left. Waits for a leader unless `stale`."""
+        """RPC addresses of the servers that have not left. Waits for a leader unless `stale` is set."""
         region = region or self._agent.identity.region
-        if self._is_elsewhere(region):
+        if self._must_forward(region):
             return await self.ask("Status.Peers", list[str], region, stale=stale)
         await self.leader(region, stale=stale)
         return sorted(self._addresses(region, MemberStatus.ALIVE, MemberStatus.LEAVING, MemberStatus.FAILED))
 
     async def names(self) -> list[str]:
-        """The regions that a server knows."""
+        """The names of all known regions. A client-only agent fetches them from a server."""
         return self.known() if self._agent.identity.is_server else await self.ask("Region.List", list[str])
 
     def known(self) -> list[str]:
@@ -151,14 +151,13 @@ class Regions:
             raise HttpError(500, error)
         return await agent.rpc.call_any(servers, method, kind, region=region, stale=stale, token=token)
 
-    def _is_elsewhere(self, region: str) -> bool:
-        """Whether another server has to respond."""
+    def _must_forward(self, region: str) -> bool:
         identity = self._agent.identity
         return not identity.is_server or (identity.pool == "nomad" and region != identity.region)
 
 
 def server_of(member: SerfMember, identity: Identity) -> RegionServer | None:
-    """The member as a server, None for other members of a nomad pool."""
+    """Describe a member as a server. Returns None for a member of a nomad pool that is not a Nomad server."""
     tags, address = member.tags, member.address
     if identity.pool == "nomad" and not is_nomad_server(tags):
         return None
@@ -192,7 +191,7 @@ class AgentApi:
         return self._members[pretty]
 
     async def self_(self, request: Request) -> object:
-        """Show the configuration of the agent, its own member and statistics."""
+        """Show the agent's configuration, member entry and statistics."""
         agent, member = self._agent, None
         stats = agent.stats()
         if agent.identity.is_server:
@@ -228,7 +227,7 @@ class AgentApi:
         return {"error": "" if joined else multi_error(errors), "num_joined": joined}
 
     async def force_leave(self, request: Request) -> object:
-        """Mark a failed member as left. The response is the same for unknown names."""
+        """Mark a failed member as left. The request succeeds even if the name is unknown."""
         name = request.query.first("node")
         if not name:
             raise HttpError(400, "missing node to force leave")
@@ -237,7 +236,7 @@ class AgentApi:
         return Response()
 
     async def servers(self, request: Request) -> object:
-        """List the servers that the client role uses; PUT replaces them with those that respond to a ping."""
+        """List a client agent's servers. PUT replaces them with the given addresses that respond to a ping."""
         client = self._agent.client
         assert client is not None, "the route requires the client role"
         if request.method == "GET":
@@ -251,7 +250,7 @@ class AgentApi:
         return Response()
 
     async def health(self, request: Request) -> object:
-        """Check the roles of the agent. The status is 500 if one is unhealthy."""
+        """Check the health of the agent's client and server roles. The status is 500 if either is unhealthy."""
         agent, problems = self._agent, {}
         roles = request.query.all("type") or ["client"] * (agent.client is not None) + ["server"]
         if "client" in roles:
@@ -280,17 +279,17 @@ class AgentApi:
         return await self._regions.names()
 
 
-def values_of(request: Request, parameter: str, missing: str) -> Sequence[str]:
-    """All values of a parameter. Raises HttpError with the text `missing` if there are none."""
+def values_of(request: Request, parameter: str, missing_message: str) -> Sequence[str]:
+    """All values of a required query parameter. Raises HttpError if there are none or too many."""
     values = request.query.all(parameter)
     if not values:
-        raise HttpError(400, missing)
+        raise HttpError(400, missing_message)
     if len(values) > VALUES_MAX:
         raise HttpError(400, f"more than {VALUES_MAX} values of {parameter}")
     return values
 
 
 def multi_error(errors: Sequence[str]) -> str:
-    """Several errors as one text, in the format of Go's multierror."""
+    """Combine several errors into one message, in the format of Go's multierror."""
     head = "1 error occurred:" if len(errors) == 1 else f"{len(errors)} errors occurred:"
     return "\n\t* ".join([head, *errors]) + "\n\n"

@@ -1,6 +1,6 @@
-"""Finds the route of a request, checks it, calls the handler, and turns results and errors into responses.
+"""Routing: validates each request, calls its handler, and turns the result or error into a response.
 
-The checks come in Nomad's order, which decides what a client sees when several fail: method (405), role of the agent
+The checks run in the same order as in Nomad, and the client sees only the first failure: method (405), agent role
 (501), origin (403), common query parameters (400), access token (403), then the handler's own parameters.
 """
 
@@ -37,34 +37,34 @@ SET_BY_SERVER: Final = frozenset(
 )
 
 Handler = Callable[[Request], Awaitable[object]]
-"""Returns a Response, or a value to send as JSON."""
+"""A request handler, which returns a Response or a value to send as JSON."""
 T = TypeVar("T", bound=msgspec.Struct)
 
 
 class Route(Struct, frozen=True):
-    """An endpoint and its checks. Each option defaults to its strictest value."""
+    """An endpoint and its checks. By default, it requires the access token and rejects cross-origin requests."""
 
     methods: frozenset[str]
     path: str
     handler: Handler
     role: Literal["any", "server", "client"] = "any"
-    """The role that the agent needs to serve it."""
+    """The role an agent must have to serve this endpoint."""
     needs_token: bool = True
     """False for routes without access control, and for handlers that check the token after their parameters."""
-    is_shared: bool = False
+    allows_cors: bool = False
     """Whether cross-origin reads are allowed when the operator sets Access-Control-Allow-Origin."""
     checks_query: bool = False
-    """Whether it rejects malformed `stale`, `wait`, `index` and `per_page`."""
+    """Whether to validate the query parameters `stale`, `wait`, `index` and `per_page`."""
     parameters: str = ""
-    """Names of the other query parameters, separated by spaces. Like `body`, only for the OpenAPI document."""
+    """Space-separated names of the other query parameters. Only the OpenAPI document uses this field and `body`."""
     body: type[msgspec.Struct] | None = None
 
 
 class App:
     """The application for HttpServer.
 
-    `hosts` are patterns of names that the agent accepts as its own, `headers` are added to the responses of routes.
-    Both can be replaced. `log` receives a line for each request, without the parameters, which may be secret.
+    `hosts` lists the allowed host name patterns, and `headers` is added to every route's response. Both can be
+    reassigned at run time. `log` is called for each request, without the query string, which may contain secrets.
     """
 
     def __init__(self, agent: "ApiAgent", routes: Iterable[Route], log: Callable[..., None] | None = None) -> None:
@@ -75,7 +75,6 @@ class App:
         self._log = log
 
     async def __call__(self, request: Request) -> Response:
-        """Respond to a request."""
         started = time.perf_counter()
         try:
             check_host(request, self.hosts)
@@ -114,7 +113,7 @@ class App:
             raise HttpError(405, "Invalid method")
         if not roles[route.role]:
             raise HttpError(501, "Invalid method")
-        if request.method != "GET" or not route.is_shared:
+        if request.method != "GET" or not route.allows_cors:
             check_origin(request)
         if route.checks_query:
             check_query(request.query)
@@ -123,14 +122,14 @@ class App:
 
 
 def sent_token(request: Request) -> str:
-    """The token in `X-Nomad-Token`, else in `Authorization: Bearer`; empty if there is none."""
+    """The request's token from `X-Nomad-Token` or, failing that, `Authorization: Bearer`; empty if there is none."""
     scheme, _, rest = request.headers.get("authorization", "").strip().partition(" ")
     bearer = rest.strip().partition(" ")[0] if scheme.lower() == "bearer" else ""
     return request.headers.get("x-nomad-token", "").strip() or bearer
 
 
 def check_token(token: str, sent: str) -> None:
-    """Raises HttpError if a token is required and `sent` does not match it."""
+    """Raises HttpError if a token is required and the client did not send the right one."""
     if token and not sent:
         raise HttpError(403, PERMISSION_DENIED)
     if token and not hmac.compare_digest(sent.encode("utf-8", "surrogateescape"), token.encode()):
@@ -138,7 +137,7 @@ def check_token(token: str, sent: str) -> None:
 
 
 def check_query(query: Parameters) -> None:
-    """Check the parameters that Nomad's clients add to any read. Only `stale` has an effect. Raises HttpError."""
+    """Check the parameters that Nomad's clients add to reads. Only `stale` has an effect. Raises HttpError."""
     wait, index, per_page = query.first("wait"), query.first("index"), query.first("per_page")
     if query.first("stale") not in TRUE | FALSE | {""}:
         raise HttpError(400, "Expect `true` or `false` for `stale` query string parameter")
@@ -151,14 +150,14 @@ def check_query(query: Parameters) -> None:
 
 
 def read_bool(text: str, error: str) -> bool:
-    """Parse a Go-style boolean; empty is false. Raises HttpError with the text `error`."""
+    """Parse a Go-style boolean; an empty string is false. Invalid text raises HttpError with the given message."""
     if text and text not in TRUE | FALSE:
         raise HttpError(400, error)
     return text in TRUE
 
 
 def read_switch(request: Request, name: str) -> bool:
-    """A boolean parameter for which the name alone means true. Raises HttpError."""
+    """Parse a boolean query parameter. A parameter without a value, such as `?stale`, is true. Raises HttpError."""
     return name in request.query and read_bool(request.query.first(name) or "true", f"{name} must be true or false")
 
 
@@ -172,7 +171,7 @@ def read_body(request: Request, kind: type[T]) -> T:
 
 
 def json_response(content: object, request: Request, status: int = 200) -> Response:
-    """`content` as JSON, indented if the request has the parameter `pretty`."""
+    """Build a JSON response, indented if the request has the `pretty` parameter."""
     return Response(encode(content, pretty=request.query.flag("pretty")), JSON, status)
 
 
@@ -180,10 +179,10 @@ _ENCODER: Final = msgspec.json.Encoder(order="sorted", enc_hook=dict)  # the hoo
 
 
 def encode(content: object, *, pretty: bool = False) -> bytes:
-    """JSON with sorted keys. Bytes of names and tags that are not UTF-8 become U+FFFD, as in Go."""
+    """Encode JSON with sorted keys. Invalid UTF-8 in names and tags is replaced with U+FFFD, as in Go."""
     try:
         compact = _ENCODER.encode(content)
-    except UnicodeEncodeError:  # rare, so the slower replacement runs only here
+    except UnicodeEncodeError:  # invalid UTF-8 is rare, so this slow path is acceptable
         plain = msgspec.to_builtins(content, enc_hook=dict)
         text = json.dumps(plain, ensure_ascii=False, separators=(",", ":"), sort_keys=True)
         compact = SURROGATE.sub("\N{REPLACEMENT CHARACTER}", text).encode()
@@ -191,7 +190,7 @@ def encode(content: object, *, pretty: bool = False) -> bytes:
 
 
 def redirect(request: Request) -> Response | None:
-    """A redirect from `/` to the page, and from a path with `//`, `/./` or `/../` to the normalized one."""
+    """Redirect `/` to `/ui/`, and a path with `//`, `/./` or `/../` to its normalized form. Otherwise return None."""
     path = clean_path(request.path)
     status, reason = 301, "Moved Permanently"
     if path == request.path == "/":
@@ -202,14 +201,14 @@ def redirect(request: Request) -> Response | None:
     location += f"?{request.query.text}" if request.query.text else ""
     if request.method not in ("GET", "HEAD"):
         return Response(status=status, headers=(("Location", location),))
-    from html import escape  # imported on demand, because it takes 0.4 MB
+    from html import escape  # imported on demand, because it uses 0.4 MB of memory
 
     body = f'<a href="{escape(location)}">{reason}</a>.\n\n'.encode()
     return Response(body, HTML, status, (("Location", location),))
 
 
 def clean_path(path: str) -> str:
-    """The path without `.`, `..` and doubled slashes. A slash at the end stays."""
+    """The path without `.`, `..` and doubled slashes. A trailing slash is preserved."""
     clean = posixpath.normpath("/" + path.lstrip("/"))
     return clean + "/" if path.endswith("/") and clean != "/" else clean
 

@@ -25,13 +25,13 @@ READ_SIZE = 65_536
 HEAD_MAX = 262_144
 """Maximum size of a response's headers, in bytes."""
 STREAM_TIMEOUT = 30.0
-"""Seconds that a stream may be silent. Heartbeats arrive more often."""
+"""How long a stream may be silent, in seconds. This is longer than the agent's heartbeat interval."""
 QUERY_SLACK = 60.0
-"""Seconds that the response to a query may take beyond the query's timeout."""
+"""How long to wait for the agent's response beyond a query's own timeout, in seconds."""
 KEYS_TIMEOUT = 300.0
-"""Seconds that a key operation may take: it sends up to six queries, each of which waits for all members."""
+"""Timeout for key operations, in seconds. An operation sends up to six queries, and each waits for all members."""
 NO_RESPONSE = "connection closed without a response"
-NO_HTTP = "the response is not HTTP"
+NOT_HTTP = "the response is not HTTP"
 INCOMPLETE = "the response is incomplete"
 TLS_HINTS = {
     "CERTIFICATE_REQUIRED|HANDSHAKE_FAIL": "it requires a client certificate: NOMAD_CLIENT_CERT and NOMAD_CLIENT_KEY",
@@ -45,7 +45,7 @@ Query = Mapping[str, object] | Sequence[tuple[str, str]]
 
 
 class ApiError(Exception):
-    """A request failed. `status` and `body` are those of the response; `status` is 0 if there was none."""
+    """A request failed. `status` and `body` come from the response; `status` is 0 if no response arrived."""
 
     def __init__(self, status: int, body: str, text: str) -> None:
         super().__init__(text)
@@ -58,13 +58,13 @@ class Unreachable(ApiError):
 
     def __init__(self, url: str, reason: str) -> None:
         advice = "Start one with `moot agent`, or name a running one with --address URL or MOOT_ADDR."
-        if reason in (NO_RESPONSE, NO_HTTP):
+        if reason in (NO_RESPONSE, NOT_HTTP):
             advice = "Is that the agent's HTTP port? By default it is 4646; gossip and RPC use other ports."
         super().__init__(0, "", f"no agent answers at {url} ({reason}). {advice}")
 
 
 class KeyChangeRefused(ApiError):
-    """A key operation would cut members off. `details` has `error` and `hints`."""
+    """The agent refused a key change that would isolate members. `details` has the keys `error` and `hints`."""
 
     def __init__(self, details: Mapping[str, Any]) -> None:
         super().__init__(409, json.dumps(details), str(details.get("error", "refused")))
@@ -105,7 +105,7 @@ class ApiClient:
             tls = create_default_context()
         self._tls = tls if parts.scheme == "https" else None
         self._server_name = server_name or host
-        self._address = (host.encode(), DEFAULT_PORT if port is None else port)  # a str would import `idna`
+        self._address = (host.encode(), DEFAULT_PORT if port is None else port)  # bytes avoid loading `idna`
         self._prefix = quote(parts.path.rstrip("/"), safe="/%")
         authority = f"{f'[{host}]' if ':' in host else host}:{self._address[1]}"
         self.url = f"{parts.scheme}://{authority}{self._prefix}"
@@ -122,12 +122,12 @@ class ApiClient:
         return self.call("GET", "/v1/agent/self")
 
     def join(self, addresses: Sequence[str]) -> tuple[int, str]:
-        """Try all addresses. Returns the number of successful joins, and an error message if there were none."""
+        """Try all addresses. Returns the number of successful joins, and an error message if all failed."""
         result = self.call("PUT", "/v1/agent/join", {"address": addresses})
         return int(result["num_joined"]), str(result["error"])
 
     def force_leave(self, name: str, *, prune: bool = False) -> None:
-        """Mark a failed member as left, or with `prune` remove it. `name` is the full gossip name."""
+        """Mark a failed member as left, or remove it if `prune` is set. `name` is the full gossip name."""
         self.request("PUT", "/v1/agent/force-leave", {"node": name, "prune": int(prune)})
 
     def view(self) -> dict[str, Any]:
@@ -154,8 +154,8 @@ class ApiClient:
 
         Every item has a `type`: first `asked` (with the `timeout` in seconds), then `ack` (`from`) and
         `response` (`from`, `payload` as base64, and `text` if it is text), finally `done` (`acks`, `responses`).
-        Closing the generator (`contextlib.closing`) cancels the query. `timeout` is in seconds; 0 is the default.
-        `options` are `nodes`, `tags`, `ack` and `relay_factor`, as in the body of PUT /v1/moot/query.
+        Closing the generator (`contextlib.closing`) cancels the query. `timeout` is in seconds; 0 lets the agent
+        choose. `options` are `nodes`, `tags`, `ack` and `relay_factor`, as in the body of PUT /v1/moot/query.
         """
         body = {"name": name, "payload": b64encode(payload).decode(), "timeout": timeout, **options}
         with closing(self.stream("PUT", "/v1/moot/query", timeout=timeout + QUERY_SLACK, body=body)) as lines:
@@ -169,7 +169,7 @@ class ApiClient:
         raise Unreachable(self.url, INCOMPLETE)
 
     def log(self, query: Query = ()) -> Iterator[str]:
-        """Follow the agent's log, line by line, until it exits. `query` is passed to `/v1/agent/monitor`."""
+        """Yield the agent's log lines until the agent exits. `query` is passed to `/v1/agent/monitor`."""
         rest = b""
         for frame in self.stream("GET", "/v1/agent/monitor", query, end=b"}"):
             try:
@@ -180,11 +180,11 @@ class ApiClient:
             yield from (line.decode("utf-8", "replace") for line in lines)
 
     def keys(self, *, show: bool = False) -> dict[str, Any]:
-        """The pool's keys: `asked`, `keys` (by id, with `show` also the keys themselves), `members`."""
+        """Returns `{"asked", "keys", "members"}`. Keys are listed by id; set `show` to include their values."""
         return self.call("GET", "/v1/moot/keys", {"show": int(show)}, KEYS_TIMEOUT)
 
     def change_keys(self, operation: str, key: str, *, force: bool = False) -> dict[str, Any]:
-        """`operation` is install, use or remove, `key` base64 or an id. Raises KeyChangeRefused."""
+        """Install, use or remove a key, given as base64 or by its id. Raises KeyChangeRefused."""
         body = {"key": key, "force": force}
         return self.call("PUT", f"/v1/moot/keys/{operation}", timeout=KEYS_TIMEOUT, body=body)
 
@@ -216,7 +216,7 @@ class ApiClient:
 
     @contextmanager
     def _send(self, method: str, path: str, query: Query, timeout: float, body: object) -> "Iterator[ClientResponse]":
-        """Send a request. The body of the response is not read yet."""
+        """Send a request, and yield the response with its body still unread."""
         target = self._prefix + quote(path, errors="surrogateescape")
         if query:
             target += "?" + urlencode(query, doseq=True, errors="surrogateescape")
@@ -293,9 +293,9 @@ class ClientResponse:
         try:
             self._parser.feed_data(data)
         except httptools.HttpParserError:
-            raise ConnectionError(NO_HTTP) from None
+            raise ConnectionError(NOT_HTTP) from None
         if self._received > HEAD_MAX and not self._has_headers:
-            raise ConnectionError(NO_HTTP)
+            raise ConnectionError(NOT_HTTP)
 
     def on_status(self, phrase: bytes) -> None:
         self.phrase += phrase.decode("latin-1")
@@ -317,8 +317,8 @@ class ClientResponse:
 class EventFollower:
     """Iterates over an agent's events: dicts with `id`, `kind` and `time`. The kind `gap` marks lost events.
 
-    Each iteration opens a connection, and raises Unreachable if it breaks; the next iteration continues after the
-    last event. `query` has the parameters of /v1/moot/events, which docs/events.md describes.
+    Each iteration opens a connection, and raises Unreachable if the connection breaks. Iterating again resumes after
+    the last event. `query` holds the parameters of /v1/moot/events; see docs/events.md.
     """
 
     def __init__(self, client: ApiClient, query: Sequence[tuple[str, str]] = ()) -> None:
@@ -354,8 +354,8 @@ def _explain(error: OSError) -> str:
         case ConnectionResetError():
             return NO_RESPONSE
     if message := getattr(error, "verify_message", ""):
-        can_rename = "mismatch" in message
-        hint = "TLS_SERVER_NAME sets the expected name" if can_rename else "CACERT sets the CA file"
+        is_name_mismatch = "mismatch" in message
+        hint = "TLS_SERVER_NAME sets the expected name" if is_name_mismatch else "CACERT sets the CA file"
         return f"its certificate is not trusted: {message.rstrip('.')}; NOMAD_{hint}"
     if reason := getattr(error, "reason", ""):
         hints = (hint for expression, hint in TLS_HINTS.items() if re.search(expression, reason))

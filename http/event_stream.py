@@ -1,7 +1,7 @@
 """Streams: the events of the pool as Server-Sent Events, and the agent's log.
 
-A slow client delays neither the agent nor other clients. Each event stream is only a position in one shared ring, and
-each log stream has a limited buffer. Both report their losses.
+A slow client delays neither the agent nor other clients. All event streams read from one shared ring buffer, and each
+log stream has its own bounded buffer. A client that falls too far behind is notified that it has missed data.
 """
 
 import contextlib
@@ -29,21 +29,21 @@ KINDS: Final = (
     *("refused", "reaped", "pruned", "user-event", "query"),
 )
 RETRY: Final = 2000
-"""Milliseconds after which browsers connect again."""
+"""How long browsers wait before reconnecting, in milliseconds."""
 HEARTBEAT: Final = 10.0
-"""Seconds without an event after which a comment is sent."""
-GATHER: Final = 0.05
-"""Seconds to batch events for, because a large pool reports thousands in a burst."""
+"""Interval between keep-alive comments on an idle event stream, in seconds."""
+BATCH_DELAY: Final = 0.05
+"""How long to collect events before writing them, in seconds. A large pool can produce thousands in a burst."""
 BATCH: Final = 16
 """Maximum number of events per write."""
 MEMBERS_MAX: Final = 256
 
 LOG_HEARTBEAT: Final = 1.0
-LOG_GATHER: Final = 0.2
+LOG_BATCH_DELAY: Final = 0.2
 LOG_FRAME: Final = 1024
 """Maximum number of log bytes per frame, as in Nomad."""
 LOG_PIECE: Final = 16 * 1024
-LOG_WAITING_MAX: Final = 256 * 1024
+LOG_BUFFER_MAX: Final = 256 * 1024
 LEVELS: Final = ("trace", "debug", "info", "warn", "error", "off")
 
 
@@ -67,9 +67,9 @@ class EventRing:
     def __init__(self, run: str, *, events_max: int = 4096, bytes_max: int = 4 * 1024 * 1024) -> None:
         self.run = run
         self.last = 0
-        """Number of the newest event, 0 before the first one."""
+        """Sequence number of the newest event, or 0 if there have been no events."""
         self.counts = Counter(dict.fromkeys(KINDS, 0))
-        """Events since the start."""
+        """The number of events of each kind since the agent started."""
         self.size = 0
         self._events_max = events_max
         self._bytes_max = bytes_max
@@ -78,16 +78,16 @@ class EventRing:
 
     @property
     def first(self) -> int:
-        """Number of the oldest event that is kept; `last + 1` if there is none."""
+        """Sequence number of the oldest buffered event, or `last + 1` if the buffer is empty."""
         return self.last + 1 - len(self._events)
 
-    def add(self, kind: str, name: str, /, **facts: object) -> None:
-        """Add an event about the member `name`. Empty `facts` are left out."""
+    def add(self, kind: str, name: str, /, **fields: object) -> None:
+        """Add an event about the named member. Fields with empty values are omitted."""
         self.last += 1
         self.counts[kind] += 1
         now = time.time()
         head = {"id": f"{self.run}.{self.last}", "kind": kind, "time": timestamp(now)}
-        data = encode(head | {key: fact for key, fact in facts.items() if fact})
+        data = encode(head | {key: value for key, value in fields.items() if value})
         self._events[self.last] = StoredEvent(self.last, kind, name, now, data)
         self.size += len(data)
         while len(self._events) > self._events_max or self.size > self._bytes_max:
@@ -95,16 +95,16 @@ class EventRing:
         self._readers.unpark_all()
 
     def after(self, number: int, count: int) -> list[StoredEvent]:
-        """The oldest `count` events that are newer than `number`."""
+        """Return up to `count` events that follow the given sequence number, oldest first."""
         start = max(number + 1, self.first)
         return [self._events[index] for index in range(start, min(start + count, self.last + 1))]
 
     def since(self, at: float) -> int:
-        """The number of the last event before time `at`."""
+        """The sequence number of the last event before the given Unix time."""
         return next((event.number - 1 for event in self._events.values() if event.at >= at), self.last)
 
     async def wait(self, number: int) -> None:
-        """Wait for an event that is newer than `number`."""
+        """Wait until there is an event after the given sequence number."""
         while self.last <= number:
             await self._readers.park()
 
@@ -116,14 +116,14 @@ def timestamp(at: float) -> str:
 
 def payload_facts(payload: bytes) -> dict[str, str]:
     """A payload as base64 and, if it is UTF-8, as text."""
-    facts = {"payload": b64encode(payload).decode()}
+    fields = {"payload": b64encode(payload).decode()}
     with contextlib.suppress(UnicodeDecodeError):
-        facts["text"] = payload.decode()
-    return facts
+        fields["text"] = payload.decode()
+    return fields
 
 
 class StreamApi:
-    """The handlers of the two streams."""
+    """Handlers for the event stream and the log stream."""
 
     def __init__(self, agent: "ApiAgent") -> None:
         self._agent = agent
@@ -134,7 +134,7 @@ class StreamApi:
         kinds = {kind for value in query.all("kind") for kind in value.split(",") if kind}
         members = set(query.all("member"))
         if unknown := sorted(kinds.difference(KINDS)):
-            raise HttpError(400, f"there is no kind {unknown[0]}; the kinds are {', '.join(KINDS)}")
+            raise HttpError(400, f"unknown event kind {unknown[0]}; valid kinds are {', '.join(KINDS)}")
         if len(members) > MEMBERS_MAX:
             raise HttpError(400, f"more than {MEMBERS_MAX} members")
         follow = read_bool(query.first("follow") or "true", "follow must be true or false")
@@ -182,14 +182,14 @@ def position_of(request: Request, ring: EventRing) -> int | None:
     """The event number to resume after; None if the client's position predates a restart of the agent."""
     after, since = request.query.first("after"), request.query.first("since")
     if after and since:
-        raise HttpError(400, "give either after or since, not both")
+        raise HttpError(400, "give either `after` or `since`, not both")
     if after not in ("", "start") and not re.fullmatch(r"[0-9a-f]{1,32}\.[0-9]{1,15}", after):
-        raise HttpError(400, "after must be the id of an event, or start")
+        raise HttpError(400, "`after` must be an event id or `start`")
     seen = request.headers.get("last-event-id") or after
     if since and not seen:
         seconds = read_duration(since)
         if seconds is None:
-            raise HttpError(400, "since must be a duration such as 5m")
+            raise HttpError(400, "`since` must be a duration such as 5m")
         return ring.since(time.time() - seconds)
     if not seen:
         return ring.last
@@ -215,7 +215,7 @@ async def write_events(
             out += _gap(ring, at, "overrun", lost)
         for event in ring.after(at, BATCH):
             at = event.number
-            out += _block(ring, at, event.data) if is_wanted(event) else b""
+            out += _encode_event(ring, at, event.data) if is_wanted(event) else b""
         await send(out)
         await trio.lowlevel.checkpoint()
         out = b""
@@ -225,35 +225,35 @@ async def write_events(
             return
         with trio.move_on_after(HEARTBEAT) as waiting:
             await ring.wait(at)
-            await trio.sleep(GATHER)
-        if waiting.cancelled_caught:  # the id moves the client past the events that it did not ask for
+            await trio.sleep(BATCH_DELAY)
+        if waiting.cancelled_caught:  # include the id, so that a reconnecting client skips filtered-out events
             out = b": still here\nid: %b.%d\n\n" % (ring.run.encode(), at)
 
 
-def _block(ring: EventRing, number: int, data: bytes) -> bytes:
+def _encode_event(ring: EventRing, number: int, data: bytes) -> bytes:
     return b"id: %b.%d\ndata: %b\n\n" % (ring.run.encode(), number, data)
 
 
 def _gap(ring: EventRing, number: int, reason: str, lost: int | None) -> bytes:
-    """Encode a `gap` event for the events lost up to `number`."""
+    """Encode a `gap` event for the events lost up to the given sequence number."""
     head = {"id": f"{ring.run}.{number}", "kind": "gap", "time": timestamp(time.time())}
-    return _block(ring, number, encode({**head, "reason": reason, "lost": lost}))
+    return _encode_event(ring, number, encode({**head, "reason": reason, "lost": lost}))
 
 
 class LogTail:
     """Log lines buffered for one client, up to 256 KiB."""
 
-    def __init__(self, *, is_json: bool, waiting_max: int = LOG_WAITING_MAX) -> None:
+    def __init__(self, *, is_json: bool, buffer_max: int = LOG_BUFFER_MAX) -> None:
         self._is_json = is_json
-        self._waiting_max = waiting_max
+        self._buffer_max = buffer_max
         self._lines = bytearray()
         self._lost = 0
         self.filled = trio.Event()
 
     def add(self, line: str) -> None:
-        """Add a line of the log without its line end."""
+        """Buffer a log line, which must not end with a newline."""
         data = line.encode("utf-8", "replace") + b"\n"
-        if self._lost or len(self._lines) + len(data) > self._waiting_max:
+        if self._lost or len(self._lines) + len(data) > self._buffer_max:
             self._lost += 1
         else:
             self._lines += data
@@ -282,14 +282,14 @@ async def write_log(tail: LogTail, is_plain: bool, send: Send) -> None:
         if waiting.cancelled_caught:
             await send(b"{}")
             continue
-        await trio.sleep(LOG_GATHER)
+        await trio.sleep(LOG_BATCH_DELAY)
         for piece in pieces(tail.take(), LOG_PIECE):
             frames = (b'{"Data":"%b","FileEvent":"log"}' % b64encode(part) for part in pieces(piece, LOG_FRAME))
             await send(piece if is_plain else b"".join(frames))
 
 
 def pieces(text: bytes, size_max: int) -> Iterator[bytes]:
-    """Split text at line ends into pieces of at most `size_max` bytes. Longer lines are cut."""
+    """Split text at line ends into pieces of at most `size_max` bytes. Longer lines are split too."""
     start = 0
     while start < len(text):
         end = text.rfind(b"\n", start, start + size_max) + 1 or start + size_max

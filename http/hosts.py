@@ -1,8 +1,8 @@
 """Protection against cross-site requests and DNS rebinding.
 
-A page of `evil.example` can point that name at the agent after it was loaded (DNS rebinding). To the browser, the
-agent is then the page's own site. So only requests for an IP address, `localhost`, or a known name are served. Over
-TLS any name is accepted, because the browser has compared it with the certificate.
+In DNS rebinding, an attacker serves a page from `evil.example` and then points that name at the agent, so that the
+browser treats the agent as the page's origin. The agent therefore serves only requests addressed to an IP address,
+`localhost` or a known name. Over TLS any name is accepted, because the browser checks it against the certificate.
 """
 
 import ipaddress
@@ -22,7 +22,7 @@ def host_pattern(text: str) -> str:
     """Parse a host pattern: `name.example`, `*.example` for its subdomains, or `*`. Raises ConfigError."""
     pattern = text.lower()
     if len(pattern) > 254 or not PATTERN.fullmatch(pattern):
-        raise ConfigError(f"{text!r} is not a host name; write for example nomad.example, *.example, or * for any")
+        raise ConfigError(f"{text!r} is not a host name; use a form such as nomad.example, *.example or *")
     return pattern.removesuffix(".")
 
 
@@ -32,7 +32,7 @@ def own_names(names: Iterable[str]) -> frozenset[str]:
 
 
 def check_host(request: Request, patterns: Collection[str] = ()) -> None:
-    """Raises HttpError if the Host header names another host."""
+    """Raises HttpError if the Host header contains a name that is not allowed."""
     host = request.headers.get("host", "")
     if request.secure or not host or is_local(host):
         return
@@ -49,10 +49,10 @@ def check_host(request: Request, patterns: Collection[str] = ()) -> None:
 
 
 def check_origin(request: Request) -> None:
-    """Raises HttpError if a web page of another site sent the request.
+    """Raises HttpError if a web page on another site sent the request.
 
-    Browsers send Origin with every request that can change something. Over plain HTTP, the page must have come from
-    an IP address or `localhost`, because any other name may be rebound.
+    Browsers send Origin with every state-changing request. Over plain HTTP, the page must have come from
+    an IP address or `localhost`, because any other name is open to DNS rebinding.
     """
     host, origin = request.headers.get("host", "").lower(), request.headers.get("origin", "").lower()
     own = [f"https://{host}"] if request.secure else [f"http://{host}", f"https://{host}"] * is_local(host)

@@ -21,7 +21,7 @@ Headers = tuple[tuple[str, str], ...]
 
 
 class HttpError(Exception):
-    """An error response. The body is `content` as JSON if it is given, otherwise `text`."""
+    """An error response. The body is the JSON encoding of `content`, or `text` if no content is given."""
 
     def __init__(self, status: int, text: str, content: object = None) -> None:
         super().__init__(text)
@@ -45,7 +45,6 @@ class Parameters:
         return self._values.get(name, [""])[0]
 
     def all(self, name: str) -> list[str]:
-        """All values in order."""
         return self._values.get(name, [])
 
     def flag(self, name: str) -> bool:
@@ -69,7 +68,7 @@ class Request:
 
 
 Send = Callable[[bytes], Awaitable[None]]
-"""Sends a piece of a body. Returns when the client has room for more."""
+"""A function that sends one chunk of a response body, waiting if the client is slow to read."""
 
 
 @dataclass(slots=True)
@@ -92,7 +91,7 @@ class Response:
     _compressed: bytes = b""
 
     def compressed(self) -> bytes:
-        """The body as gzip, compressed only once. Levels above 1 gain little for member lists."""
+        """The gzip-compressed body, computed only once. Compression levels above 1 gain little on member lists."""
         if not self._compressed:
             self._compressed = gzip.compress(self.body, 1, mtime=0)
         return self._compressed

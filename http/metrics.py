@@ -38,26 +38,26 @@ COUNTERS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
         "streams_out": ("gossip_opened_streams", "TCP exchanges that this agent started."),
         "streams_failed": ("gossip_failed_streams", "TCP exchanges with other members that failed."),
         "streams_refused": ("gossip_refused_streams", "Connections closed because too many were open."),
-        "streams_broken": ("gossip_broken_streams", "Connections of other members that stalled or broke."),
+        "streams_broken": ("gossip_broken_streams", "Connections from other members that stalled or broke."),
         "probes": ("gossip_probes", "Members probed."),
         "probes_failed": ("gossip_failed_probes", "Probes without an answer."),
         "suspicions": ("gossip_suspicions", "Times a member was suspected."),
         "refutations": ("gossip_refutations", "Times this agent refuted a suspicion."),
         "refusals": ("gossip_refusals", "Members checked because their host refused a packet or a connection."),
         "crashes_proven": ("gossip_proven_crashes", "Members whose host refused packets and connections twice."),
-        "pauses": ("gossip_pauses", "Times this agent was paused for so long that its probes were invalid."),
+        "pauses": ("gossip_pauses", "Times this agent was paused for so long that it discarded its probes."),
         "flaps": ("member_flaps", "Members that came back soon after they failed."),
-        "gossip_rounds": ("gossip_rounds", "Rounds of gossip with messages to send."),
+        "gossip_rounds": ("gossip_rounds", "Gossip rounds in which there were messages to send."),
         "push_pulls": ("gossip_push_pulls", "Full exchanges of state with another member."),
         "guard_refusals": ("gossip_refused_merges", "Joins and members that the pool did not admit."),
         "replies_withheld": ("gossip_withheld_replies", "Query replies dropped by the rate limit."),
         "unknown_messages": ("gossip_unknown_messages", "Messages of unknown types.", "type"),
-        "events_lost": ("lost_events", "Events that parts of the agent were too slow to receive."),
+        "events_lost": ("lost_events", "Events dropped because a subscriber in the agent was too slow."),
     },
     "http": {
         "connections": ("http_connections", "Connections accepted."),
         "connections_refused": ("http_refused_connections", "Connections rejected because too many were open."),
-        "connections_shed": ("http_shed_connections", "Waiting connections closed in favour of others."),
+        "connections_shed": ("http_shed_connections", "Idle or slow connections closed to make room for new ones."),
         "handshakes_failed": ("http_failed_handshakes", "Failed TLS handshakes."),
         "requests": ("http_requests", "Requests received."),
         "bad_requests": ("http_bad_requests", "Requests that were malformed or exceeded a limit."),
@@ -81,7 +81,6 @@ COUNTERS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
 
 
 def respond(agent: ApiAgent, request: Request) -> Response:
-    """The response of `GET /v1/metrics`."""
     metrics = Metrics(agent)
     if request.query.first("format") != "prometheus":
         return json_response(metrics.nomad_json(), request)
@@ -94,8 +93,6 @@ def respond(agent: ApiAgent, request: Request) -> Response:
 
 
 class Metrics(Collector):
-    """Collects the current values of an agent."""
-
     def __init__(self, agent: ApiAgent) -> None:
         self._agent = agent
 
@@ -119,12 +116,12 @@ class Metrics(Collector):
         queues = {name: float(stats[f"{name}_queue"]) for name in ("intent", "event", "query")}
         queues["claim"] = len(node.serf.swim.gossip.queue)
         clocks = {name: float(stats[f"{name}_time"]) for name in ("member", "event", "query")}
-        yield _counter("events", "Events of the pool.", "kind", self._agent.pool.events.counts)
-        yield _gauge("members", "Members.", "status", statuses | members)
+        yield _counter("events", "Events observed in the pool.", "kind", self._agent.pool.events.counts)
+        yield _gauge("members", "Known members.", "status", statuses | members)
         yield _gauge("queue_length", "Messages waiting to be gossiped.", "queue", queues)
         yield _gauge("lamport_time", "Lamport clocks of the pool.", "clock", clocks)
         yield GaugeMetricFamily(
-            "moot_health_score", "0 is healthy; more means that this agent is slow.", float(stats["health_score"])
+            "moot_health_score", "0 if healthy; higher if this agent is slow.", float(stats["health_score"])
         )
         rtts = node.counters.probe_rtts
         buckets = list(zip((*map(str, BOUNDS), "+Inf"), accumulate(map(float, rtts.counts)), strict=True))
@@ -132,7 +129,7 @@ class Metrics(Collector):
         yield HistogramMetricFamily("moot_gossip_probe_rtt_seconds", text, buckets, rtts.total)
 
     def nomad_json(self) -> dict[str, object]:
-        """All values as gauges, because the agent keeps no intervals."""
+        """Return the metrics in Nomad's format. All are gauges, because the agent does not aggregate over time."""
         samples = [sample for metric in self.collect() for sample in metric.samples]
         return {
             "Counters": [],

@@ -29,10 +29,10 @@ from moot.http.event_stream import payload_facts, timestamp
 from moot.http.messages import HTML, JSON, LINES, HttpError, Request, Response, Send, Stream
 from moot.http.situations import explain
 
-SLICE: Final = 128
+BATCH_SIZE: Final = 128
 """Number of members to encode per batch. One batch takes a few milliseconds."""
 REFUTE_TIME: Final = 3.0
-"""Seconds that a live member has to refute a force-leave."""
+"""How long to wait for a live member to refute a force-leave, in seconds."""
 GONE: Final = "gone"
 UNKNOWN: Final = "no member of that name is known here, so nothing was sent"
 VERSIONS: Final = ("protocol_min", "protocol_max", "protocol", "delegate_min", "delegate_max", "delegate")
@@ -41,7 +41,7 @@ PAGE: Final = """<!doctype html>
 <meta charset="utf-8">
 <title>{name}</title>
 <h1>{name}</h1>
-<p>An agent of moot. It knows these <a href="/v1/agent/members?pretty">members</a>.
+<p>This is a moot agent. See its list of <a href="/v1/agent/members?pretty">members</a>.
 <a href="/v1/agent/self?pretty">Configuration and statistics</a>, <a href="/v1/moot/agent?pretty">summary</a>.</p>
 </html>
 """
@@ -72,15 +72,13 @@ class QueryBody(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class KeyBody(msgspec.Struct, forbid_unknown_fields=True):
-    """A key as base64, or the id of an installed one. `force` skips the check whether members would be cut off."""
+    """A base64 key or the id of an installed key. Set `force` to proceed even if members would be cut off."""
 
     key: str
     force: bool = False
 
 
 class TagsBody(msgspec.Struct, forbid_unknown_fields=True):
-    """Tags to change and to delete."""
-
     set: dict[str, str] = {}
     delete: list[str] = []
 
@@ -93,7 +91,7 @@ class MootApi:
         self._view_lock = trio.Lock()
 
     async def page(self, request: Request) -> Response:
-        """A small page with links."""
+        """Show a small HTML page with links to the API."""
         from html import escape
 
         name = escape(self._agent.identity.gossip_name)
@@ -120,7 +118,7 @@ class MootApi:
         return {"gossip_name": self._agent.identity.gossip_name}
 
     async def join(self, request: Request) -> object:
-        """Join a pool, with a result for each address."""
+        """Join a pool, and report the result for each address."""
         results = []
         for outcome in await self._agent.node.join(values_of(request, "address", "missing address to join")):
             status = "failed" if outcome.cause else "joined"
@@ -130,8 +128,8 @@ class MootApi:
         return {"joined": sum(not result["error"] for result in results), "results": results}
 
     async def force_leave(self, request: Request) -> object:
-        """Mark failed members as left, and explain any that did not change."""
-        names = list(dict.fromkeys(values_of(request, "name", "missing name, the gossip name of a member")))
+        """Mark failed members as left, and give the reason for any whose status did not change."""
+        names = list(dict.fromkeys(values_of(request, "name", "missing parameter `name` (a member's gossip name)")))
         prune = read_switch(request, "prune")
         results: list[dict[str, object]] = [{"name": name} for name in names]
         async with trio.open_nursery() as nursery:
@@ -147,15 +145,17 @@ class MootApi:
         if name == self._agent.identity.gossip_name:
             note = "that is the agent you asked; make it leave with PUT /v1/moot/leave"
         elif before == "left" and not prune:
-            note = "it had left already, so nothing was sent; use prune to remove it"
+            note = "it has already left, so nothing was sent; use prune to remove it"
         elif before == GONE:
             before, after, note = "unknown", "unknown", UNKNOWN
         else:
             try:
                 await self._agent.node.force_leave(name, prune=prune)
             except CommandError as error:
-                note = f"{error}; some members may know already"
-            after = await self._settled(name, {GONE} if prune else {"left", GONE}, before in ("alive", "leaving"))
+                note = f"{error}; the force-leave may still have reached some members"
+            after = await self._settled_status(
+                name, {GONE} if prune else {"left", GONE}, before in ("alive", "leaving")
+            )
         done = after == GONE or (after == "left" and not prune)
         if not (note or done):
             note = explain("forced") if after == "alive" else f"it is still {after}; check again in a moment"
@@ -165,7 +165,7 @@ class MootApi:
         member = self._agent.node.member(name)
         return GONE if member is None else member.status.value
 
-    async def _settled(self, name: str, wanted: set[str], may_refute: bool) -> str:
+    async def _settled_status(self, name: str, wanted: set[str], may_refute: bool) -> str:
         """Return a member's status, after giving a live member time to refute."""
         deadline, was_leaving = trio.current_time() + REFUTE_TIME * may_refute, False
         while True:
@@ -229,7 +229,7 @@ class MootApi:
         start = request.query.first("from")
         end = request.query.first("to") or self._agent.identity.gossip_name
         if not start:
-            raise HttpError(400, "missing from, the name of a member")
+            raise HttpError(400, "missing parameter `from` (a member's name)")
         return {"from": start, "to": end, "seconds": distance(self._coordinate(start), self._coordinate(end))}
 
     def _coordinate(self, name: str) -> Coordinate:
@@ -237,13 +237,13 @@ class MootApi:
         if self._agent.node.member(name) is None:
             raise HttpError(404, f"no member is called {name}")
         if found is None:
-            raise HttpError(404, f"no coordinate of {name} is known yet; it arrives with the next probe")
+            raise HttpError(404, f"no coordinate for {name} is known yet; it arrives with the next probe")
         return found
 
     async def view(self, request: Request) -> Response:
         """Show everything the agent knows about each member.
 
-        With 10,000 members the response takes megabytes, so it is encoded in slices, for one request at a time.
+        With 10,000 members the response is several megabytes, so it is encoded in batches, one request at a time.
         """
         node = self._agent.node
         member_clock, event_clock, query_clock = node.serf.clocks
@@ -256,14 +256,13 @@ class MootApi:
         rows: list[bytes] = []
         members = sorted(node.members(), key=attrgetter("name"))
         async with self._view_lock:
-            for start in range(0, len(members), SLICE):
-                rows += [encode(self._facts(member)) for member in members[start : start + SLICE]]
+            for start in range(0, len(members), BATCH_SIZE):
+                rows += [encode(self._view_row(member)) for member in members[start : start + BATCH_SIZE]]
                 await trio.lowlevel.checkpoint()
         body = encode(head)[:-1] + b',"members":[' + b",".join(rows) + b"]}"
         return Response(msgspec.json.format(body, indent=4) + b"\n" if request.query.flag("pretty") else body, JSON)
 
-    def _facts(self, member: SerfMember) -> dict[str, object]:
-        """A row of the view."""
+    def _view_row(self, member: SerfMember) -> dict[str, object]:
         node, name = self._agent.node, member.name
         record = node.serf.swim.members.get(name) or member.record
         suspicion = node.serf.swim.member_states.suspicions.get(name)
@@ -287,8 +286,8 @@ class MootApi:
                 "accusers": list(suspicion.sources),
                 "confirmations": suspicion.confirmed,
                 "confirmations_wanted": suspicion.wanted,
-                "since": _instant(suspicion.started),
-                "until": _instant(suspicion.due),
+                "since": _trio_timestamp(suspicion.started),
+                "until": _trio_timestamp(suspicion.due),
             },
             "tcp": _contact(node.contacts.get(name, "stream"), is_self),
             "udp": _contact(packet, is_self),
@@ -300,12 +299,17 @@ def _contact(contact: Contact | None, is_self: bool) -> dict[str, str | None]:
     """The result of the agent's last direct contact with a member."""
     if is_self or contact is None:
         return {"answered": None, "reason": "", "state": "self" if is_self else "unknown", "tried": None}
-    answered = None if contact.answered_at is None else _instant(contact.answered_at)
+    answered = None if contact.answered_at is None else _trio_timestamp(contact.answered_at)
     state = "answers" if contact.answered else "silent"
-    return {"answered": answered, "reason": contact.reason, "state": state, "tried": _instant(contact.tried_at)}
+    return {
+        "answered": answered,
+        "reason": contact.reason,
+        "state": state,
+        "tried": _trio_timestamp(contact.tried_at),
+    }
 
 
-def _instant(at: float) -> str:
+def _trio_timestamp(at: float) -> str:
     """Format a time on trio's clock as a timestamp."""
     return timestamp(at + time.time() - trio.current_time())
 
@@ -317,7 +321,7 @@ def payload_of(body: EventBody | QueryBody) -> bytes:
     try:
         return body.text.encode() or b64decode(body.payload, validate=True)
     except ValueError:
-        raise HttpError(400, "payload must be base64; use the field text for plain text") from None
+        raise HttpError(400, "payload must be base64; use the `text` field for plain text") from None
 
 
 def not_sent(error: CommandError) -> HttpError:
@@ -329,8 +333,8 @@ def not_sent(error: CommandError) -> HttpError:
 async def write_replies(answers: Answers, send: Send) -> None:
     """Send each reply as a line of JSON."""
 
-    async def line(kind: str, facts: Mapping[str, object]) -> None:
-        await send(encode({"type": kind, **facts}) + b"\n")
+    async def line(kind: str, fields: Mapping[str, object]) -> None:
+        await send(encode({"type": kind, **fields}) + b"\n")
 
     query, acks, responses = answers.query, 0, 0
     await line("asked", {"id": query.id, "ltime": query.ltime, "timeout": query.timeout_ns / 1e9})
@@ -344,4 +348,4 @@ async def write_replies(answers: Answers, send: Send) -> None:
     if answers.is_complete:
         await line("done", {"acks": acks, "responses": responses})
     else:
-        await line("error", {"error": "the agent stopped before the time was up"})
+        await line("error", {"error": "the agent stopped before the query finished"})

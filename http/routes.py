@@ -15,16 +15,16 @@ from moot.http.messages import Request, Response
 from moot.http.moot_api import EventBody, KeyBody, MootApi, QueryBody, TagsBody
 
 SCHEMAS: Final = "#/components/schemas/{name}"
-COMMON: Final = "stale wait index per_page"
+COMMON_PARAMETERS: Final = "stale wait index per_page"
 
 
 def build_app(agent: ApiAgent, log: Callable[..., None] | None = None, leader_timeout: float = LEADER_TIMEOUT) -> App:
     """Build the API. Nomad's read endpoints accept cross-origin requests if the operator enables them."""
     nomad, moot, streams = AgentApi(agent, Regions(agent, leader_timeout)), MootApi(agent), StreamApi(agent)
-    public = partial(Route, GET, needs_token=False, is_shared=True)
+    public = partial(Route, GET, needs_token=False, allows_cors=True)
     status = partial(public, checks_query=True)
     read, write = (partial(Route, methods, role="server") for methods in (GET, PUT))
-    both = partial(Route, GET | PUT, is_shared=True)
+    both = partial(Route, GET | PUT, allows_cors=True)
     routes = [
         status("/v1/agent/members", nomad.members, needs_token=True),
         both("/v1/agent/self", nomad.self_),
@@ -87,7 +87,7 @@ async def openapi(routes: Sequence[Route], request: Request) -> object:
 
 
 def _operation(route: Route, method: str) -> dict[str, object]:
-    names = f"{route.parameters} pretty {COMMON if route.checks_query else ''}".split()
+    names = f"{route.parameters} pretty {COMMON_PARAMETERS if route.checks_query else ''}".split()
     schema = {"type": "array", "items": {"type": "string"}}
     operation: dict[str, object] = {
         "summary": (getattr(route.handler, "func", route.handler).__doc__ or "").partition("\n")[0],

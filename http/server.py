@@ -33,17 +33,15 @@ from moot.http.tls import HandshakeFailed, TlsStream
 
 BACKLOG: Final = 1024
 RECEIVE_SIZE: Final = 65_536
-PIPELINED_MAX: Final = 64
-"""Maximum number of pipelined requests."""
+PIPELINED_REQUESTS_MAX: Final = 64
 LINGER_SIZE: Final = 4 * 1024 * 1024
-"""How many bytes of a rejected request to discard, because unread bytes would reset the connection."""
+"""How many bytes of a rejected request to read and discard. Closing a socket with unread data would reset it."""
 SHED_BATCH: Final = 16
 """How many connections to close in one batch when the server is full."""
-JOINED_SIZE: Final = 65_536
+SINGLE_WRITE_MAX: Final = 65_536
 """Bodies up to this size are sent in the same write as the headers."""
 PLAIN_TO_TLS: Final = "Client sent an HTTP request to an HTTPS server."
-DISCONNECTED: Final = (trio.BrokenResourceError, trio.ClosedResourceError)
-"""Errors that mean that the client has disconnected."""
+DISCONNECT_ERRORS: Final = (trio.BrokenResourceError, trio.ClosedResourceError)
 
 Phase = Literal["idle", "receiving", "serving", "sending"]
 """The state of a connection, which determines its timeout."""
@@ -53,9 +51,9 @@ class Limits(Struct, frozen=True, kw_only=True):
     """Limits on the resources that clients use. Durations are in seconds."""
 
     connections_max: int = 512
-    """Also capped at a quarter of the process's file descriptor limit."""
+    """The effective limit is at most a quarter of the process's file descriptor limit."""
     connections_per_client_max: int = 100
-    """Per IP address, like Nomad's `limits.http_max_conns_per_client`; 0 sets no limit."""
+    """The limit per IP address, like Nomad's `limits.http_max_conns_per_client`; 0 means no limit."""
     header_bytes_max: int = 65_536
     body_bytes_max: int = 65_536
     handshake_timeout: float = 5.0
@@ -67,7 +65,7 @@ class Limits(Struct, frozen=True, kw_only=True):
     write_timeout: float = 30.0
     """Time allowed for sending a response, or one piece of a stream."""
     slow_after: float = 5.0
-    """Clients that take longer to read a response may be disconnected in favour of others."""
+    """When the server is full, it may disconnect clients that take longer than this to read a response."""
     linger_timeout: float = 1.0
     stop_timeout: float = 10.0
     """How long `HttpServer.stop` waits for requests in progress."""
@@ -77,11 +75,9 @@ class Limits(Struct, frozen=True, kw_only=True):
 
 @dataclass(slots=True)
 class HttpCounters:
-    """Counts since the start."""
-
     connections: int = 0
     connections_refused: int = 0
-    """Rejected because too many were open."""
+    """Connections rejected because too many were open."""
     connections_shed: int = 0
     """Idle or slow connections that were closed to make room for others."""
     handshakes_failed: int = 0
@@ -96,10 +92,10 @@ App = Callable[[Request], Awaitable[Response]]
 
 
 class HttpServer:
-    """Serves `app`. Call `listen`, then run `serve` in a nursery, then call `stop`.
+    """An HTTP server. Call `listen`, then run `serve` in a nursery, and finally call `stop`.
 
-    `report` receives bugs, with the method and path of the request, and failed TLS handshakes (HandshakeFailed), with
-    the IP of the client. While `tls` is set, new connections must use TLS.
+    `report` is called with the request's method and path for an unexpected exception, and with the client's IP
+    address for HandshakeFailed. While `tls` is set, new connections must use TLS.
     """
 
     def __init__(self, app: App, *, report: Callable[[str, Exception], None], limits: Limits | None = None) -> None:
@@ -131,7 +127,7 @@ class HttpServer:
         return [Address.parse(name[0].partition("%")[0], name[1]) for name in names]
 
     async def serve(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Accept connections until `stop`."""
+        """Accept connections until `stop` is called."""
         try:
             async with trio.open_nursery() as self._nursery:
                 with self._accepting:
@@ -141,7 +137,7 @@ class HttpServer:
             self._finished.set()
 
     async def stop(self) -> None:
-        """Stop accepting, end idle connections and streams, and wait `stop_timeout` for requests in progress."""
+        """Close the listeners, idle connections and streams, and wait up to `stop_timeout` for active requests."""
         self.stopping = True
         self._accepting.cancel()
         for connection in self.connections:
@@ -179,7 +175,7 @@ class HttpServer:
         self._per_client[client] += 1
         try:
             await connection.run()
-        except Exception as error:  # a bug costs one connection, not the agent
+        except Exception as error:  # a bug closes this connection but must not crash the agent
             self.report_fault(f"connection of {client}", error)
         finally:
             self.connections.discard(connection)
@@ -190,7 +186,7 @@ class HttpServer:
     def _has_room(self) -> bool:
         """Whether there is room for another connection, after closing idle or slow ones if necessary.
 
-        The clients with the most connections lose theirs first, starting with the longest-waiting.
+        Clients with the most connections are affected first, and lose their longest-waiting connections.
         """
         descriptors, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
         if len(self.connections) < min(self.limits.connections_max, max(1, descriptors // 4)):
@@ -207,13 +203,12 @@ class HttpServer:
         return bool(closed)
 
     def report_fault(self, context: str, error: Exception) -> None:
-        """Count and report a bug."""
         self.counters.faults += 1
         self.report(context[:200], error)
 
 
 class HttpConnection:
-    """One client. httptools calls the `on_...` methods while it parses."""
+    """A connection from a client. httptools calls the `on_...` methods while it parses."""
 
     def __init__(self, server: HttpServer, stream: trio.SocketStream, client: str) -> None:
         self.scope = trio.CancelScope()
@@ -230,17 +225,17 @@ class HttpConnection:
         self._requests: deque[Request] = deque()
         """Parsed requests waiting to be served. There are several if the client uses pipelining."""
         self._error: HttpError | None = None
-        """The error to send after these requests. It ends the connection."""
-        self._begun = self._expects_continue = False
-        """These and the following attributes describe the request that is being parsed."""
+        """An error to send once the queued requests have been served. The connection is then closed."""
+        # State of the request being parsed:
+        self._in_request = self._expects_continue = False
         self._url = b""
         self._headers: dict[str, str] = {}
         self._header_bytes = 0
         self._body = bytearray()
 
     async def run(self) -> None:
-        """Serve requests until the client disconnects, breaks a rule or is too slow."""
-        with contextlib.suppress(*DISCONNECTED):
+        """Serve requests until the client disconnects, sends an invalid request or is too slow."""
+        with contextlib.suppress(*DISCONNECT_ERRORS):
             with self.scope:
                 if self._server.tls is not None and not await self._start_tls(self._server.tls):
                     return
@@ -254,7 +249,7 @@ class HttpConnection:
                 if self.phase == "receiving":
                     with trio.move_on_after(self._limits.linger_timeout):
                         await self._reject(HttpError(408, "the request did not arrive in time"))
-            elif self._secure:  # send close_notify, so that the client does not take the response for truncated
+            elif self._secure:  # send close_notify, so that the client knows the response is complete
                 with trio.move_on_after(self._limits.linger_timeout):
                     await self._stream.send_eof()
 
@@ -262,7 +257,7 @@ class HttpConnection:
         """Reject a connection without reading from it. A client that expects TLS gets no response."""
         self._server.counters.connections_refused += 1
         if self._server.tls is None:
-            with trio.move_on_after(self._limits.linger_timeout), contextlib.suppress(*DISCONNECTED):
+            with trio.move_on_after(self._limits.linger_timeout), contextlib.suppress(*DISCONNECT_ERRORS):
                 await self._send(text_response(status, "too many connections"), close=True)
                 await self._stream.send_eof()
 
@@ -293,7 +288,7 @@ class HttpConnection:
         self.scope.deadline = self.since + timeout
 
     async def _next_request(self) -> Request | None:
-        """Wait for the next request. Returns None if the client disconnects or stays idle. Raises HttpError."""
+        """Wait for the next request. Returns None on disconnect or server shutdown. Raises HttpError."""
         if self._requests:
             await trio.lowlevel.checkpoint()  # a pipelining client must not starve the others
         elif self._error is None and not self._server.stopping:
@@ -308,7 +303,7 @@ class HttpConnection:
 
     async def _receive(self) -> None:
         """Receive until a request is complete or invalid, or the client has disconnected."""
-        if self._begun:
+        if self._in_request:
             self._enter("receiving", self._limits.request_timeout)
         else:
             self._enter("idle", self._limits.idle_timeout)
@@ -327,7 +322,7 @@ class HttpConnection:
         self._header_bytes += len(data)  # trailers count as headers
         try:
             self._parser.feed_data(data)
-        except httptools.HttpParserUpgrade:  # the request is served, the upgrade is not
+        except httptools.HttpParserUpgrade:  # serve the request, but ignore the protocol upgrade
             if self._requests:
                 self._requests[-1].keep_alive = False
         except httptools.HttpParserInvalidMethodError:
@@ -342,7 +337,7 @@ class HttpConnection:
         self._error = self._error or HttpError(status, text)
 
     def on_message_begin(self) -> None:
-        self._begun = True
+        self._in_request = True
 
     def on_url(self, url: bytes) -> None:
         self._url += url
@@ -371,8 +366,8 @@ class HttpConnection:
 
     def on_message_complete(self) -> None:
         self._header_bytes = 0
-        if len(self._requests) == PIPELINED_MAX:
-            self._fail(429, f"more than {PIPELINED_MAX} requests at once")
+        if len(self._requests) == PIPELINED_REQUESTS_MAX:
+            self._fail(429, f"more than {PIPELINED_REQUESTS_MAX} requests at once")
         try:
             path, query = parse_target(self._url)
         except ValueError:
@@ -381,13 +376,13 @@ class HttpConnection:
             method, keep_alive = self._parser.get_method().decode(), self._parser.should_keep_alive()
             connection = (self.client, self._secure, keep_alive)
             self._requests.append(Request(method, path, query, self._headers, bytes(self._body), *connection))
-        self._begun = self._expects_continue = False
+        self._in_request = self._expects_continue = False
         self._url, self._headers, self._body = b"", {}, bytearray()
 
     # ---- sending
 
     async def _serve(self, request: Request) -> bool:
-        """Respond. Returns whether the client may send another request."""
+        """Respond to a request, and return whether the connection stays open."""
         context = f"{request.method} {request.path}"
         try:
             response = await self._server.app(request)
@@ -415,9 +410,9 @@ class HttpConnection:
         head = b"%bContent-Length: %d\r\n%b" % (head_of(response, is_compressed), len(body), ending)
         if request is not None and request.method == "HEAD":
             body = b""
-        await self._write(head + body[:JOINED_SIZE])
-        if len(body) > JOINED_SIZE:  # not copied, because many slow clients may receive the same body
-            await self._write(memoryview(body)[JOINED_SIZE:])
+        await self._write(head + body[:SINGLE_WRITE_MAX])
+        if len(body) > SINGLE_WRITE_MAX:  # avoid a copy, because many slow clients may share the same body
+            await self._write(memoryview(body)[SINGLE_WRITE_MAX:])
 
     async def _write(self, data: bytes | memoryview) -> None:
         if not self._secure:  # fast path, about 17% cheaper: the kernel usually accepts the whole write
@@ -441,7 +436,7 @@ class HttpConnection:
         return None
 
     async def _send_stream(self, context: str, response: Response, stream: Stream) -> None:
-        """Send pieces until the stream ends or the client disconnects. Then the connection ends, too.
+        """Send chunks until the stream ends or the client disconnects. The connection is not reused afterwards.
 
         Chunked encoding lets the client detect truncation, but is not available in HTTP/1.0.
         """
@@ -458,7 +453,7 @@ class HttpConnection:
             self._server.streams[scope] = self.client
             nursery.start_soon(self._watch, scope)
             try:
-                with contextlib.suppress(*DISCONNECTED):
+                with contextlib.suppress(*DISCONNECT_ERRORS):
                     coding = b"Transfer-Encoding: chunked\r\n" if chunked else b""
                     await self._write(head_of(response) + coding + b"Connection: close\r\n\r\n")
                     await stream.write(send)
@@ -471,13 +466,13 @@ class HttpConnection:
 
     async def _watch(self, scope: trio.CancelScope) -> None:
         """End a stream when its client disconnects. Further input is ignored."""
-        with contextlib.suppress(*DISCONNECTED):
+        with contextlib.suppress(*DISCONNECT_ERRORS):
             while await self._stream.receive_some(RECEIVE_SIZE):
                 pass
         scope.cancel()
 
     async def _reject(self, error: HttpError) -> None:
-        """Respond to a request that is not served."""
+        """Send an error response and prepare to close the connection."""
         self._server.counters.bad_requests += 1
         await self._send(text_response(error.status, str(error)), close=True)
         await self._linger()

@@ -6,16 +6,16 @@ from pathlib import Path
 from typing import Final
 
 FILE: Final = Path(__file__).parents[1] / "agent" / "page" / "assets" / "situations.js"
-"""The JSON is embedded in a JavaScript module, because a page without a server cannot load other files."""
+"""The JSON is embedded in a JavaScript module, because a page opened from disk cannot fetch JSON files."""
 
 
 @cache
 def situations() -> dict[str, dict[str, str]]:
-    """By problem: the member's state (`is`), the cause and the remedy (`why`), and a command (`run`)."""
+    """Map each problem to the member's state (`is`), the cause and remedy (`why`), and a command to run (`run`)."""
     found: dict[str, dict[str, str]] = json.loads(FILE.read_text().partition("=")[2].rstrip(";\n"))
     return found
 
 
 def explain(situation: str) -> str:
-    """The problem and its remedy, as a sentence that follows the name of a member."""
+    """Describe a problem and its remedy, worded to follow a member's name."""
     return "{is}. {why}".format_map(situations()[situation])

@@ -11,9 +11,9 @@ from typing import Final
 import trio
 
 RECORD_SIZE: Final = 16_640
-"""Maximum bytes of a TLS record."""
+"""Maximum size of a TLS record, in bytes."""
 PIECE_SIZE: Final = 65_536
-"""Bytes that are encrypted at a time."""
+"""Number of bytes to encrypt at a time."""
 HANDSHAKE: Final = 22
 """First byte of every TLS connection."""
 
@@ -29,8 +29,8 @@ class HandshakeFailed(Exception):
 class TlsStream:
     """The server's side of TLS on `transport`. Call `handshake` first. One task may read while another one writes.
 
-    All connections of a server share `lock`: a handshake is the most expensive computation that a stranger can
-    cause, so only one of them continues per round of the event loop.
+    A handshake is the most expensive work that an unauthenticated client can trigger. All of a server's connections
+    therefore share `lock`, so that only one handshake advances per iteration of the event loop.
     """
 
     def __init__(self, transport: trio.SocketStream, context: ssl.SSLContext, lock: trio.Lock) -> None:
@@ -82,7 +82,6 @@ class TlsStream:
         return bytes(await self._transport.receive_some(max_bytes))
 
     async def send_all(self, data: bytes | bytearray | memoryview) -> None:
-        """Encrypt and send piece by piece."""
         view = memoryview(data)
         for start in range(0, len(view), PIECE_SIZE):
             try:

@@ -53,14 +53,14 @@ def option_of(name: str, key: str) -> click.Option:
     metavar="PATH",
     multiple=True,
     type=click.Path(path_type=Path),
-    help="A file in HCL, JSON or TOML, or a directory of them; repeatable.",
+    help="An HCL, JSON or TOML file, or a directory of such files; repeatable.",
 )
-@click.option("--dev", is_flag=True, help="For trying things out: server and client in one, with a debug log.")
+@click.option("--dev", is_flag=True, help="Development mode: run as both server and client, with debug logging.")
 def agent(paths: tuple[Path, ...], dev: bool, **values: Any) -> int:
-    """Run an agent: a member of a gossip pool, or a client of one, with Nomad's agent API over HTTP.
+    """Run an agent, which is a member or a client of a gossip pool and serves Nomad's agent API over HTTP.
 
-    Options override environment variables such as MOOT_DATA_DIR, and these override files. Later files override
-    earlier ones. SIGHUP reads the files again. Options may start with a single dash, as in Nomad.
+    Options override environment variables such as MOOT_DATA_DIR, which in turn override files. Later files override
+    earlier ones. SIGHUP reloads the files. Options may start with a single dash, as in Nomad.
 
     The exit code is 0 after a graceful leave, 2 for an unknown option, and 1 otherwise.
     """
@@ -69,7 +69,7 @@ def agent(paths: tuple[Path, ...], dev: bool, **values: Any) -> int:
     reread = partial(load, paths, options, dev=dev, environment=dict(os.environ))
     settings = reread()
     logs = Logs(level=settings.log_level.general, levels=settings.log_level.modules, as_json=settings.log_json)
-    for secret in SECRETS:  # event handlers must not inherit them
+    for secret in SECRETS:  # event handlers must not inherit secrets
         os.environ.pop(secret, None)
     return trio.run(Agent(settings, logs, reread=reread).run)
 
@@ -78,7 +78,7 @@ def agent(paths: tuple[Path, ...], dev: bool, **values: Any) -> int:
 def config() -> None:
     """Check and show the configuration of an agent.
 
-    PATH is a file in HCL, JSON or TOML, or a directory of them, as for `moot agent --config`.
+    PATH is an HCL, JSON or TOML file, or a directory of such files, as for `moot agent --config`.
     """
 
 
@@ -88,7 +88,7 @@ def config() -> None:
 def check_command(paths: tuple[Path, ...], dev: bool) -> None:
     """Check that an agent would start with these files.
 
-    Environment variables apply, too. Certificates and secret files are read. Exit code 1 if there is an error.
+    The check includes environment variables, certificates and secret files. The exit code is 1 if there is an error.
     """
     settings = load(paths, dev=dev, environment=os.environ)
     certificates = build_contexts(settings.tls, region=settings.region, is_server=settings.server.enabled)

@@ -17,22 +17,22 @@ VERBS = {
     "kill": "Kill agents (SIGKILL).",
     "stop": "Pause agents (SIGSTOP).",
     "cont": "Resume paused agents (SIGCONT).",
-    "start": "Start agents that have ended; `fresh` discards their saved state.",
+    "start": "Start agents that have exited; `fresh` discards their saved state.",
     "restart": "Restart agents without leaving the pool.",
     "move": "Restart agents at new addresses.",
     "clone": "Start a second agent with the same name at another address.",
     "leave": "Make agents leave the pool and exit.",
-    "partition": "Separate groups such as 1,2 3-5. The remaining members form another group.",
+    "partition": "Split the pool into groups such as 1,2 3-5. Any remaining members form another group.",
     "cut": "Block links: 'a>b' one way, 'a<>b' both ways, or all links of a.",
     "loss": "Drop a fraction of packets, such as 10%. TCP retransmits them, so it slows down.",
     "delay": "Delay all messages, for example by 50ms±20ms.",
     "duplicate": "Deliver a fraction of packets twice.",
     "reorder": "Hold back some packets, such as 10% by 50ms, so that later ones overtake them.",
-    "slow": "Make agents handle each message late, for example by 300ms; `off` ends it.",
-    "clock": "Make clocks jump (+5s), or run too fast or too slow (drift 1%); `right` ends it.",
+    "slow": "Make agents handle each message late, for example by 300ms; `off` removes the delay.",
+    "clock": "Make clocks jump (+5s), or run too fast or too slow (drift 1%); `right` resets them.",
     "disk-full": "Make snapshot writes fail as on a full disk.",
     "flood": "Send agents unencrypted garbage, decompression bombs and forged messages.",
-    "join": "Make agents join others, or any address.",
+    "join": "Make agents join other agents, or any address.",
     "force-leave": "Mark a failed member as left.",
     "prune": "Remove a failed member from all member lists.",
     "event": "Send a user event.",
@@ -51,16 +51,16 @@ DONE = {
     "clone": "started {}",
     "leave": "{} has left",
 }
-"""The confirmation for each verb that acts on processes."""
+"""The message to print after each subcommand that acts on processes."""
 
 
 @click.group("chaos")
 def chaos() -> None:
     """Inject faults into a running cluster, and repair them: `moot cluster up 5`, then `moot chaos kill 3`.
 
-    MEMBERS is a name, a number, 1-3, a pattern, all, or a comma-separated list; ! excludes members. WAY is
-    'a>b', 'a<>b' or MEMBERS (quote the arrows); udp or tcp limits a fault to that protocol. Faults last until `heal`
-    or `clear`.
+    MEMBERS is a name, a number, a range such as 1-3, a pattern, `all`, or a comma-separated list; ! excludes members.
+    WAY selects links: 'a>b', 'a<>b' or MEMBERS (quote the arrows). Add `udp` or `tcp` to limit a fault to that
+    protocol. Faults last until you run `heal` or `clear`.
     """
 
 
@@ -110,7 +110,7 @@ for _verb, _help in VERBS.items():
 def random_faults(seed: int, lasts: float, every: float, faults: str, members: str, name: str | None) -> None:
     """Inject random faults for a while, one after the other.
 
-    At the end, even after Ctrl-C, all faults are cleared, and agents that were killed start again.
+    At the end, even after Ctrl-C, all faults are cleared, and the agents that this command killed are restarted.
     """
     from moot.agent.history import History  # slow to import
     from moot.agent.lab.processes import ProcessDriver

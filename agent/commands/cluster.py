@@ -1,4 +1,4 @@
-"""`moot cluster`: start a local cluster, inspect it, and end it."""
+"""`moot cluster`: start a local cluster, inspect it, and shut it down."""
 
 import contextlib
 import os
@@ -26,7 +26,7 @@ from moot.agent.cluster.model import (
 )
 from moot.agent.commands.cluster_tables import majority, matrix, status_json, table
 from moot.agent.commands.console import (
-    STOPPING,
+    STOP_SIGNALS,
     Interrupted,
     echo,
     exit_on_signal,
@@ -56,12 +56,11 @@ name_option = click.option(
     metavar="NAME",
     type=parsed_by(check_name),
     shell_complete=_complete_cluster,
-    help="The cluster, if several are running.",
+    help="The cluster to use, if several are running.",
 )
 
 
 def complete_agent(ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[CompletionItem]:
-    """Complete the name of an agent of the cluster."""
     with contextlib.suppress(ConfigError, ClusterError):
         agents = find(ctx.params.get("name")).status().agents
         return [CompletionItem(agent.name, help=agent.state) for agent in agents if agent.name.startswith(incomplete)]
@@ -80,7 +79,7 @@ def cluster() -> None:
 @click.option(
     "--pool",
     type=click.Choice(["nomad", "serf"]),
-    help="Use Nomad's names and endpoints, or let serf agents join.  [default: nomad, unless --with-serf]",
+    help="`nomad` uses Nomad's naming; `serf` lets serf agents join.  [default: nomad, unless --with-serf]",
 )
 @click.option("--with-serf", type=click.IntRange(min=0), default=0, metavar="K", help="Add K real serf agents.")
 @click.option("--clients", type=click.IntRange(0, CLIENTS_MAX), default=0, metavar="K", help="Add K client agents.")
@@ -93,13 +92,13 @@ def cluster() -> None:
     "--timeout",
     type=click.FloatRange(min=0.1),
     metavar="SECONDS",
-    help="Give up if the agents do not agree in time.  [default: 30 + N]",
+    help="Give up if the agents' views do not converge in time.  [default: 30 + N]",
 )
 @click.option("--open", "in_browser", is_flag=True, help="Open the live page in the browser.")
-@click.option("--detach", is_flag=True, help="Return when the cluster is ready. `moot cluster down` ends it.")
+@click.option("--detach", is_flag=True, help="Leave the cluster running in the background until `moot cluster down`.")
 @json_option
 def up(timeout: float | None, in_browser: bool, detach: bool, as_json: bool, **options: Any) -> None:
-    """Start N agents, and report changes until Ctrl-C ends them.
+    """Start N agents, and report membership changes. Ctrl-C shuts the cluster down.
 
     The exit code is 1 if the cluster does not become ready, or 128 + the signal number if the start is interrupted.
     """
@@ -151,7 +150,7 @@ def exit_code_of(command: tuple[str, ...], variables: Mapping[str, str]) -> int:
     No other thread may be running, because it could receive the signals. The signals stay blocked afterwards, so
     that they cannot interrupt the cluster's shutdown.
     """
-    watched = {*STOPPING, signal.SIGCHLD}
+    watched = {*STOP_SIGNALS, signal.SIGCHLD}
     before = signal.pthread_sigmask(signal.SIG_BLOCK, watched)
     try:
         pid = os.posix_spawnp(
@@ -266,7 +265,7 @@ def add(count: int, serf: bool, name: str | None) -> None:
 @click.option("-n", "--lines", type=click.IntRange(0, 10_000), default=20, show_default=True, help="Lines per log.")
 @name_option
 def logs(members: str, follow: bool, lines: int, name: str | None) -> None:
-    """Show the logs of agents. MEMBERS is a name, a number, 1-3, a pattern, or a list of these."""
+    """Show the logs of agents. MEMBERS is a name, a number, a range such as 1-3, a pattern, or a list of these."""
     status = find(name).status()
     with usage_errors():
         chosen = select(members, [agent.name for agent in status.agents])
@@ -289,8 +288,8 @@ def logs(members: str, follow: bool, lines: int, name: str | None) -> None:
 def save(file: Path, name: str | None) -> None:
     """Save a cluster's operations or history to FILE.
 
-    FILE.toml becomes a scenario, which `moot lab run` replays. FILE.jsonl becomes a history, which
-    `moot lab judge` and the live page read.
+    If FILE ends in .toml, the operations are saved as a scenario that `moot lab run` can replay. If it ends in
+    .jsonl, the history is saved for `moot lab judge` and the live page.
     """
     cluster = find(name)
     if file.suffix == ".toml":
@@ -312,7 +311,7 @@ def _variables(agent: ClusterAgent) -> dict[str, str]:
 def env(name: str | None) -> None:
     """Print a shell command that sets NOMAD_ADDR and MOOT_ADDR.
 
-    They point to the first running agent. Use it in sh, bash or zsh: eval "$(moot cluster env)"
+    Both variables point to the first running agent. In sh, bash or zsh, run: eval "$(moot cluster env)"
     """
     cluster = find(name)
     agent = next((agent for agent in cluster.status().members if agent.url and agent.state == "running"), None)

@@ -17,11 +17,11 @@ LEGEND = "+ alive   s suspect   < leaving   - left   x failed   . unknown"
 SPACED_MAX = 30
 """Above this many members, the matrix omits the spaces between columns to fit the terminal."""
 NAMES_MAX = 5
-"""Larger groups list their agents by number instead of by name."""
+"""Groups larger than this list their agents by number instead of by name."""
 
 
 def status_json(status: ClusterStatus) -> dict[str, Any]:
-    """A cluster for `--json`: its agents, each with its view, and the groups of agents with equal views."""
+    """Describe a cluster for `--json`: its agents, their views, and the groups of agents whose views match."""
     return {
         "cluster": status.name,
         "pool": status.pool,
@@ -47,7 +47,7 @@ def status_json(status: ClusterStatus) -> dict[str, Any]:
 
 
 def majority(status: ClusterStatus) -> dict[str, tuple[str, int]]:
-    """The most common status of each member, and the number of agents that see it."""
+    """For each member, the most commonly reported status and the number of agents that report it."""
     result = {}
     for name in _subjects(status):
         counts = Counter(view.get(name, "unknown") for view in status.views.values())
@@ -75,7 +75,7 @@ def _process_cells(agent: ClusterAgent | None) -> list[str]:
 
 
 def _subjects(status: ClusterStatus) -> list[str]:
-    """The cluster's members, then outside members that they see. A clone counts as the member that it copies."""
+    """The names of the cluster's own members, excluding clones, followed by any external members in their views."""
     own = [agent.name for agent in status.members if CLONE not in agent.name]
     others = {name for view in status.views.values() for name in view} - set(own)
     return own + sorted(others, key=natural)
@@ -109,7 +109,7 @@ def _cell(status: str) -> str:
 def groups(status: ClusterStatus) -> list[list[str]]:
     """Group the agents that have equal views, the largest group first.
 
-    An agent does not learn of members that had failed or left before it joined. That does not count as a difference.
+    Views still match if one omits a failed or left member, which may have departed before that agent joined.
     """
     result: list[list[str]] = []
     for name, view in status.views.items():

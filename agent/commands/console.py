@@ -1,4 +1,4 @@
-"""Helpers for all commands: common options, the agent's client, member names, output and signals."""
+"""Helpers for all commands: common options, the API client, member names, output and signals."""
 
 import contextlib
 import json
@@ -33,9 +33,9 @@ HINTS: Final = {
     403: ". Hint: the agent requires an access token; set MOOT_TOKEN",
     501: ". Hint: this agent is a client, not a member of a pool; ask one of its servers with --address",
 }
-"""Advice by HTTP status."""
+"""Advice to append to an error message, keyed by HTTP status."""
 COLOURS: Final = {"alive": "green", "suspect": "yellow", "leaving": "yellow", "left": "bright_black", "failed": "red"}
-STOPPING: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 address_option = click.option("--address", metavar="URL", help="The agent to ask; see `moot --help`.")
 json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
@@ -57,7 +57,7 @@ def client_options(*, changes: bool = False) -> Callable[[Callable[..., None]], 
 
 @contextlib.contextmanager
 def usage_errors(kind: type[click.UsageError] = click.UsageError) -> Iterator[None]:
-    """Report a ConfigError in the block as wrong usage, with exit code 2."""
+    """Report a ConfigError in the block as a usage error, with exit code 2."""
     try:
         yield
     except ConfigError as error:
@@ -73,14 +73,14 @@ def parsed_by(parse: Callable[[str], object]) -> Callable[[str], object]:
 def connected(address: str | None, *, changes: bool = False) -> Iterator[ApiClient]:
     """Create a client for an agent. API errors abort the command with a message.
 
-    Set `changes` if the command modifies the pool: an address that the user did not type is then printed first.
+    Set `changes` if the command modifies the pool, so that an automatically selected address is printed first.
     """
     if address is None:
         address, source = find_agent()
         if changes and source:
             click.echo(f"agent: {address} ({source})", err=True)
     try:
-        client = client_of(address, timeout=40.0)  # a join may take as long as a stream in the WAN profile
+        client = client_of(address, timeout=40.0)  # a join can take the WAN profile's full TCP timeout
     except ValueError as error:
         raise click.UsageError(str(error)) from None
     try:
@@ -95,7 +95,7 @@ def find_agent() -> tuple[str, str]:
         if address := os.environ.get(variable):
             return address, variable
     if running := running_clusters():
-        from moot.agent.cluster.client import find  # loads msgspec
+        from moot.agent.cluster.client import find  # imported on demand, because it loads msgspec
 
         if len(running) > 1:
             advice = 'choose one with eval "$(moot cluster env --name NAME)"'
@@ -107,7 +107,7 @@ def find_agent() -> tuple[str, str]:
 
 
 def client_of(address: str, timeout: float, variables: Mapping[str, str] = os.environ) -> ApiClient:
-    """A client with the token and the TLS settings of the environment. Raises ValueError, ConfigError."""
+    """Create a client with the token and TLS settings from the environment. Raises ValueError or ConfigError."""
     token = variables.get("MOOT_TOKEN") or variables.get("NOMAD_TOKEN", "")
     tls = tls_context(variables) if address.lower().startswith("https://") else None
     server_name = variables.get("NOMAD_TLS_SERVER_NAME", "")
@@ -117,7 +117,7 @@ def client_of(address: str, timeout: float, variables: Mapping[str, str] = os.en
 def tls_context(variables: Mapping[str, str]) -> "ssl.SSLContext":
     """A TLS context from Nomad's environment variables. Raises ConfigError for unusable files.
 
-    Without NOMAD_CACERT and NOMAD_CAPATH (a folder of such files) the system's authorities are trusted.
+    If neither NOMAD_CACERT nor NOMAD_CAPATH (a directory of CA files) is set, the system's CAs are trusted.
     """
     import ssl  # slow to load
 
@@ -153,7 +153,7 @@ def _file_errors(variable: str, path: str) -> Iterator[None]:
 
 
 def members_of(client: ApiClient) -> tuple[dict[str, Any], list[Member]]:
-    """The agent that was asked (name, region, datacenter, address), and the members that it sees, sorted by name."""
+    """Return the responding agent (name, region, datacenter, address) and its member list, sorted by name."""
     response = client.members()
     try:
         observer = {
@@ -180,7 +180,7 @@ def full_names(client: ApiClient, names: Iterable[str]) -> list[str]:
 
 
 def full_name(observer: str, members: Collection[Mapping[str, Any]], name: str) -> str:
-    """Expand `name` to the full name of a member that `observer` lists. Raises ClickException."""
+    """Resolve a name, with or without its region, to a member's full name. Raises ClickException."""
     matches = [member["Name"] for member in members if name in names_of(member)]
     if name in matches or len(matches) == 1:
         return name if name in matches else str(matches[0])
@@ -217,7 +217,7 @@ def input_of(text: str) -> bytes:
 
 
 def pairs_of(_ctx: click.Context, _param: click.Parameter, values: Iterable[str]) -> dict[str, str]:
-    """The values of a repeatable option `KEY=VALUE`."""
+    """Parse the values of a repeatable `KEY=VALUE` option."""
     pairs = {}
     for text in values:
         key, equals, value = text.partition("=")
@@ -238,7 +238,7 @@ def echo(line: str, *, err: bool = False) -> None:
 
 
 def print_wrapped(prefix: str, text: str) -> None:
-    """Print a prefix and a text. On a terminal, long text wraps at spaces and commas, and stays aligned."""
+    """Print text after a prefix. On a terminal, long text wraps at spaces and commas, with a hanging indent."""
     indent = len(click.unstyle(prefix))
     lines = [text]
     if sys.stdout.isatty():
@@ -261,7 +261,7 @@ def print_table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> None:
 
 
 class Interrupted(KeyboardInterrupt):
-    """SIGINT, SIGTERM or SIGHUP arrived; its number is the argument."""
+    """Raised on SIGINT, SIGTERM or SIGHUP, with the signal number as its argument."""
 
 
 @contextlib.contextmanager
@@ -269,8 +269,7 @@ def exit_on_signal(result: str) -> Iterator[None]:
     """Raise Interrupted in the block on SIGINT, SIGTERM or SIGHUP. Unless the block catches it, the command exits.
 
     The exit code is then 128 + the signal number, and the message includes `result`, such as "the cluster has
-    ended". Only the first signal counts, so that another one does not interrupt the cleanup. Under nohup SIGHUP stays
-    ignored.
+    ended". Further signals are ignored so that they cannot interrupt cleanup. Under nohup, SIGHUP stays ignored.
     """
 
     def interrupt(number: int, _frame: FrameType | None) -> None:
@@ -280,7 +279,7 @@ def exit_on_signal(result: str) -> Iterator[None]:
 
     previous = {
         number: signal.getsignal(number)
-        for number in STOPPING
+        for number in STOP_SIGNALS
         if number != signal.SIGHUP or signal.getsignal(number) is not signal.SIG_IGN
     }
     try:

@@ -16,12 +16,12 @@ from moot.http.client import ApiClient, ApiError
 
 AGENTS = 5
 TIMEOUT = 60.0
-"""Seconds after which a step fails."""
+"""Time limit for each step, in seconds."""
 
 
 @click.command("demo")
 def demo() -> None:
-    """Watch a pool of real agents form, lose a member, and agree on its status. This takes a few seconds.
+    """Watch real agents form a pool, lose a member, and agree that it is gone. This takes a few seconds.
 
     Five agents form a pool, and another agent joins it over HTTP. Then an agent is killed. The others see it as
     failed and, after a force-leave, as left. If `serf` is installed, a real serf agent takes part and must agree with

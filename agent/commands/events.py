@@ -47,7 +47,7 @@ def event(name: str, payload: str, coalesce: bool, client: ApiClient, as_json: b
 
 
 @click.command("events")
-@click.option("--kind", "kinds", metavar="KIND", multiple=True, help="A kind such as joined or left; repeatable.")
+@click.option("--kind", "kinds", metavar="KIND", multiple=True, help="An event kind, such as joined; repeatable.")
 @click.option(
     "--member",
     "members",
@@ -71,8 +71,8 @@ def events(
 ) -> None:
     """Follow what happens in the pool, as one agent sees it, until Ctrl-C.
 
-    With --json, every line is an object; docs/events.md describes them. After a lost connection the command resumes
-    with the next event. If the agent no longer has it, a `gap` event is printed.
+    With --json, each line is a JSON object; see docs/events.md. If the connection is lost, the command reconnects and
+    resumes where it left off. If the agent has discarded events in the meantime, a `gap` event is printed.
     """
     since = since or ("start" if no_follow else "")
     is_duration = since[-1:] in ("s", "m", "h")
@@ -144,7 +144,7 @@ def event_line(event: Mapping[str, Any]) -> str:
     metavar="KEY=RE",
     multiple=True,
     callback=pairs_of,
-    help="Ask only members whose tag matches; repeatable. RE can match a part of the tag.",
+    help="Ask only members whose tag matches; repeatable. RE may match any part of the value.",
 )
 @click.option("--timeout", type=click.FloatRange(0.01), metavar="SECONDS", help="[default: depends on pool size]")
 @click.option(
@@ -166,8 +166,8 @@ def query(
 ) -> None:
     """Send a query to every member of the pool, and print the responses as they arrive.
 
-    PAYLOAD is text, or - for standard input. With --json, every line is an object of the type asked, ack, response
-    or done. The exit code is 0 even if no member responds.
+    PAYLOAD is text, or - for standard input. With --json, each line is an object whose type is `asked`, `ack`,
+    `response` or `done`. The exit code is 0 even if no member responds.
     """
     nodes = full_names(client, nodes) if nodes else ()
     replies = client.query(name, input_of(payload), nodes=nodes, timeout=timeout or 0.0, **options)
@@ -193,7 +193,7 @@ def reply_text(reply: Mapping[str, Any]) -> str:
 
 
 @click.command("monitor")
-@click.option("--log-level", metavar="LEVEL", default="info", help="From trace to error, for this stream only.")
+@click.option("--log-level", metavar="LEVEL", default="info", help="Lowest level to show, from trace to error.")
 @client_options()
 def monitor(log_level: str, client: ApiClient, as_json: bool) -> None:
     """Follow the log of an agent until Ctrl-C, or until the agent exits."""

@@ -41,7 +41,7 @@ def _read_key(argument: str) -> str:
 
 
 key_argument = click.argument("key", type=_read_key)
-force_option = click.option("--force", is_flag=True, help="Proceed even if members are cut off from the pool.")
+force_option = click.option("--force", is_flag=True, help="Proceed even if members would be cut off.")
 
 
 @click.command("keygen")
@@ -54,8 +54,8 @@ def keygen() -> None:
 def keys() -> None:
     """List and change the encryption keys of the pool.
 
-    KEY is the id of a key as `moot keys list` prints it, a key in base64, or - for standard input, which other users
-    of the machine cannot read. Members encrypt with the primary key, and decrypt with all keys.
+    KEY is the id of a key as `moot keys list` prints it, a key in base64, or - to read it from standard input, which
+    hides it from other users of the machine. Members encrypt with the primary key, and decrypt with all keys.
     """
 
 
@@ -63,9 +63,9 @@ def keys() -> None:
 @click.option("--show", is_flag=True, help="Also print the keys themselves.")
 @client_options()
 def list_command(show: bool, client: ApiClient, as_json: bool) -> None:
-    """List the keys, and the members that lack one.
+    """List the keys, and any members that are missing a key.
 
-    Exit code 1 if an alive member does not answer, or lacks a primary key.
+    The exit code is 1 if a live member does not answer, or lacks a key that another member encrypts with.
     """
     listing = client.keys(show=show)
     members = listing["members"]
@@ -112,7 +112,7 @@ def install_command(key: str, client: ApiClient, as_json: bool) -> None:
 @force_option
 @client_options(changes=True)
 def use_command(key: str, force: bool, client: ApiClient, as_json: bool) -> None:
-    """Make all members encrypt with an installed key. Refused while any member, even a failed one, may lack it."""
+    """Make all members encrypt with an installed key. Refuses if any member, even a failed one, may lack it."""
     _change("use", key, force, client, as_json)
 
 
@@ -121,7 +121,7 @@ def use_command(key: str, force: bool, client: ApiClient, as_json: bool) -> None
 @force_option
 @client_options(changes=True)
 def remove_command(key: str, force: bool, client: ApiClient, as_json: bool) -> None:
-    """Remove a key from all members. Refused while a member encrypts with it, or may lack the primary key."""
+    """Remove a key from all members. Refuses if a member encrypts with it or may lack the primary key."""
     _change("remove", key, force, client, as_json)
 
 
@@ -149,10 +149,10 @@ def _change(operation: str, key: str, force: bool, client: ApiClient, as_json: b
 @keys.command()
 @click.option("--new", metavar="KEY", type=_read_key, help="The new primary key.  [default: a random one]")
 @click.option("--keep-old", is_flag=True, help="Do not remove the old keys.")
-@click.option("--force", is_flag=True, help="Ignore failed members. They lack the new key if they come back.")
+@click.option("--force", is_flag=True, help="Skip failed members. They will lack the new key if they return.")
 @client_options(changes=True)
 def rotate_command(new: str | None, keep_old: bool, force: bool, client: ApiClient, as_json: bool) -> None:
-    """Install a new key, use it, and remove the others. Each step waits until all members have done it.
+    """Install a new key, make it primary, and remove the old keys. All members finish each step before the next.
 
     If a step fails, the old keys stay installed, and the command prints how to continue. Agents without a keyring
     file lose the new key when they restart, so add it to their configuration (docs/security.md).
@@ -163,7 +163,7 @@ def rotate_command(new: str | None, keep_old: bool, force: bool, client: ApiClie
         rotation.run(new_key() if new is None else new)
         done = True
     except ApiError as error:
-        # before the first step, a refusal is final: the pool may not be encrypted, for example
+        # Retrying cannot fix a refusal before the first step, for example if the pool is not encrypted.
         is_final = 400 <= error.status < 500 and not rotation.id
         raise KeyChangeFailed(str(error), () if is_final else rotation.recovery_hints()) from None
     except KeyboardInterrupt:
@@ -177,7 +177,7 @@ def rotate_command(new: str | None, keep_old: bool, force: bool, client: ApiClie
 
 
 class Rotation:
-    """Replaces the keys of a pool. After each step, all alive members can still decrypt each other's messages.
+    """Replaces the keys of a pool. After each step, all live members can still decrypt each other's messages.
 
     A rotation can therefore stop at any step, and resume with the same new key. `force` ignores failed members.
     """
@@ -193,7 +193,7 @@ class Rotation:
         self.old: list[str] = []
 
     def run(self, new: str) -> None:
-        """Replace all keys with `new`: base64, or the id of an installed key. Raises KeyChangeFailed, ApiError."""
+        """Replace all keys with a new one, given as base64 or by its id. Raises KeyChangeFailed or ApiError."""
         began = time.monotonic()
         listing = self._client.keys()
         if problems := self._problems(listing["members"], lambda member: ""):
@@ -225,7 +225,7 @@ class Rotation:
             echo(f"{step:<8} {text} ({seconds:.1f} s)")
 
     def _step(self, operation: str, key: str, problem: Callable[[Member], str]) -> None:
-        """Repeat an operation until no responding member has the `problem`."""
+        """Retry an operation until all members have applied it, that is, until `problem` returns "" for each."""
         began = time.monotonic()
         for _ in range(TRIES):
             try:

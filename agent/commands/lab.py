@@ -49,7 +49,7 @@ ROWS_MAX: Final = 400
 WIDTH_IN_PIPES: Final = 160
 TIME_WIDTH: Final = 11
 TEXT_WIDTH: Final = 48
-"""Columns of a trace that are reserved for the text of messages."""
+"""Width reserved for the message text in a trace, in characters."""
 LANE_MIN, LANE_MAX = 3, 16
 report_option = click.option(
     "--report", type=click.Path(file_okay=False, path_type=Path), metavar="DIR", help="Write a report to this folder."
@@ -70,7 +70,7 @@ def lab() -> None:
 @seed_option
 @click.option("--repeat", type=click.IntRange(min=1), default=1, metavar="N", help="Run each scenario with N seeds.")
 @click.option("--sim", "simulated", is_flag=True, help="Simulate the agents, in virtual time.")
-@click.option("--serf", type=click.IntRange(0, AGENTS_MAX), metavar="K", help="Replace K agents with real serf.")
+@click.option("--serf", type=click.IntRange(0, AGENTS_MAX), metavar="K", help="Run real serf for K of the agents.")
 @click.option("--quick", is_flag=True, help="Limit random faults to 24 s and the final wait to 5 s.")
 @click.option(
     "--jobs",
@@ -101,7 +101,7 @@ def run(
 ) -> int:
     """Run scenarios, and judge what happened. Progress goes to stderr, verdicts to stdout.
 
-    Each run has its own agents and addresses. The agents end with the run, even after Ctrl-C (exit code 130).
+    Each run has its own agents and addresses. The agents exit with the run, even after Ctrl-C (exit code 130).
     """
     scenarios = scenarios_of(names, everything)
     if simulated and (serf or keep):
@@ -240,7 +240,7 @@ def list_(as_json: bool) -> None:
 @lab.command("show")
 @scenario_argument
 def show(name: str) -> None:
-    """Show a scenario file: its story, its source and its steps."""
+    """Show a scenario file: its description, its source and its steps."""
     click.echo(library.text(name).removesuffix("\n"))
 
 
@@ -273,7 +273,7 @@ class TraceEvent(Struct, frozen=True):
 @seed_option
 @click.option("--from", "since", type=parsed_by(seconds), metavar="TIME", help="[default: the beginning]")
 @click.option("--to", "until", type=parsed_by(seconds), metavar="TIME", help="[default: the end]")
-@click.option("--member", "selector", metavar="MEMBERS", help="Show only these members' messages, such as 3 or 1-2.")
+@click.option("--member", "selector", metavar="MEMBERS", help="Trace only these members, such as 3 or 1-2.")
 def trace(name: str, seed: int, since: float | None, until: float | None, selector: str | None) -> None:
     """Show the messages of a simulated run.
 
@@ -302,7 +302,7 @@ def trace(name: str, seed: int, since: float | None, until: float | None, select
     for line in _diagram(rows[:ROWS_MAX], list(simulation.cluster.addresses)):
         echo(line)
     if len(rows) > ROWS_MAX:
-        click.echo(f"{len(rows) - ROWS_MAX} more lines; narrow it with --from, --to or --member", err=True)
+        click.echo(f"{len(rows) - ROWS_MAX} more lines; narrow the trace with --from, --to or --member", err=True)
 
 
 def _events(records: Sequence[Record]) -> list[TraceEvent]:
@@ -330,7 +330,7 @@ def _events(records: Sequence[Record]) -> list[TraceEvent]:
 
 
 def _diagram(rows: Sequence[Sent | TraceEvent], agents: Sequence[str]) -> Iterator[str]:
-    """A line for the names, then one for each message or event. Lines are truncated to a terminal's width.
+    """Yield a header of member names, then a line per message or event. On a terminal, long lines are truncated.
 
     Unknown addresses share the column `?`.
     """

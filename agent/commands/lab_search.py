@@ -28,16 +28,16 @@ def _complete(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> 
 CORES: Final = len(os.sched_getaffinity(0))
 scenario_argument = click.argument("name", metavar="NAME|FILE", shell_complete=_complete)
 scenarios_argument = click.argument("names", nargs=-1, metavar="NAME|FILE...", shell_complete=_complete)
-all_option = click.option("--all", "everything", is_flag=True, help="All built-in scenarios.")
+all_option = click.option("--all", "everything", is_flag=True, help="Use all built-in scenarios.")
 seed_option = click.option("--seed", type=int, default=1, show_default=True, help="Seed for all random choices.")
 jobs_option = click.option(
     "--jobs",
     type=click.IntRange(1, 256),
     default=min(CORES, 256),
     metavar="N",
-    help="Processes.  [default: one per core]",
+    help="Number of worker processes.  [default: one per core]",
 )
-dask_option = click.option("--dask", metavar="ADDRESS", help="Use the workers of this Dask scheduler instead.")
+dask_option = click.option("--dask", metavar="ADDRESS", help="Run on this Dask scheduler's workers, not locally.")
 
 
 def scenarios_of(names: tuple[str, ...], everything: bool) -> dict[str, Scenario]:
@@ -64,7 +64,7 @@ def scenario_of(name: str) -> Scenario:
     type=click.Path(file_okay=False, path_type=Path),
     default=".",
     metavar="DIR",
-    help="Folder for failing runs.  [default: the current one]",
+    help="Where to save failing runs.  [default: the current directory]",
 )
 @jobs_option
 @dask_option
@@ -131,7 +131,7 @@ def _command(*arguments: str, seed: int) -> str:
 @click.command("shrink")
 @scenario_argument
 @seed_option
-@click.option("--check", metavar="CHECKER", help="The violation to keep.  [default: the first one]")
+@click.option("--check", metavar="CHECKER", help="The checker that must keep failing.  [default: the first to fail]")
 @click.option(
     "--out", type=click.Path(dir_okay=False, path_type=Path), metavar="FILE", help="[default: NAME-small.toml]"
 )
@@ -140,8 +140,8 @@ def _command(*arguments: str, seed: int) -> str:
 def shrink(name: str, seed: int, check: str | None, out: Path | None, jobs: int, dask: str | None) -> None:
     """Make a failing simulated run as small as possible.
 
-    Removes steps, members, operations and time, as long as the same expectation is violated in the same
-    way. Each smaller run is written to the file immediately, so that Ctrl-C keeps the smallest one so far.
+    Removes steps, members and operations, and shortens durations, as long as the same expectation is violated in the
+    same way. Each smaller run is written to the file immediately, so that Ctrl-C keeps the smallest one so far.
     """
     scenario = drawn(scenario_of(name), seed)
     finding = next((candidate for candidate in findings(scenario, seed) if check in (None, candidate.check)), None)
@@ -155,7 +155,7 @@ def shrink(name: str, seed: int, check: str | None, out: Path | None, jobs: int,
 
         def first_failing(trials: Sequence[Trial]) -> Trial | None:
             title = f"smaller than {size_of(smallest.scenario)}"
-            fails = results_of(executor, partial(_fails_alike, finding), trials, title)
+            fails = results_of(executor, partial(_fails_the_same_way, finding), trials, title)
             return next((trial for trial, failed in zip(trials, fails, strict=True) if failed), None)
 
         for smallest in chain([start], smaller_trials(start, first_failing)):
@@ -164,7 +164,7 @@ def shrink(name: str, seed: int, check: str | None, out: Path | None, jobs: int,
     click.echo(f"reproduce  {_command('run', '--sim', str(file), seed=smallest.seed)}")
 
 
-def _fails_alike(finding: Finding, trial: Trial) -> bool:
+def _fails_the_same_way(finding: Finding, trial: Trial) -> bool:
     return any(finding.is_like(other) for other in findings(trial.scenario, trial.seed))
 
 
@@ -183,10 +183,10 @@ def size_of(scenario: Scenario) -> str:
     required=True,
     type=parsed_by(axis),
     metavar="SETTING=VALUES",
-    help="`size`, `loss` or a setting of the engine, with values such as 2..8 or 0%,10%; repeatable.",
+    help="`size`, `loss` or a gossip setting, with values such as 2..8 or 0%,10%; repeatable.",
 )
 @click.option("--seeds", type=click.IntRange(min=1), default=20, show_default=True, help="Runs for each combination.")
-@click.option("--figures", metavar="NAME,NAME", help="The columns, such as detection.last.  [default: all]")
+@click.option("--figures", metavar="NAME,NAME", help="Measurements to show, such as detection.last.  [default: all]")
 @jobs_option
 @dask_option
 @json_option
@@ -199,7 +199,7 @@ def sweep(
     dask: str | None,
     as_json: bool,
 ) -> None:
-    """Simulate a scenario with several settings, and compare.
+    """Simulate a scenario with different settings, and compare the results.
 
     The table shows the checkers' measurements for each combination of settings, as medians over all seeds. `--json`
     adds the minimum and the maximum.
@@ -217,9 +217,9 @@ def sweep(
         runs = list(results_of(executor, measure, trials, text.printable(name)))
     reports: list[dict[str, Any]] = []
     for number, point in enumerate(points):
-        of_point = runs[number * seeds : (number + 1) * seeds]
-        expected = sum(run.as_expected for run in of_point)
-        reports.append({"settings": point, "as_expected": expected, "figures": summarize(of_point)})
+        point_runs = runs[number * seeds : (number + 1) * seeds]
+        expected = sum(run.as_expected for run in point_runs)
+        reports.append({"settings": point, "as_expected": expected, "figures": summarize(point_runs)})
     if as_json:
         print_json({"seeds": seeds, "points": reports})
         return

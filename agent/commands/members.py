@@ -92,8 +92,8 @@ def members(
 def view(names: Sequence[str], client: ApiClient, as_json: bool) -> None:
     """Show what one agent knows about each member, or only about NAME.
 
-    Inc is the incarnation. Flaps counts how often the member failed and soon came back. UDP and TCP show whether it
-    answered when this agent last contacted it. --json adds details, such as the protocol versions.
+    Inc is the incarnation number. Flaps counts how often the member failed and soon came back. UDP and TCP show
+    whether the member answered when this agent last contacted it. --json adds details, such as the protocol versions.
     """
     response = client.view()
     wanted = full_names(client, names) if names else [row["name"] for row in response["members"]]
@@ -143,7 +143,7 @@ def _age(seconds: float) -> str:
 def info(client: ApiClient, as_json: bool) -> None:
     """Show the addresses, state and counters of an agent.
 
-    Counters that are 0 are omitted. docs/monitoring.md explains them.
+    Counters that are 0 are omitted. See docs/monitoring.md for what each counter means.
     """
     agent, stats = client.agent(), client.self_()["stats"]
     if as_json:
@@ -165,7 +165,7 @@ def info(client: ApiClient, as_json: bool) -> None:
 def rtt(start: str, end: str | None, client: ApiClient, as_json: bool) -> None:
     """Estimate the round-trip time between members A and B from their network coordinates.
 
-    B defaults to the agent that this command connects to. Estimates are good after a few dozen probes.
+    B defaults to the agent that this command connects to. Estimates become reliable after a few dozen probes.
     """
     names = full_names(client, filter(None, (start, end)))
     response = client.call("GET", "/v1/moot/rtt", list(zip(("from", "to"), names, strict=False)))
@@ -183,7 +183,7 @@ def rtt(start: str, end: str | None, client: ApiClient, as_json: bool) -> None:
 @address_option
 @json_option
 def tags(changed: Mapping[str, str], deleted: Sequence[str], address: str | None, as_json: bool) -> None:
-    """Show the tags of an agent, or change them until it restarts.
+    """Show or change an agent's tags. Changes last until the agent restarts.
 
     All tags together are limited to 512 bytes. Tags that a Nomad server sets itself, such as role and region, cannot
     be changed.
@@ -206,8 +206,7 @@ def tags(changed: Mapping[str, str], deleted: Sequence[str], address: str | None
 def join(targets: Sequence[str], client: ApiClient, as_json: bool) -> None:
     """Make an agent join the pool of the agent at ADDR, which is HOST[:PORT].
 
-    PORT is the gossip port; it defaults to the agent's own. Exit code 1 if none of the addresses can be
-    joined.
+    PORT is a gossip port, and defaults to that of the joining agent. The exit code is 1 if every address fails.
     """
     response = client.call("PUT", "/v1/moot/join", {"address": targets})
     if as_json:
@@ -242,7 +241,7 @@ def leave(client: ApiClient, as_json: bool) -> None:
 def force_leave(names: Sequence[str], prune: bool, client: ApiClient, as_json: bool) -> None:
     """Mark failed members as left, on every agent of the pool.
 
-    A member that is alive refutes this and stays. Exit code 1 if a member has not left afterwards.
+    A live member refutes the force-leave and stays in the pool. The exit code is 1 if any named member has not left.
     """
     response = client.call("PUT", "/v1/moot/force-leave", {"name": full_names(client, names), "prune": int(prune)})
     if as_json:

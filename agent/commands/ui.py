@@ -18,9 +18,9 @@ from moot.agent.page.server import Page, listen
 
 @click.command("ui")
 @click.argument("path", required=False, type=click.Path(exists=True, path_type=Path), metavar="[FILE|FOLDER]")
-@click.option("--name", metavar="NAME", help="The cluster, when several are running.")
+@click.option("--name", metavar="NAME", help="The cluster to show, if several are running.")
 @click.option("--address", "addresses", metavar="URL", multiple=True, help="Follow this agent instead; repeatable.")
-@click.option("--port", type=click.IntRange(1, 65_535), help="The page's port.  [default: first free from 4640]")
+@click.option("--port", type=click.IntRange(1, 65_535), help="Port to serve on.  [default: 4640 or next free]")
 @click.option("--open", "in_browser", is_flag=True, help="Open the page in the browser.")
 @json_option
 def ui(
@@ -28,7 +28,7 @@ def ui(
 ) -> None:
     """Show a pool in the browser: a running cluster, recorded runs from a file or folder, or remote agents.
 
-    On the page you can inject and repair faults, replay the past at any speed, and see why a member has its status.
+    On the page you can inject and repair faults, replay events at any speed, and see why a member has its status.
     For remote agents, the page only shows their views; their access token is taken from MOOT_TOKEN.
     """
     if sum(map(bool, (path, name, addresses))) > 1:

@@ -39,8 +39,6 @@ NO_ANSWER: Final = "does not answer"
 
 
 class AgentUnavailable(click.ClickException):
-    """The agent could not be asked."""
-
     exit_code = 2
 
 
@@ -51,8 +49,8 @@ class AgentUnavailable(click.ClickException):
 def why(member: str | None, address: str | None, as_json: bool) -> int:
     """Diagnose problems with the pool or one member, and suggest commands to fix them.
 
-    --address can also be a Nomad agent, or the RPC address of a serf agent. Exit code 1 if something is wrong, 2 if
-    the agent cannot be asked.
+    --address can also be a Nomad agent, or the RPC address of a serf agent. The exit code is 1 if a problem is found,
+    and 2 if the agent cannot be queried.
     """
     try:
         with connected(address) as client:
@@ -108,7 +106,7 @@ def _gather(client: ApiClient, address: str) -> tuple[Facts, list[str]]:
         try:
             details = {"address": address, **_ask_moot(client, members)}
         except ApiError as error:
-            if error.status not in (404, 501):  # a Nomad agent, or a client agent
+            if error.status not in (404, 501):  # 404 comes from a Nomad agent, 501 from a client-only agent
                 raise
             details = {"product": "nomad", "address": client.url} if error.status == 404 else {}
     gone = [member for member in members if member["Status"] in ("failed", "left")]
@@ -116,7 +114,7 @@ def _gather(client: ApiClient, address: str) -> tuple[Facts, list[str]]:
         ports = dict(pool.map(_probe_port, gone[:PORTS_MAX]))
     unchecked = [] if "events" in details else ["events, lost packets and keys, which only moot agents report"]
     if silent := [member["Name"] for member in gone if ports.get(member["Name"], NO_ANSWER) == NO_ANSWER]:
-        unchecked.append(f"whether these agents still run, because nothing answered from here: {abridge(silent)}")
+        unchecked.append(f"whether these agents are running, because their ports did not answer: {abridge(silent)}")
     by_name = {member["Name"]: member for member in members}
     return Facts(observer=observer, members=by_name, ports=ports, **details), unchecked
 
@@ -145,7 +143,7 @@ def _ask_serf(address: str, error: Unreachable) -> tuple[str, list[Member]]:
         with RpcClient(address, os.environ.get("SERF_RPC_AUTH", ""), timeout=5.0) as serf:
             name, members = serf.stats()["agent"]["name"], serf.members()
     except RpcError as refusal:
-        raise click.ClickException(f"{address}: {refusal}; SERF_RPC_AUTH is the key for Serf's RPC") from None
+        raise click.ClickException(f"{address}: {refusal}; set SERF_RPC_AUTH to the agent's RPC key") from None
     except (OSError, GossipError, ValueError):
         raise click.ClickException(f"{error} For a serf agent, give its RPC port, 7373 by default.") from None
     return name, [
@@ -161,11 +159,11 @@ def _ask_serf(address: str, error: Unreachable) -> tuple[str, list[Member]]:
 
 
 def _probe_port(member: Member) -> tuple[str, str]:
-    """Return a member's name and the state of its gossip port. A paused process accepts but never answers."""
+    """Return a member's name and its gossip port's state. A paused process accepts connections but never answers."""
     try:
         with socket.create_connection((member["Addr"], member["Port"]), PORT_TIMEOUT) as connection:
             with suppress(ConnectionError):
-                connection.sendall(b"GET / HTTP/1.0\r\n\r\n")  # every gossip port refuses this
+                connection.sendall(b"GET / HTTP/1.0\r\n\r\n")  # any running agent rejects this at once
                 connection.recv(1)
             return member["Name"], PORT_ANSWERS
     except ConnectionRefusedError:

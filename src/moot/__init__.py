@@ -1,4 +1,4 @@
-"""moot: a gossip-pool agent that speaks memberlist and Serf, serves Nomad's agent API, and brings a lab."""
+"""moot: a gossip-pool agent that speaks memberlist and Serf, serves Nomad's agent API, and includes a chaos lab."""
 
 from typing import TYPE_CHECKING, Any
 
@@ -9,7 +9,7 @@ __version__ = "0.1.0"
 
 
 def __getattr__(name: str) -> Any:
-    """Import `member` when it is first used, because it needs trio."""
+    """Import `moot.member` lazily, so that importing the package does not load trio."""
     if name == "member":
         from moot.gossip.net.program import member
 

@@ -5,7 +5,7 @@ from typing import NoReturn
 
 
 def main() -> NoReturn:
-    """Run one command line. Garbage collection of the imported modules would take a sixth of the time of `moot members`."""
+    # Garbage collection during the imports would account for a sixth of the run time of `moot members`.
     gc.disable()
     from moot.agent.main import main
 

@@ -1,4 +1,4 @@
-"""Clusters of real agents for other people's tests; docs/testing.md has examples. Needs the extra `testing`."""
+"""Run clusters of real agents in your own tests. Requires the `testing` extra; see docs/testing.md for examples."""
 
 from moot.agent.cluster.model import ClusterError, Views
 from moot.agent.testing import BlockingCluster, LocalCluster, NotReached

@@ -122,10 +122,10 @@ async def test_a_heartbeat_moves_the_client_past_events_it_did_not_ask_for(monke
 @pytest.mark.parametrize(
     ("query", "text"),
     [
-        ("kind=jioned", "there is no kind jioned; the kinds are joined, suspected, "),
-        ("after=zzz", "after must be the id of an event, or start"),
-        ("since=soon", "since must be a duration such as 5m"),
-        ("since=5m&after=start", "give either after or since, not both"),
+        ("kind=jioned", "unknown event kind jioned; valid kinds are joined, suspected, "),
+        ("after=zzz", "`after` must be an event id or `start`"),
+        ("since=soon", "`since` must be a duration such as 5m"),
+        ("since=5m&after=start", "give either `after` or `since`, not both"),
         ("follow=perhaps", "follow must be true or false"),
         ("&".join(f"member={number}" for number in range(300)), "more than 256 members"),
     ],
@@ -224,7 +224,7 @@ async def test_a_slow_reader_of_the_log_loses_lines_and_learns_how_many() -> Non
 
 
 def test_queued_lines_are_limited_and_lost_ones_are_counted() -> None:
-    tail = LogTail(is_json=True, waiting_max=10)
+    tail = LogTail(is_json=True, buffer_max=10)
     for line in ("aaaa", "bbbb", "cccc", "d"):
         tail.add(line)
     first, second, lost = tail.take().splitlines()

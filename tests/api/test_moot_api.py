@@ -100,7 +100,7 @@ async def test_a_query_ends_with_the_agent_or_the_connection(ends: str) -> None:
             if ends == "agent":
                 send.close()
                 last = (await reader.response()).body.splitlines()[-1]
-                assert json.loads(last)["error"] == "the agent stopped before the time was up"
+                assert json.loads(last)["error"] == "the agent stopped before the query finished"
         await until(lambda: agent.fake.calls[-1] == ("end of query",))
 
 
@@ -120,8 +120,8 @@ def has_lines(count: int, response: HttpResponse) -> bool:
 @pytest.mark.parametrize(
     ("query", "status", "text"),
     [
-        ("", 400, "missing from, the name of a member"),
-        ("from=s3.global", 404, "no coordinate of s3.global is known yet"),
+        ("", 400, "missing parameter `from`"),
+        ("from=s3.global", 404, "no coordinate for s3.global is known yet"),
         ("from=zzz", 404, "no member is called zzz"),
     ],
 )
@@ -135,9 +135,9 @@ async def test_a_round_trip_needs_two_known_members(live: RunningServer, query: 
     [
         ("s1.global", "alive", "alive", False, "that is the agent you asked"),
         ("zzz", "unknown", "unknown", False, "no member of that name is known here, so nothing was sent"),
-        ("s3.global", "left", "left", True, "it had left already, so nothing was sent"),
-        ("s3.global&prune=false", "left", "left", True, "it had left already"),
-        ("s3.global&prune", "left", "left", False, "timed out; some members may know already"),
+        ("s3.global", "left", "left", True, "it has already left, so nothing was sent"),
+        ("s3.global&prune=false", "left", "left", True, "it has already left"),
+        ("s3.global&prune", "left", "left", False, "timed out; the force-leave may still have reached"),
     ],
 )
 async def test_a_force_leave_says_why_nothing_changed(

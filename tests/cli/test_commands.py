@@ -14,7 +14,7 @@ import click
 import pytest
 
 from moot.agent import main
-from moot.agent.commands.console import STOPPING, Interrupted, exit_on_signal, members_of
+from moot.agent.commands.console import STOP_SIGNALS, Interrupted, exit_on_signal, members_of
 from moot.agent.commands.events import event_line, reply_text
 from moot.gossip.text import join_hint
 from moot.http.client import ApiClient
@@ -143,7 +143,7 @@ def test_keygen_makes_a_new_key_of_32_bytes() -> None:
 # ---- signals
 
 
-@pytest.mark.parametrize("number", STOPPING)
+@pytest.mark.parametrize("number", STOP_SIGNALS)
 def test_a_signal_becomes_the_exit_code(number: signal.Signals, capsys: pytest.CaptureFixture[str]) -> None:
     before = signal.getsignal(number)
     with pytest.raises(click.exceptions.Exit) as ended, exit_on_signal("it has ended"):

@@ -355,4 +355,4 @@ def test_a_trace_shows_messages_between_members() -> None:
     assert moot("lab", "trace", "dead-seed", "--from", "900s").stderr == "nothing happened in that period\n"
     whole = moot("lab", "trace", "random-faults")
     assert len(whole.stdout.splitlines()) == 401
-    assert "more lines; narrow it with --from, --to or --member" in whole.stderr
+    assert "more lines; narrow the trace with --from, --to or --member" in whole.stderr

@@ -101,8 +101,8 @@ def test_tags_change_for_the_whole_pool(three: list[Agent]) -> None:
         (["event", "big", "x" * 600], "user event exceeds configured limit of 512 bytes before encoding; send less"),
         (["tags", "--set", "role=x"], "the agent itself sets the tag role in a nomad pool; use another name"),
         (["keys", "list"], "this agent accepts messages without encryption"),
-        (["events", "--since", "yesterday"], "after must be the id of an event, or start"),
-        (["events", "--kind", "x"], "there is no kind x"),
+        (["events", "--since", "yesterday"], "`after` must be an event id or `start`"),
+        (["events", "--kind", "x"], "unknown event kind x"),
     ],
 )
 def test_a_refusal_has_its_reason(three: list[Agent], arguments: list[str], message: str) -> None:
