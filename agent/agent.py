@@ -1,4 +1,4 @@
-"""An agent from start to stop: its membership, its RPC and its HTTP API.
+"""Starts, reloads and stops an agent's services: pool membership, RPC and the HTTP API.
 
 As in Nomad, the exit code is 0 after a graceful leave, and 1 otherwise.
 """
@@ -20,7 +20,7 @@ import trio
 from moot.agent import config
 from moot.agent.client_mode import ClientMode
 from moot.agent.config import Config
-from moot.agent.config.description import nomad_config, start_facts, statistics, summary
+from moot.agent.config.description import nomad_config, startup_banner, statistics, summary
 from moot.agent.config.identity import advertised_address, http_names, listen_error, lock_directory, node_id
 from moot.agent.config.tls import TlsContexts, build_contexts
 from moot.agent.logs import Logs
@@ -41,18 +41,18 @@ from moot.http.tls import HandshakeFailed
 LEAVE_TIMEOUT: Final = 5.0
 """Timeout in seconds for leaving the pool after a signal."""
 CLUSTER_TIMEOUT: Final = 10.0
-"""Seconds to wait for the other agents of a local cluster at start."""
+"""How long to wait at startup for the other agents of a local cluster, in seconds."""
 RPC_BACKLOG: Final = 256
 DESCRIPTORS: Final = 4 * max(Limits().connections_max, RpcLimits().connections_max)
-"""File descriptors that the agent needs: HTTP and RPC use at most a quarter of them each."""
+"""The file descriptor limit the agent needs, given that HTTP and RPC may each use a quarter of it."""
 SIGNALS: Final = {signal.SIGINT: "interrupt", signal.SIGTERM: "terminated", signal.SIGHUP: "hangup"}
 
 
 class Agent:
-    """One agent. The handlers of the HTTP API and of Nomad's RPC use it as `moot.http.agent.ApiAgent`.
+    """A running agent. Implements `moot.http.agent.ApiAgent` for the HTTP and Nomad RPC handlers.
 
-    `reread` reads the configuration again for a reload, and raises ConfigError. `gate` is a pipe that the agents of a
-    local cluster share: each closes the writing end when it listens, and joins the pool when all have closed it.
+    `reread` loads the configuration again on SIGHUP, and may raise ConfigError. `gate` is a pipe that acts as a
+    startup barrier in a local cluster: each agent closes the write end once it is listening, and joins on EOF.
     """
 
     def __init__(
@@ -66,7 +66,7 @@ class Agent:
         self._reread = reread
         self._gate = gate
         self._tls = self._read_tls(settings)
-        self._descriptors_warning = raise_descriptors()
+        self._descriptors_warning = raise_file_limit()
         self._data_dir = Path(settings.data_dir) if settings.data_dir else None
         self.node_id = node_id(self._data_dir)
         self.identity = Identity(
@@ -77,7 +77,7 @@ class Agent:
             pool=settings.moot.pool,
             is_server=settings.server.enabled,
         )
-        rpc_listener, self.rpc_address = _listen_rpc(settings)  # first, because the pool announces the port
+        rpc_listener, self.rpc_address = _listen_rpc(settings)  # bind first: the member's tags include the port
         self.member: PoolMember | None = None
         """None if the agent has only the client role."""
         if settings.server.enabled:
@@ -92,10 +92,10 @@ class Agent:
                 rpc_listener, self, logs.logger("nomad.rpc"), rpc_limits(settings.limits)
             )
         self.http: Sequence[Address] = ()
-        """Where HTTP listens."""
+        """The addresses the HTTP API listens on."""
         self._app = build_app(self, logs.logger("http").debug)
-        self.server = HttpServer(self._app, report=self._report_bug)
-        self._configure_http()
+        self.server = HttpServer(self._app, report=self._log_http_error)
+        self._configure_http_and_tls()
         self.started_at = time.monotonic()
         self._serving = trio.Event()
         self._reloading = trio.Lock()
@@ -104,7 +104,7 @@ class Agent:
         self._failure: GossipError | None = None
 
     def _client_mode(self) -> ClientMode:
-        """An agent with both roles is a client of itself unless other servers are configured."""
+        """Create the client role. If the agent is also a server, the server list defaults to the agent itself."""
         settings, log = self.settings, self.logs.logger("nomad.client")
         servers = (*settings.client.servers, *settings.client.retry_join)
         self._is_own_client = settings.server.enabled and not servers
@@ -113,7 +113,7 @@ class Agent:
         return ClientMode(servers, region=settings.region, node_id=self.node_id, rpc=self.rpc, log=log)
 
     async def run(self) -> int:
-        """Run until a signal, a leave or a failure. Returns the exit code. Raises GossipError if the start fails."""
+        """Run until a signal, a leave or a failure. Returns the exit code. Raises GossipError if startup fails."""
         with contextlib.ExitStack() as lock, trio.open_signal_receiver(*SIGNALS) as signals:
             lock.enter_context(lock_directory(self._data_dir))
             async with trio.open_nursery() as nursery:
@@ -143,7 +143,7 @@ class Agent:
             self.end(0 if failure is None else 1)
 
     async def _stop(self) -> None:
-        """Stop the pool first, so that clients of the HTTP API and the log still get the last events."""
+        """Stop gossip first, so that the last events still reach HTTP clients and the log."""
         if self.member is not None:
             self.member.stop()
         await self.server.stop()
@@ -173,7 +173,7 @@ class Agent:
             self._serving.set()
             await self._wait_for_cluster()
             if member is not None and self.settings.server.start_join:
-                await member.joining.at_start(self.settings.server.start_join)
+                await member.joining.start_join(self.settings.server.start_join)
         except GossipError as failure:
             self._end_because(failure)
             return
@@ -181,7 +181,7 @@ class Agent:
         server = self.settings.server
         if member is not None and server.retry_join:
             with contextlib.suppress(CommandError):  # the agent is leaving or stopping
-                await member.joining.keep(server.retry_join, server.retry_max, server.retry_interval)
+                await member.joining.retry_join(server.retry_join, server.retry_max, server.retry_interval)
                 self.end(1)
 
     async def _listen_http(self) -> None:
@@ -219,9 +219,9 @@ class Agent:
             else:
                 is_leaving = True
                 self._print("Gracefully shutting down agent...")
-                nursery.start_soon(self._leave_in_time)
+                nursery.start_soon(self._leave_with_timeout)
 
-    async def _leave_in_time(self) -> None:
+    async def _leave_with_timeout(self) -> None:
         with trio.move_on_after(LEAVE_TIMEOUT):
             try:
                 await self.leave()
@@ -250,13 +250,13 @@ class Agent:
             except ConfigError as error:
                 self._log.error("configuration not reloaded, keeping the old one", reason=error)
                 return
-            if fixed := self.settings.reload(fresh):
-                self._log.warn("some changes need a restart of the agent", settings=", ".join(fixed))
+            if need_restart := self.settings.reload(fresh):
+                self._log.warn("some changes need a restart of the agent", settings=", ".join(need_restart))
             self.logs.set_level(fresh.log_level.general, fresh.log_level.modules)
             if self.member is not None:
                 self.member.reload_handlers()
             self._tls = tls
-            self._configure_http()
+            self._configure_http_and_tls()
             for warning in (*tls.warnings, *fresh.notices):
                 self._log.warn(warning)
             self._log.info("configuration reloaded", log_level=fresh.log_level)
@@ -265,8 +265,7 @@ class Agent:
         """Read the certificates. Raises ConfigError."""
         return build_contexts(settings.tls, region=settings.region, is_server=settings.server.enabled)
 
-    def _configure_http(self) -> None:
-        """Apply the settings of the HTTP API and of TLS."""
+    def _configure_http_and_tls(self) -> None:
         settings = self.settings
         self.api = settings.api
         self._app.headers = configured_headers(settings.http_api_response_headers)
@@ -278,7 +277,7 @@ class Agent:
             self.rpc_server.tls = self._tls.rpc_server
             self.rpc_server.tls_optional = settings.tls.rpc_upgrade_mode
 
-    def _report_bug(self, context: str, error: Exception) -> None:
+    def _log_http_error(self, context: str, error: Exception) -> None:
         """Log a bug with its traceback, or a failed TLS handshake."""
         log = self.logs.logger("http")
         if isinstance(error, HandshakeFailed):
@@ -290,19 +289,18 @@ class Agent:
 
     @property
     def pool(self) -> PoolMember:
-        """Raises CommandError if the agent has only the client role."""
+        """The agent's server role. Raises CommandError on a client-only agent."""
         if self.member is None:
             raise CommandError("this agent is a client, not a pool member; ask one of its servers")
         return self.member
 
     @property
     def node(self) -> Node:
-        """Raises CommandError if the agent has only the client role."""
+        """The gossip node. Raises CommandError on a client-only agent."""
         return self.pool.node
 
     @property
     def counters(self) -> Mapping[str, object]:
-        """The counters of each component of the agent."""
         return {
             "gossip": self.member.node.counters if self.member else Counters(),
             "http": self.server.counters,
@@ -314,7 +312,7 @@ class Agent:
     nomad_config = nomad_config
     summary = summary
 
-    # ---- output at start
+    # ---- startup output
 
     def _print(self, text: str) -> None:
         if self.logs.as_json:
@@ -325,7 +323,7 @@ class Agent:
     def _print_configuration(self) -> None:
         settings, member = self.settings, self.member
         if not self.logs.as_json:
-            facts = start_facts(self)
+            facts = startup_banner(self)
             width = max(map(len, facts)) + 4
             lines = [f"{title:>{width}}: {value}" for title, value in facts.items()]
             self.logs.write("\n".join(["==> moot agent configuration:", "", *lines, ""]))
@@ -367,8 +365,8 @@ def rpc_limits(limits: config.LimitsBlock) -> RpcLimits:
     )
 
 
-def raise_descriptors() -> str | None:
-    """Raise the file descriptor limit only as far as needed, because scripts inherit it.
+def raise_file_limit() -> str | None:
+    """Raise the file descriptor limit only as far as needed, because event handlers inherit it.
 
     Returns a warning if the system limit is too low.
     """
@@ -385,7 +383,7 @@ def raise_descriptors() -> str | None:
 
 
 def _listen_rpc(settings: Config) -> tuple[socket.socket | None, Address]:
-    """The listener, if the agent serves RPC, and the address to advertise. Raises ConfigError."""
+    """Return the RPC listener (None if RPC is not served) and the address to advertise. Raises ConfigError."""
     address = settings.listen("rpc")[0]
     if not settings.serves_rpc:
         return None, advertised_address(settings, "rpc", address.port)

@@ -23,11 +23,11 @@ REFRESH_MIN: Final = 1.0
 REFRESH_MAX: Final = 10.0
 """Bounds of the refresh interval in seconds. The interval doubles while the list is unchanged."""
 NEVER: Final = "2562047h47m16.854775807s"
-"""The longest duration in Go, which Nomad shows before the first response."""
+"""Go's maximum duration. Nomad reports it as `last_heartbeat` until a server has responded."""
 
 
 class ClientMode:
-    """Keeps the list of servers of one region. `configured` are the initial ones, as `HOST[:PORT]`."""
+    """Tracks the servers of one region, starting from the `HOST[:PORT]` addresses in `configured`."""
 
     def __init__(
         self, configured: Sequence[str], *, region: str, node_id: str, rpc: NomadRpcClient, log: Log
@@ -44,12 +44,12 @@ class ClientMode:
         self._next_refresh = 0.0
 
     def follow(self, node: Node) -> None:
-        """Take the servers from the member list of a running node instead of RPC, until `set_servers` succeeds."""
+        """Read the servers from the local member list instead of over RPC, until `set_servers` overrides them."""
         self._node = node
 
     @property
     def servers(self) -> list[str]:
-        """`ip:port` of each server, reachable or not, the preferred one first."""
+        """The `ip:port` of each known server, reachable or not, in order of preference."""
         if self._node is not None and self._node.members_version != self._members_version:
             self._members_version = self._node.members_version
             self._replace(self._addresses([MemberInfo.of(member) for member in self._node.members()]))
@@ -60,7 +60,7 @@ class ClientMode:
         pause = REFRESH_MIN
         while True:
             await trio.sleep_until(self._next_refresh)
-            if trio.current_time() < self._next_refresh:  # set_servers has postponed it
+            if trio.current_time() < self._next_refresh:  # set_servers has postponed the refresh
                 continue
             before = self.servers
             await self.refresh()
@@ -70,7 +70,7 @@ class ClientMode:
     async def refresh(self) -> bool:
         """Fetch the list of live servers from a known server. Returns False if none responds.
 
-        The configured servers are looked up again when no listed server responds: their addresses may have changed.
+        If no known server responds, the configured names are resolved again, in case their addresses have changed.
         """
         asked = self.servers
         try:
@@ -85,12 +85,12 @@ class ClientMode:
                 self._log.warn("no server responds", servers=",".join(self._servers), reason=error)
                 return False
         self._responded_at = trio.current_time()
-        if self.servers is asked:  # unless an operator has replaced the list meanwhile
+        if self.servers is asked:  # do not overwrite a list that an operator set during the call
             self._replace(found)
         return True
 
     async def _ask(self, servers: list[str]) -> list[str]:
-        """The alive servers of the region. Raises NoResponse."""
+        """Fetch the addresses of the region's live servers. Raises NoResponse."""
         try:
             response = await self._rpc.call_any(servers, "Status.Members", MembersResponse)
         except NoResponse:
@@ -113,7 +113,7 @@ class ClientMode:
         """Replace the list, unless only its order would change."""
         if servers and set(servers) != set(self._servers):
             self._servers = list(dict.fromkeys(servers))
-            shuffle(self._servers)  # so that clients spread over the servers
+            shuffle(self._servers)  # spread the clients across the servers
             self._log.debug("servers changed", servers=",".join(self._servers))
 
     async def _look_up_configured(self) -> list[str]:
@@ -128,7 +128,7 @@ class ClientMode:
     # ---- for the HTTP API
 
     async def set_servers(self, addresses: Sequence[str]) -> Sequence[str]:
-        """Replace the list by the servers that respond to a ping. Returns an error text for each of the others.
+        """Replace the list with the servers that respond to a ping. Returns an error message for each of the others.
 
         The list stays as it is when no server responds.
         """

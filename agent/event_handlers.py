@@ -1,12 +1,12 @@
 """Event handlers: scripts that the agent runs when something happens in the pool, as Serf's agent does.
 
-A handler is written as `SCRIPT` or `FILTER=SCRIPT`. A filter has the terms `*`, `member-join`, `member-leave`,
-`member-failed`, `member-update`, `member-reap`, `user`, `user:NAME`, `query` and `query:NAME`, separated by commas. A
-script gets the event in environment variables and on stdin, never on the command line, so that no shell
+A handler is written as `SCRIPT` or `FILTER=SCRIPT`. A filter is a comma-separated list of `*`, `member-join`,
+`member-leave`, `member-failed`, `member-update`, `member-reap`, `user`, `user:NAME`, `query` and `query:NAME`.
+A script gets the event in environment variables and on stdin, never on the command line, so that no shell
 interprets data from peers.
 
-Deviation: Serf runs one script at a time. Here each handler has its own queue, so that a slow one delays no other. A
-handler with two filters that match the same event runs once.
+Deviation: Serf runs one script at a time. Here each handler has its own queue, so a slow handler does not delay the
+others. A handler runs once per event, even if several terms of its filter match.
 """
 
 import contextlib
@@ -33,7 +33,7 @@ KINDS: Final = {"member-join", "member-leave", "member-failed", "member-update",
 BUFFER: Final = 512
 """Maximum number of events queued for one subscriber, as in Serf."""
 TIMEOUT: Final = 60.0
-"""Seconds that a script may run. Deviation: Serf has no limit."""
+"""Time limit for a script, in seconds. Deviation: Serf has no limit."""
 LOGGED_MAX: Final = 400
 """How many characters of a failed script's output are logged."""
 OUTPUT_MAX: Final = 8 * 1024
@@ -42,11 +42,11 @@ SLOW_AFTER: Final = 1.0
 END_TIMEOUT: Final = 2.0
 """Seconds between SIGTERM and SIGKILL."""
 LATE_OUTPUT: Final = 0.2
-"""Seconds to keep reading output from a script's children after it exits. Deviation: Serf waits until they all close
-the pipe, so a daemon blocks every handler."""
-PAUSE: Final = 0.001
-"""Seconds to pause between reads of excess output, so that endless output cannot keep the agent busy."""
-OWN_VARIABLES: Final = ("SERF_EVENT", "SERF_SELF_", "SERF_TAG_", "SERF_USER_", "SERF_QUERY_")
+"""How many seconds to keep reading after a script exits, in case its children still write output.
+Deviation: Serf waits until they all close the pipe, so a script that starts a daemon blocks every handler."""
+READ_DELAY: Final = 0.001
+"""Delay in seconds between reads past OUTPUT_MAX, so that endless output cannot keep the agent busy."""
+SERF_VARIABLE_PREFIXES: Final = ("SERF_EVENT", "SERF_SELF_", "SERF_TAG_", "SERF_USER_", "SERF_QUERY_")
 """Prefixes of variables that scripts do not inherit. They would be stale if a handler had started this agent."""
 
 Event: TypeAlias = MemberEvents | UserEventReceived | QueryReceived
@@ -56,7 +56,7 @@ Event: TypeAlias = MemberEvents | UserEventReceived | QueryReceived
 
 
 class EventFilter(Struct, frozen=True):
-    """Pairs of a kind and a name. An empty name stands for all events of the kind."""
+    """A set of (event kind, event name) pairs. An empty name matches every event of that kind."""
 
     terms: frozenset[tuple[str, str]]
 
@@ -76,7 +76,7 @@ def parse_filter(text: str) -> EventFilter:
 
 
 def kind_and_name(event: Event) -> tuple[str, str]:
-    """The parts of an event that filters compare, such as `("member-join", "")` or `("user", "deploy")`."""
+    """The pair to match against a filter, such as `("member-join", "")` or `("user", "deploy")`."""
     if isinstance(event, MemberEvents):
         return event.change.value, ""
     return ("user", event.event.name) if isinstance(event, UserEventReceived) else ("query", event.query.name)
@@ -90,7 +90,7 @@ class Handler(Struct, frozen=True):
 def parse_handler(spec: str) -> Handler:
     """Parse `SCRIPT` or `FILTER=SCRIPT`. Raises ConfigError.
 
-    As in Serf, the first `=` ends the filter. A script that contains one needs a filter: `*=A=1 ./run`.
+    As in Serf, the first `=` ends the filter. A script containing `=` therefore needs a filter: `*=A=1 ./run`.
     """
     terms, equals, script = spec.partition("=")
     try:
@@ -128,14 +128,14 @@ class Delivery:
         self._added = trio.Event()
 
     def publish(self, event: object) -> None:
-        """Deliver an event, immediately or when it is due."""
+        """Deliver an event now, or hold it back for coalescing."""
         now = trio.current_time()
         self._deliver(self._coalescer.flush(now))
         self._deliver(self._coalescer.add(now, event))
         self._added.set()
 
     async def run(self) -> None:
-        """Deliver the coalesced events when they are due, until `close`."""
+        """Deliver the coalesced events when they are due, until `close` is called."""
         while self._is_open:
             if self._coalescer.due is None:
                 self._added = trio.Event()
@@ -145,7 +145,7 @@ class Delivery:
                 self._deliver(self._coalescer.flush(trio.current_time()))
 
     def close(self) -> None:
-        """Deliver the events that are waiting, and end the channels of all subscribers."""
+        """Deliver any pending events, and close every subscriber's channel."""
         self._deliver(self._coalescer.close())
         self._is_open = False
         self._added.set()
@@ -156,7 +156,7 @@ class Delivery:
     def subscribe(
         self, name: str, wanted: EventFilter, buffer: int = BUFFER
     ) -> Iterator[trio.MemoryReceiveChannel[Event]]:
-        """Open a channel of the events that match, until the block ends. `name` identifies the reader in the log."""
+        """Yield a channel of the matching events. `name` identifies the subscriber in the log."""
         send, receive = trio.open_memory_channel[Event](buffer)
         subscriber = _Subscriber(name, wanted, send)
         self._subscribers.append(subscriber)
@@ -188,39 +188,39 @@ class Delivery:
             return  # the reader has closed the channel, and will end the subscription
 
 
-# ---- input of scripts
+# ---- script input
 
 
 def environment(name: str, tags: Mapping[str, str], event: Event) -> dict[str, str]:
-    """A script's environment: the agent's own plus Serf's variables. `name` and `tags` describe this member.
+    """The agent's environment plus the SERF_* variables. `name` and `tags` belong to the local member.
 
-    A variable cannot contain NUL, so it becomes `\\0`. Deviation: Serf skips the script in that case.
+    NUL bytes are replaced with `\\0`, since variables cannot hold them. Deviation: Serf skips the script instead.
     """
     kind, event_name = kind_and_name(event)
     added = {
         "SERF_EVENT": kind,
         "SERF_SELF_NAME": name,
         "SERF_SELF_ROLE": tags.get("role", ""),
-        **{f"SERF_TAG_{_variable(tag)}": value for tag, value in sorted(tags.items())},
+        **{f"SERF_TAG_{_variable_name(tag)}": value for tag, value in sorted(tags.items())},
     }
     if isinstance(event, UserEventReceived):
         added |= {"SERF_USER_EVENT": event_name, "SERF_USER_LTIME": str(event.event.ltime)}
     elif isinstance(event, QueryReceived):
         added |= {"SERF_QUERY_NAME": event_name, "SERF_QUERY_LTIME": str(event.query.ltime)}
-    inherited = {key: value for key, value in os.environ.items() if not key.startswith(OWN_VARIABLES)}
-    # decoded as os.environ is, so that the script gets the same bytes in every locale
+    inherited = {key: value for key, value in os.environ.items() if not key.startswith(SERF_VARIABLE_PREFIXES)}
+    # decode the same way as os.environ, so that the script gets the same bytes in every locale
     return inherited | {key: os.fsdecode(_encode(value.replace("\0", r"\0"))) for key, value in added.items()}
 
 
 def payload(event: Event) -> bytes:
-    """The input of a script: a line for each member, or the payload, ended by a newline unless it is empty."""
+    """A script's stdin: one line per member, or the event's payload. Non-empty input always ends with a newline."""
     if isinstance(event, MemberEvents):
-        return b"".join(map(_line, event.members))
+        return b"".join(map(_member_line, event.members))
     data = event.event.payload if isinstance(event, UserEventReceived) else event.query.payload
     return data if not data or data.endswith(b"\n") else data + b"\n"
 
 
-def _line(member: SerfMember) -> bytes:
+def _member_line(member: SerfMember) -> bytes:
     """Name, IP, role and tags, separated by tabs. Tabs and newlines within them become `\\t` and `\\n`."""
     tags = member.tags
     listed = ",".join(f"{key}={value}" for key, value in sorted(tags.items()))
@@ -228,8 +228,8 @@ def _line(member: SerfMember) -> bytes:
     return _encode("\t".join(field.replace("\t", r"\t").replace("\n", r"\n") for field in fields) + "\n")
 
 
-def _variable(tag: str) -> str:
-    """A tag's name in upper case, with `_` for all characters except A-Z, 0-9 and _."""
+def _variable_name(tag: str) -> str:
+    """Convert a tag name to upper case, and replace every character except A-Z and 0-9 with `_`."""
     upper = "".join(big if len(big := char.upper()) == 1 else "_" for char in tag)
     return re.sub("[^A-Z0-9_]", "_", upper)
 
@@ -242,7 +242,7 @@ def _encode(text: str) -> bytes:
 
 
 class ScriptResult(Struct, frozen=True):
-    """The result of a script. `code` is its exit status, or the negative number of the signal that ended it.
+    """The result of a script. `code` is its exit status, or -N if signal N killed it.
 
     `output` is the tail of stdout and stderr, and `written_count` is their total size in bytes.
     """
@@ -258,7 +258,7 @@ async def run_script(
 ) -> ScriptResult:
     """Run `/bin/sh -c SCRIPT` with `data` as its input. Raises OSError when it cannot be started.
 
-    After `limit` seconds, or when cancelled, the script and its whole session are terminated. If the script exits by
+    After `limit` seconds, or when cancelled, the script and its process group are terminated. If the script exits by
     itself, its children keep running.
     """
     process = await trio.lowlevel.open_process(
@@ -286,7 +286,7 @@ async def run_script(
             output.extend(chunk)
             del output[:-OUTPUT_MAX]
             if written_count > OUTPUT_MAX:
-                await trio.sleep(PAUSE)
+                await trio.sleep(READ_DELAY)
         output_ended.set()
 
     async def warn() -> None:
@@ -306,14 +306,14 @@ async def run_script(
     finally:
         with trio.CancelScope(shield=True):
             if process.returncode is None:
-                await _end(process)
+                await _terminate(process)
             await stdin.aclose()
             await stdout.aclose()
     assert process.returncode is not None
     return ScriptResult(process.returncode, bytes(output), written_count, scope.cancelled_caught)
 
 
-async def _end(process: trio.Process) -> None:
+async def _terminate(process: trio.Process) -> None:
     """Terminate a script and its process group.
 
     The script is reaped last, so that its process group id cannot be reused in the meantime.
@@ -335,18 +335,16 @@ class _Worker:
         name = f"event handler {handler.script}"
         self.events = self._subscription.enter_context(delivery.subscribe(name, handler.wanted))
 
-    def retire(self) -> None:
+    def stop(self) -> None:
         """Drop the queued events and accept no more. A running script may finish."""
         self._subscription.close()
 
 
 class Handlers:
-    """The event handlers of an agent."""
-
     def __init__(
         self, node: Node, delivery: Delivery, log: Log, handlers: Sequence[Handler], timeout: float = TIMEOUT
     ) -> None:
-        """A `timeout` of 0 sets no limit."""
+        """A `timeout` of 0 means no limit."""
         self.handlers = tuple(handlers)
         self._node = node
         self._delivery = delivery
@@ -370,7 +368,7 @@ class Handlers:
         """Drop the queued events. An event that was just passed to an idle handler is still handled."""
         self._nursery = None
         for worker in self._workers:
-            worker.retire()
+            worker.stop()
         self._stopped.set()
 
     def replace(self, handlers: Sequence[Handler]) -> None:
@@ -388,7 +386,7 @@ class Handlers:
                 self._nursery.start_soon(self._work, worker)
             self._workers.append(worker)
         for worker in before:
-            worker.retire()
+            worker.stop()
 
     def listing(self) -> dict[str, str]:
         """Scripts by `EVENT:NAME`, as in Serf's statistics. If several share a filter, the last one wins."""
@@ -399,7 +397,7 @@ class Handlers:
         }
 
     async def _work(self, worker: _Worker) -> None:
-        with contextlib.suppress(trio.ClosedResourceError):  # the worker is retired
+        with contextlib.suppress(trio.ClosedResourceError):  # the worker has been stopped
             async for event in worker.events:
                 await self._handle(worker.handler.script, event)
 

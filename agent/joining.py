@@ -1,4 +1,4 @@
-"""Joining: how an agent finds its pool, when it starts and whenever it has lost all its peers."""
+"""Joins the pool at startup, and again whenever the agent has lost all its peers."""
 
 from collections.abc import Sequence
 from functools import partial
@@ -13,22 +13,20 @@ from moot.gossip.serf.members import MemberStatus
 from moot.gossip.text import join_hint, printable
 
 RETRY_FIRST = 1.0
-"""Seconds before the second attempt of a retried join; doubles up to the retry interval."""
+"""Delay in seconds before the first retry. It doubles with each retry, up to the retry interval."""
 MERGE_INTERVAL = 60.0
-"""Seconds between attempts to join configured addresses that belong to no live member."""
+"""How often to try the configured addresses that are not live members, in seconds. This merges split pools."""
 
 
-class Joining:
-    """The joins of one node."""
-
+class Joiner:
     def __init__(self, node: Node, log: Log) -> None:
         self._node = node
         self._log = log
         self.errors: dict[str, str] = {}
         """The errors of the last attempt, by target. Hints for them have already been logged."""
 
-    async def at_start(self, targets: Sequence[str]) -> None:
-        """Join once. Raises ConfigError when the agent has no live peer afterwards."""
+    async def start_join(self, targets: Sequence[str]) -> None:
+        """Join once. Raises ConfigError if every target fails and the agent has no live peer."""
         outcomes = await self._node.join(targets)
         self._report(outcomes)
         if self._is_alone() and all(outcome.error for outcome in outcomes):
@@ -36,12 +34,12 @@ class Joining:
             advice = f". Hint: {found}" if (found := join_hint(reasons)) else ""
             raise ConfigError(f"could not join any address: {reasons}{advice}")
 
-    async def keep(self, targets: Sequence[str], retry_max: int, retry_interval: float) -> None:
+    async def retry_join(self, targets: Sequence[str], retry_max: int, retry_interval: float) -> None:
         """Join `targets` whenever the agent has no live peer. Once a minute, join any that are not live members.
 
-        Returns only after `retry_max` retries in a row without a live peer; 0 means no limit. If the agent itself
-        is among the targets, others can find it, and there is no limit either. Raises CommandError when the agent
-        leaves or ends.
+        Returns only on giving up, after `retry_max` consecutive failed retries. It never gives up if `retry_max`
+        is 0, or if the agent itself is a target, since others can then find it. Raises CommandError when the agent
+        leaves or stops.
         """
         attempts, pause, merge_at = 0, min(RETRY_FIRST, retry_interval), 0.0
         join = partial(self._node.join, targets, skip_live=True)
@@ -69,7 +67,7 @@ class Joining:
         return not any(member.status is MemberStatus.ALIVE and member.name != own for member in self._node.members())
 
     def _report(self, outcomes: Sequence[JoinOutcome]) -> None:
-        """Log the results, unless the agent has only joined itself. Repeated errors get no second hint."""
+        """Log each outcome, except when the agent merely joined itself. Omit the hint when an error repeats."""
         joined = 0
         for outcome in outcomes:
             if outcome.error is not None:

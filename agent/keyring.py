@@ -3,7 +3,7 @@
 The checks cover every member that has not left, including failed ones:
 
 - **use** requires the key on every member, because all messages are encrypted with it from then on.
-- **remove** requires that no member has it as its primary key, and that every member has all the primary keys.
+- **remove** requires that no member uses the key as its primary, and that every member has every primary key in use.
 - Members that do not answer count as lacking the key.
 
 All operations are idempotent. They are retried until every live member has answered, because answers travel
@@ -29,9 +29,9 @@ from moot.http.agent import KeyOperation
 from moot.http.messages import HttpError
 
 ATTEMPTS: Final = 3
-"""Maximum number of attempts at an operation while a live member has not answered."""
+"""How many times to send an operation if some live member does not answer."""
 UNENCRYPTED: Final = (
-    "this agent accepts messages without encryption, so it neither shows nor changes keys; to encrypt a running"
+    "this agent accepts messages without encryption, so it cannot list or change keys; to encrypt a running"
     " pool, see docs/security.md"
 )
 
@@ -44,7 +44,7 @@ def decode_key(text: str) -> bytes:
         raise ValueError("Invalid encryption key: it is not base64; `moot keygen` prints a valid one") from None
     if len(key) not in (16, 24, 32):
         raise ValueError(
-            f"Invalid encryption key: it has {len(key)} bytes and not 16, 24 or 32; `moot keygen` prints a valid one"
+            f"Invalid encryption key: it has {len(key)} bytes, not 16, 24 or 32; `moot keygen` prints a valid one"
         )
     return key
 
@@ -61,7 +61,7 @@ class KeyHolder(msgspec.Struct, kw_only=True):
     status: str
     state: Literal["answered", "refused", "silent", "unreachable"]
     keys: list[str] = []
-    """The primary key first."""
+    """Key ids, starting with the primary key."""
     primary: str = ""
     text: str = ""
     """The member's reason for refusing, or a note that its key list was truncated."""
@@ -80,11 +80,11 @@ class Key(msgspec.Struct, omit_defaults=True):
     unknown: list[str]
     primary_of: list[str]
     key: str = ""
-    """Base64."""
+    """The key itself, in base64."""
 
 
 class KeyListing(msgspec.Struct):
-    """All keys, the most widely used first. `asked` is the number of members that were alive."""
+    """All keys, with the most widely used first. `asked` is the number of live members that were queried."""
 
     asked: int
     keys: list[Key]
@@ -92,7 +92,7 @@ class KeyListing(msgspec.Struct):
 
 
 class KeyChange(msgspec.Struct, kw_only=True):
-    """The result of a key operation for each member. `failed` contains the reasons for failures."""
+    """The result of a key operation for each member. `failed` maps member names to error messages."""
 
     operation: KeyOperation
     id: str
@@ -112,7 +112,7 @@ class UnsafeKeyChange(HttpError):
 
 
 class PoolKeys:
-    """Key operations on all members, one at a time.
+    """Runs key operations across the pool, one operation at a time.
 
     `listing` and `change` raise ConfigError in a pool without encryption, and CommandError when the agent stops.
     """
@@ -122,7 +122,7 @@ class PoolKeys:
         self._lock = trio.Lock()
 
     async def listing(self, *, show: bool = False) -> KeyListing:
-        """List all keys by id. With `show`, include the keys themselves."""
+        """List all keys by id. If `show` is true, include the keys themselves."""
         async with self._lock:
             found = await self._list()
         for key in () if show else found.keys:
@@ -130,7 +130,7 @@ class PoolKeys:
         return found
 
     async def change(self, operation: KeyOperation, given: str, *, force: bool) -> KeyChange:
-        """Apply an operation to a key (base64 or id). Raises ConfigError, or UnsafeKeyChange unless `force`."""
+        """Install, use or remove a key (base64 or id). Raises ConfigError, or UnsafeKeyChange if not forced."""
         key = b"" if re.fullmatch("[0-9a-f]{8}", given) else _decode(given)
         must_check = operation != "install" and not force
         async with self._lock:
@@ -160,7 +160,7 @@ class PoolKeys:
         texts: dict[str, str] = {}
         holders = []
         for name in sorted(required.union(report.answers)):
-            # members that answer but are not required have just joined
+            # a member that answers although it is unknown or listed as left must have just joined
             status = known[name] if name in required else MemberStatus.ALIVE
             if name in report.answers:
                 holders.append(_holder(name, status.value, report.answers[name], texts))
@@ -249,6 +249,6 @@ def check_change(listing: KeyListing, operation: KeyOperation, key: str) -> None
             reason = f"says: {member.text}" if member.state == "refused" else "did not list all its keys"
         reasons.append(f"{member.name} {reason}")
     if at_risk:
-        hints.append("or continue without them with --force; members that lack the key will be cut off")
+        hints.append("or use --force to continue without them; members that lack the key will be cut off")
         text = f"key {key} not {operation}d, as it could cut off {len(at_risk)} of {len(listing.members)} members"
         raise UnsafeKeyChange(f"{text}: {'; '.join(reasons)}", list(dict.fromkeys(hints)))

@@ -3,8 +3,8 @@
 Lines have Nomad's form: `2026-11-23T14:58:41.524Z [INFO]  serf: text: key=value`. As JSON, a line is an object with
 `@level`, `@message`, `@module`, `@timestamp` and the fields.
 
-Because peers can trigger warnings, each warning or error text is limited to 64 lines a minute. Its next line says how
-many were suppressed.
+Because peers can trigger warnings, each distinct warning or error is logged at most 64 times a minute. The next time
+it is logged, the line says how many repeats were suppressed.
 """
 
 import contextlib
@@ -51,12 +51,12 @@ from moot.http.event_stream import timestamp
 Scalar = str | int | float | None
 LEVELS: Final = ("trace", "debug", "info", "warn", "error")
 MODULES: Final = frozenset({"agent", "agent.ipc", "http", "nomad", "nomad.client", "nomad.rpc", "serf"})
-"""The level of `agent` also applies to `agent.ipc`."""
+"""Modules that can have their own log level. A submodule such as `agent.ipc` inherits its parent's level."""
 REPEATS_MAX: Final = 64
 REPEAT_AFTER: Final = 60.0
-"""Seconds until the log repeats a suppressed warning, and between two reports of refused messages."""
+"""Length of the rate-limiting window for warnings, in seconds. Refused messages are reported at this interval."""
 SUBJECTS_MAX: Final = 256
-"""Maximum number of warning subjects to track, since their names come from the network."""
+"""Maximum number of distinct warnings that a rate limiter tracks, since peers can trigger any number of them."""
 CHANGES: Final = {
     MemberChange.JOIN: "member joined",
     MemberChange.LEAVE: "member left",
@@ -67,7 +67,7 @@ CHANGES: Final = {
 
 
 class Log:
-    """Writes lines of one module. Fields are keyword arguments."""
+    """A logger for one module. Keyword arguments become the fields of the line."""
 
     def __init__(self, logs: "Logs", module: str) -> None:
         self._logs = logs
@@ -87,15 +87,15 @@ class Log:
 
 
 class RepeatLimiter:
-    """Allows `limit` lines per subject in a minute, and counts the others."""
+    """Allows `limit` log lines per minute for each subject, and counts the lines it suppresses."""
 
     def __init__(self, limit: int) -> None:
         self._limit = limit
         self.windows: dict[tuple[str, str], tuple[float, int]] = {}
-        """For each subject, when its current minute began and how many lines it has had. Oldest first."""
+        """The start time and line count of each subject's current window, oldest first."""
 
     def count(self, now: float, subject: tuple[str, str]) -> int | None:
-        """Count a line. Returns how many lines before it were suppressed, or None if it must be suppressed, too."""
+        """Count a line. Returns None to suppress it, otherwise the number of lines suppressed just before it."""
         start, count = self.windows.get(subject, (-inf, 0))
         if now - start < REPEAT_AFTER:
             self.windows[subject] = start, count + 1
@@ -122,14 +122,13 @@ class Logs:
         self.set_level(level, levels)
         self.as_json = as_json
         self.written = Counter(dict.fromkeys(LEVELS, 0))
-        """Lines by level."""
+        """The number of lines written at each level."""
         self._stream = stream or sys.stdout
         self._clock = clock
         self._repeats = RepeatLimiter(REPEATS_MAX)
         self._followers: list[tuple[Callable[[str], None], int, bool]] = []
 
     def set_level(self, level: str, levels: Mapping[str, str] = MappingProxyType({})) -> None:
-        """Set the minimum level, and the per-module overrides."""
         self._rank = LEVELS.index(level)
         self._ranks = {module: LEVELS.index(name) for module, name in levels.items()}
 
@@ -146,16 +145,16 @@ class Logs:
         return lambda: self._followers.remove(follower)
 
     def write(self, text: str) -> None:
-        """Write lines that are not part of the log.
+        """Write text to the output as is, without log formatting.
 
-        Lines that cannot be written are lost, because an agent must survive a full disk and a closed pipe.
+        Write errors are ignored, because an agent must survive a full disk or a closed pipe.
         """
         with contextlib.suppress(OSError):
             self._stream.write(text + "\n")
             self._stream.flush()
 
     def add(self, level: str, module: str, text: str, fields: Mapping[str, object]) -> None:
-        """Pass a line to the followers, and write it if its level is high enough."""
+        """Pass a line to the sinks registered with `follow`, and write it if its level is high enough."""
         rank = LEVELS.index(level)
         lines: dict[bool, str] = {}
         for sink, lowest, as_json in self._followers:
@@ -193,14 +192,14 @@ def _quoted(text: str) -> str:
 
 
 class EventLog:
-    """Writes the events of a node to the log. `own_name` is its name in the pool."""
+    """Writes the events of a node to the log. `own_name` is the local member's name."""
 
     def __init__(self, log: Log, *, own_name: str) -> None:
         self._log = log
         self._own_name = own_name
         self._repeats = RepeatLimiter(1)
         self._names: dict[str, str] = {}
-        """Names of the live members by their node ids, which only members of nomad pools have."""
+        """Maps node ids to the names of live members. Only nomad pools have node ids."""
 
     def __call__(self, event: object) -> None:
         log, is_new = self._log, self._is_new
@@ -213,10 +212,10 @@ class EventLog:
             case MemberSuspected(member, accuser):
                 log.debug("member is suspected", name=member.name, accuser=accuser)
             case SuspicionLifted(member):
-                log.debug("suspicion is lifted", name=member.name)
+                log.debug("member is no longer suspected", name=member.name)
             case Refutation(incarnation, accuser) if is_new("refuted", accuser):
-                if accuser == self._own_name:  # from a push/pull, or an old claim by this agent
-                    log.warn("refuted a claim that this agent is dead or different", incarnation=incarnation)
+                if accuser == self._own_name:  # the claim came from a push/pull, or is this agent's own stale message
+                    log.warn("refuted a claim that this agent is dead or has changed", incarnation=incarnation)
                 else:
                     log.warn("refuted a claim that this agent is dead", accuser=accuser, incarnation=incarnation)
             case ProbeFailed(member):
@@ -225,7 +224,7 @@ class EventLog:
                 log.info("member has crashed, its port is closed", name=member.name, address=member.address)
             case Paused(seconds) if is_new("paused", ""):
                 log.warn(
-                    "this agent was paused, or got no processor time; ignoring probes that timed out meanwhile",
+                    "this agent was paused or starved of CPU; ignoring probes that timed out meanwhile",
                     seconds=f"{seconds:.1f}",
                 )
             case StreamPingOnly(member) if is_new("udp", member.name):
@@ -260,7 +259,7 @@ class EventLog:
             case RejoinAbandoned(name):
                 log.info("member listed in the snapshot not found, giving up", name=name)
             case NameInUse(address):
-                log.error("the pool has another member of this name; exiting", address=address)
+                log.error("the pool has another member with this name; exiting", address=address)
 
     async def report_refused(self, counters: Counters) -> None:
         """Report once a minute which messages were refused, until cancelled."""
@@ -270,11 +269,11 @@ class EventLog:
             now = counters.refused.copy()
             if fresh := now - before:
                 kinds = ", ".join(f"{kind} {number}" for kind, number in fresh.most_common())
-                self._log.warn("refused messages of peers", count=fresh.total(), kinds=kinds)
+                self._log.warn("refused messages from peers", count=fresh.total(), kinds=kinds)
             before = now
 
     def _is_new(self, kind: str, subject: str) -> bool:
-        """Whether the log had no such warning about the subject in the last minute."""
+        """Count a warning, and return True if it has not been logged for this subject in the last minute."""
         return self._repeats.count(trio.current_time(), (kind, subject)) is not None
 
     def _write_change(self, event: MemberEvent) -> None:
@@ -291,7 +290,7 @@ class EventLog:
             self._names[node_id] = name
             if other != name and self._is_new("node id", node_id):
                 self._log.warn(
-                    "two members have the same node id; remove the file node-id from the data directory of one",
+                    "two members have the same node id; delete the node-id file in one of their data directories",
                     id=node_id,
                     names=f"{other}, {name}",
                 )

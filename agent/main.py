@@ -40,7 +40,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "chaos": ("chaos", "Inject faults into a running cluster, and repair them."),
     "lab": ("lab", "Run chaos tests on real or simulated agents."),
     "ui": ("ui", "Show a running cluster or a recorded run in the browser."),
-    "demo": ("demo", "Watch how a pool forms, loses a member, and agrees about it."),
+    "demo": ("demo", "Watch a pool form, lose a member, and detect the failure."),
 }
 """For each command, its module in `moot.agent.commands` and a line of help."""
 
@@ -59,7 +59,6 @@ class LazyGroup(click.Group):
 
 
 def load_command(name: str) -> click.Command:
-    """Import one of COMMANDS."""
     gc.disable()  # imports create many objects, but hardly any garbage
     try:
         module = importlib.import_module(f"moot.agent.commands.{COMMANDS[name][0]}")
@@ -84,7 +83,7 @@ def cli() -> None:
 
     Start with `moot demo`, or with `moot cluster up 3 --detach` and `moot members`.
 
-    Commands that ask an agent take its HTTP address from --address URL, MOOT_ADDR, NOMAD_ADDR or the running local
+    Commands that call an agent take its HTTP address from --address URL, MOOT_ADDR, NOMAD_ADDR or the running local
     cluster; the default is http://127.0.0.1:4646. MOOT_TOKEN is the access token. NOMAD_CACERT and the other
     TLS variables work as in Nomad.
     """
@@ -97,7 +96,7 @@ def main(arguments: Sequence[str] | None = None) -> NoReturn:
             # names from the network may have characters that the terminal's encoding lacks
             stream.reconfigure(errors="backslashreplace")
     code = run(arguments)
-    gc.freeze()  # no garbage collection at exit
+    gc.freeze()  # skip the final garbage collection to exit faster
     sys.exit(code)
 
 
@@ -105,7 +104,7 @@ def run(arguments: Sequence[str] | None = None) -> int:
     """Run one command line, and return its exit code. Errors are printed on stderr."""
     try:
         result = cli.main(arguments, prog_name="moot", standalone_mode=False)
-        if sys.stdout is not None:  # it is None if the shell has closed it
+        if sys.stdout is not None:  # None if the process was started with stdout closed
             sys.stdout.flush()
     except click.exceptions.NoArgsIsHelpError as error:
         error.show()
@@ -120,7 +119,7 @@ def run(arguments: Sequence[str] | None = None) -> int:
     except GossipError as error:
         return _fail(str(error))
     except OSError as error:
-        if sys.stdout is not None:  # otherwise Python tries to write the rest of the output when it exits
+        if sys.stdout is not None:  # discard buffered output, or Python would try to flush it again at exit
             os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         if isinstance(error, BrokenPipeError):  # as with `| head`
             return 1

@@ -10,7 +10,7 @@ import trio
 from moot.agent.config import NOMAD_TAGS, Config
 from moot.agent.config.identity import listen_error, node_settings, overruled_key, reloaded_tags
 from moot.agent.event_handlers import Delivery, Handlers, parse_handler
-from moot.agent.joining import Joining
+from moot.agent.joining import Joiner
 from moot.agent.keyring import PoolKeys
 from moot.agent.logs import EventLog, Logs
 from moot.gossip.counters import RpcCounters
@@ -35,7 +35,7 @@ from moot.http.event_stream import EventRing, payload_facts, timestamp
 IPC_PORT: Final = 7373
 """The default port of Serf's client RPC."""
 LOG_TIMEOUT: Final = 2.0
-"""Seconds to write the last events to the log."""
+"""How long to wait at shutdown for the last events to be logged, in seconds."""
 KINDS: Final = {
     MemberChange.JOIN: "joined",
     MemberChange.LEAVE: "left",
@@ -49,8 +49,8 @@ class PoolMember:
 
     Call `start`, `serve_ipc` and `log_events` in that order. To shut down, call `stop` and `finish_log`.
 
-    `rpc` is the announced RPC address, and `node_id` the agent's UUID. `end` stops the agent; its argument is the
-    reason, or None after a request by Serf's client RPC.
+    `rpc` is the advertised RPC address, and `node_id` is the agent's UUID. `end` is a callback that stops the agent.
+    It receives the fatal error, or None if a Serf RPC client requested the stop.
     """
 
     def __init__(
@@ -62,7 +62,7 @@ class PoolMember:
         self.changes = EventRecorder(self.node, self.events).changes
         self.ipc_counters = RpcCounters()
         self.ipc_address: Address | None = None
-        """Where Serf's client RPC listens."""
+        """The address of Serf's client RPC, or None if it is not running."""
         self._settings = settings
         self._logs = logs
         self._end = end
@@ -72,7 +72,7 @@ class PoolMember:
         self.node.listen(self._delivery.publish)
         handlers = [parse_handler(spec) for spec in settings.moot.event_handlers]
         self._handlers = Handlers(self.node, self._delivery, self._log, handlers, settings.moot.handler_timeout)
-        self.joining = Joining(self.node, self._log)
+        self.joining = Joiner(self.node, self._log)
         self._node_scope = trio.CancelScope()
         self._may_log = trio.Event()
         self._logged = trio.Event()
@@ -80,14 +80,14 @@ class PoolMember:
     # ---- start
 
     async def start(self, nursery: trio.Nursery, scripts: trio.Nursery) -> None:
-        """Start the node. Event handlers run in `scripts`, and may outlast the agent. Raises GossipError."""
+        """Start the node in `nursery`, and the event handlers in the longer-lived `scripts`. Raises GossipError."""
         nursery.start_soon(self._delivery.run)
         await scripts.start(self._handlers.run)
         await nursery.start(self._write_events)
         try:
             await nursery.start(self._run_node)
         except ConfigError as error:
-            advice = "; give another --bind or --serf-port" if isinstance(error.__cause__, OSError) else ""
+            advice = "; use a different --bind or --serf-port" if isinstance(error.__cause__, OSError) else ""
             raise ConfigError(f"{error}{advice}") from error
 
     async def _run_node(self, task_status: trio.TaskStatus[None]) -> None:
@@ -95,7 +95,7 @@ class PoolMember:
             try:
                 await self.node.run(task_status=task_status)
             except NameTaken as taken:
-                self._end(NameTaken(f"{taken} with --node, or end the other"))
+                self._end(NameTaken(f"{taken} with --node, or stop the other agent"))
 
     async def serve_ipc(self, nursery: trio.Nursery) -> None:
         """Start Serf's client RPC if it is configured. Raises GossipError."""
@@ -161,14 +161,14 @@ class PoolMember:
         await self.node.set_tags(tags)
 
     async def reload_tags(self, before: Mapping[str, str], after: Mapping[str, str]) -> None:
-        """Announce the tags whose settings have changed. Raises ConfigError."""
+        """Apply and broadcast changes to the configured tags. Raises ConfigError."""
         tags = reloaded_tags(self.node.tags, before, after)
         if tags == self.node.tags:
             return
         try:
             await self.node.set_tags(tags)
         except CommandError as error:
-            self._log.warn("the pool may not know of the new tags yet", reason=error)
+            self._log.warn("the pool may not have received the new tags yet", reason=error)
         else:
             self._log.info("tags changed", tags=tag_text(tags))
 
@@ -182,7 +182,7 @@ class PoolMember:
         self._handlers.stop()
 
     def warnings(self) -> Sequence[str]:
-        """Settings that are valid but probably a mistake."""
+        """Warnings about settings that are valid but probably a mistake."""
         found = [self._overruled_key] if self._overruled_key else []
         rpc, gossip = self._settings.listen("rpc")[0].host, self.node.address.host
         if self._settings.serves_rpc and rpc not in ("0.0.0.0", "::", self.node.bind_address.host, gossip):
@@ -194,11 +194,11 @@ class PoolMember:
 
 
 class EventRecorder:
-    """Adds the events of a node to `ring`, for the HTTP API. Create it before the node runs."""
+    """Records a node's events in a ring buffer for the HTTP API. Create the recorder before starting the node."""
 
     def __init__(self, node: Node, ring: EventRing) -> None:
         self.changes: dict[str, object] = {}
-        """The last event of each member in the list."""
+        """The most recent event of each listed member, by name."""
         self._ring = ring
         self._node = node
         self._flaps: dict[str, int] = {}
@@ -209,19 +209,21 @@ class EventRecorder:
             case MemberEvent():
                 self._add_change(event)
             case MemberLeaving(member):
-                self._add("leaving" if member.status is MemberStatus.LEAVING else "staying", facts_of(member))
+                self._add("leaving" if member.status is MemberStatus.LEAVING else "staying", describe_member(member))
             case MemberSuspected(member, accuser):
-                self._add("suspected", self._facts(member), accuser)
+                self._add("suspected", self._describe_record(member), accuser)
             case SuspicionLifted(member):
-                self._add("refuted", self._facts(member))
+                self._add("refuted", self._describe_record(member))
             case Refutation(incarnation, accuser):
                 own_name = self._node.settings.name
                 if own := self._node.member(own_name):
                     # push/pulls do not name the accuser, so the engine substitutes this member's name
                     source = "" if accuser == own_name else accuser
-                    self._add("refuted", {**facts_of(own), "incarnation": incarnation}, source)
+                    self._add("refuted", {**describe_member(own), "incarnation": incarnation}, source)
             case NameConflict(existing, offered):
-                self._ring.add("conflict", existing.name, member=self._facts(existing), other=str(offered.address))
+                self._ring.add(
+                    "conflict", existing.name, member=self._describe_record(existing), other=str(offered.address)
+                )
             case PeerUnreadable(peer):
                 self._ring.add("refused", "", name=peer.host, reason="no key decrypts its messages")
             case StreamRefused(peer, reason):
@@ -240,16 +242,16 @@ class EventRecorder:
             self.changes.pop(name, None)
             self._flaps.pop(name, None)
             kind = "pruned" if name in self._node.serf.membership.pruned else "reaped"
-            self._ring.add(kind, name, member=facts_of(member))
+            self._ring.add(kind, name, member=describe_member(member))
             return
-        facts = facts_of(member)
+        facts = describe_member(member)
         if change in (MemberChange.JOIN, MemberChange.UPDATE) and member.tags:
             facts["tags"] = member.tags
         self._add(KINDS[change], facts, event.source if change is MemberChange.FAILED else "")
         flaps = self._node.flaps(name)
         if change is MemberChange.JOIN and flaps > self._flaps.get(name, 0):
             self._flaps[name] = flaps
-            self._ring.add("flapped", name, member=facts_of(member), flaps=flaps)
+            self._ring.add("flapped", name, member=describe_member(member), flaps=flaps)
 
     def _add(self, kind: str, facts: dict[str, object], accuser: str = "") -> None:
         name = str(facts["name"])
@@ -257,16 +259,16 @@ class EventRecorder:
             self.changes[name] = {"accuser": accuser, "kind": kind, "time": timestamp(time.time())}
         self._ring.add(kind, name, member=facts, accuser=accuser)
 
-    def _facts(self, record: Member) -> dict[str, object]:
+    def _describe_record(self, record: Member) -> dict[str, object]:
         """Describe a member as SWIM knows it. Serf's entry may be missing or different."""
         existing = self._node.member(record.name)
-        facts = facts_of(existing) if existing else {"status": MemberStatus.NONE.value}
+        facts = describe_member(existing) if existing else {"status": MemberStatus.NONE.value}
         own = {"name": record.name, "address": str(record.address), "incarnation": record.incarnation}
         return {**facts, **own}
 
 
-def facts_of(member: SerfMember) -> dict[str, object]:
-    """Facts about a member in Serf's list. `ltime` is left out if it is 0."""
+def describe_member(member: SerfMember) -> dict[str, object]:
+    """Describe a member for the event stream. `ltime` is omitted if it is 0."""
     return {
         "name": member.name,
         "address": str(member.address),

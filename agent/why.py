@@ -1,4 +1,4 @@
-"""The rules of `moot why`: they diagnose a pool's problems from the view of one agent."""
+"""The rules that `moot why` uses to diagnose a pool from one agent's point of view."""
 
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -12,8 +12,8 @@ from moot.http.situations import situations
 
 Row = Mapping[str, Any]
 PORT_ANSWERS: Final = "answers"
-REFUTED_OFTEN: Final = 3
-"""The number of recent refutations by one member that counts as a problem."""
+REFUTATION_THRESHOLD: Final = 3
+"""A member that has recently refuted this many suspicions is reported as a problem."""
 LISTED_MAX: Final = 3
 FOREIGN_COMMANDS: Final = {"nomad": "nomad server {verb} -address={agent}", "serf": "serf {verb} -rpc-addr={agent}"}
 
@@ -29,11 +29,11 @@ class Facts(Struct, frozen=True, kw_only=True):
     members: Mapping[str, Row]
     """The entries of /v1/agent/members, by name."""
     ports: Mapping[str, str] = field(default_factory=dict)
-    """The state of each failed or left member's gossip port, such as `answers`."""
+    """The result of probing each failed or left member's gossip port, such as PORT_ANSWERS."""
     view: Mapping[str, Row] = field(default_factory=dict)
     """The entries of /v1/moot/view, by name."""
     unanswered: Collection[str] = ()
-    """Alive members that did not answer the observer's query."""
+    """Live members that did not answer the observer's query."""
     events: Sequence[Row] = ()
     """Events from the last few minutes."""
     join_errors: Mapping[str, str] = field(default_factory=dict)
@@ -45,7 +45,7 @@ class Facts(Struct, frozen=True, kw_only=True):
 
 
 class Problem(Struct, frozen=True):
-    """A problem of `members` that also affects `others`. `situation` is a key of `situations()`."""
+    """A diagnosis. `members` have the problem, `others` are affected by it, and `situation` is its kind."""
 
     situation: str
     members: Sequence[str]
@@ -53,7 +53,7 @@ class Problem(Struct, frozen=True):
     others: Sequence[str] = ()
 
     def command(self, facts: Facts) -> str:
-        """A shell command to fix or investigate the problem through the observer; may be empty."""
+        """Suggest a shell command that fixes or investigates the problem. Empty if there is none."""
         first = facts.members.get(self.members[0])
         fields = {"host": first["Addr"], "address": address_of(first)} if first else {}
         names = [quote(name) for name in self.members]
@@ -68,23 +68,22 @@ class Problem(Struct, frozen=True):
 
 
 def findings(facts: Facts) -> list[Problem]:
-    """All problems, causes before their effects."""
+    """Find all problems, listing causes before their effects."""
     # a failed join already explains any refused messages
     causes = [*(list(_failed_joins(facts)) or _refused(facts)), *_wrong_addresses(facts)]
     explained = {name for finding in causes for name in finding.members}
     effects = [*_silent(facts, explained), *_gone(facts, explained)]
-    return [*causes, *(finding for finding in effects if finding.members), *_identities(facts), *_accusations(facts)]
+    return [*causes, *(finding for finding in effects if finding.members), *_duplicates(facts), *_accusations(facts)]
 
 
 def _failed_joins(facts: Facts) -> Iterator[Problem]:
-    """An agent that could not join a pool."""
     if facts.join_errors and not facts.with_status("alive"):
         reasons = [". Hint: ".join(filter(None, (error, join_hint(error)))) for error in facts.join_errors.values()]
         yield Problem("alone", [facts.observer], "; ".join(reasons))
 
 
 def _wrong_addresses(facts: Facts) -> Iterator[Problem]:
-    """Members at addresses that others cannot reach."""
+    """Find members that advertise addresses that others cannot reach."""
     hosts = {name: row["Addr"] for name, row in facts.members.items() if row["Status"] != "left"}
     local = [name for name, host in hosts.items() if host.startswith("127.") or host == "::1"]
     heard = {event["member"]["name"] for event in facts.events if event["kind"] in ("refuted", "flapped")}
@@ -98,7 +97,7 @@ def _wrong_addresses(facts: Facts) -> Iterator[Problem]:
 
 
 def _refused(facts: Facts) -> Iterator[Problem]:
-    """Agents whose messages are refused, by name if they are failed members, else by host."""
+    """Find senders with the wrong key or label. Failed members are identified by name, other senders by host."""
     reasons = {
         (event["name"], "label" if "label" in event["reason"] else "key"): event["reason"]
         for event in facts.events
@@ -110,7 +109,7 @@ def _refused(facts: Facts) -> Iterator[Problem]:
 
 
 def _silent(facts: Facts, explained: Collection[str]) -> Iterator[Problem]:
-    """Alive members that do not answer."""
+    """Find members that are listed as alive but do not answer."""
     alive = facts.with_status("alive")
     if len(facts.unanswered) > 1 and set(alive) <= set(facts.unanswered):  # the observer itself may be among them
         yield Problem("unheard", [facts.observer], "no other member answered a query", alive)
@@ -121,11 +120,11 @@ def _silent(facts: Facts, explained: Collection[str]) -> Iterator[Problem]:
             states = [facts.view[name][protocol]["state"] for protocol in ("udp", "tcp")]
             groups["udp" if states == ["silent", "answers"] else "silent"].append(name)
     for situation, names in groups.items():
-        yield Problem(situation, names, f"no answer to a query of {facts.observer}")
+        yield Problem(situation, names, f"no answer to a query from {facts.observer}")
 
 
 def _gone(facts: Facts, explained: Collection[str]) -> Iterator[Problem]:
-    """Members that failed or left, and whether they still run."""
+    """Find failed members, and members that are listed as left but are still running."""
     addresses = {name: address_of(member) for name, member in facts.members.items()}
     in_use = {addresses[name] for name in facts.with_status("alive")}
     running = {name for name, state in facts.ports.items() if state == PORT_ANSWERS and addresses[name] not in in_use}
@@ -140,8 +139,7 @@ def _gone(facts: Facts, explained: Collection[str]) -> Iterator[Problem]:
         yield Problem(situation, names, abridge([f"{addresses[name]} {facts.ports.get(name, '')}" for name in names]))
 
 
-def _identities(facts: Facts) -> Iterator[Problem]:
-    """Duplicate names and node ids."""
+def _duplicates(facts: Facts) -> Iterator[Problem]:
     ids = defaultdict(list)
     for name in (facts.observer, *facts.with_status("alive")):
         ids[(facts.members[name]["Tags"] or {}).get("id")].append(name)
@@ -154,7 +152,7 @@ def _identities(facts: Facts) -> Iterator[Problem]:
 
 
 def _accusations(facts: Facts) -> Iterator[Problem]:
-    """Members that were wrongly accused, and those that accused them."""
+    """Find members that were wrongly suspected or forced to leave, and members that wrongly suspect others."""
     kinds: dict[str, list[str]] = defaultdict(list)
     accusers: dict[str, set[str]] = defaultdict(set)
     alive = sorted({facts.observer, *facts.with_status("alive")})
@@ -165,13 +163,13 @@ def _accusations(facts: Facts) -> Iterator[Problem]:
     refuted = [name for name in alive if "refuted" in kinds[name]]
     explained = set()
     for accuser in (*alive, *(name for name, state in facts.ports.items() if state == PORT_ANSWERS)):
-        accused = [name for name in refuted if accusers[name] == {accuser}]  # and by no one else
+        accused = [name for name in refuted if accusers[name] == {accuser}]  # accused only by this member
         if len(accused) > 1:
             yield Problem("accusing", [accuser], f"refuted by {abridge(accused)}", accused)
             explained.update(accused)
     for name in refuted:
         times = kinds[name].count("refuted")
-        if times >= REFUTED_OFTEN and name not in explained:
+        if times >= REFUTATION_THRESHOLD and name not in explained:
             by = abridge(sorted(accusers[name])) or "others"
             yield Problem("refuting", [name], f"refuted {times} times, accused by {by}")
     for name in alive:
@@ -180,6 +178,6 @@ def _accusations(facts: Facts) -> Iterator[Problem]:
 
 
 def abridge(items: Sequence[str]) -> str:
-    """The first names or addresses, and how many more there are."""
+    """Join the first few items with commas, and say how many were omitted."""
     more = [f"{len(items) - LISTED_MAX} more"] if len(items) > LISTED_MAX else []
     return ", ".join([*items[:LISTED_MAX], *more])

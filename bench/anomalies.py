@@ -1,4 +1,4 @@
-"""The experiment of the Lifeguard paper, in which the messages of some members are repeatedly blocked.
+"""The experiment from the Lifeguard paper, in which the messages of some members are repeatedly blocked.
 
 Dadgar, Phillips, Currey: Lifeguard: Local Health Awareness for More Accurate Failure Detection (2018). Blocked
 members are called slow, and all others healthy. No member crashes.
@@ -29,13 +29,13 @@ CONFIGURATIONS = {
 SETTLE = 5.0
 STOPS = ("block", "hold", "pause")
 LOOPS = (Timer.PROBE_TIMEOUT, Timer.PROBE_DEADLINE, Timer.GOSSIP, Timer.PUSH_PULL, Timer.EXTRA_PUSH_PULL)
-"""The timers of the sending loops. Each loop blocks until its message has been sent."""
+"""Timers of the loops that send messages. These loops stall while the host is blocked."""
 
 
 class BlockedHost(Host):
     """A host whose messages can be blocked in both directions while its clock keeps running, as in the paper.
 
-    Suspicions then expire although the messages that refute them have arrived.
+    A suspicion can therefore expire while its refutation is waiting in the receive queue.
     """
 
     def __init__(self, *args: Any, **options: Any) -> None:
@@ -82,8 +82,6 @@ class BlockedHost(Host):
 
 
 class BlockedCluster(SimCluster):
-    """A cluster whose hosts can be blocked."""
-
     host_type = BlockedHost
 
     def blocked(self, name: str) -> BlockedHost:
@@ -94,7 +92,7 @@ class BlockedCluster(SimCluster):
 
 
 def config_of(configuration: str) -> SwimConfig:
-    """The LAN profile in one of the paper's configurations, with alpha 5 and beta 6."""
+    """The LAN profile in one of the paper's configurations, with suspicion multipliers alpha=5 and beta=6."""
     probe, suspicion, buddy = CONFIGURATIONS[configuration]
     return replace(
         LAN, suspicion_mult=5, suspicion_max_timeout_mult=6, lha_probe=probe, lha_suspicion=suspicion, buddy=buddy
@@ -102,10 +100,10 @@ def config_of(configuration: str) -> SwimConfig:
 
 
 class Anomalies(Struct, frozen=True, kw_only=True):
-    """`count` of `nodes` members alternately stop for `duration` seconds and run for `interval` seconds.
+    """A fault schedule: `count` of the `nodes` members repeatedly stop for `duration`, then run for `interval`.
 
-    The cycles last for at least `seconds`. With `stop="block"`, senders and receivers wait while the clock runs, as
-    in the paper. "hold" delays only the messages, and "pause" stops the whole process, as SIGSTOP does.
+    Times are in seconds, and `seconds` is the minimum length of the run. The `stop` mode "block" stalls messages and
+    the loops that send them, as in the paper; "hold" stalls only messages; "pause" stops everything, like SIGSTOP.
     """
 
     count: int
@@ -117,13 +115,11 @@ class Anomalies(Struct, frozen=True, kw_only=True):
 
 
 class AnomalyResult(Struct, frozen=True, kw_only=True):
-    """The result of a run."""
-
     false_at_healthy: int
     """How often a healthy member declared a healthy one dead: the paper's FP-."""
     false_at_slow: int
-    """How often a slow member declared a healthy one dead. The paper's FP is the sum of both."""
-    of_slow: int
+    """How often a slow member declared a healthy one dead. The paper's FP is this plus `false_at_healthy`."""
+    true_positives: int
     """How often a healthy member declared a slow one dead: true positives in the paper."""
     detection_times: tuple[float, ...]
     """For each slow member, the seconds until a healthy member declared it dead."""
@@ -132,7 +128,7 @@ class AnomalyResult(Struct, frozen=True, kw_only=True):
 
 
 def run_anomalies(config: SwimConfig, anomalies: Anomalies, seed: int) -> AnomalyResult:
-    """Run the experiment. A seed selects the same slow members in every configuration."""
+    """Run the experiment. A given seed selects the same slow members in every configuration."""
     cluster = BlockedCluster(anomalies.nodes, seed=seed, swim=config, serf=None)
     cluster.boot_converged()
     cluster.run_for(SETTLE)
@@ -146,19 +142,19 @@ def run_anomalies(config: SwimConfig, anomalies: Anomalies, seed: int) -> Anomal
         _resume(cluster, slow, anomalies.stop)
         cluster.run_for(anomalies.interval)
     detected_after: dict[str, float] = {}
-    false_at_healthy = false_at_slow = of_slow = 0
+    false_at_healthy = false_at_slow = true_positives = 0
     for when, observer, event in cluster.events_of(MemberGone):
         subject = event.member.name
         if subject not in slow:
             false_at_slow += observer in slow
             false_at_healthy += observer not in slow
         elif observer not in slow:
-            of_slow += 1
+            true_positives += 1
             detected_after.setdefault(subject, when - began)
     return AnomalyResult(
         false_at_healthy=false_at_healthy,
         false_at_slow=false_at_slow,
-        of_slow=of_slow,
+        true_positives=true_positives,
         detection_times=tuple(detected_after.values()),
         messages=sum(traffic.messages for traffic in sent.values()),
         bytes=sum(traffic.bytes for traffic in sent.values()),

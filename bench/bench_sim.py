@@ -2,8 +2,8 @@
 
     python -m bench.bench_sim [--sizes 100 1000 10000]
 
-Each size runs in a fresh process: first an idle pool, then 60 virtual seconds from the start of a pool in which one
-member crashes and another sends a user event.
+Each size runs in a fresh process, which measures two pools: an idle pool, and a new pool that runs for 60 virtual
+seconds while one member crashes and another sends a user event.
 """
 
 import argparse
@@ -18,7 +18,7 @@ from moot.gossip.serf.events import UserEventReceived
 from moot.gossip.sim import SimCluster
 
 IDLE: Final = 100_000
-"""The length of the idle run, in members multiplied by virtual seconds."""
+"""The length of the idle run in member-seconds (pool size times virtual seconds)."""
 LARGE_PAGES: Final = {"PYTHONMALLOC": "malloc", "GLIBC_TUNABLES": "glibc.malloc.hugetlb=1"}
 """Use huge pages, because thousands of members overflow the TLB with 4 KiB pages."""
 

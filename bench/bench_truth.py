@@ -2,9 +2,9 @@
 
     python -m bench.bench_truth [--runs 20] [--sim-runs 200] [--only NAME…] [--jobs 2]
 
-Prints medians with their 5th and 95th percentiles. This takes about fifteen minutes. Starts and leaves count from
-the moment they reach the engine, because process start-up and HTTP are not simulated. The scenarios add 40 ms of
-latency, so that delays on a busy machine matter little.
+Prints medians with the 5th and 95th percentiles. This takes about fifteen minutes. Starts and leaves are timed
+from when they reach the engine, because process startup and HTTP are not simulated. The scenarios add 40 ms of
+latency, so that scheduling delays on a busy machine have little effect.
 """
 
 import argparse
@@ -23,18 +23,18 @@ SCENARIOS: Final = Path(__file__).parent / "truth"
 LIVE: Final = ("alive", "suspect", "leaving")
 Views: TypeAlias = dict[str, dict[str, str]]
 """For each running observer, the status of each member that it lists."""
-Figures: TypeAlias = dict[str, list[float]]
-"""Durations in seconds, by quantity."""
+Timings: TypeAlias = dict[str, list[float]]
+"""Durations in seconds, by the name of the measurement."""
 
 
 def scenarios(names: Sequence[str]) -> list[Scenario]:
-    """Load the named scenarios, or all of them."""
+    """Load the named scenarios, or all of them if `names` is empty."""
     loaded = [load(path.read_text(), str(path)) for path in sorted(SCENARIOS.glob("*.toml"))]
     return [scenario for scenario in loaded if not names or scenario.name in names]
 
 
 def replayed(history: History) -> Iterator[tuple[Record, Views]]:
-    """Yield each record with the views after it. The views are updated in place."""
+    """Yield each record, and the views after applying it. The same dict is updated and yielded each time."""
     views: Views = {}
     for record in history.records:
         if isinstance(record, Life) and record.what == "started":
@@ -55,7 +55,7 @@ def first(history: History, since: float, condition: Callable[[Views], bool]) ->
 
 
 def all_see(status: str, member: str) -> Callable[[Views], bool]:
-    """The condition that all other running members see a member with this status."""
+    """Return a predicate that is true when all other running members see a member with this status."""
     return lambda views: all(view.get(member) == status for name, view in views.items() if name != member)
 
 
@@ -69,7 +69,7 @@ def agreed(views: Views) -> bool:
 
 
 def rejoined(member: str) -> Callable[[Views], bool]:
-    """The condition that a member is running and all views agree."""
+    """Return a predicate that is true when the member is running and all views agree."""
     return lambda views: member in views and agreed(views)
 
 
@@ -82,14 +82,14 @@ def is_split(views: Views) -> bool:
     )
 
 
-def measure(history: History) -> Figures:
-    """How long the members seconds to notice each operation of a run."""
-    figures: Figures = {}
+def measure(history: History) -> Timings:
+    """Measure how long the members took to notice each operation in a run."""
+    timings: Timings = {}
 
     def add(quantity: str, since: float, condition: Callable[[Views], bool]) -> None:
         seconds = first(history, since, condition)
         if seconds is not None:
-            figures.setdefault(quantity, []).append(seconds)
+            timings.setdefault(quantity, []).append(seconds)
 
     ready = next(record.at for record in history.records if isinstance(record, Waited))
     for record in (record for record in history.records if record.at > ready):
@@ -105,12 +105,12 @@ def measure(history: History) -> Figures:
             add("partition: all see it", record.at, is_split)
         elif isinstance(record, FaultEnded):
             add("heal: all see all", record.at, agreed)
-    return figures
+    return timings
 
 
-def measure_all(results: Iterable[Result]) -> Figures:
+def measure_all(results: Iterable[Result]) -> Timings:
     """Collect the measurements of several runs. Exits if a run has failed."""
-    total: Figures = {}
+    total: Timings = {}
     for result in results:
         if result.error:
             raise SystemExit(f"{result}: {result.error}")

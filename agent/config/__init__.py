@@ -43,7 +43,7 @@ NOMAD_TAGS: Final = frozenset(
 """Tags that an agent in a nomad pool sets itself."""
 
 
-# Each field that has a description can be set in configuration files.
+# Only fields with a description can be set in configuration files.
 
 
 class Ports(Struct):
@@ -53,21 +53,21 @@ class Ports(Struct):
 
 
 class AddressesBlock(Struct):
-    http: Annotated[Ips, "where the HTTP API listens, instead of bind_addr"] = Ips()
-    rpc: Annotated[Ip, "where RPC listens, instead of bind_addr"] = Ip()
-    serf: Annotated[Ip, "where gossip listens, instead of bind_addr"] = Ip()
+    http: Annotated[Ips, "addresses the HTTP API listens on; overrides bind_addr"] = Ips()
+    rpc: Annotated[Ip, "address RPC listens on; overrides bind_addr"] = Ip()
+    serf: Annotated[Ip, "address gossip listens on; overrides bind_addr"] = Ip()
 
 
 class Advertise(Struct):
-    http: Annotated[Endpoint, "address of the HTTP API for other machines"] = Endpoint()
-    rpc: Annotated[Endpoint, "RPC address for other agents"] = Endpoint()
-    serf: Annotated[Endpoint, "gossip address for other agents"] = Endpoint()
+    http: Annotated[Endpoint, "HTTP address to advertise to other machines"] = Endpoint()
+    rpc: Annotated[Endpoint, "RPC address to advertise to other agents"] = Endpoint()
+    serf: Annotated[Endpoint, "gossip address to advertise to other agents"] = Endpoint()
 
 
 class ServerBlock(Struct):
     enabled: Annotated[bool, "run as a server, which joins the pool; off by default for clients"] = True
-    bootstrap_expect: Annotated[int, Meta(ge=0, le=255), "the number of servers to announce for the region"] = 0
-    encrypt: Annotated[GossipKey, "gossip encryption key; MOOT_ENCRYPT hides it from `ps`"] = GossipKey()
+    bootstrap_expect: Annotated[int, Meta(ge=0, le=255), "expected number of servers; only sets tags"] = 0
+    encrypt: Annotated[GossipKey, "gossip encryption key; use MOOT_ENCRYPT to hide it from `ps`"] = GossipKey()
     start_join: Annotated[list[str], "addresses to join at startup; the agent exits if all of them fail"] = []
     retry_join: Annotated[list[str], "addresses to join whenever the agent has no live peer"] = []
     retry_max: Annotated[Count, "exit after this many failed retries; 0 means no limit"] = 0
@@ -82,26 +82,26 @@ class ClientBlock(Struct):
 
 
 class Acl(Struct):
-    enabled: Annotated[bool, "not supported: true prevents startup; use `moot.token`"] = False
+    enabled: Annotated[bool, "not supported and must be false; use `moot.token` instead"] = False
 
 
 class Tls(Struct):
-    http: Annotated[bool, "TLS for the HTTP API"] = False
-    rpc: Annotated[bool, "TLS for RPC"] = False
+    http: Annotated[bool, "use TLS for the HTTP API"] = False
+    rpc: Annotated[bool, "use TLS for RPC"] = False
     ca_file: Annotated[str, "PEM file with the CA certificates"] = ""
     cert_file: Annotated[str, "PEM file with the agent's certificate"] = ""
     key_file: Annotated[str, "PEM file with the agent's private key"] = ""
     verify_https_client: Annotated[bool, "require a certificate from clients of the HTTP API"] = False
     verify_server_hostname: Annotated[bool, "accept only servers with a certificate for their region"] = False
-    rpc_upgrade_mode: Annotated[bool, "accept RPC connections without TLS, too"] = False
+    rpc_upgrade_mode: Annotated[bool, "also accept RPC connections without TLS"] = False
     tls_min_version: Annotated[Literal["tls12", "tls13"], "minimum TLS version"] = "tls12"
 
 
 class LimitsBlock(Struct):
-    http_max_conns_per_client: Annotated[Count, "HTTP connections from one IP address; 0 means no limit"] = 100
-    https_handshake_timeout: Annotated[Duration, "timeout of a TLS handshake; 0s means no limit"] = Duration("5s")
-    rpc_max_conns_per_client: Annotated[Count, "RPC connections from one IP address; 0 means no limit"] = 100
-    rpc_handshake_timeout: Annotated[Duration, "timeout of an RPC handshake; 0s means no limit"] = Duration("5s")
+    http_max_conns_per_client: Annotated[Count, "maximum HTTP connections per IP address; 0 means no limit"] = 100
+    https_handshake_timeout: Annotated[Duration, "TLS handshake timeout; 0s means no limit"] = Duration("5s")
+    rpc_max_conns_per_client: Annotated[Count, "maximum RPC connections per IP address; 0 means no limit"] = 100
+    rpc_handshake_timeout: Annotated[Duration, "RPC handshake timeout; 0s means no limit"] = Duration("5s")
 
 
 class Telemetry(Struct):
@@ -111,39 +111,39 @@ class Telemetry(Struct):
 class Timing(Struct, omit_defaults=True):
     """Protocol timing. Each key defaults to the profile's value."""
 
-    probe_interval: Annotated[Interval | None, "time between two probes"] = None
+    probe_interval: Annotated[Interval | None, "time between probes"] = None
     probe_timeout: Annotated[Interval | None, "time to wait for a probe's ack"] = None
-    gossip_interval: Annotated[Interval | None, "time between two rounds of gossip"] = None
-    push_pull_interval: Annotated[Interval | None, "time between two push/pulls"] = None
+    gossip_interval: Annotated[Interval | None, "time between gossip rounds"] = None
+    push_pull_interval: Annotated[Interval | None, "time between full state syncs (push/pulls)"] = None
     suspicion_mult: Annotated[Factor | None, "multiplier for the suspicion timeout"] = None
     retransmit_mult: Annotated[Factor | None, "multiplier for the number of retransmissions"] = None
 
 
 class Moot(Struct):
-    pool: Annotated[Pool, "nomad for Nomad-style names and tags, serf to mix with serf agents"] = "nomad"
+    pool: Annotated[Pool, "pool type: nomad uses Nomad's names and tags, serf can include serf agents"] = "nomad"
     profile: Annotated[Profile, "timing preset; nomad pools default to wan"] = "lan"
     label: Annotated[str, Meta(max_length=255), "label of the pool; packets with another label are refused"] = ""
     label_verify_incoming: Annotated[bool, "set to false while changing the pool's label"] = True
     tags: Annotated[dict[str, str], "tags of the member, by name"] = {}
-    http_hosts: Annotated[list[HostPattern], "more host names that the HTTP API accepts in requests"] = []
+    http_hosts: Annotated[list[HostPattern], "additional host names that the HTTP API accepts in requests"] = []
     token: Annotated[Secret, "access token for HTTP and RPC; without one, access is open"] = Secret()
-    token_file: Annotated[str, "file with the access token"] = ""
-    encrypt_file: Annotated[str, "file with the gossip key"] = ""
+    token_file: Annotated[str, "file containing the access token"] = ""
+    encrypt_file: Annotated[str, "file containing the gossip key"] = ""
     encrypt_verify_incoming: Annotated[bool, "set to false to also accept unencrypted packets"] = True
     encrypt_verify_outgoing: Annotated[bool, "set to false to send unencrypted packets"] = True
     keyring_file: Annotated[str, "the pool's keyring file; defaults to serf/local.keyring in data_dir"] = ""
     snapshot: Annotated[str, "file of known members; defaults to serf/local.snapshot in data_dir"] = ""
-    replay: Annotated[bool, "deliver the past user events of the pool at the first join"] = False
+    replay: Annotated[bool, "deliver the pool's past user events on the first join"] = False
     conflict: Annotated[Conflict, "how to handle a name conflict; nomad pools default to warn"] = "exit"
     crash_evidence: Annotated[CrashEvidence, "how to treat a member whose ports are closed"] = "fail"
-    reclaim_after: Annotated[Duration, "time until a failed member's name can change address; 0s means never"] = (
-        Duration("0")
+    reclaim_after: Annotated[Duration, "time until a failed member may use a new address; 0s means never"] = Duration(
+        "0"
     )
-    reconnect_timeout: Annotated[Interval, "how long failed members stay; 72h in nomad pools"] = Interval("24h")
+    reconnect_timeout: Annotated[Interval, "how long to keep failed members; 72h in nomad pools"] = Interval("24h")
     tombstone_timeout: Annotated[Interval, "how long members stay listed after leaving"] = Interval("24h")
     ipc_addr: Annotated[Endpoint, "where to serve Serf's client RPC; the default port is 7373"] = Endpoint()
-    ipc_auth: Annotated[Secret, "key that clients of Serf's RPC need"] = Secret()
-    ipc_auth_file: Annotated[str, "file with the key for Serf's RPC"] = ""
+    ipc_auth: Annotated[Secret, "authentication key for Serf's client RPC"] = Secret()
+    ipc_auth_file: Annotated[str, "file containing the key for Serf's client RPC"] = ""
     event_handlers: Annotated[list[HandlerSpec], "SCRIPT to run on all events, or FILTER=SCRIPT"] = []
     handler_timeout: Annotated[Duration, "time limit for each script; 0s means no limit"] = Duration("1m")
     timing: Timing = field(default_factory=Timing)
@@ -153,10 +153,10 @@ class Config(Struct, kw_only=True):
     """All settings of an agent. The fields without a description cannot be set in files."""
 
     name: Annotated[Name, "name of the node; the default is the host name"] = Name()
-    region: Annotated[Name, "region, a part of the member's name in nomad pools"] = Name("global")
+    region: Annotated[Name, "region; nomad pools append it to the member's name"] = Name("global")
     datacenter: Annotated[Name, "datacenter"] = Name("dc1")
     data_dir: Annotated[Directory, "directory for the node id, the snapshot and the keyring"] = Directory()
-    bind_addr: Annotated[Ip, "where to listen; Nomad's default is 0.0.0.0"] = Ip("127.0.0.1")
+    bind_addr: Annotated[Ip, "address to listen on; Nomad's default is 0.0.0.0"] = Ip("127.0.0.1")
     log_level: Annotated[Levels, "log level, optionally per module, as in info,serf=debug"] = Levels("info")
     log_json: Annotated[bool, "write the log as JSON objects"] = False
     leave_on_interrupt: Annotated[bool, "leave the pool on SIGINT"] = False
@@ -176,11 +176,11 @@ class Config(Struct, kw_only=True):
     files: list[str] = []
     """The configuration files that were read."""
     notices: list[str] = []
-    """Unknown keys, and other settings without effect."""
+    """Warnings about unknown keys and other ignored settings."""
     engine: dict[str, Any] = {}
-    """Fields of SwimConfig and SerfConfig that have no configuration key."""
+    """Overrides for SwimConfig and SerfConfig fields that have no configuration key."""
     injector: Any = None
-    """The faults of the local cluster that the agent belongs to, if any: `gossip.net.faulty.FaultInjector`."""
+    """A `gossip.net.faulty.FaultInjector` if the agent belongs to a local cluster, otherwise None."""
 
     @property
     def in_nomad_pool(self) -> bool:
@@ -208,7 +208,7 @@ class Config(Struct, kw_only=True):
         return ApiSettings(token=self.moot.token, prometheus_metrics=self.telemetry.prometheus_metrics)
 
     def listen(self, service: Service) -> list[Address]:
-        """Where a service listens. Only HTTP can have several addresses."""
+        """The addresses a service listens on. Only HTTP can have more than one."""
         hosts = (getattr(self.addresses, service) or self.bind_addr).split()
         return [Address.parse(host, getattr(self.ports, service)) for host in hosts]
 
@@ -219,7 +219,7 @@ class Config(Struct, kw_only=True):
         return address if address and any(address.ip) else None
 
     def protocol(self) -> tuple[SwimConfig, SerfConfig]:
-        """The configuration of the engine. Raises ConfigError."""
+        """Build the SWIM and Serf configurations. Raises ConfigError."""
         moot = self.moot
         swim = replace(
             PROFILES[moot.profile],
@@ -239,7 +239,7 @@ class Config(Struct, kw_only=True):
         return replace(swim, **swim_fields), replace(serf, **serf_fields)
 
     def reload(self, fresh: "Config") -> list[str]:
-        """Apply the keys that can change while the agent runs. Returns the other keys that differ."""
+        """Copy the reloadable settings from `fresh`. Returns the changed keys that need a restart."""
         changed = [key for key in KEYS if attrgetter(key)(self) != attrgetter(key)(fresh)]
         for key in changed:
             if key.startswith(RELOADABLE):
@@ -262,7 +262,7 @@ def _keys(block: type[Struct], prefix: str = "") -> Iterator[tuple[str, FieldInf
 
 
 KEYS: Final = dict(_keys(Config))
-"""Each key with its type, default and description."""
+"""Maps each dotted key to its type, default and description."""
 VARIABLES: Final = {f"MOOT_{key.removeprefix('moot.').replace('.', '_').upper()}": key for key in KEYS} | {
     "MOOT_ENCRYPT": "server.encrypt"
 }
@@ -344,7 +344,7 @@ def warnings(config: Config) -> list[str]:
         ),
         (
             not (server.enabled or client.servers or client.retry_join),
-            "this client knows no server; give --servers, or set a list with PUT /v1/agent/servers",
+            "this client has no servers; pass --servers, or set a list with PUT /v1/agent/servers",
         ),
         (client.servers and not client.enabled, "client.servers has no effect without client.enabled"),
     ]
@@ -356,7 +356,7 @@ def warnings(config: Config) -> list[str]:
         checks += [
             (
                 is_loopback(gossip) and not config.advertised("serf"),
-                f"only this machine can reach the pool address {gossip.host}; for other machines give --bind or"
+                f"only this machine can reach the pool address {gossip.host}; to allow others, use --bind or"
                 " --advertise",
             ),
             (
@@ -366,12 +366,12 @@ def warnings(config: Config) -> list[str]:
             ),
             (
                 not moot.encrypt_verify_incoming,
-                "moot.encrypt_verify_incoming is false: the agent accepts plain packets, and keys cannot be changed;"
+                "moot.encrypt_verify_incoming is false: the agent accepts plaintext, and keys cannot be changed;"
                 " remove the setting when all agents encrypt (docs/security.md)",
             ),
             (
                 not moot.label_verify_incoming,
-                "moot.label_verify_incoming is false: the agent accepts packets of other pools; remove the setting"
+                "moot.label_verify_incoming is false: the agent accepts packets from other pools; remove the setting"
                 " when all agents have the label (docs/security.md)",
             ),
             (
@@ -388,5 +388,4 @@ def warnings(config: Config) -> list[str]:
 
 
 def is_loopback(address: Address) -> bool:
-    """Whether only this machine can reach an address."""
     return ipaddress.ip_address(address.host).is_loopback

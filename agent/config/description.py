@@ -1,7 +1,7 @@
-"""Descriptions of an agent: configuration and statistics in /v1/agent/self, and the facts that it prints at start.
+"""Describes an agent for /v1/agent/self, /v1/moot/agent and the startup banner.
 
-`nomad_config` has all keys of Nomad's documented sample. Features that moot lacks have the values of a Nomad agent
-that has them disabled. Some durations are nanoseconds, others strings, as documented. Secrets are never included.
+`nomad_config` returns every key of the sample response in Nomad's documentation, so some durations are nanoseconds
+and others are strings. Features that moot lacks appear as disabled. Secrets are never included.
 """
 
 import functools
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from moot.agent.agent import Agent
 
 SECOND: Final = 1_000_000_000
-"""Nanoseconds."""
+"""One second in nanoseconds."""
 CIRCONUS: Final = (
     *("APIApp", "APIToken", "APIURL", "BrokerID", "BrokerSelectTag", "CheckDisplayName"),
     *("CheckForceMetricActivation", "CheckID", "CheckInstanceID", "CheckSearchTag", "CheckSubmissionURL"),
@@ -49,7 +49,7 @@ VAULT: Final = {
 
 
 def nomad_config(agent: "Agent") -> dict[str, object]:
-    """`config` in /v1/agent/self."""
+    """The `config` object of /v1/agent/self."""
     settings, member = agent.settings, agent.member
     (rpc,), (serf,) = settings.listen("rpc"), settings.listen("serf")
     return {
@@ -151,8 +151,8 @@ def _server(settings: Config) -> dict[str, object]:
     }
 
 
-def start_facts(agent: "Agent") -> dict[str, str]:
-    """The table that the agent prints at start."""
+def startup_banner(agent: "Agent") -> dict[str, str]:
+    """The rows of the table that the agent prints at startup."""
     settings, member = agent.settings, agent.member
     facts: dict[str, object] = {
         "Name": agent.identity.gossip_name,
@@ -175,11 +175,11 @@ def start_facts(agent: "Agent") -> dict[str, str]:
     return {title: str(value) for title, value in facts.items() if value}
 
 
-_cpu_count = functools.cache(os.cpu_count)  # it reads a file, and clients poll the statistics
+_cpu_count = functools.cache(os.cpu_count)  # cached because it reads a file and clients poll the statistics
 
 
 def runtime() -> dict[str, str]:
-    """Facts about the process in the statistics of both APIs. `goroutines` counts trio's tasks."""
+    """Process statistics for the HTTP API and Serf's RPC. `goroutines` is the number of trio tasks."""
     machine = platform.machine()
     return {
         "arch": {"x86_64": "amd64", "aarch64": "arm64", "i686": "386"}.get(machine, machine),
@@ -190,7 +190,7 @@ def runtime() -> dict[str, str]:
 
 
 def statistics(agent: "Agent") -> dict[str, dict[str, str]]:
-    """`stats` in /v1/agent/self. `version` is Python's."""
+    """The `stats` object of /v1/agent/self. `runtime.version` is the Python version."""
     client = {} if agent.client is None else {"client": agent.client.stats()}
     process = {**runtime(), "kernel.name": platform.system().lower(), "version": platform.python_version()}
     serf = {} if agent.member is None else {"serf": agent.node.stats()}
@@ -201,7 +201,7 @@ def summary(agent: "Agent") -> dict[str, object]:
     """The part of /v1/moot/agent that comes from the settings and the node."""
     node = agent.member.node if agent.member else None
     return {
-        "counters": flat(node.counters) if node else {},
+        "counters": flatten_counters(node.counters) if node else {},
         "encrypted": node is not None and node.encrypted,
         "gossip_address": str(node.address) if node else "",
         "http_addresses": list(map(str, agent.http)),
@@ -214,8 +214,8 @@ def summary(agent: "Agent") -> dict[str, object]:
     }
 
 
-def flat(counters: Counters) -> dict[str, int]:
-    """All counters by name. A counter that is split by kind appears as a total and as each `name.kind`."""
+def flatten_counters(counters: Counters) -> dict[str, int]:
+    """All counters by name. A counter with several kinds appears as its total, plus one `name.kind` per kind."""
     found: dict[str, int] = {}
     for field in fields(counters):
         value = getattr(counters, field.name)

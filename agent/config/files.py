@@ -1,6 +1,6 @@
 """Merges files, environment variables and options into one `Config`.
 
-Later sources win: built-in values, `--dev`, files in the order given, environment variables, options. Lists and maps
+Later sources win: the defaults, `--dev`, files in the order given, environment variables, options. Lists and maps
 from several sources are combined.
 """
 
@@ -38,16 +38,16 @@ def load(
     dev: bool = False,
     environment: Mapping[str, str] | None = None,
 ) -> Config:
-    """Load the configuration from files, environment variables, and options or dotted keys.
+    """Load the configuration. Keys in `options` are command-line flags or dotted configuration keys.
 
-    Raises ConfigError that names the source, the key and what is allowed.
+    Raises ConfigError, whose message names the source, the key and the allowed values.
     """
     unknown: list[str] = []
     tree: Tree = {}
 
     def add(source: str, given: Tree) -> None:
         nonlocal tree
-        known = _known(given, unknown)
+        known = _drop_unknown(given, unknown)
         _convert(known, f"{source}: ")  # validate each source separately, so that errors can name it
         tree = _merge(tree, known)
 
@@ -81,15 +81,15 @@ def load(
     if "enabled" not in tree.get("server", {}):
         config.server.enabled = not config.client.enabled
     if unknown:
-        config.notices.append(f"settings without effect: {', '.join(sorted(unknown))}")
+        config.notices.append(f"ignored settings: {', '.join(sorted(unknown))}")
     _validate(config)
     if "bind_addr" not in tree:
-        _listen_everywhere(config)
+        _bind_all_interfaces(config)
     return config
 
 
 def _validate(config: Config) -> None:
-    """Apply the rules that involve several keys. Raises ConfigError."""
+    """Check the constraints that involve several keys. Raises ConfigError."""
     moot = config.moot
     config.client.enabled = config.client.enabled and config.in_nomad_pool
     if not (config.server.enabled or config.client.enabled):
@@ -113,8 +113,8 @@ def _validate(config: Config) -> None:
             config.notices.append(f"retry_join: cloud lookups are not supported: {', '.join(lookups)}")
 
 
-def _listen_everywhere(config: Config) -> None:
-    """Without `bind_addr`, an agent that advertises another address listens everywhere, as Nomad's agents do."""
+def _bind_all_interfaces(config: Config) -> None:
+    """Default gossip and RPC to all interfaces if the advertised address is not loopback, as Nomad does."""
     advertised = config.advertised("serf") or config.advertised("rpc")
     if advertised and not is_loopback(advertised):
         everywhere = Ip("::" if len(advertised.ip) == 16 else "0.0.0.0")
@@ -138,8 +138,8 @@ def _nested(key: str, value: object) -> Tree:
     return {first: _nested(rest, value) if dot else value}
 
 
-def _known(tree: Tree, unknown: list[str], prefix: str = "") -> Tree:
-    """Remove empty values and unknown keys from a tree, and add the unknown keys to `unknown`."""
+def _drop_unknown(tree: Tree, unknown: list[str], prefix: str = "") -> Tree:
+    """Copy a tree without its empty values and unknown keys. The unknown keys are appended to `unknown`."""
     joins = tree.get("server_join")
     if isinstance(joins, dict):  # the same keys may also appear outside this block
         tree = _merge(joins, {name: value for name, value in tree.items() if name != "server_join"})
@@ -152,7 +152,7 @@ def _known(tree: Tree, unknown: list[str], prefix: str = "") -> Tree:
             misplaced = [known for known in KEYS if known.endswith(f".{key}")]
             unknown.append(key + (f" (did you mean {misplaced[0]}?)" if misplaced else _hint(name, siblings)))
         elif value not in (None, ""):
-            found[name] = _known(value, unknown, f"{key}.") if is_block and isinstance(value, dict) else value
+            found[name] = _drop_unknown(value, unknown, f"{key}.") if is_block and isinstance(value, dict) else value
     return found
 
 
@@ -164,7 +164,7 @@ def _hint(name: str, known: Iterable[str]) -> str:
 
 
 def _from_text(key: str, text: str) -> object:
-    """Parse an environment variable. Lists and blocks are JSON, or separated by commas."""
+    """Parse an environment variable. Lists and maps may be JSON or comma-separated."""
     kind = get_origin(get_args(KEYS[key].type)[0])
     if kind not in (list, dict):
         return text
@@ -218,7 +218,7 @@ def _unreadable(path: Path, error: Exception) -> ConfigError:
 
 
 def _read_text(path: Path) -> str:
-    """The text of a small file. Raises ConfigError."""
+    """Read a UTF-8 file of at most BYTES_MAX bytes. Raises ConfigError."""
     try:
         with open_regular(path) as file:
             content = file.read(BYTES_MAX + 1)
@@ -226,16 +226,16 @@ def _read_text(path: Path) -> str:
             return content.decode("utf-8-sig")
     except (OSError, ValueError) as error:
         raise _unreadable(path, error) from None
-    raise ConfigError(f"{path}: the file must have at most {BYTES_MAX} bytes")
+    raise ConfigError(f"{path}: the file must not exceed {BYTES_MAX} bytes")
 
 
 def _read_secret(key: str, path: str) -> str:
-    """The secret in the file that `key` names. Raises ConfigError."""
+    """Read a secret from a file. Raises ConfigError, with `key` as the name of the setting."""
     try:
         secret = _read_text(Path(path)).strip()
     except ConfigError as error:
         raise ConfigError(f"{key}: {error}") from None
-    if not secret:  # the agent would start without protection
+    if not secret:  # otherwise the agent would start without protection
         raise ConfigError(f"{key}: {path}: the file is empty")
     return secret
 
@@ -247,7 +247,7 @@ def _read_toml(text: str) -> object:
 
 
 def _read_tree(path: Path) -> Tree:
-    """Parse a file. Its suffix selects the language; the default is HCL. Raises ConfigError."""
+    """Parse a file. Its suffix selects the format; the default is HCL. Raises ConfigError."""
     readers: dict[str, Callable[[str], object]] = {".json": json.loads, ".toml": _read_toml}
     read = readers.get(path.suffix, _read_hcl)
     text = _read_text(path)
@@ -280,21 +280,21 @@ def _read_hcl(text: str) -> object:
 
     options = SerializationOptions(with_comments=False, explicit_blocks=False, preserve_heredocs=False)
     try:
-        return _plain(loads(text, serialization_options=options))
+        return _unquote(loads(text, serialization_options=options))
     except UnexpectedInput as error:  # its message quotes the input, which may be secret
         raise ValueError(
             f"line {error.line}, column {error.column}: write KEY = VALUE or BLOCK {{ … }}, without commas in between"
         ) from None
 
 
-def _plain(value: object, key: str = "") -> object:
+def _unquote(value: object, key: str = "") -> object:
     """Strip HCL's quotes and escapes from a value. Raises ValueError for an expression."""
     from hcl2.utils import process_escape_sequences
 
     if isinstance(value, dict):
-        return {name.strip('"'): _plain(inner, f"{key}.{name}".lstrip(".")) for name, inner in value.items()}
+        return {name.strip('"'): _unquote(inner, f"{key}.{name}".lstrip(".")) for name, inner in value.items()}
     if isinstance(value, list):
-        return [_plain(item, key) for item in value]
+        return [_unquote(item, key) for item in value]
     if not isinstance(value, str):
         return value
     literal = value.replace("$${", "").replace("%%{", "")

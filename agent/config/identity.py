@@ -22,9 +22,9 @@ from moot.gossip.swim.members import VERSIONS
 from moot.http.hosts import own_names
 
 NOMAD_VERSIONS = bytes((1, 5, 2, 2, 5, 4))
-"""Protocol versions that Nomad's servers announce. The Serf protocol is 4."""
+"""Protocol versions that Nomad's servers announce. They use version 4 of the Serf protocol."""
 RAFT_PROTOCOL = "3"
-"""The tag raft_vsn. moot has no Raft, but peers require an integer."""
+"""The value of the `raft_vsn` tag. moot has no Raft, but Nomad servers require an integer here."""
 
 
 def node_id(data_dir: Path | None) -> str:
@@ -64,7 +64,7 @@ def lock_directory(data_dir: Path | None) -> Iterator[None]:
 
 
 def _unusable(folder: Path, reason: str | None) -> ConfigError:
-    return ConfigError(f"data directory {folder}: {reason}; give another --data-dir")
+    return ConfigError(f"data directory {folder}: {reason}; use a different --data-dir")
 
 
 def keyring_file(settings: Config) -> Path | None:
@@ -83,7 +83,7 @@ def keyring_file(settings: Config) -> Path | None:
 def overruled_key(settings: Config) -> str | None:
     """A warning if the configured key is not the primary key of the keyring file. Raises ConfigError.
 
-    The file has priority, as in Nomad, because the pool may have changed its key since.
+    The file takes precedence, as in Nomad, because the pool may have rotated its key since it was configured.
     """
     path = keyring_file(settings)
     if path is None or not settings.server.encrypt or not path.exists():
@@ -98,7 +98,7 @@ def overruled_key(settings: Config) -> str | None:
 
 
 def _create_directory(data_dir: str) -> None:
-    """Create the directory of the snapshot and the keyring. Raises ConfigError."""
+    """Create the directory that holds the snapshot and the keyring. Raises ConfigError."""
     if data_dir:
         folder = Path(data_dir) / "serf"
         try:
@@ -110,7 +110,7 @@ def _create_directory(data_dir: str) -> None:
 def advertised_address(settings: Config, service: Service, port: int) -> Address:
     """The advertised address of a service that listens on `port`. Raises ConfigError.
 
-    Services that listen on all addresses are advertised at the gossip advertise address, if there is one.
+    A service that listens on all interfaces defaults to the IP of `advertise.serf`, if that is set.
     """
     bound = Address(settings.listen(service)[0].ip, port)
     given, gossip = settings.advertised(service), settings.advertised("serf")
@@ -124,7 +124,7 @@ def advertised_address(settings: Config, service: Service, port: int) -> Address
 def listen_error(service: str, address: object, error: OSError, options: str) -> ConfigError:
     """Build the error for a port that cannot be bound. `options` names the options that change the port."""
     reason = os.strerror(error.errno) if error.errno else str(error)
-    return ConfigError(f"{service} cannot listen on {address}: {reason}; give another {options}")
+    return ConfigError(f"{service} cannot listen on {address}: {reason}; use a different {options}")
 
 
 def http_names(settings: Config) -> frozenset[str]:
@@ -133,7 +133,7 @@ def http_names(settings: Config) -> frozenset[str]:
 
 
 def server_tags(settings: Config, rpc: Address, identifier: str) -> dict[str, str]:
-    """The tags of a Nomad server (`config.NOMAD_TAGS`), and the configured ones."""
+    """The standard tags of a Nomad server (`config.NOMAD_TAGS`), plus the configured tags."""
     tags = {
         "role": "nomad",
         "region": settings.region,
@@ -157,7 +157,7 @@ def server_tags(settings: Config, rpc: Address, identifier: str) -> dict[str, st
 def reloaded_tags(tags: Mapping[str, str], before: Mapping[str, str], after: Mapping[str, str]) -> dict[str, str]:
     """The tags of the member after the configured tags have changed from `before` to `after`.
 
-    Changes made at run time are kept unless the configuration changed the same tag. Deviation: Serf returns to the
+    Changes made at run time are kept unless the configuration changed the same tag. Deviation: Serf resets to the
     configured tags at every reload.
     """
     changed = {name: value for name, value in after.items() if before.get(name) != value}
@@ -165,7 +165,7 @@ def reloaded_tags(tags: Mapping[str, str], before: Mapping[str, str], after: Map
 
 
 def node_settings(settings: Config, rpc: Address, identifier: str) -> NodeSettings:
-    """The settings of the gossip node. `rpc` is the announced RPC address. Raises ConfigError."""
+    """The settings of the gossip node. `rpc` is the advertised RPC address. Raises ConfigError."""
     nomad, moot = settings.in_nomad_pool, settings.moot
     _create_directory(settings.data_dir)
     swim, serf = settings.protocol()

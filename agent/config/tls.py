@@ -34,7 +34,7 @@ REQUIRES: Final = {
 
 
 class TlsContexts(Struct, frozen=True):
-    """The agent's TLS contexts, each None if disabled. Open connections keep theirs after a reload."""
+    """The agent's TLS contexts, each None if disabled. A reload does not affect open connections."""
 
     http: ssl.SSLContext | None = None
     rpc_server: ssl.SSLContext | None = None
@@ -44,7 +44,7 @@ class TlsContexts(Struct, frozen=True):
 
 
 def build_contexts(settings: Tls, *, region: str = "global", is_server: bool = True) -> TlsContexts:
-    """Read the files. A server's certificate should name its `region`. Raises ConfigError."""
+    """Build the contexts from the PEM files, checking a server's certificate against `region`. Raises ConfigError."""
     for key, required in REQUIRES.items():
         missing = [f"tls.{name}" for name in required if not getattr(settings, name)]
         if getattr(settings, key) and missing:
@@ -59,18 +59,18 @@ def build_contexts(settings: Tls, *, region: str = "global", is_server: bool = T
             http.set_alpn_protocols(["http/1.1"])
         if settings.rpc:
             rpc_server, rpc_client = _context(settings), _context(settings, server_side=False)
-            rpc_client.check_hostname = settings.verify_server_hostname and is_server  # only servers need the name
+            rpc_client.check_hostname = settings.verify_server_hostname and is_server  # client names are unchecked
             if reason := _handshake_error(rpc_client, rpc_server, f"server.{region}.nomad"):
                 warnings.append(f"tls: other agents will refuse the certificate in {settings.cert_file}: {reason}")
             rpc_client.check_hostname = settings.verify_server_hostname
-    except OSError as error:  # the files passed the checks above, but were read again
+    except OSError as error:  # OpenSSL reads the files again after `_check_files` has accepted them
         reason = (error.strerror or str(error)).lower()
         raise ConfigError(f"tls: {reason}; the files may have changed while being read") from None
     return TlsContexts(http, rpc_server, rpc_client, tuple(warnings))
 
 
 def _context(settings: Tls, *, server_side: bool = True, verify: bool = True) -> ssl.SSLContext:
-    """A context with the agent's certificate. With `verify`, the peer needs one that `ca_file` has signed."""
+    """Build a context with the agent's certificate. If `verify` is true, verify peers against `ca_file`."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER if server_side else ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = VERSIONS[settings.tls_min_version]
     context.options |= ssl.OP_NO_RENEGOTIATION | ssl.OP_NO_COMPRESSION
@@ -94,12 +94,12 @@ def _context(settings: Tls, *, server_side: bool = True, verify: bool = True) ->
             raise ConfigError(f"tls.key_file: {key_file} is not the key of the certificate in {cert_file}") from None
         if error.reason in ("EE_KEY_TOO_SMALL", "CA_MD_TOO_WEAK", "CA_KEY_TOO_SMALL"):
             raise ConfigError(f"tls.cert_file: the certificate in {cert_file} is too weak ({error.reason})") from None
-        raise ConfigError(f"tls.key_file: {key_file} contains no private key in PEM form") from None
+        raise ConfigError(f"tls.key_file: {key_file} contains no private key in PEM format") from None
     return context
 
 
 def _handshake_error(client: ssl.SSLContext, server: ssl.SSLContext, name: str) -> str:
-    """Why an RPC connection from the agent to itself would fail; empty if it would succeed."""
+    """Try a handshake in memory. Returns the reason if it fails, otherwise an empty string."""
     to_client, to_server = ssl.MemoryBIO(), ssl.MemoryBIO()
     try:
         caller = client.wrap_bio(to_client, to_server, server_hostname=name)
@@ -131,7 +131,7 @@ def _check_certificates(key: str, path: str) -> Iterator[str]:
         certificates = x509.load_pem_x509_certificates(content)
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(path)
     except (ValueError, x509.InvalidVersion):
-        raise ConfigError(f"tls.{key}: {path} contains no certificate in PEM form") from None
+        raise ConfigError(f"tls.{key}: {path} contains no certificate in PEM format") from None
     except ssl.SSLError:
         raise ConfigError(f"tls.{key}: {path} contains a damaged or incomplete certificate") from None
     for certificate in certificates:
@@ -144,7 +144,7 @@ def _check_certificates(key: str, path: str) -> Iterator[str]:
 
 
 def _read(key: str, path: str) -> bytes:
-    """The content of the file that `tls.KEY` names. Raises ConfigError."""
+    """Read a PEM file. Raises ConfigError, with `tls.KEY` as the name of the setting."""
     try:
         with open_regular(Path(path)) as file:
             return file.read(PEM_MAX)

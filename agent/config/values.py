@@ -1,7 +1,7 @@
 """Types of the values in a configuration.
 
-Each constructor takes the configured string. The docstring describes the allowed values: it completes the message
-"must be ..." when a ValueError has no message of its own.
+Each constructor takes the configured string. If it raises ValueError without a message, the user sees "must be"
+followed by the class docstring.
 """
 
 import contextlib
@@ -95,7 +95,7 @@ class Endpoint(str):
         return host.strip("[]"), port
 
     def address(self, port: int) -> Address:
-        """The IP address, with `port` if the text has none."""
+        """Convert to an Address, using `port` as the default port."""
         host, given = self._split(self)
         return Address.parse(host, int(given or port))
 
@@ -111,17 +111,16 @@ class Levels(str):
                     f"Invalid log level: {level.upper()}. Valid log levels are: {', '.join(LEVELS).upper()}"
                 )
         if unknown := found.modules.keys() - MODULES:
-            raise ValueError(f"{min(unknown)} is not a module of the log: {', '.join(sorted(MODULES))}")
+            raise ValueError(f"{min(unknown)} is not a log module; choose from: {', '.join(sorted(MODULES))}")
         return found
 
     @property
     def general(self) -> str:
-        """The default level for modules without their own."""
+        """The level for modules that have no override."""
         return ",".join(part for part in self.split(",") if "=" not in part) or "info"
 
     @property
     def modules(self) -> dict[str, str]:
-        """Per-module levels, by module name."""
         return dict(part.split("=", 1) for part in self.split(",") if "=" in part)
 
 

@@ -1,8 +1,8 @@
 """The subset of Nomad's internal RPC that client agents and other regions need.
 
 The first byte of a connection selects its mode: 1 is plain RPC, and 4 is TLS, after which another mode byte follows.
-RPC is Go's net/rpc in MessagePack. A request consists of a map `{ServiceMethod, Seq}` and a map of arguments, a
-response of a map `{ServiceMethod, Seq, Error}` and the result.
+The protocol is Go's net/rpc, encoded as MessagePack. A request is a `{ServiceMethod, Seq}` header followed by a map
+of arguments. A response is a `{ServiceMethod, Seq, Error}` header followed by the result.
 """
 
 import enum
@@ -35,7 +35,7 @@ class Header(Struct, frozen=True):
     error: str = ""
 
     def encode(self) -> bytes:
-        """Encode it as the header of a response."""
+        """Encode as a response header."""
         return pack.pack({"Error": self.error, "Seq": self.seq, "ServiceMethod": self.method})
 
 
@@ -50,7 +50,7 @@ class MessageReader:
         self._stream = stream
         self._objects = ObjectReader(size_max)
         self.first = b""
-        """The first bytes received."""
+        """The first bytes received, used to recognize a peer that speaks another protocol."""
 
     async def read(self) -> tuple[Header, bytes] | None:
         """The next header and the encoded object after it; None at the end of the stream. Raises WireError."""

@@ -23,14 +23,13 @@ CONTAINERS_MAX: Final = 1 << 17
 TRIES_MAX: Final = 3
 """Maximum number of servers to try per call."""
 TIMEOUT: Final = 10.0
-CHECK: Final = "Check that this is an RPC port (4647 by default), and that both sides use TLS or neither"
-"""Advice when a server does not respond properly."""
+CONNECTION_HINT: Final = "Check that this is an RPC port (4647 by default), and that both sides use TLS or neither"
 
 T = TypeVar("T")
 
 
 class NomadRpcError(HttpError):
-    """A server refused a call. The HTTP API passes status and text on to its own caller."""
+    """A server refused a call. The HTTP API passes the status and message on to its own caller."""
 
     def __init__(self, text: str) -> None:
         if text in (PERMISSION_DENIED, TOKEN_NOT_FOUND):
@@ -44,10 +43,10 @@ class NoResponse(NomadRpcError):
 
 
 class NomadRpcClient:
-    """Calls servers, each time on a new connection, which uses TLS while `tls` is set.
+    """Opens a new connection to a server for each call, using TLS if `tls` is set.
 
-    A server connects to servers of the region that it asks about. A client-only agent asks the servers of its own
-    region, which forward the call.
+    A server calls the target region directly. A client-only agent calls the servers of its own region, which
+    forward the request.
     """
 
     def __init__(self, region: str, *, is_server: bool) -> None:
@@ -65,7 +64,7 @@ class NomadRpcClient:
         stale: bool = False,
         token: str = "",
     ) -> T:
-        """The result of the first server that responds. Raises NomadRpcError.
+        """Try the servers in order, and return the first response. Raises NomadRpcError.
 
         Servers that do not respond move to the end of the list, so that the next call tries the others first.
         """
@@ -122,13 +121,13 @@ class NomadRpcClient:
         finally:
             await trio.aclose_forcefully(stream)
         if response is None:
-            raise trio.BrokenResourceError(f"EOF. {CHECK}")
+            raise trio.BrokenResourceError(f"EOF. {CONNECTION_HINT}")
         return response
 
 
 def decode_result(body: bytes, kind: type[T]) -> T:
-    """Raises WireError when the result has another type."""
-    value = _with_text(decode(body, CONTAINERS_MAX))
+    """Decode a result as `kind`. Raises WireError if it has a different type."""
+    value = _decode_strings(decode(body, CONTAINERS_MAX))
     try:
         result = msgspec.convert([] if value is None else value, kind)  # Go sends an empty list as nil
     except msgspec.ValidationError as error:
@@ -139,14 +138,14 @@ def decode_result(body: bytes, kind: type[T]) -> T:
     return result
 
 
-def _with_text(value: object) -> object:
+def _decode_strings(value: object) -> object:
     """Recursively decode byte strings to text."""
     if isinstance(value, bytes):
         return value.decode("utf-8", "surrogateescape")
     if isinstance(value, list):
-        return [_with_text(item) for item in value]
+        return [_decode_strings(item) for item in value]
     if isinstance(value, dict):
-        return {_with_text(key): _with_text(item) for key, item in value.items()}
+        return {_decode_strings(key): _decode_strings(item) for key, item in value.items()}
     return value
 
 
@@ -158,5 +157,5 @@ def _reason(error: Exception) -> str:
     if isinstance(cause, OSError) and cause.errno and not isinstance(cause, ssl.SSLError):
         return f"connect: {os.strerror(cause.errno).lower()}"
     if isinstance(cause, ssl.SSLError) and cause.reason == "WRONG_VERSION_NUMBER":
-        return f"the response is not TLS. {CHECK}"
+        return f"the response is not TLS. {CONNECTION_HINT}"
     return str(cause)

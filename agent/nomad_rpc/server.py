@@ -39,7 +39,7 @@ class RpcLimits(Struct, frozen=True, kw_only=True):
     connections_max: int = 512
     """Also capped at a quarter of the process's file descriptor limit."""
     connections_per_client_max: int = 100
-    """Per IP address, like Nomad's `limits.rpc_max_conns_per_client`; 0 sets no limit."""
+    """Limit per IP address, like Nomad's `limits.rpc_max_conns_per_client`; 0 means no limit."""
     handshake_timeout: float = 5.0
     """Time allowed for the mode bytes and TLS, like Nomad's `limits.rpc_handshake_timeout`."""
     idle_timeout: float = 60.0
@@ -49,10 +49,10 @@ class RpcLimits(Struct, frozen=True, kw_only=True):
 
 
 class NomadRpcServer:
-    """Answers Nomad's status calls on `listener` from the gossip view.
+    """Answers Nomad's status calls from the agent's member list.
 
-    It shares the event loop with the gossip engine: each connection has one request in progress, a bounded buffer
-    and a deadline on every wait.
+    The server shares the event loop with the gossip engine, so each connection is limited to one request at a time,
+    its buffer is bounded, and every wait has a deadline.
     """
 
     def __init__(self, listener: socket.socket, agent: ApiAgent, log: Log, limits: RpcLimits | None = None) -> None:
@@ -98,7 +98,7 @@ class NomadRpcServer:
             self._log.debug("connection ended", client=ip, reason=type(error).__name__)
         except WireError as error:
             self._refuse(ip, str(error))
-        except Exception as error:  # a bug costs one connection, not the agent
+        except Exception as error:  # a bug should close this connection, not crash the agent
             self._log.error("internal error", client=ip, traceback="".join(traceback.format_exception(error)))
         finally:
             self._connections[ip] -= 1
@@ -110,7 +110,7 @@ class NomadRpcServer:
         self._log.debug("connection refused", client=ip, reason=reason)
 
     async def _serve(self, connection: trio.SocketStream) -> None:
-        """Raises WireError for requests that are not served, TooSlowError, BrokenResourceError."""
+        """Negotiate the mode, then serve requests. Raises WireError, TooSlowError or BrokenResourceError."""
         stream: trio.abc.Stream = connection
         with trio.fail_after(self._limits.handshake_timeout):
             mode = await stream.receive_some(1)
@@ -120,12 +120,12 @@ class NomadRpcServer:
             elif mode not in (b"", bytes([Mode.RPC])):
                 await refuse_protocol(connection, RPC)
             elif self.tls is not None and not self.tls_optional:
-                raise WireError("mode", "a connection without TLS, which is required here")
+                raise WireError("mode", "this server requires TLS")
         if mode != bytes([Mode.RPC]):
             raise WireError("mode", f"mode {mode.hex()} is not served")
         reader = MessageReader(stream, REQUEST_MAX)
         while await self._serve_request(stream, reader):
-            pass  # each request is freed before the next one is awaited
+            pass  # using a separate method frees each request before waiting for the next
 
     async def _serve_request(self, stream: trio.abc.Stream, reader: MessageReader) -> bool:
         """Serve one request. Returns False if the client has disconnected."""
@@ -188,5 +188,5 @@ class NomadRpcServer:
 
 
 def rpc_member(member: SerfMember) -> dict[str, object]:
-    """A member in Nomad's and Serf's RPC: as in the HTTP API, but with the IP as bytes."""
+    """Format a member for Nomad's and Serf's RPC. Unlike in the HTTP API, the IP address is raw bytes."""
     return {**msgspec.to_builtins(MemberInfo.of(member)), "Addr": member.address.ip}

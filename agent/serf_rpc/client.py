@@ -1,4 +1,4 @@
-"""A blocking client of Serf's RPC, for moot agents and serf agents."""
+"""A blocking client for Serf's RPC. It works with both moot and serf agents."""
 
 import itertools
 import socket
@@ -31,7 +31,7 @@ BACKLOG_MAX: Final = 1 << 16
 
 
 class RpcError(GossipError):
-    """The agent refused a command. The text is the agent's."""
+    """The agent refused a command. The message is the agent's error text."""
 
 
 class RpcClosed(GossipError):
@@ -55,7 +55,7 @@ class RpcEvent(Struct, frozen=True):
     payload: bytes
     ltime: int
     id: int
-    """Respond to a query with `call("respond", ID=event.id, Payload=...)`."""
+    """The query's ID. Respond with `call("respond", ID=event.id, Payload=...)`."""
     members: tuple[RpcMember, ...]
 
 
@@ -68,9 +68,9 @@ class Reply(Struct, frozen=True):
 
 
 class RpcClient:
-    """One connection to the agent at `IP:PORT`. Use it in a `with` block, in one thread.
+    """A connection to the agent at `IP:PORT`. Use it as a context manager. It is not thread-safe.
 
-    `timeout` is the time in seconds that connecting, sending and waiting for data may take. Raises OSError if the
+    `timeout` limits each connect, send and receive, in seconds. The constructor raises OSError if the
     agent cannot be reached. Every method raises RpcError if the agent refuses, RpcClosed if the connection ends, and
     WireError if the other side does not speak this protocol.
     """
@@ -121,11 +121,11 @@ class RpcClient:
         return _members(self.call("members"))
 
     def stats(self) -> dict[str, dict[str, str]]:
-        """The agent's statistics, in sections."""
+        """The agent's statistics, grouped by section."""
         return {text_of(title): texts_of(section) for title, section in self.call("stats").items()}
 
     def events(self, filters: str = "*") -> Iterator[RpcEvent]:
-        """Events from now on, without a timeout. Filters are Serf's, for example `member-join,user:deploy`."""
+        """Stream new events, with no timeout. `filters` uses Serf's syntax, such as `member-join,user:deploy`."""
         records = self.stream("stream", Type=filters)
         self._socket.settimeout(None)
         return map(_event, records)
@@ -147,7 +147,7 @@ class RpcClient:
         return (reply for reply in itertools.takewhile(lambda reply: reply.kind != "done", replies) if reply.sender)
 
     def stream(self, command: str, **arguments: object) -> Iterator[Fields]:
-        """Like `call`, for `stream`, `monitor` and `query`; returns the records as they arrive."""
+        """Send a `stream`, `monitor` or `query` command, and iterate over its records as they arrive."""
         self.call(command, **arguments)
         self._records[self._seq] = deque()
         return self._read_records(self._seq)

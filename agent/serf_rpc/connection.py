@@ -10,24 +10,24 @@ from moot.agent.serf_rpc.protocol import ObjectReader, decode, fields_of
 from moot.gossip.pack import Fields
 
 REQUEST_MAX: Final = 64 * 1024
-"""Maximum size of a header or of arguments in bytes. This is well above the size limit for user events."""
+"""Maximum size in bytes of a request's header or arguments. This is well above the size limit for user events."""
 CONTAINERS_MAX: Final = 64
 """Maximum number of maps and arrays in a header or arguments. Real requests have up to 3."""
 RECEIVE_BYTES: Final = 16 * 1024
 SEND_BYTES: Final = 16 * 1024
 DRAIN_BYTES_MAX: Final = 1024 * 1024
 REQUEST_TIMEOUT: Final = 30.0
-"""Seconds allowed to finish sending a header once it has begun, and again to send the arguments."""
+"""Timeout in seconds for receiving the rest of a header after its first byte, and then for the arguments."""
 SEND_TIMEOUT: Final = 600.0
-"""Seconds that a client may go without reading. This is long because people pipe `monitor` into a pager."""
+"""Timeout in seconds for a client that stops reading. It is long because users pipe `monitor` into a pager."""
 CLOSE_TIMEOUT: Final = 1.0
-"""Seconds for the client to read the last response."""
+"""How long a closing connection waits for the client to read the last response, in seconds."""
 
 
 class RpcConnection:
-    """A connection that one task reads from, and that many tasks may send to. Run `write` in its own task.
+    """A connection with one reading task and any number of sending tasks. Run `write` in its own task.
 
-    `send` waits for that task, so a client that does not read delays the senders, and nothing accumulates.
+    `send` waits for the `write` task, so a slow client applies backpressure instead of filling a buffer.
     """
 
     def __init__(self, stream: trio.abc.HalfCloseableStream) -> None:
@@ -42,7 +42,7 @@ class RpcConnection:
         return await self.read()
 
     async def read(self) -> Fields:
-        """The next map. Raises WireError, TooSlowError, EndOfChannel if the client closes, BrokenResourceError."""
+        """Read the next map. Raises EndOfChannel at EOF, or WireError, TooSlowError or BrokenResourceError."""
         with trio.fail_after(REQUEST_TIMEOUT):
             while (data := self._objects.take()) is None:
                 await self._receive()
@@ -62,7 +62,7 @@ class RpcConnection:
         await self._outgoing.send(parts)
 
     async def flush(self) -> None:
-        """Wait until everything sent before is written."""
+        """Wait until everything sent so far has been written."""
         await self._outgoing.send(())
 
     async def write(self) -> None:
@@ -82,7 +82,7 @@ class RpcConnection:
             await self._stream.send_all(data)
 
     async def close(self) -> None:
-        """Let the client read the last response: closing with unread requests would reset the connection."""
+        """Flush, send EOF and drain the input. Unread input would cause a reset that could lose the last response."""
         with trio.move_on_after(CLOSE_TIMEOUT), contextlib.suppress(trio.BrokenResourceError):
             await self.flush()
             await self._stream.send_eof()

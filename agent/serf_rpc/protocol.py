@@ -1,4 +1,4 @@
-"""Serf's client RPC as bytes, for client and server.
+"""The wire format of Serf's client RPC, shared by the client and the server.
 
 Both directions are sequences of MessagePack objects. A request is a header `{Command, Seq}` and, for most commands, a
 map of arguments. A response is a header `{Seq, Error}` and, for some commands, a body. Streams send a header and a
@@ -23,7 +23,7 @@ COMMANDS: Final = (
     | {"auth", "event", "force-leave", "handshake", "monitor", "query", "respond", "stop", "stream", "tags"}
 )
 AUTH_REQUIRED: Final = "Authentication required"
-"""The only error after which no body follows."""
+"""The only error for which the commands in WITH_BODY omit the body."""
 
 FEED_MAX: Final = 64 * 1024
 """Maximum number of bytes to feed to a reader in one call."""
@@ -32,8 +32,8 @@ FEED_MAX: Final = 64 * 1024
 class ObjectReader:
     """Splits a stream into MessagePack objects of at most `size_max` bytes.
 
-    An object is decoded only when all its bytes have arrived: a decoder reserves memory for every length that it
-    reads, so a few bytes could otherwise take gigabytes.
+    An object is decoded only when all its bytes have arrived. The decoder allocates memory for each declared length,
+    so a few malicious bytes could otherwise use up gigabytes.
     """
 
     def __init__(self, size_max: int) -> None:
@@ -48,7 +48,7 @@ class ObjectReader:
         return bool(self._data)
 
     def feed(self, data: bytes | bytearray) -> None:
-        """Add received bytes, after `take` has returned None."""
+        """Add received bytes. Call this only after `take` has returned None."""
         self._data += data
         self._unpacker.feed(data)
 
@@ -74,9 +74,9 @@ class ObjectReader:
 
 
 def decode(data: bytes, containers_max: int) -> object:
-    """Decode a complete object, with text as bytes. Raises WireError.
+    """Decode a complete object, leaving strings as bytes. Raises WireError.
 
-    An empty map takes one byte here and 64 in memory, so the number of maps and arrays is limited.
+    An empty map takes one byte on the wire and 64 in memory, so the number of maps and arrays is limited.
     """
     left = containers_max
 
@@ -94,7 +94,7 @@ def decode(data: bytes, containers_max: int) -> object:
 
 
 def fields_of(value: object) -> Fields:
-    """A decoded map; nil counts as an empty one. Raises WireError."""
+    """Return a decoded value as a map, treating nil as empty. Raises WireError for other types."""
     if value is None:
         return {}
     if not isinstance(value, dict):
@@ -103,5 +103,5 @@ def fields_of(value: object) -> Fields:
 
 
 def texts_of(value: object) -> dict[str, str]:
-    """A decoded map from text to text."""
+    """Convert the keys and values of a decoded map to strings."""
     return {text_of(key): text_of(item) for key, item in fields_of(value).items()}

@@ -1,6 +1,6 @@
 """Accepts clients of Serf's RPC.
 
-There is no TLS: listen on a loopback address, or set a key.
+The protocol has no TLS, so listen on a loopback address or set an authentication key.
 """
 
 import socket
@@ -30,7 +30,7 @@ class RpcServer:
         self._agent = agent
         self._listeners: list[trio.SocketListener] = []
         self.open_count = 0
-        """Connections that are being served."""
+        """The number of open connections."""
 
     async def listen(self, host: str, port: int) -> Address:
         """Bind and return the address. Port 0 selects a free port. Raises OSError."""
@@ -58,7 +58,7 @@ class RpcServer:
         self.open_count += 1
         try:
             await Session(stream, self._agent, client).run()
-        except Exception as error:  # a bug ends one connection, not the agent
+        except Exception as error:  # a bug should close this connection, not crash the agent
             log.error("internal error", client=client, traceback="".join(traceback.format_exception(error)))
         finally:
             self.open_count -= 1

@@ -1,6 +1,6 @@
-"""One client of Serf's RPC, from the handshake to the end of its connection.
+"""Serves one client of Serf's RPC, from the handshake until the connection closes.
 
-It matches Serf in the order of its checks, its error texts, and which errors close the connection.
+The order of the checks, the error messages and the errors that close the connection are the same as in Serf.
 """
 
 import hmac
@@ -48,20 +48,19 @@ HANDSHAKE_TIMEOUT: Final = 10.0
 STREAMS_MAX: Final = 64
 """Maximum number of open streams, monitors and queries per connection."""
 LEVELS: Final = {"TRACE": "trace", "DEBUG": "debug", "INFO": "info", "WARN": "warn", "ERR": "error"}
-"""The agent's log levels by Serf's names."""
+"""Maps Serf's log level names to the agent's."""
 LINES_MAX: Final = 512
 """How many past log lines a new monitor receives, and how far it may fall behind."""
 PENDING_MAX: Final = 512
 """Maximum number of unanswered queries per connection. The oldest are dropped."""
-SLICE: Final = 64
-"""Number of members to encode per batch."""
+MEMBERS_PER_BATCH: Final = 64
 TIME_SLICE: Final = 0.002
-"""Seconds that filtering members may take before other tasks run."""
+"""How long to filter members before yielding to other tasks, in seconds."""
 DONE_DELAY: Final = 0.1
-"""Seconds between the last reply to a query and the record that ends it."""
+"""Delay in seconds between a query's last reply and its `done` record."""
 EMPTY_KEYS: Final[Mapping[str, object]] = {"Keys": None, "Messages": {}, "NumErr": 0, "NumNodes": 0, "NumResp": 0}
 EMPTY_BODIES: Final = {"join": {"Num": 0}, **dict.fromkeys(KEY_COMMANDS, EMPTY_KEYS)}
-"""Bodies of responses that report an error."""
+"""The body to send with an error response, by command."""
 
 _packer: Final = msgpack.Packer()
 
@@ -76,7 +75,7 @@ class LogHistory:
 
     @contextmanager
     def follow(self, level: str) -> Iterator[trio.MemoryReceiveChannel[str]]:
-        """Follow the lines at `level` or above. A slow reader loses lines, and gets a notice of how many."""
+        """Follow the lines at `level` or above. If the reader falls behind, a warning replaces the lost lines."""
         lower = tuple(LEVELS)[: tuple(LEVELS).index(level)]
         recent = [line for line in self.lines if line.partition("[")[2].partition("]")[0] not in lower]
         send, receive = trio.open_memory_channel[str](len(recent) + LINES_MAX)
@@ -105,9 +104,9 @@ class LogHistory:
 
 @dataclass(kw_only=True)
 class ServedAgent:
-    """The parts of an agent that clients of the RPC control.
+    """The parts of an agent that RPC clients can use.
 
-    `end` stops the agent after a leave. `set_tags` replaces its tags; it raises ConfigError or CommandError.
+    `end` stops the agent after a leave. `set_tags` replaces its tags, and may raise ConfigError or CommandError.
     `handlers` returns the scripts of the event handlers by `EVENT:NAME`.
     """
 
@@ -123,11 +122,11 @@ class ServedAgent:
 
 
 class Disconnect(Exception):
-    """The connection must end. The text is the reason for the log."""
+    """Raised to close the connection. The message is logged as the reason."""
 
 
 class Session:
-    """Serves one client's requests in order, and its streams concurrently. `client` is its address."""
+    """Serves one client's requests in order, and its streams concurrently. `client` is the peer address."""
 
     def __init__(self, stream: trio.abc.HalfCloseableStream, agent: ServedAgent, client: str) -> None:
         self._connection = RpcConnection(stream)
@@ -246,7 +245,7 @@ class Session:
                 return await self._respond(seq, report.error, _key_response(report))
         await self._respond(seq, "", body)
 
-    # ---- single commands
+    # ---- individual commands
 
     def _handshake(self, version: int) -> None:
         if version != VERSION:
@@ -262,12 +261,12 @@ class Session:
         self._is_authenticated = True
 
     async def _find_members(self, arguments: Fields) -> list[SerfMember]:
-        """Members that match the regular expressions of `members-filtered`. `members` has none and matches all."""
+        """Return the members that match the request's regular expressions, or all members if it has none."""
         tags = texts_of(arguments.get(b"Tags"))
         name, status = text(arguments, b"Name"), text(arguments, b"Status")
         try:
             expressions.check_price((name, status, *tags.values()))
-            # Serf anchors expressions without grouping them; an empty one matches any name, but only an empty tag
+            # Like Serf, add ^ and $ without grouping. An empty pattern matches any name, but only an empty tag.
             wanted = [expressions.compile(f"^{pattern}$") if pattern else None for pattern in (name, status)]
             wanted += [expressions.compile(f"^{pattern}$") for pattern in tags.values()]
         except ExpressionError as error:
@@ -294,8 +293,8 @@ class Session:
         return len(outcomes) - len(errors)
 
     async def _leave(self, seq: int) -> None:
-        """Leave the pool, respond, and stop the agent. Serf's agent stops even if a leave is refused."""
-        self._agent.log.info("leaving, as a client asked", client=self._client)
+        """Leave the pool, respond, and stop the agent. Unlike Serf, keep running if the leave fails."""
+        self._agent.log.info("leaving at a client's request", client=self._client)
         with trio.CancelScope(shield=True):  # a leave cannot be undone, even if the client disconnects
             await self._agent.node.leave()
         try:
@@ -326,7 +325,7 @@ class Session:
     # ---- streams
 
     async def _start(self, kind: str, seq: int, source: Source[T], encode: Callable[[T], Parts]) -> None:
-        """Respond, and from now on send a record for each item of the source. Raises CommandError."""
+        """Acknowledge the request, then stream the items of `source` in the background. Raises CommandError."""
         if (kind, seq) in self._streams:
             raise CommandError("Stream with given sequence exists")
         if len(self._streams) >= STREAMS_MAX:
@@ -342,7 +341,7 @@ class Session:
                     async for item in items:
                         await self._connection.send(itertools.chain((header,), encode(item)))
                     if kind == "query":
-                        # the `serf` command drops replies that it has not printed when this record arrives
+                        # the `serf` command drops any replies it has not yet printed when `done` arrives
                         await trio.sleep(DONE_DELAY)
                         await self._connection.send((header, _encode_record("done")))
             finally:
@@ -403,12 +402,12 @@ def _encode_record(kind: str, sender: str = "", payload: bytes = b"") -> bytes:
 
 
 def encode_members(members: Sequence[SerfMember], **before: str) -> Iterator[bytes]:
-    """Encode `{"Members": [...]}` in parts, since pools can be large. `before` has the preceding fields."""
+    """Encode `{"Members": [...]}` in parts, since pools can be large. Keyword arguments add fields in front."""
     fields = b"".join(pack_typed(key) + pack_typed(value) for key, value in before.items())
     yield _packer.pack_map_header(len(before) + 1) + fields + pack_typed("Members")
     yield _packer.pack_array_header(len(members))
-    for start in range(0, len(members), SLICE):
-        yield b"".join(pack_typed(rpc_member(member)) for member in members[start : start + SLICE])
+    for start in range(0, len(members), MEMBERS_PER_BATCH):
+        yield b"".join(pack_typed(rpc_member(member)) for member in members[start : start + MEMBERS_PER_BATCH])
 
 
 def _key_response(report: KeyReport) -> dict[str, object]:

@@ -26,7 +26,7 @@ from moot.http.client import ApiClient, ApiError
 from tests.support.processes import GOSSIP_PORT, SERF_RPC_PORT
 
 PINGS = 20_000
-PINGS_UNANSWERED = 32
+PINGS_IN_FLIGHT = 32
 IDLE_SECONDS = 10.0
 
 
@@ -46,7 +46,7 @@ def start(plan: Plan) -> Iterator[Row]:
 
 
 def cluster(plan: Plan) -> Iterator[Row]:
-    """`moot cluster up`, compared with starting the same number of serf agents."""
+    """Compare `moot cluster up` with starting the same number of serf agents."""
     size = plan.size or 100
     times, memory = [], []
     for _ in range(plan.repeats):
@@ -80,7 +80,7 @@ def _await_answer(agent: ClusterAgent) -> None:
 
 
 def idle(plan: Plan) -> Iterator[Row]:
-    """The cost of an agent in a pool that does not change."""
+    """Measure the CPU time, memory and traffic of an agent in an idle pool."""
     size = plan.size or 30
     agent_seconds = size * IDLE_SECONDS
     with plan.pools(size, fork=False) as pools:
@@ -100,7 +100,7 @@ def idle(plan: Plan) -> Iterator[Row]:
 
 
 def ping(plan: Plan) -> Iterator[Row]:
-    """The CPU time that an agent needs to answer a ping."""
+    """Measure the CPU time that an agent needs to answer a ping."""
     for title, key in (("plain", b""), ("encrypted", bytes(range(32)))):
         keyring = Keyring([key], lambda: os.urandom(12)) if key else None
         options = [f"-encrypt={base64.b64encode(key).decode()}"] if key else []
@@ -110,7 +110,7 @@ def ping(plan: Plan) -> Iterator[Row]:
 
 
 def _ping_us(pool: MeasuredPool, keyring: Keyring | None) -> float:
-    """Keep several pings in flight, so that the agent is always busy. Raises TimeoutError if acks are lost."""
+    """CPU time per ping in µs, with enough in flight to keep the agent busy. Raises TimeoutError on lost acks."""
     (agent,) = pool.agents
     before = pool.cpu_seconds()
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
@@ -118,17 +118,17 @@ def _ping_us(pool: MeasuredPool, keyring: Keyring | None) -> float:
         sock.connect((agent.host, GOSSIP_PORT))
         message = Ping(1, agent.name, Address.parse(*sock.getsockname()), "bench")
         data = PacketCodec(WireConfig(), keyring).encode([message], False)
-        for _ in range(PINGS_UNANSWERED):
+        for _ in range(PINGS_IN_FLIGHT):
             sock.send(data)
         for received in range(PINGS):
             sock.recv(2000)
-            if received < PINGS - PINGS_UNANSWERED:
+            if received < PINGS - PINGS_IN_FLIGHT:
                 sock.send(data)
     return (pool.cpu_seconds() - before) / PINGS * 1e6
 
 
 def members(plan: Plan) -> Iterator[Row]:
-    """`moot members`, compared with `serf members`."""
+    """Compare the run times of `moot members` and `serf members`."""
     size = plan.size or 100
     with plan.pools(size) as (moot, serf):
         commands = [

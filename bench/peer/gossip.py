@@ -22,7 +22,7 @@ rng = random.Random(1)
 
 
 def join(plan: Plan) -> Iterator[Row]:
-    """All agents join one agent at the same moment. Sizes just below 100 get the fewest retransmissions."""
+    """Measure convergence when all agents join at once. For its size, a pool of 99 retransmits the least."""
     for profile, sizes in (("lan", [30, 60, 99, 100]), ("local", [30, 60, 100])):
         for size in [plan.size] if plan.size else sizes:
             goal = BenchGoal(1.2) if (profile, size) == ("lan", 100) else BenchGoal(5.0, worst=True)
@@ -40,7 +40,7 @@ def _join_times(plan: Plan, pools: Sequence[Sequence[str]], profile: str) -> lis
 
 
 def event(plan: Plan) -> Iterator[Row]:
-    """User events and queries from random agents."""
+    """Measure the latency of user events and queries sent from random agents."""
     size = plan.size or 100
     with plan.pools(size) as pools:
         times = [[_query_time(pool) for pool in pools] for _ in range(2 * plan.repeats)]
@@ -78,7 +78,7 @@ def _query_time(pool: MeasuredPool) -> float:
 
 
 def undelivered(plan: Plan) -> Iterator[Row]:
-    """Copies of user events that are missing ten seconds after the last event was sent."""
+    """Count the user event deliveries that are still missing ten seconds after the last event was sent."""
     size, events = plan.size or 60, 40 * plan.repeats
     with plan.pools(size, "local") as pools:
         for pool in pools:
@@ -92,7 +92,7 @@ def undelivered(plan: Plan) -> Iterator[Row]:
 
 
 def kill(plan: Plan) -> Iterator[Row]:
-    """An agent is killed, so that its host refuses packets."""
+    """Time the detection of a killed agent, whose host reports that its ports are closed."""
     for size in [plan.size] if plan.size else [30, 100]:
         with plan.pools(size + plan.repeats) as pools:
             first, last = _detection_times(plan, pools)
@@ -101,7 +101,7 @@ def kill(plan: Plan) -> Iterator[Row]:
 
 
 def vanish(plan: Plan) -> Iterator[Row]:
-    """An agent's host drops all packets."""
+    """Time the detection of an agent whose host silently drops all packets."""
     size = plan.size or 100
     with plan.pools(size + plan.repeats) as pools:
         first, last = _detection_times(plan, pools, silent=True)
@@ -117,7 +117,7 @@ def time_between(starts: Sequence[float], ends: Sequence[float]) -> list[float]:
 def _detection_times(
     plan: Plan, pools: Sequence[MeasuredPool], silent: bool = False
 ) -> tuple[list[list[float]], list[list[float]]]:
-    """Kill one agent per pool. Returns the seconds until the first agent knows, and until the last one does."""
+    """Repeatedly kill an agent in each pool. Returns the seconds until the first and the last agent notice."""
     first, last = [], []
     for pool in pools:
         pool.follow_logs()
@@ -138,7 +138,7 @@ def _detection_times(
 
 
 def leave(plan: Plan) -> Iterator[Row]:
-    """An agent leaves gracefully."""
+    """Measure how long a graceful leave takes to reach all agents."""
     for profile, size, goal in (
         ("lan", plan.size or 100, BenchGoal(0.4)),
         ("local", plan.size or 60, BenchGoal(0.1, ratio=True)),
@@ -159,7 +159,7 @@ def _leave_time(pool: MeasuredPool) -> float:
 
 
 def mixed(plan: Plan) -> Iterator[Row]:
-    """A pool of both kinds of agents, compared with a pool of serf agents."""
+    """Compare a mixed pool of moot and serf agents with a pool of only serf agents."""
     size = plan.size or 30
     times = _join_times(plan, pool_programs(size, mixed=True), "lan")
     yield Row(f"all agree after joining, {size}, s", times, AS_FAST_AS_SERF)
@@ -170,7 +170,7 @@ def mixed(plan: Plan) -> Iterator[Row]:
 
 
 def pause(plan: Plan) -> Iterator[Row]:
-    """The experiment of the Lifeguard paper: a third of the agents are repeatedly paused with SIGSTOP."""
+    """Run the Lifeguard paper's experiment: repeatedly pause a third of the agents with SIGSTOP."""
     size = plan.size or 100
     for profile, paused, running in (("lan", 16.0, 0.064), ("local", 8.0, 1.0)):
         results = []

@@ -49,7 +49,7 @@ def checkpoint_us() -> float:
 
 
 def pss_mib(pid: int) -> float:
-    """The memory of a process in MiB. Shared pages are divided among the processes that use them."""
+    """A process's proportional set size (PSS) in MiB: shared pages are divided among the processes using them."""
     lines = Path(f"/proc/{pid}/smaps_rollup").read_text().splitlines()
     return next(int(line.split()[1]) / 1024 for line in lines if line.startswith("Pss:"))
 
@@ -57,7 +57,7 @@ def pss_mib(pid: int) -> float:
 def isolate() -> bool:
     """Move this process, and its future children, into a network namespace that has only loopback.
 
-    Other agents on this machine cannot interfere there, and counting packets needs no root. Returns False where the
+    Other agents on this machine cannot interfere there, and counting packets needs no root. Returns False if the
     system does not allow it. The process must be single-threaded.
     """
     user, group = os.getuid(), os.getgid()
@@ -106,7 +106,7 @@ def count_udp(seconds: float, port: int, hosts: Sequence[Collection[str]]) -> li
 
 
 def vanish(process: Process) -> None:
-    """Stop a process and let the kernel drop all packets to its sockets, as if its host had vanished.
+    """Stop a process and make the kernel drop all packets to its sockets, as if its host had vanished.
 
     After SIGSTOP alone, connections would still be accepted; after a kill, they would be refused. Raises OSError if
     the kernel denies access to the sockets.

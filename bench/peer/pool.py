@@ -41,7 +41,7 @@ class MeasuredAgent:
 class MeasuredPool(ExitStack):
     """A group of running agents that have not joined each other yet. Leaving the `with` block kills them.
 
-    With `fork`, moot agents are forked from a preloaded process. Raises OSError if an agent does not start.
+    If `fork` is true, moot agents are forked from a preloaded process. Raises OSError if an agent does not start.
     """
 
     def __init__(
@@ -50,7 +50,7 @@ class MeasuredPool(ExitStack):
         super().__init__()
         self.poller = poller
         self.arrivals: dict[str, dict[str, float]] = defaultdict(dict)
-        """For news such as "n3 failed", the time at which each agent reported it."""
+        """When each agent reported each event. Keys are payloads, or status changes such as "n3 failed"."""
         self._folder = Path(self.enter_context(tempfile.TemporaryDirectory(prefix="moot-bench-")))
         self._net = Net()
         began = time.monotonic()
@@ -112,7 +112,7 @@ class MeasuredPool(ExitStack):
 
     def join(self) -> None:
         """Form one pool. Raises OSError if the agents do not agree."""
-        for _ in range(2):  # the second round delivers the members that gossip has missed
+        for _ in range(2):  # joining again syncs any members that an agent missed through gossip
             for first in range(1, len(self.agents), CONCURRENT_JOINS):
                 self.poller.wait_for(self.request_joins(self.agents[first : first + CONCURRENT_JOINS]))
         if math.isinf(self.time_to_agree(time.monotonic(), JOIN_TIMEOUT)):
@@ -125,7 +125,7 @@ class MeasuredPool(ExitStack):
         )
 
     def follow_logs(self) -> None:
-        """Record failures and leaves in `arrivals`. Member events would arrive too late, as they are coalesced."""
+        """Record failures and leaves in `arrivals`. Uses the logs, because coalescing delays member events."""
         for agent in self.agents:
             agent.rpc.call("monitor", {"LogLevel": "INFO"}, partial(self._on_log, agent.name))
         self.poller.sleep(1.0)
@@ -139,9 +139,9 @@ class MeasuredPool(ExitStack):
             if match := pattern.search(record[b"Log"]):
                 self.arrivals[f"{match[1].decode()} {status}"].setdefault(observer, at)
 
-    def delays(self, news: str, began: float, timeout: float) -> list[float]:
-        """Wait for news. Returns the seconds that it took to reach each agent, or infinity after the timeout."""
-        times = self.arrivals[news]
+    def delays(self, event: str, began: float, timeout: float) -> list[float]:
+        """Wait until all agents report an event. Returns each agent's delay in seconds, or infinity on timeout."""
+        times = self.arrivals[event]
         self.poller.until(lambda: all(agent.name in times for agent in self.agents), timeout)
         return [times.get(agent.name, math.inf) - began for agent in self.agents]
 
@@ -155,7 +155,7 @@ class MeasuredPool(ExitStack):
         return sum(machine.cpu_seconds(agent.process.pid) for agent in self.agents)
 
     def pss_mib(self) -> float:
-        """The mean memory of an agent."""
+        """The mean PSS per agent, in MiB."""
         return sum(machine.pss_mib(agent.process.pid) for agent in self.agents) / len(self.agents)
 
 
@@ -171,7 +171,7 @@ class Plan:
     def pools(
         self, size: int, profile: str = "lan", *options: str, fork: bool = True, mixed: bool = False
     ) -> Iterator[list[MeasuredPool]]:
-        """Run two joined pools: one of moot agents, or of both kinds if `mixed`, and one of serf agents."""
+        """Yield two converged pools: a moot pool (half serf agents if `mixed` is true) and a serf pool."""
         with ExitStack() as stack:
             pools = []
             for programs in pool_programs(size, mixed):
@@ -181,5 +181,5 @@ class Plan:
 
 
 def pool_programs(size: int, mixed: bool = False) -> list[list[str]]:
-    """The program of each agent in the two pools that are compared."""
+    """For each of the two compared pools, list which program each agent runs."""
     return [[PROGRAMS[number % 2] if mixed else "moot" for number in range(size)], ["serf"] * size]

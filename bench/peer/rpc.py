@@ -1,4 +1,4 @@
-"""A client of Serf's RPC that talks to many agents from one thread, and notes when each response arrives.
+"""A client for Serf's RPC that talks to many agents from one thread, and notes when each response arrives.
 
 Requests to an agent that is stopped or dead do not block requests to other agents. For a blocking client, see
 `agent.serf_rpc.client`.
@@ -29,8 +29,6 @@ class PendingCall:
 
 
 class PolledConnection:
-    """The connection to one agent."""
-
     def __init__(self, selector: selectors.BaseSelector, host: str, port: int) -> None:
         self._selector = selector
         self._calls: dict[int, PendingCall] = {}
@@ -57,7 +55,6 @@ class PolledConnection:
         return call
 
     def read(self) -> None:
-        """Handle the data that has arrived."""
         try:
             data = self._socket.recv(READ_SIZE)
         except OSError:
@@ -109,12 +106,12 @@ class Poller:
         return connection
 
     def poll(self, seconds: float) -> None:
-        """Wait up to this long for data, and handle it."""
+        """Handle incoming data, waiting at most `seconds` for some to arrive."""
         for key, _ in self._selector.select(max(0.0, seconds)):
             key.data.read()
 
     def sleep(self, seconds: float) -> None:
-        """Keep reading for this long."""
+        """Sleep while continuing to handle incoming data."""
         self.until(lambda: False, seconds)
 
     def until(self, condition: Callable[[], bool], timeout: float) -> bool:

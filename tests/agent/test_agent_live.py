@@ -75,7 +75,7 @@ def test_a_port_in_use_is_an_error_that_names_the_option(option: str) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         address = f"127.0.0.1:{taken.getsockname()[1]}"
         value = address if option == "--ipc-addr" else address.rpartition(":")[2]
-        assert re.search(rf"{address}: .*; give another .*{option}", refused_start(option, value))
+        assert re.search(rf"{address}: .*; use a different .*{option}", refused_start(option, value))
 
 
 def test_a_data_directory_keeps_the_node_id_and_belongs_to_one_agent(tmp_path: Path) -> None:

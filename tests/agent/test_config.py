@@ -14,7 +14,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from moot.agent.agent import http_limits, raise_descriptors, rpc_limits
+from moot.agent.agent import http_limits, raise_file_limit, rpc_limits
 from moot.agent.config import KEYS, SECRETS, VARIABLES, Config, warnings
 from moot.agent.config.files import BYTES_MAX, config_files, load
 from moot.agent.main import run
@@ -122,7 +122,7 @@ def test_the_files_of_nomads_agents_work() -> None:
         "127.0.0.21:4648",
     ]
     unknown, cloud, *_ = warnings(server)
-    assert unknown.startswith("settings without effect: acl.replication_token, acl.token_ttl, audit, ")
+    assert unknown.startswith("ignored settings: acl.replication_token, acl.token_ttl, audit, ")
     assert "cloud lookups are not supported: provider=aws" in cloud
     client = load([NOMAD / "client.hcl"])
     assert (client.server.enabled, client.client.enabled) == (False, True)
@@ -168,7 +168,7 @@ def test_every_key_has_a_variable() -> None:
         ({"data_dir": "foo"}, "data_dir: data-dir must be given as an absolute path: got foo"),
         ({"bind_addr": "no such host"}, "bind_addr: must be an IP address or a resolvable host name"),
         ({"log_level": "loud"}, "log_level: Invalid log level: LOUD. Valid log levels are: TRACE, DEBUG"),
-        ({"log_level": "info,sref=debug"}, "log_level: sref is not a module of the log: agent, agent.ipc"),
+        ({"log_level": "info,sref=debug"}, "log_level: sref is not a log module; choose from: agent, agent.ipc"),
         (
             {"advertise": {"rpc": "10.0.0.1:x"}},
             "advertise.rpc: must be an IP address or a host name, with or without",
@@ -223,7 +223,7 @@ def test_settings_that_contradict_each_other_are_refused(options: dict[str, obje
         ("hcl", "\nencrypt = 1 a-secret", "line 2, column 21: write KEY = VALUE or BLOCK { … }"),
         ("hcl", 'name = upper("x")', "expressions are not supported"),
         ("hcl", 'name = "${x}"', "name: expressions are not supported; quote strings, and write $${ for ${"),
-        ("hcl", " " * (BYTES_MAX + 1), "must have at most"),
+        ("hcl", " " * (BYTES_MAX + 1), "must not exceed"),
     ],
 )
 def test_a_file_that_cannot_be_read_is_named(tmp_path: Path, suffix: str, text: str, message: str) -> None:
@@ -243,12 +243,12 @@ def test_a_path_without_a_readable_file_is_an_error(tmp_path: Path) -> None:
 
 def test_unknown_keys_and_variables_give_one_warning(tmp_path: Path) -> None:
     config = from_files(tmp_path, {"server": {"retryjoin": ["a"]}, "consul": {"address": "x"}, "files": ["x"]})
-    assert config.notices == ["settings without effect: consul, files, server.retryjoin (did you mean retry_join?)"]
+    assert config.notices == ["ignored settings: consul, files, server.retryjoin (did you mean retry_join?)"]
     (notice,) = from_files(tmp_path, {"sever": {}, "encrypt": KEY}).notices
     assert notice.endswith("encrypt (did you mean server.encrypt?), sever (did you mean server?)")
     environment = {"MOOT_SERVER_RETRYJOIN": "x", "MOOT_ADDR": "x"}
     assert load(environment=environment).notices == [
-        "settings without effect: MOOT_SERVER_RETRYJOIN (did you mean MOOT_SERVER_RETRY_JOIN?)"
+        "ignored settings: MOOT_SERVER_RETRYJOIN (did you mean MOOT_SERVER_RETRY_JOIN?)"
     ]
 
 
@@ -364,7 +364,7 @@ def test_an_agent_may_open_as_many_files_as_its_limits_need_if_the_system_allows
     limits = [before]
     monkeypatch.setattr(resource, "getrlimit", lambda _: limits[-1])
     monkeypatch.setattr(resource, "setrlimit", lambda _, pair: limits.append(pair))
-    assert bool(raise_descriptors()) is is_warned
+    assert bool(raise_file_limit()) is is_warned
     assert limits[-1] == after
 
 
@@ -374,7 +374,7 @@ def test_an_agent_may_open_as_many_files_as_its_limits_need_if_the_system_allows
         ({"bind_addr": "0.0.0.0"}, "the HTTP API on 0.0.0.0 has no access control"),
         ({"bind_addr": "0.0.0.0"}, "gossip on 0.0.0.0 is not encrypted"),
         ({}, "only this machine can reach the pool address 127.0.0.1"),
-        ({"client.enabled": True}, "this client knows no server"),
+        ({"client.enabled": True}, "this client has no servers"),
         ({"client.servers": ["a"]}, "client.servers has no effect without client.enabled"),
         ({"moot.encrypt_verify_incoming": False}, "moot.encrypt_verify_incoming is false"),
         ({"moot.label_verify_incoming": False}, "moot.label_verify_incoming is false"),

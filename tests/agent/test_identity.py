@@ -68,7 +68,7 @@ def test_a_full_disk_leaves_no_half_of_a_node_id(tmp_path: Path, call: str, monk
         raise OSError(errno.ENOSPC, "No space left on device")
 
     monkeypatch.setattr(os, call, full)
-    with pytest.raises(ConfigError, match=f"data directory {tmp_path}: No space left on device; give another"):
+    with pytest.raises(ConfigError, match=f"data directory {tmp_path}: No space left on device; use a different"):
         node_id(tmp_path)
     assert list(tmp_path.iterdir()) == []
 
@@ -82,9 +82,9 @@ def test_a_broken_node_id_is_an_error_that_names_the_file(tmp_path: Path, conten
 
 def test_paths_that_cannot_be_directories_are_errors(tmp_path: Path) -> None:
     (tmp_path / "serf").touch()
-    with pytest.raises(ConfigError, match="serf: File exists; give another --data-dir"):
+    with pytest.raises(ConfigError, match="serf: File exists; use a different --data-dir"):
         node_id(tmp_path / "serf")
-    with pytest.raises(ConfigError, match="serf: File exists; give another --data-dir"):
+    with pytest.raises(ConfigError, match="serf: File exists; use a different --data-dir"):
         node_settings(settings(data_dir=str(tmp_path)), HERE, "")
     for options in ({"moot__keyring_file": "x" * 300}, {"data_dir": f"/{'x' * 300}"}):
         with pytest.raises(ConfigError, match=r"keyring file .*: File name too long"):

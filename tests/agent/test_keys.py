@@ -133,7 +133,7 @@ async def test_a_key_is_not_used_while_a_member_may_lack_it() -> None:
         f"install it there first: moot keys install {NEW_ID}",
         "try again in a moment; `moot members` shows whether they are still alive",
         "bring e back first, or mark it as left: moot force-leave e",
-        "or continue without them with --force; members that lack the key will be cut off",
+        "or use --force to continue without them; members that lack the key will be cut off",
     ]
     node.asked, node.lost, node.broken = [], {}, {}
     change = await keys_of(node).change("use", text_of(NEW), force=True)

@@ -178,7 +178,10 @@ async def test_every_event_that_matters_is_one_line() -> None:
         (MemberLeaving(member(MemberStatus.LEAVING)), "[DEBUG] serf: member is leaving: name=web"),
         (MemberLeaving(member()), "[DEBUG] serf: member is no longer leaving: name=web"),
         (Refutation(7, "db"), "[WARN]  serf: refuted a claim that this agent is dead: accuser=db incarnation=7"),
-        (Refutation(7, "me"), "[WARN]  serf: refuted a claim that this agent is dead or different: incarnation=7"),
+        (
+            Refutation(7, "me"),
+            "[WARN]  serf: refuted a claim that this agent is dead or has changed: incarnation=7",
+        ),
         (NameConflict(WEB, WEB), "[ERROR] serf: two members have the same name; the first is kept: name=web"),
     ],
 )
@@ -202,7 +205,7 @@ async def test_mistakes_in_what_a_member_advertises_are_reported() -> None:
     assert "[WARN]" not in stream.getvalue()
     joined("copy", "0.0.0.0")
     assert "advertises an address that others cannot reach: name=copy address=0.0.0.0:4648" in stream.getvalue()
-    assert 'from the data directory of one: id=5eed names="renamed, copy"' in stream.getvalue()
+    assert 'in one of their data directories: id=5eed names="renamed, copy"' in stream.getvalue()
 
 
 async def test_a_warning_about_a_member_is_repeated_after_a_while(autojump_clock: trio.testing.MockClock) -> None:
@@ -229,4 +232,4 @@ async def test_refused_messages_are_reported_once_a_minute_by_kind(autojump_cloc
             counters.refused["truncated"] += 3
             counters.refused["no key"] += 1
     (line,) = stream.getvalue().splitlines()
-    assert 'refused messages of peers: count=4 kinds="truncated 3, no key 1"' in line
+    assert 'refused messages from peers: count=4 kinds="truncated 3, no key 1"' in line

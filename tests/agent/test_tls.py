@@ -96,8 +96,8 @@ def test_errors_name_the_key_and_the_file(authority: Authority, tmp_path: Path) 
     for cert, key, wrong, message in (
         (gone, one.key_file, "cert", ": no such file or directory"),
         (one.cert_file, str(tmp_path), "key", ": is a directory"),
-        (junk, one.key_file, "cert", " contains no certificate in PEM form"),
-        (one.cert_file, junk, "key", " contains no private key in PEM form"),
+        (junk, one.key_file, "cert", " contains no certificate in PEM format"),
+        (one.cert_file, junk, "key", " contains no private key in PEM format"),
         (one.cert_file, two.key_file, "key", f" is not the key of the certificate in {one.cert_file}"),
         (sealed.cert_file, sealed.key_file, "key", " must not be protected by a passphrase"),
     ):
@@ -145,7 +145,7 @@ def test_certificates_of_an_unknown_kind_are_refused_or_sign_nothing(authority: 
     altered(authority.ca_file, EC_KEY, EC_KEY[:-1] + b"\x09")
     assert f"other agents will refuse the certificate in {pair.cert_file}: " in warnings(both(authority, pair))
     altered(pair.cert_file, b"\xa0\x03\x02\x01\x02", b"\xa0\x03\x02\x01\x09")
-    assert refused(only_http(pair)) == f"tls.cert_file: {pair.cert_file} contains no certificate in PEM form"
+    assert refused(only_http(pair)) == f"tls.cert_file: {pair.cert_file} contains no certificate in PEM format"
 
 
 # ---- warnings

@@ -42,7 +42,7 @@ def test_lifeguard_declares_far_fewer_running_members_dead_than_swim() -> None:
     suspicion, lifeguard = anomalies("LHA-Suspicion"), anomalies("Lifeguard")
     assert blocked > 8
     assert max(suspicion.false_at_slow, lifeguard.false_at_slow) < blocked / 3
-    assert min(suspicion.of_slow, lifeguard.of_slow) > 0
+    assert min(suspicion.true_positives, lifeguard.true_positives) > 0
 
 
 # the comparison of simulated and real runs

@@ -37,6 +37,6 @@ def test_an_agent_with_a_duplicate_name_exits(variant: Variant, pool: SerfPool) 
     before = variant.actor.listing()
     second = pool.start(variant.kind, LETTER[other(variant.kind)] + "1", f"-join={variant.actor.address}")
     until(lambda: second.process.poll() is not None, "the second one ends")
-    assert re.search("minority in name conflict|another member of this name; exiting", second.log_text())
+    assert re.search("minority in name conflict|another member with this name; exiting", second.log_text())
     variant.pool.wait_for_view(variant.pool.all_alive)
     assert variant.actor.listing() == variant.observer.listing() == before
