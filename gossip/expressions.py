@@ -2,7 +2,7 @@
 
 Serf uses Go's regexp package, which has RE2's syntax and runs in linear time. Python's `re` has a different syntax
 and can take exponential time, so this module uses RE2 itself (google-re2). RE2 blocks the event loop while it runs,
-so its work is limited: `price` estimates the cost of compiling an expression, and `MEMORY_MAX` bounds the compiled
+so its work is limited: `cost` estimates the cost of compiling an expression, and `MEMORY_MAX` bounds the compiled
 size and thus the duration of a search. `serf.received_queries` limits the total work for all queries.
 
 RE2 and Go's package differ in a few ways:
@@ -28,10 +28,10 @@ from typing import Any, NamedTuple
 
 from moot.gossip.errors import GossipError
 
-PRICE_MAX = 8_000_000
+COST_MAX = 8_000_000
 """Maximum number of steps for compiling the expressions of one request. A million steps take about 3 ms."""
-PRICE_OF_CHARACTER = 1000
-PRICE_OF_EXPANSION = 250_000
+COST_OF_CHARACTER = 1000
+COST_OF_EXPANSION = 250_000
 """Compilation cost of a Unicode class (`\\pL` has 600 ranges) or a repetition (`{9}` copies its operand)."""
 MEMORY_MAX = 64 * 1024
 """Maximum size of a compiled expression in bytes; compiling needs up to twice as much memory. An expression of this
@@ -62,20 +62,20 @@ class Expression(NamedTuple):
         return 2 * int(self.program.programsize) * len(text)
 
 
-def price(*texts: str) -> int:
+def cost(*texts: str) -> int:
     """An upper bound on the number of steps needed to compile these expressions, even if they are invalid."""
-    return sum(PRICE_OF_CHARACTER * len(text) + PRICE_OF_EXPANSION * len(_EXPANSION.findall(text)) for text in texts)
+    return sum(COST_OF_CHARACTER * len(text) + COST_OF_EXPANSION * len(_EXPANSION.findall(text)) for text in texts)
 
 
-def check_price(texts: Iterable[str]) -> None:
+def check_cost(texts: Iterable[str]) -> None:
     """Raises ExpressionError if compiling these expressions would block the event loop for too long."""
-    if price(*texts) > PRICE_MAX:
+    if cost(*texts) > COST_MAX:
         raise ExpressionError("expression is too long, or has too many classes and repetitions")
 
 
 def compile(text: str) -> Expression:  # noqa: A001 - used as expressions.compile
     """Compile an expression, or return it from the cache. Raises ExpressionError."""
-    check_price((text,))
+    check_cost((text,))
     result = _compiled(text)
     if isinstance(result, str):
         raise ExpressionError(result)

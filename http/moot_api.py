@@ -19,7 +19,7 @@ from moot.gossip.net.event_feed import Answers
 from moot.gossip.serf.coordinate import distance
 from moot.gossip.serf.events import QueryAcked
 from moot.gossip.serf.members import SerfMember
-from moot.gossip.serf.messages import Coordinate, Question
+from moot.gossip.serf.messages import Coordinate, QueryParams
 from moot.gossip.serf.received_queries import FILTERS_MAX
 from moot.gossip.swim.state import Contact
 from moot.http.agent import ApiAgent, KeyOperation
@@ -191,17 +191,17 @@ class MootApi:
         if len(body.tags) >= FILTERS_MAX:
             raise HttpError(400, f"a query can have at most {FILTERS_MAX} filters")
         try:
-            expressions.check_price(body.tags.values())
+            expressions.check_cost(body.tags.values())
             for expression in body.tags.values():
                 expressions.compile(expression)
         except expressions.ExpressionError as error:
             raise HttpError(400, f"tags: invalid regular expression: {error}") from None
-        question = Question(
+        params = QueryParams(
             body.name, payload_of(body), body.nodes, body.tags, body.ack, body.relay_factor, body.timeout
         )
         stack = ExitStack()
         try:
-            answers = stack.enter_context(self._agent.node.query(question))
+            answers = stack.enter_context(self._agent.node.query(params))
         except CommandError as error:
             raise not_sent(error) from error
         return Response(content_type=LINES, stream=Stream(partial(write_replies, answers), stack.close))

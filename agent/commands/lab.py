@@ -217,7 +217,7 @@ def _run_json(result: Result) -> dict[str, Any]:
 def judge(files: tuple[Path, ...], scenario: str | None, report: Path | None, as_json: bool) -> int:
     """Judge saved histories, such as those in a report. Exit codes are the same as for `moot lab run`."""
     with usage_errors():
-        results = [library.judged(file, scenario) for file in files]
+        results = [library.judge_file(file, scenario) for file in files]
     return _report(results, report, as_json=as_json)
 
 

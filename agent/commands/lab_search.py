@@ -14,9 +14,9 @@ from msgspec.structs import replace
 from moot.agent.commands.console import echo, json_option, parsed_by, print_json, print_table, usage_errors
 from moot.agent.lab import library
 from moot.agent.lab.results import Trial
-from moot.agent.lab.search import axis, measure, results_of, summarize, with_settings, workers
+from moot.agent.lab.search import axis, map_with_progress, measure, summarize, with_settings, workers
 from moot.agent.lab.shrink import Finding, findings, smaller_trials
-from moot.agent.lab.variations import drawn, varied
+from moot.agent.lab.variations import expand_random_steps, randomize
 from moot.agent.scenario import Scenario, Setting, Step, dump
 from moot.gossip import text
 
@@ -92,7 +92,7 @@ def explore(
         for name, scenario in scenarios.items():
             runs = 0
             violations: dict[str, list[tuple[int, Finding]]] = {}
-            results = results_of(executor, partial(_explore, scenario), tried, text.printable(name))
+            results = map_with_progress(executor, partial(_explore, scenario), tried, text.printable(name))
             for seed, failures in zip(tried, results, strict=True):
                 runs += 1
                 for finding in failures:
@@ -109,14 +109,14 @@ def explore(
 
 
 def _explore(scenario: Scenario, seed: int) -> tuple[Finding, ...]:
-    return findings(varied(scenario, seed), seed)
+    return findings(randomize(scenario, seed), seed)
 
 
 def _report_violation(scenario: Scenario, failures: Sequence[tuple[int, Finding]], folder: Path) -> None:
     """Write the first run in which a checker failed to a scenario file, and print how to reproduce it."""
     (seed, finding), *others = failures
     file = folder / f"{library.file_name(scenario.name)}-{seed}.toml"
-    file.write_text(dump(varied(scenario, seed)), encoding="utf-8")
+    file.write_text(dump(randomize(scenario, seed)), encoding="utf-8")
     more = f" and {text.count(len(others), 'other')}" if others else ""
     echo(f"   violated  {finding.check}: {finding.summary} (seed {seed}{more})")
     echo(f"             {finding.evidence}")
@@ -143,7 +143,7 @@ def shrink(name: str, seed: int, check: str | None, out: Path | None, jobs: int,
     Removes steps, members and operations, and shortens durations, as long as the same expectation is violated in the
     same way. Each smaller run is written to the file immediately, so that Ctrl-C keeps the smallest one so far.
     """
-    scenario = drawn(scenario_of(name), seed)
+    scenario = expand_random_steps(scenario_of(name), seed)
     finding = next((candidate for candidate in findings(scenario, seed) if check in (None, candidate.check)), None)
     if finding is None:
         raise click.ClickException(f"{name} with seed {seed} does not violate {check or 'any expectation'}")
@@ -155,7 +155,7 @@ def shrink(name: str, seed: int, check: str | None, out: Path | None, jobs: int,
 
         def first_failing(trials: Sequence[Trial]) -> Trial | None:
             title = f"smaller than {size_of(smallest.scenario)}"
-            fails = results_of(executor, partial(_fails_the_same_way, finding), trials, title)
+            fails = map_with_progress(executor, partial(_fails_the_same_way, finding), trials, title)
             return next((trial for trial, failed in zip(trials, fails, strict=True) if failed), None)
 
         for smallest in chain([start], smaller_trials(start, first_failing)):
@@ -214,7 +214,7 @@ def sweep(
         scenarios = [with_settings(scenario, point) for point in points]
     trials = [Trial(changed, seed) for changed in scenarios for seed in range(1, seeds + 1)]
     with workers(jobs, dask) as executor:
-        runs = list(results_of(executor, measure, trials, text.printable(name)))
+        runs = list(map_with_progress(executor, measure, trials, text.printable(name)))
     reports: list[dict[str, Any]] = []
     for number, point in enumerate(points):
         point_runs = runs[number * seeds : (number + 1) * seeds]

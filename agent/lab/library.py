@@ -93,7 +93,7 @@ def logs_beside(file: Path) -> dict[str, Path]:
     return {path.stem: path for path in sorted((file.parent / "logs" / file.stem).glob("*.log"))}
 
 
-def judged(file: Path, by: str | None = None) -> Result:
+def judge_file(file: Path, by: str | None = None) -> Result:
     """Load a history file and judge the run. Raises ConfigError.
 
     `by` is the scenario to check. It defaults to a scenario file next to the history, or the one named in its header.

@@ -8,7 +8,7 @@ from math import inf
 from typing import Final, Protocol
 
 from moot.agent.history import Command, History, Waited
-from moot.agent.lab.variations import drawn
+from moot.agent.lab.variations import expand_random_steps
 from moot.agent.scenario import Goal, Scenario, Step, Wait
 from moot.gossip.errors import CommandError, ConfigError, GossipError
 from moot.gossip.faults.amounts import seconds_text
@@ -70,7 +70,7 @@ class ScenarioRunner:
         """Run all steps, and wait for their operations to finish."""
         driver = self._driver
         began = last = driver.now
-        for step in drawn(self._scenario, self._seed, driver.names).steps:
+        for step in expand_random_steps(self._scenario, self._seed, driver.names).steps:
             due = last + step.after if step.at is None else max(last, began + step.at)
             self._advance(due)
             if isinstance(step, Wait):

@@ -64,7 +64,7 @@ def workers(jobs: int, dask: str | None = None) -> Iterator[Executor]:
                 raise
 
 
-def results_of(executor: Executor, call: Callable[[T], R], items: Sequence[T], title: str = "") -> Iterator[R]:
+def map_with_progress(executor: Executor, call: Callable[[T], R], items: Sequence[T], title: str = "") -> Iterator[R]:
     """Yield `call(item)` for each item in order. A `title` enables a progress bar.
 
     Closing the iterator cancels the calls that have not started.

@@ -17,7 +17,7 @@ from moot.gossip.faults.operations import PROCESS_VERBS, Operation, apply, key_o
 from moot.gossip.faults.selectors import CLONE, select, select_one
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.events import CommandDone, KeysDone, NameInUse, QueryAnswered
-from moot.gossip.serf.messages import Question
+from moot.gossip.serf.messages import QueryParams
 from moot.gossip.sim.cluster import SimCluster
 from moot.gossip.sim.flood import FLOOD_INTERVAL, forged_claim
 from moot.gossip.sim.host import Done, Host
@@ -269,7 +269,7 @@ class Simulation:
                 serf.user_events.send(now, parts["NAME"], parts["PAYLOAD"].encode())
                 self._record(operation, by)
             case "query":
-                self._begin(by, serf.sent_queries.send(now, Question(parts["NAME"]))[0], operation)
+                self._begin(by, serf.sent_queries.send(now, QueryParams(parts["NAME"]))[0], operation)
             case "key":
                 change, _, word = parts["KEY"].partition(" ")
                 self._begin(

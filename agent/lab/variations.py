@@ -20,16 +20,16 @@ Renumbering: TypeAlias = Mapping[int, int]
 """Maps old member numbers to new ones, counting from 1. Members that are not listed are removed."""
 
 
-def varied(scenario: Scenario, seed: int) -> Scenario:
+def randomize(scenario: Scenario, seed: int) -> Scenario:
     """Vary a scenario by seed: shuffle the members, shift the steps, and expand random faults into steps."""
     rng = Random(f"{seed}/schedule")
     numbers = range(1, scenario.cluster.size + 1)
     shuffled = renumber(scenario, dict(zip(numbers, rng.sample(numbers, len(numbers)), strict=True)))
     steps: list[AnyStep] = [_shifted(step, rng) for step in shuffled.steps]
-    return drawn(replace(shuffled, steps=tuple(steps)), seed)
+    return expand_random_steps(replace(shuffled, steps=tuple(steps)), seed)
 
 
-def drawn(scenario: Scenario, seed: int, names: Sequence[str] = ()) -> Scenario:
+def expand_random_steps(scenario: Scenario, seed: int, names: Sequence[str] = ()) -> Scenario:
     """Replace a scenario's random faults with the concrete steps that the seed generates.
 
     `names` replaces the scenario's member names.

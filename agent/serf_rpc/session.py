@@ -33,7 +33,7 @@ from moot.gossip.net.node import Node
 from moot.gossip.pack import Fields, flag, i64, list_of, octets, pack_typed, text, text_of, u8, u64
 from moot.gossip.serf.events import KeyReport, MemberEvents, QueryAnswered, QueryReceived, UserEventReceived
 from moot.gossip.serf.members import SerfMember
-from moot.gossip.serf.messages import Coordinate, Question
+from moot.gossip.serf.messages import Coordinate, QueryParams
 from moot.http.agent_api import multi_error
 
 T = TypeVar("T")
@@ -224,7 +224,7 @@ class Session:
             case "respond":
                 self._respond_to_query(u64(arguments, b"ID"), octets(arguments, b"Payload"))
             case "query":
-                return await self._start(command, seq, node.query(_question(arguments)), _encode_reply)
+                return await self._start(command, seq, node.query(_query_params(arguments)), _encode_reply)
             case "stream":
                 events = self._agent.delivery.subscribe(f"RPC client {self._client}", _event_filter(arguments))
                 return await self._start(command, seq, events, self._encode_event)
@@ -265,7 +265,7 @@ class Session:
         tags = texts_of(arguments.get(b"Tags"))
         name, status = text(arguments, b"Name"), text(arguments, b"Status")
         try:
-            expressions.check_price((name, status, *tags.values()))
+            expressions.check_cost((name, status, *tags.values()))
             # Like Serf, add ^ and $ without grouping. An empty pattern matches any name, but only an empty tag.
             wanted = [expressions.compile(f"^{pattern}$") if pattern else None for pattern in (name, status)]
             wanted += [expressions.compile(f"^{pattern}$") for pattern in tags.values()]
@@ -384,11 +384,11 @@ def _event_filter(arguments: Fields) -> EventFilter:
         raise CommandError("Invalid event filter") from None
 
 
-def _question(arguments: Fields) -> Question:
+def _query_params(arguments: Fields) -> QueryParams:
     nodes, tags = list_of(arguments.get(b"FilterNodes"), text_of), texts_of(arguments.get(b"FilterTags"))
     ack, relay_factor = flag(arguments, b"RequestAck"), u8(arguments, b"RelayFactor")
     name, payload, timeout = text(arguments, b"Name"), octets(arguments, b"Payload"), i64(arguments, b"Timeout") / 1e9
-    return Question(name, payload, nodes, tags, ack, relay_factor, timeout)
+    return QueryParams(name, payload, nodes, tags, ack, relay_factor, timeout)
 
 
 def _encode_reply(reply: Reply) -> Parts:

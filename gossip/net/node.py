@@ -43,7 +43,7 @@ from moot.gossip.serf.events import (
     QueryDone,
 )
 from moot.gossip.serf.members import MemberStatus, SerfMember
-from moot.gossip.serf.messages import Coordinate, Query, Question
+from moot.gossip.serf.messages import Coordinate, Query, QueryParams
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import JoinDone
 from moot.gossip.swim.messages import PacketMessage, StreamMessage
@@ -238,12 +238,12 @@ class Node:
         self._call(self.serf.user_events.send, name, payload, coalesce)
 
     @contextmanager
-    def query(self, question: Question) -> Iterator[Answers]:
+    def query(self, params: QueryParams) -> Iterator[Answers]:
         """Send a query; iterate over the result for the replies. Raises CommandError when the query is invalid."""
         replies, receive = trio.open_memory_channel[Any](math.inf)  # at most two replies per member
 
         def begin(now: float) -> tuple[Ticket, Query]:
-            ticket, query = self.serf.sent_queries.send(now, question)
+            ticket, query = self.serf.sent_queries.send(now, params)
             self._results[ticket] = replies
             return ticket, query
 

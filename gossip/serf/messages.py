@@ -97,7 +97,7 @@ class Query(Struct, frozen=True):
     payload: bytes = b""
 
 
-class Question(Struct, frozen=True):
+class QueryParams(Struct, frozen=True):
     """The parameters of a query. `nodes` and `tags` (tag name to RE2 expression) restrict the recipients.
 
     `timeout` is in seconds; 0 selects a default that grows with the pool. `relay_factor` is the number of other
@@ -137,7 +137,7 @@ class ConflictMember(Struct, frozen=True):
 
 
 class ConflictResponse(Struct, frozen=True):
-    """The responder's entry for the name in question, or None if it has none."""
+    """The responder's entry for the name in params, or None if it has none."""
 
     member: ConflictMember | None
 

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from math import inf
 
 from moot.gossip.errors import CommandError, KeyringError, WireError
-from moot.gossip.expressions import PRICE_MAX, ExpressionError, price
+from moot.gossip.expressions import COST_MAX, ExpressionError, cost
 from moot.gossip.expressions import compile as compile_expression
 from moot.gossip.rate_limit import RateLimiter
 from moot.gossip.serf.context import SerfContext
@@ -41,7 +41,7 @@ EFFORT_RATE = 40e6
 """Rate limit for evaluating query filters, in regular expression steps per second (about 10% of one CPU core).
 
 Deviation: Serf has no limit. A datagram can contain 255 queries with dozens of expressions each, and one expression
-can take 20 ms. That would block the agent for seconds. Short bursts may use `PRICE_MAX` steps (24 ms); a normal
+can take 20 ms. That would block the agent for seconds. Short bursts may use `COST_MAX` steps (24 ms); a normal
 expression takes about ten thousand steps.
 """
 FILTER_EFFORT = 5000
@@ -116,7 +116,7 @@ class ReceivedQueries:
         self._context = context
         self._keyring = keyring
         self._replies = RateLimiter(config.reply_rate, config.reply_burst)
-        self._effort = RateLimiter(EFFORT_RATE, PRICE_MAX)
+        self._effort = RateLimiter(EFFORT_RATE, COST_MAX)
         self._key_changes = RateLimiter(KEY_CHANGES_RATE, KEY_CHANGES_BURST)
         self._deadlines: dict[tuple[int, int], float | None] = {}
         """The response deadline of each query, by Lamport time and ID; None once the program has responded."""
@@ -205,7 +205,7 @@ class ReceivedQueries:
 
     def _tag_matches(self, now: float, condition: TagFilter, value: str) -> bool:
         """Whether a tag value contains a match. False if the rate limit for evaluating filters is exceeded."""
-        if self._effort.allow(now, price(condition.expr)):
+        if self._effort.allow(now, cost(condition.expr)):
             expression = compile_expression(condition.expr)
             if self._effort.allow(now, expression.effort(value)):
                 return expression.search(value)

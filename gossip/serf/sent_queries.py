@@ -20,8 +20,8 @@ from moot.gossip.serf.messages import (
     KeyResponse,
     NodeFilter,
     Query,
+    QueryParams,
     QueryResponse,
-    Question,
     TagFilter,
 )
 from moot.gossip.serf.received_queries import INTERNAL_PREFIX, KEY_QUERIES, ReceivedQueries, decode_payload
@@ -86,17 +86,17 @@ class SentQueries:
         self._by_ticket: dict[Ticket, tuple[int, int]] = {}
         """The open queries that the program has sent."""
 
-    def send(self, now: float, question: Question) -> tuple[Ticket, Query]:
+    def send(self, now: float, params: QueryParams) -> tuple[Ticket, Query]:
         """Send a query for the program, which receives QueryAcked, QueryAnswered and finally QueryDone events.
 
         Returns `(ticket, query)`; the events carry that ticket. Raises CommandError as `_send` does, and for reserved
         query names.
         """
-        if question.name.startswith(INTERNAL_PREFIX) and (question.name != PING or question.payload):
+        if params.name.startswith(INTERNAL_PREFIX) and (params.name != PING or params.payload):
             raise CommandError(f"Queries cannot contain the '{INTERNAL_PREFIX}' prefix")
         if len(self._by_ticket) >= USER_QUERIES_MAX:
             raise CommandError(TOO_MANY.format(USER_QUERIES_MAX))
-        query, opened = self._send(now, question, self._matching(question))
+        query, opened = self._send(now, params, self._matching(params))
         self._by_ticket[opened.ticket] = (query.ltime, query.id)
         return opened.ticket, query
 
@@ -106,7 +106,7 @@ class SentQueries:
         Raises CommandError when too many queries are open.
         """
         asked = [member.name for member in self._live_members()]
-        _, opened = self._send(now, Question(KEY_QUERIES[operation], encode_serf(KeyRequest(key))), asked)
+        _, opened = self._send(now, QueryParams(KEY_QUERIES[operation], encode_serf(KeyRequest(key))), asked)
         opened.key_operation, opened.asked = operation, asked
         return opened.ticket
 
@@ -148,34 +148,34 @@ class SentQueries:
         for key in list(self._open):
             self._stop_expecting(key, (name, True), (name, False))
 
-    def _send(self, now: float, question: Question, receivers: Iterable[str] | None) -> tuple[Query, OpenQuery]:
+    def _send(self, now: float, params: QueryParams, receivers: Iterable[str] | None) -> tuple[Query, OpenQuery]:
         """Send a query to the pool, including the local member.
 
         The query ends at its deadline, or earlier if the receivers are known and have all replied or are gone.
         Raises CommandError if the query is invalid or too large, or if too many queries are open.
         """
-        check_text(question.name, *question.nodes, *question.tags, *question.tags.values())
+        check_text(params.name, *params.nodes, *params.tags, *params.tags.values())
         if len(self._open) >= OPEN_MAX:
             raise CommandError(TOO_MANY.format(OPEN_MAX))
-        if not 0 <= question.relay_factor <= 255:
+        if not 0 <= params.relay_factor <= 255:
             raise CommandError("relay factor must be from 0 to 255")
-        if not 0 <= question.timeout <= TIMEOUT_MAX:
+        if not 0 <= params.timeout <= TIMEOUT_MAX:
             raise CommandError("query timeout must be from 0 to 24 hours")
         context = self._context
-        timeout = question.timeout or self._default_timeout()
-        filters: list[Filter] = [NodeFilter(tuple(question.nodes))] if question.nodes else []
-        filters += [TagFilter(tag, expression) for tag, expression in question.tags.items()]
+        timeout = params.timeout or self._default_timeout()
+        filters: list[Filter] = [NodeFilter(tuple(params.nodes))] if params.nodes else []
+        filters += [TagFilter(tag, expression) for tag, expression in params.tags.items()]
         query = Query(
             ltime=self._received.recent.clock.time,
             id=context.rng.getrandbits(31),
             source=context.swim.me.address,
             source_node=context.name,
             filters=list(map(encode_filter, filters)),
-            flags=QUERY_ACK if question.ack else 0,
-            relay_factor=question.relay_factor,
+            flags=QUERY_ACK if params.ack else 0,
+            relay_factor=params.relay_factor,
             timeout_ns=int(timeout * 1e9),
-            name=question.name,
-            payload=question.payload,
+            name=params.name,
+            payload=params.payload,
         )
         limit = context.config.query_size_max
         if len(encode_serf(query)) > limit:
@@ -183,7 +183,7 @@ class SentQueries:
         key = (query.ltime, query.id)
         expected = None
         if receivers is not None:
-            kinds = [True] * question.ack + [False] * (question.name != PING)
+            kinds = [True] * params.ack + [False] * (params.name != PING)
             expected = {(name, is_ack) for name in receivers for is_ack in kinds}
         timer = context.timers.set(0.0 if expected == set() else timeout, lambda at: self._end(key))
         opened = self._open[key] = OpenQuery(context.swim.new_ticket(), timer, expected)
@@ -218,11 +218,11 @@ class SentQueries:
         members = self._context.swim.members
         return sorted((member for member in members if member.is_live), key=lambda member: member.name)
 
-    def _matching(self, question: Question) -> list[str] | None:
+    def _matching(self, params: QueryParams) -> list[str] | None:
         """Names of the members that match the filters, or None if it would take too long to determine them."""
-        members = [member for member in self._live_members() if not question.nodes or member.name in question.nodes]
+        members = [member for member in self._live_members() if not params.nodes or member.name in params.nodes]
         effort = 0
-        for tag, text in question.tags.items():
+        for tag, text in params.tags.items():
             try:
                 expression = compile_expression(text)
             except ExpressionError:

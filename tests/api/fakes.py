@@ -17,7 +17,7 @@ from moot.gossip.net.targets import JoinOutcome
 from moot.gossip.record import Address
 from moot.gossip.serf.events import KeyReport
 from moot.gossip.serf.members import MemberStatus, SerfMember, encode_tags
-from moot.gossip.serf.messages import KeyResponse, Question
+from moot.gossip.serf.messages import KeyResponse, QueryParams
 from moot.gossip.serf.received_queries import apply_key_operation
 from moot.gossip.serf.sent_queries import key_report
 from moot.gossip.swim.members import Member, Status
@@ -114,8 +114,8 @@ class FakeNode:
         self._record("user_event", name, payload, coalesce)
 
     @contextmanager
-    def query(self, question: Question) -> Iterator[Answers]:
-        self._record("query", question)
+    def query(self, params: QueryParams) -> Iterator[Answers]:
+        self._record("query", params)
         yield self.answers
         self._record("end of query")
 

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from moot.agent.pool_member import EventRecorder
 from moot.gossip.config import WireConfig
 from moot.gossip.net.node import Node
-from moot.gossip.serf.messages import Question
+from moot.gossip.serf.messages import QueryParams
 from moot.gossip.swim.messages import Alive
 from moot.gossip.wire.packet import PacketCodec
 from moot.http import event_stream
@@ -286,7 +286,7 @@ async def test_a_members_life_is_reported_from_its_join_until_it_is_forgotten() 
         await until(lambda: observer.has("updated", "b"))
         assert observer.events("updated")[0]["member"]["tags"] == {"role": "web"}
         pool["b"].user_event("deploy", b"v7")
-        with pool["b"].query(Question("load", timeout=0.5)):
+        with pool["b"].query(QueryParams("load", timeout=0.5)):
             await until(lambda: len(observer.events("user-event", "query")) == 2)
         by_kind = {event["kind"]: event for event in observer.events("user-event", "query")}
         assert (by_kind["user-event"]["text"], by_kind["query"]["sender"]) == ("v7", "b")

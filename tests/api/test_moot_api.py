@@ -11,7 +11,7 @@ from moot.gossip.net.event_feed import Answers, Reply
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.events import QueryAcked, QueryAnswered, QueryDone
 from moot.gossip.serf.members import MemberStatus
-from moot.gossip.serf.messages import Query, Question
+from moot.gossip.serf.messages import Query, QueryParams
 from tests.api.fakes import FakeApiAgent, identity, three_servers
 from tests.api.servers import HttpResponse, RunningServer, serving_api
 from tests.support.pool import until
@@ -87,8 +87,8 @@ async def test_replies_to_a_query_arrive_one_by_one() -> None:
             send.send_nowait(reply)
             wanted.append(line)
         assert [json.loads(line) for line in (await reader.response()).body.splitlines()] == wanted
-    question = Question("load", b"?", ["s2.global"], {"role": "web"}, True, 2, 1.5)
-    assert agent.fake.calls == [("query", question), ("end of query",)]
+    params = QueryParams("load", b"?", ["s2.global"], {"role": "web"}, True, 2, 1.5)
+    assert agent.fake.calls == [("query", params), ("end of query",)]
 
 
 @pytest.mark.parametrize("ends", ["agent", "connection"])

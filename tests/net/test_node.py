@@ -24,7 +24,7 @@ from moot.gossip.net.settings import NodeSettings, advertised, interface_address
 from moot.gossip.record import Address
 from moot.gossip.serf.context import SerfState
 from moot.gossip.serf.events import MemberChange, MemberEvent, QueryAcked, QueryReceived, UserEventReceived
-from moot.gossip.serf.messages import Question, UserEvent
+from moot.gossip.serf.messages import QueryParams, UserEvent
 from moot.gossip.serf.sent_queries import OPEN_MAX
 from moot.gossip.swim.messages import Ack, User, short_ping
 from moot.gossip.wire.packet import PacketCodec
@@ -128,7 +128,7 @@ async def test_events_and_queries_reach_other_nodes_and_their_replies_return() -
             await until(lambda: any(isinstance(event, UserEventReceived) for event in received))
             replies: set[tuple[str, bytes]] = set()
             while replies != {("a", b""), ("b", b""), ("b", b"0.7")}:  # packets can be lost
-                with pool["a"].query(Question("load", ack=True, timeout=1.0)) as answers:
+                with pool["a"].query(QueryParams("load", ack=True, timeout=1.0)) as answers:
                     replies |= {
                         (entry.sender, b"" if isinstance(entry, QueryAcked) else entry.payload)
                         async for entry in answers
@@ -140,14 +140,14 @@ async def test_queries_end_with_their_block_or_node() -> None:
     async with open_pool(*nodes("a")) as pool:
         node = pool["a"]
         for _ in range(OPEN_MAX + 1):  # abandoned queries do not count as open
-            with node.query(Question("who", timeout=3600.0)):
+            with node.query(QueryParams("who", timeout=3600.0)):
                 pass
-        with node.query(Question("who", ack=True, timeout=60.0)) as answers:
+        with node.query(QueryParams("who", ack=True, timeout=60.0)) as answers:
             assert (await anext(answers)).sender == "a"
             pool.kill("a")
             with trio.fail_after(PATIENCE):
                 assert [reply async for reply in answers] == []
-        with pytest.raises(CommandError, match="the node has stopped"), node.query(Question("who")):
+        with pytest.raises(CommandError, match="the node has stopped"), node.query(QueryParams("who")):
             pass
 
 

@@ -28,8 +28,8 @@ from moot.gossip.serf.messages import (
     LeaveIntent,
     NodeFilter,
     Query,
+    QueryParams,
     QueryResponse,
-    Question,
     SerfPushPull,
     UserEvent,
 )
@@ -125,8 +125,8 @@ class SerfMachine(RuleBasedStateMachine):
 
     @rule(ack=st.booleans(), relay_factor=st.integers(0, 2), timeout=st.sampled_from((0.0, 1.0, 30.0)))
     def ask(self, ack: bool, relay_factor: int, timeout: float) -> None:
-        question = Question("load", ack=ack, relay_factor=relay_factor, timeout=timeout)
-        self.asked.append(self.serf.sent_queries.send(self.node.now, question))
+        params = QueryParams("load", ack=ack, relay_factor=relay_factor, timeout=timeout)
+        self.asked.append(self.serf.sent_queries.send(self.node.now, params))
 
     @rule(pick=st.integers(0, 5), sender=names, flags=st.integers(0, 1), off=st.sampled_from((0, 0, 0, 1)))
     def receive_response(self, pick: int, sender: str, flags: int, off: int) -> None:

@@ -7,7 +7,7 @@ from moot.agent.lab.simulation import Simulation
 from moot.agent.scenario import ClusterSpec, Scenario
 from moot.gossip.faults.model import Clock, LinkFault
 from moot.gossip.serf.events import QueryDone
-from moot.gossip.serf.messages import Question
+from moot.gossip.serf.messages import QueryParams
 from moot.gossip.sim.cluster import SimCluster
 from moot.gossip.sim.host import Disk
 from moot.gossip.swim.events import JoinDone, PushPullFailed
@@ -25,7 +25,7 @@ def test_a_clock_may_run_fast_jump_forward_or_stand_still() -> None:
     cluster.run_for(90.5)
     probes = {name: cluster.serf(name).counters.probes - before[name] for name in cluster.hosts}
     assert 1.8 < probes["n1"] / probes["n0"] < 2.2
-    cluster.serf("n0").sent_queries.send(cluster.now, Question("load", timeout=60.0))
+    cluster.serf("n0").sent_queries.send(cluster.now, QueryParams("load", timeout=60.0))
     cluster.run_for(1.0)
     cluster.faults.clocks["n0"] = Clock(offset=3600.0)
     cluster.run_for(0.1)

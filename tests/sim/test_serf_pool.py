@@ -6,7 +6,7 @@ import pytest
 
 from moot.gossip.faults.model import LinkFault
 from moot.gossip.serf.events import KeysDone, QueryAcked, QueryDone, QueryReceived
-from moot.gossip.serf.messages import Question
+from moot.gossip.serf.messages import QueryParams
 from moot.gossip.sim import SimCluster
 
 SEEDS = (1, 2, 3)
@@ -27,8 +27,8 @@ def test_a_query_reaches_all_members_and_relays_replace_lost_acks(
     relay_factor: int, least: int, most: int, seed: int
 ) -> None:
     cluster = lossy(100, seed)
-    question = Question("load", ack=True, relay_factor=relay_factor)
-    cluster.serf("n00").sent_queries.send(cluster.now, question)
+    params = QueryParams("load", ack=True, relay_factor=relay_factor)
+    cluster.serf("n00").sent_queries.send(cluster.now, params)
     cluster.run_until(lambda: bool(cluster.events_of(QueryDone)), 20)
     assert len(cluster.events_of(QueryReceived)) == 100
     senders = [event.sender for _, _, event in cluster.events_of(QueryAcked)]
@@ -73,8 +73,8 @@ def test_keys_are_rotated_under_load_and_no_member_is_lost(seed: int) -> None:
 def test_queries_and_keys_give_the_same_history_as_objects_and_as_bytes() -> None:
     def history(wire: bool) -> str:
         cluster = lossy(12, 5, keys=(OLD,), wire=wire)
-        question = Question("load", tags={"role": "^$"}, ack=True, relay_factor=1)
-        cluster.serf("n00").sent_queries.send(cluster.now, question)
+        params = QueryParams("load", tags={"role": "^$"}, ack=True, relay_factor=1)
+        cluster.serf("n00").sent_queries.send(cluster.now, params)
         cluster.run_for(5)
         rotate(cluster)
         return repr((cluster.history, cluster.queue.event_count))

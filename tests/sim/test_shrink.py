@@ -9,7 +9,7 @@ from moot.agent.lab import library
 from moot.agent.lab.results import Trial
 from moot.agent.lab.shrink import findings, smaller_trials
 from moot.agent.lab.simulation import run
-from moot.agent.lab.variations import drawn, renumber, renumber_selector, varied
+from moot.agent.lab.variations import expand_random_steps, randomize, renumber, renumber_selector
 from moot.agent.scenario import ClusterSpec, Expect, Goal, RandomFaults, Scenario, Step, Wait, dump, load
 from moot.gossip.faults.selectors import numbered
 from moot.gossip.serf.membership import Membership
@@ -68,7 +68,7 @@ def test_selectors_follow_members_that_are_renumbered(selector: str, renumbered:
 def test_clones_are_renumbered_with_their_members() -> None:
     clones = scenario_of(do("clone 3 via 1", "kill moot-3~2"), expects=(Expect(check="commands", bounds={}),))
     for seed in range(4):
-        assert findings(varied(clones, seed), seed) == ()
+        assert findings(randomize(clones, seed), seed) == ()
 
 
 def test_operations_on_removed_members_are_removed() -> None:
@@ -85,19 +85,19 @@ def test_a_drawn_scenario_can_be_written_and_gives_the_same_run() -> None:
     many = Scenario(
         name="many", cluster=ClusterSpec(size=2000), steps=(RandomFaults(faults=("partition",), lasts=20.0),)
     )
-    assert load(dump(drawn(many, 1))).steps == drawn(many, 1).steps
+    assert load(dump(expand_random_steps(many, 1))).steps == expand_random_steps(many, 1).steps
     expects = (Expect(check="commands", bounds={}),)
     # a member that is down cannot be killed again, which is not a finding
     chance = RandomFaults(faults=("kill",), lasts=20.0, after=1.0)
     scenario = Scenario(name="dead", steps=(*steps("kill 1-4"), chance), expects=expects)
-    written = load(dump(drawn(scenario, 1)))
+    written = load(dump(expand_random_steps(scenario, 1)))
     assert run(scenario, 1).digest == run(written, 1).digest
     assert findings(written, 1) == ()
 
 
 def test_a_seed_always_gives_the_same_variation() -> None:
     scenario = library.scenario("zombie-after-prune")
-    found = [varied(scenario, seed) for seed in (1, 1, 2)]
+    found = [randomize(scenario, seed) for seed in (1, 1, 2)]
     assert found[0] == found[1] != found[2]
     for variant in found:
         assert load(dump(variant)) == variant
@@ -111,7 +111,7 @@ def test_a_verdict_that_may_be_any_is_not_a_finding() -> None:
 def test_a_planted_bug_is_shrunk_to_a_run_that_still_shows_it(monkeypatch: pytest.MonkeyPatch) -> None:
     """No member reconnects to failed ones, so a partition never heals."""
     monkeypatch.setattr(Membership, "choose_failed", lambda self: None)
-    scenario = varied(library.scenario("partition-heals"), 1)
+    scenario = randomize(library.scenario("partition-heals"), 1)
     before = next(finding for finding in findings(scenario, 1) if finding.check == "convergence")
     assert before.expect is not None
 

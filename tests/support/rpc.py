@@ -22,7 +22,7 @@ from moot.gossip.net.targets import JoinOutcome
 from moot.gossip.record import Address
 from moot.gossip.serf.events import KeyReport, QueryAcked, QueryAnswered, QueryReceived, UserEventReceived
 from moot.gossip.serf.members import MemberStatus, SerfMember, encode_tags
-from moot.gossip.serf.messages import Coordinate, Query, Question, UserEvent
+from moot.gossip.serf.messages import Coordinate, Query, QueryParams, UserEvent
 from moot.gossip.swim.members import VERSIONS, Member, Status
 
 ADDRESS = Address(b"\x7f\0\0\1", 7946)
@@ -130,8 +130,8 @@ class FakeAgent:
         self._note("user_event", name, payload, coalesce)
 
     @contextmanager
-    def query(self, question: Question) -> Iterator[trio.MemoryReceiveChannel[QueryAcked | QueryAnswered]]:
-        self._note("query", question)
+    def query(self, params: QueryParams) -> Iterator[trio.MemoryReceiveChannel[QueryAcked | QueryAnswered]]:
+        self._note("query", params)
         send, receive = trio.open_memory_channel[QueryAcked | QueryAnswered](1000)
         for reply in self.replies:
             send.send_nowait(reply)
@@ -143,7 +143,7 @@ class FakeAgent:
             yield receive
         finally:
             receive.close()
-            self.calls.append(("query ended", question.name))
+            self.calls.append(("query ended", params.name))
 
     def respond(self, query: Query, payload: bytes) -> None:
         self._note("respond", query.id, payload)

@@ -1,4 +1,4 @@
-"""Regular expressions: RE2's meaning, as Go has it, at a bounded price."""
+"""Regular expressions: RE2's meaning, as Go has it, at a bounded cost."""
 
 import time
 
@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from moot.agent.serf_rpc.client import RpcClient, RpcClosed
 from moot.gossip import expressions
-from moot.gossip.expressions import PRICE_MAX, ExpressionError, price
+from moot.gossip.expressions import COST_MAX, ExpressionError, cost
 from tests.interop.pools import SerfPool
 
 TEXTS = ("hello", "", "\udcff", "h\udce2\udc82", "two\nlines", "ελληνικά", "a\0b", "-a_", "C", "\ufffd")
@@ -79,7 +79,7 @@ def test_each_byte_that_is_no_utf8_counts_as_one_character(text: str) -> None:
 
 def test_an_expensive_expression_is_refused_before_it_is_compiled() -> None:
     for part in ("x", r"\pL", "x{9}"):
-        most = PRICE_MAX // price(part)
+        most = COST_MAX // cost(part)
         assert found(part * most, "") in (False, None)
         with pytest.raises(ExpressionError, match="too long, or has too many classes"):
             expressions.compile(part * (most + 1))

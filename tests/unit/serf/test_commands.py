@@ -10,7 +10,7 @@ from moot.gossip.serf.context import SerfState
 from moot.gossip.serf.events import CommandDone, MemberChange
 from moot.gossip.serf.lamport import LTIME_MAX
 from moot.gossip.serf.members import MemberStatus
-from moot.gossip.serf.messages import JoinIntent, LeaveIntent, Question, UserEvent
+from moot.gossip.serf.messages import JoinIntent, LeaveIntent, QueryParams, UserEvent
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import JoinDone
 from moot.gossip.swim.messages import Dead
@@ -189,8 +189,8 @@ def test_text_that_cannot_be_encoded_is_refused(where: str) -> None:
     node.gossip()
     commands: dict[str, Callable[[], object]] = {
         "event": lambda: node.serf.user_events.send(0.0, lone),
-        "query": lambda: node.serf.sent_queries.send(0.0, Question(name=lone)),
-        "filter": lambda: node.serf.sent_queries.send(0.0, Question(name="x", nodes=[lone])),
+        "query": lambda: node.serf.sent_queries.send(0.0, QueryParams(name=lone)),
+        "filter": lambda: node.serf.sent_queries.send(0.0, QueryParams(name="x", nodes=[lone])),
         "force-leave": lambda: node.serf.force_leave(0.0, lone),
         "tag": lambda: node.serf.set_tags(0.0, {"a": lone}),
     }

@@ -11,8 +11,8 @@ from moot.gossip.serf.messages import (
     KeyResponse,
     NodeFilter,
     Query,
+    QueryParams,
     QueryResponse,
-    Question,
     TagFilter,
 )
 from moot.gossip.serf.sent_queries import OPEN_MAX, UNKNOWN_SENDERS_MAX, USER_QUERIES_MAX
@@ -23,8 +23,8 @@ from tests.support.serf import SERF_TIMERS, SerfDriver
 from tests.support.swim import address, alive
 
 
-def send(node: SerfDriver, question: Question) -> Query:
-    return node.serf.sent_queries.send(node.now, question)[1]
+def send(node: SerfDriver, params: QueryParams) -> Query:
+    return node.serf.sent_queries.send(node.now, params)[1]
 
 
 def reply(node: SerfDriver, query: Query, sender: str, flags: int = 0, payload: bytes = b"") -> bool:
@@ -35,7 +35,8 @@ def reply(node: SerfDriver, query: Query, sender: str, flags: int = 0, payload: 
 
 def test_a_query_has_the_contents_of_the_question(node: SerfDriver) -> None:
     query = send(
-        node, Question("load", b"1m", nodes=("me", "b"), tags={"role": "web"}, ack=True, relay_factor=2, timeout=1.5)
+        node,
+        QueryParams("load", b"1m", nodes=("me", "b"), tags={"role": "web"}, ack=True, relay_factor=2, timeout=1.5),
     )
     assert (query.ltime, query.name, query.payload) == (1, "load", b"1m")
     assert (query.source, query.source_node) == (address(1), "me")
@@ -44,7 +45,7 @@ def test_a_query_has_the_contents_of_the_question(node: SerfDriver) -> None:
         NodeFilter(["me", "b"]),
         TagFilter("role", "web"),
     ]
-    others = [send(node, Question("load", relay_factor=255)) for _ in range(20)]
+    others = [send(node, QueryParams("load", relay_factor=255)) for _ in range(20)]
     assert {other.flags for other in others} == {0}
     assert len({other.id for other in others}) > 10
     assert max(other.id for other in others) < 2**31
@@ -55,19 +56,19 @@ def test_a_query_has_the_contents_of_the_question(node: SerfDriver) -> None:
 @pytest.mark.parametrize(("others", "seconds"), [(8, 3.2), (9, 6.4), (99, 9.6)])
 def test_the_default_timeout_grows_with_the_pool(others: int, seconds: float) -> None:
     node = SerfDriver(*(f"m{number}" for number in range(others)))
-    assert send(node, Question("load")).timeout_ns == pytest.approx(seconds * 1e9)
+    assert send(node, QueryParams("load")).timeout_ns == pytest.approx(seconds * 1e9)
 
 
 def test_the_sender_receives_its_own_query_too(node: SerfDriver) -> None:
-    query = send(node, Question("load", ack=True))
-    send(node, Question("_serf_ping", ack=True))
+    query = send(node, QueryParams("load", ack=True))
+    send(node, QueryParams("_serf_ping", ack=True))
     assert [event.query for event in node.take(QueryReceived)] == [query]
     assert [packet.to for packet in node.packets] == [address(1)] * 2
 
 
 def test_replies_are_reported_once_per_member() -> None:
     node = SerfDriver("b", "c")
-    ticket, query = node.serf.sent_queries.send(0.0, Question("load", ack=True))
+    ticket, query = node.serf.sent_queries.send(0.0, QueryParams("load", ack=True))
     for _ in range(2):
         reply(node, query, "b", RESPONSE_ACK)
         reply(node, query, "b", payload=b"low")
@@ -83,38 +84,38 @@ def test_replies_are_reported_once_per_member() -> None:
 
 
 @pytest.mark.parametrize(
-    ("question", "names"),
+    ("params", "names"),
     [
-        (Question("load", ack=True), ("me", "b", "c")),
-        (Question("load"), ("me", "b", "c")),
-        (Question("_serf_ping", ack=True), ("me", "b", "c")),
-        (Question("load", nodes=("b", "c", "unknown")), ("b", "c")),
-        (Question("load", tags={"role": "^w"}), ("me", "b")),
-        (Question("load", nodes=("b", "c"), tags={"role": "b$", "zone": "^$"}), ("b", "c")),
-        (Question("load", nodes=("b", "c"), tags={"role": "^web$"}, ack=True), ("b",)),
+        (QueryParams("load", ack=True), ("me", "b", "c")),
+        (QueryParams("load"), ("me", "b", "c")),
+        (QueryParams("_serf_ping", ack=True), ("me", "b", "c")),
+        (QueryParams("load", nodes=("b", "c", "unknown")), ("b", "c")),
+        (QueryParams("load", tags={"role": "^w"}), ("me", "b")),
+        (QueryParams("load", nodes=("b", "c"), tags={"role": "b$", "zone": "^$"}), ("b", "c")),
+        (QueryParams("load", nodes=("b", "c"), tags={"role": "^web$"}, ack=True), ("b",)),
     ],
 )
-def test_a_query_ends_when_all_matching_members_have_replied(question: Question, names: tuple[str, ...]) -> None:
+def test_a_query_ends_when_all_matching_members_have_replied(params: QueryParams, names: tuple[str, ...]) -> None:
     node = SerfDriver(tags={"role": "web"})
     node.receive(alive("b", meta=encode_tags({"role": "web"})), alive("c", meta=encode_tags({"role": "db"})))
-    query = send(node, question)
-    kinds = [RESPONSE_ACK] * question.ack + [0] * (question.name == "load")
+    query = send(node, params)
+    kinds = [RESPONSE_ACK] * params.ack + [0] * (params.name == "load")
     replies = [(name, flags) for name in names for flags in kinds]
     assert [reply(node, query, name, flags) for name, flags in replies] == [False] * (len(replies) - 1) + [True]
 
 
 def test_a_query_does_not_wait_for_members_that_are_gone() -> None:
     node = SerfDriver("b", "c")
-    query = send(node, Question("load", nodes=("b", "c")))
+    query = send(node, QueryParams("load", nodes=("b", "c")))
     assert not reply(node, query, "b")
     node.dies("c")
     assert len(node.take(QueryDone)) == 1
 
 
-@pytest.mark.parametrize("question", [Question("load", nodes=("c",)), Question("load", tags={"role": "["})])
-def test_a_query_that_matches_no_member_ends_at_once(node: SerfDriver, question: Question) -> None:
+@pytest.mark.parametrize("params", [QueryParams("load", nodes=("c",)), QueryParams("load", tags={"role": "["})])
+def test_a_query_that_matches_no_member_ends_at_once(node: SerfDriver, params: QueryParams) -> None:
     node.in_status("c", MemberStatus.FAILED)
-    send(node, question)
+    send(node, params)
     assert node.take(QueryDone) == []
     node.run(0.0, *SERF_TIMERS)
     assert len(node.take(QueryDone)) == 1
@@ -123,7 +124,7 @@ def test_a_query_that_matches_no_member_ends_at_once(node: SerfDriver, question:
 def test_a_query_ends_at_its_deadline_if_it_takes_long_to_find_the_matching_members(node: SerfDriver) -> None:
     for number in range(40):
         node.receive(alive(f"m{number}", meta=encode_tags({"role": str(number) + "a" * 400})))
-    query = send(node, Question("load", tags={"role": "(?:(?:a?){10}){99}b$"}))
+    query = send(node, QueryParams("load", tags={"role": "(?:(?:a?){10}){99}b$"}))
     assert not any(reply(node, query, f"m{number}") for number in range(40))
     node.run(query.timeout_ns / 1e9 - 0.1, *SERF_TIMERS)
     assert node.take(QueryDone) == []
@@ -133,7 +134,7 @@ def test_a_query_ends_at_its_deadline_if_it_takes_long_to_find_the_matching_memb
 
 def test_unknown_names_send_a_limited_number_of_responses() -> None:
     node = SerfDriver("b")
-    query = send(node, Question("load"))
+    query = send(node, QueryParams("load"))
     for number in range(2 * UNKNOWN_SENDERS_MAX):
         reply(node, query, f"invented-{number}")
     reply(node, query, "b")
@@ -143,48 +144,48 @@ def test_unknown_names_send_a_limited_number_of_responses() -> None:
 
 
 @pytest.mark.parametrize(
-    ("question", "error"),
+    ("params", "error"),
     [
-        (Question("load", bytes(1000)), "query exceeds limit of 1024 bytes"),
-        (Question("_serf_install-key"), "Queries cannot contain the '_serf_' prefix"),
-        (Question("_serf_ping", b"x"), "Queries cannot contain the '_serf_' prefix"),
-        (Question("load", relay_factor=256), "relay factor must be from 0 to 255"),
-        (Question("load", timeout=-1), "query timeout must be from 0 to 24 hours"),
-        (Question("load", timeout=float("nan")), "query timeout must be from 0 to 24 hours"),
+        (QueryParams("load", bytes(1000)), "query exceeds limit of 1024 bytes"),
+        (QueryParams("_serf_install-key"), "Queries cannot contain the '_serf_' prefix"),
+        (QueryParams("_serf_ping", b"x"), "Queries cannot contain the '_serf_' prefix"),
+        (QueryParams("load", relay_factor=256), "relay factor must be from 0 to 255"),
+        (QueryParams("load", timeout=-1), "query timeout must be from 0 to 24 hours"),
+        (QueryParams("load", timeout=float("nan")), "query timeout must be from 0 to 24 hours"),
     ],
 )
-def test_invalid_queries_are_refused(node: SerfDriver, question: Question, error: str) -> None:
+def test_invalid_queries_are_refused(node: SerfDriver, params: QueryParams, error: str) -> None:
     with pytest.raises(CommandError) as caught:
-        send(node, question)
+        send(node, params)
     assert str(caught.value) == error
     assert node.gossip() == []
 
 
 def test_a_query_of_exactly_the_limit_can_be_sent(node: SerfDriver) -> None:
-    room = 800 + 1024 - len(encode_serf(send(node, Question("load", bytes(800)))))
-    send(node, Question("load", bytes(room)))
+    room = 800 + 1024 - len(encode_serf(send(node, QueryParams("load", bytes(800)))))
+    send(node, QueryParams("load", bytes(room)))
     with pytest.raises(CommandError, match="exceeds"):
-        send(node, Question("load", bytes(room + 1)))
+        send(node, QueryParams("load", bytes(room + 1)))
 
 
 def test_a_limited_number_of_queries_can_be_open(node: SerfDriver) -> None:
     for _ in range(USER_QUERIES_MAX):
-        send(node, Question("load", timeout=1.0))
+        send(node, QueryParams("load", timeout=1.0))
     with pytest.raises(CommandError, match=f"{USER_QUERIES_MAX} queries are already open"):
-        send(node, Question("load"))
+        send(node, QueryParams("load"))
     for _ in range(OPEN_MAX - USER_QUERIES_MAX):  # the rest is reserved for the agent
         node.serf.sent_queries.key_operation(0.0, "list")
     with pytest.raises(CommandError, match=f"{OPEN_MAX} queries are already open"):
         node.serf.sent_queries.key_operation(0.0, "list")
     node.run(1.1, *SERF_TIMERS)
-    send(node, Question("load"))
+    send(node, QueryParams("load"))
 
 
 def test_abandoned_queries_make_room_and_leave_no_timers(node: SerfDriver) -> None:
     node.timers.clear()
-    ticket, kept = node.serf.sent_queries.send(0.0, Question("load", timeout=3600.0))
+    ticket, kept = node.serf.sent_queries.send(0.0, QueryParams("load", timeout=3600.0))
     for _ in range(OPEN_MAX):
-        abandoned, query = node.serf.sent_queries.send(0.0, Question("load", timeout=24 * 3600.0))
+        abandoned, query = node.serf.sent_queries.send(0.0, QueryParams("load", timeout=24 * 3600.0))
         node.serf.sent_queries.abandon(abandoned)
         node.serf.sent_queries.abandon(abandoned)
     assert not reply(node, query, "b")

@@ -9,7 +9,7 @@ from moot.gossip.errors import CommandError
 from moot.gossip.net.targets import JoinOutcome
 from moot.gossip.record import Ticket
 from moot.gossip.serf.events import QueryAnswered
-from moot.gossip.serf.messages import Question
+from moot.gossip.serf.messages import QueryParams
 from tests.support.rpc import ADDRESS, FakeAgent, query_event, request, serf_member, session, user_event
 
 
@@ -194,7 +194,7 @@ async def test_the_last_record_of_a_query_arrives_at_its_deadline() -> None:
         assert await caller.ask("event", 3, Name="e") == head(3)
         replies.close()
         assert (await caller.take(2))[1] == {"Type": "done", "From": "", "Payload": None}
-    assert agent.calls[0] == ("query", Question("load", b"p", ["a"], {"role": "w"}, True, 2, 1.5))
+    assert agent.calls[0] == ("query", QueryParams("load", b"p", ["a"], {"role": "w"}, True, 2, 1.5))
 
 
 async def test_a_monitor_shows_the_latest_lines_and_new_ones_from_its_level_up() -> None:
