@@ -75,13 +75,13 @@ class ClientMode:
         asked = self.servers
         try:
             found = await self._ask(asked) if self._node is None else asked
-        except NoResponse:
+        except NomadRpcError:
             configured = await self._look_up_configured()
             if not self.servers:
                 self._servers = asked = configured
             try:
                 found = await self._ask(configured)
-            except NoResponse as error:
+            except NomadRpcError as error:
                 self._log.warn("no server responds", servers=",".join(self._servers), reason=error)
                 return False
         self._responded_at = trio.current_time()
@@ -90,7 +90,7 @@ class ClientMode:
         return True
 
     async def _ask(self, servers: list[str]) -> list[str]:
-        """Fetch the addresses of the region's live servers. Raises NoResponse."""
+        """Fetch the addresses of the region's live servers. Raises NomadRpcError."""
         try:
             response = await self._rpc.call_any(servers, "Status.Members", MembersResponse)
         except NoResponse:

@@ -216,14 +216,16 @@ async def write_events(
         for event in ring.after(at, BATCH):
             at = event.number
             out += _encode_event(ring, at, event.data) if is_wanted(event) else b""
-        await send(out)
+        if out:
+            await send(out)
+            heartbeat_at = trio.current_time() + HEARTBEAT
         await trio.lowlevel.checkpoint()
         out = b""
         if ring.last > at:
             continue
         if not follow:
             return
-        with trio.move_on_after(HEARTBEAT) as waiting:
+        with trio.move_on_at(heartbeat_at) as waiting:
             await ring.wait(at)
             await trio.sleep(BATCH_DELAY)
         if waiting.cancelled_caught:  # include the id, so that a reconnecting client skips filtered-out events

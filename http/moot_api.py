@@ -188,7 +188,7 @@ class MootApi:
     async def query(self, request: Request) -> Response:
         """Send a query. Each reply is a line of the response."""
         body = read_body(request, QueryBody)
-        if len(body.tags) >= FILTERS_MAX:
+        if len(body.tags) + bool(body.nodes) > FILTERS_MAX:
             raise HttpError(400, f"a query can have at most {FILTERS_MAX} filters")
         try:
             expressions.check_cost(body.tags.values())

@@ -64,7 +64,7 @@ def claim(name: str, *, numbered: bool) -> tuple[Path, socket.socket]:
             if not numbered:
                 end = f"`moot cluster down --name {name}` ends it"
                 raise ConfigError(f"cluster {name} is running; {end}, or choose another --name")
-            path = directory / f"{name}-{next(numbers)}"
+            path = directory / f"{name[:35]}-{next(numbers)}"
         path.mkdir(mode=0o700)
         listener = socket.socket(socket.AF_UNIX)
         with socket_path(path) as short:

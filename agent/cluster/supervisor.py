@@ -368,7 +368,7 @@ class Supervisor:
             await self.processes.send_signal(stopped, signal.SIGCONT, "running", "")
         await self._distribute_faults()
         # a fault begins when the first agent applies it, and ends when the last agent removes it
-        at = self.records.now() if operation.verb in ("clear", "heal") else began
+        at = self.records.now() if operation.verb in ("clear", "heal") or operation.parts.get("off") else began
         self._recorder.faults(at, self._faults, self._floods())
 
     def _floods(self) -> list[str]:

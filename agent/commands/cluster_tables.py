@@ -129,7 +129,9 @@ def _agree(view: Mapping[str, str], other: Mapping[str, str]) -> bool:
 def _agreement(status: ClusterStatus) -> list[str]:
     agreeing = groups(status)
     if len(agreeing) == 1:
-        return [f"all {text.count(len(agreeing[0]), 'running agent')} agree"]
+        return [
+            f"all {len(agreeing[0])} running agents agree" if len(agreeing[0]) > 1 else "only one agent is running"
+        ]
     numbers = {agent.name: number for number, agent in enumerate(status.members, 1)}
     lines = []
     for number, names in enumerate(agreeing, 1):

@@ -338,7 +338,7 @@ def warnings(config: Config) -> list[str]:
     http = next((address.host for address in config.listen("http") if not is_loopback(address)), "")
     checks: list[tuple[object, str]] = [
         (
-            http and not (moot.token or config.tls.verify_https_client),
+            http and not (moot.token or (config.tls.http and config.tls.verify_https_client)),
             f"the HTTP API on {http} has no access control; set an access token (moot.token_file or MOOT_TOKEN), or"
             " listen on loopback with --http-addr 127.0.0.1",
         ),

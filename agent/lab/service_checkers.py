@@ -72,12 +72,13 @@ def key_coverage(run: Timeline) -> Verdict:
     running = [last[agent] for agent in run.lives if agent in last and run.life_at(agent, run.end)]
     if not running:
         return unknown("no agent reported its keys")
-    keys, number = Counter(state.keys for state in running).most_common(1)[0]
+    keyrings = {state.agent: (*state.keys[:1], *sorted(state.keys[1:])) for state in running}
+    keys, number = Counter(keyrings.values()).most_common(1)[0]
     common = ", ".join(keys) or "no key"
     other = [
         Evidence(state.at, f"{state.agent} has {', '.join(state.keys) or 'no key'}, most have {common}")
         for state in running
-        if state.keys != keys
+        if keyrings[state.agent] != keys
     ]
     if other:
         return violated(f"{count(len(other), 'agent')} with different keys", other, same=number, agents=len(running))

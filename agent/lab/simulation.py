@@ -236,6 +236,7 @@ class Simulation:
         self._recorder.life(self.now, name, "continued")
 
     def _end(self, name: str, how: str) -> None:
+        self.starts = [start for start in self.starts if start[1] != name]
         self.cluster.faults.paused.discard(name)
         self.cluster.crash(name)
         self._recorder.life(self.now, name, how)

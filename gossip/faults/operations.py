@@ -11,6 +11,8 @@ from collections.abc import Callable, Mapping, Sequence
 from hashlib import blake2b
 from typing import Any, Final, TypeVar
 
+from msgspec.structs import replace
+
 from moot.gossip.errors import ConfigError
 from moot.gossip.faults.amounts import seconds, seconds_text, share, share_text
 from moot.gossip.faults.model import TRUE_CLOCK, Clock, Faults, LinkFault
@@ -215,17 +217,19 @@ def _fault(operation: Operation, names: Sequence[str]) -> LinkFault:
 
 
 def _heal(operation: Operation, faults: Faults, names: Sequence[str]) -> None:
-    kind, way, transport = operation.parts.values()
+    kind, way, _ = operation.parts.values()
     if not kind:
         faults.heal()
     elif kind == "partition":
         faults.partition()
     else:
-        where = _format_links(_fault(operation, names)) if way or transport else None
+        healed = _fault(operation, names)
+        mirrored = replace(healed, source=healed.to, to=healed.source) if healed.both_ways else healed
         for label, fault in list(faults.links.items()):
             # `heal cut` also ends a loss of 100%.
             kinds = (label.split()[0], "cut" if fault.loss == 1.0 else "")
-            if kind in kinds and where in (None, _format_links(fault)):
+            same_links = _format_links(fault) in (_format_links(healed), _format_links(mirrored))
+            if kind in kinds and (same_links if way else healed.transport in (None, fault.transport)):
                 del faults.links[label]
 
 

@@ -136,8 +136,8 @@ class Node:
 
     @property
     def encrypted(self) -> bool:
-        """Whether the node has a keyring and rejects unencrypted messages."""
-        return self._keyring is not None and self.settings.wire.verify_incoming
+        """Whether the node has a keyring and neither sends nor accepts unencrypted messages."""
+        return self._keyring is not None and self.settings.wire.verify_incoming and self.settings.wire.verify_outgoing
 
     @property
     def keys(self) -> Sequence[bytes]:

@@ -350,7 +350,8 @@ class MemberTable(PagedTable[Member]):
     def differing(self, members: Collection[Member]) -> list[Member]:
         """The members of a remote table that differ from our records, in their original order.
 
-        SUSPECT members always count as different, since another peer's suspicion may be a confirmation.
+        SUSPECT members always count as different, since another peer's suspicion may be a confirmation. The
+        simulator's shared tables are an exception: identical records are skipped.
         """
         if isinstance(members, TableSnapshot):
             return [member for member in members.rows.differing(self.rows) if is_versioned(member)]
