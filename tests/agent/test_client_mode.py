@@ -96,6 +96,14 @@ async def test_servers_send_their_members_only_for_the_access_token() -> None:
                 await rpc.call(server.address, "Status.Members", MembersResponse, token=token)
 
 
+async def test_a_client_survives_servers_that_refuse_every_call() -> None:
+    async with serving_rpc("127.46.8.1", region="eu") as server:
+        join(server)
+        server.backend.api = ApiSettings(token="s3cret")
+        mode = client(server.address)
+        assert [await mode.refresh(), await mode.refresh()] == [False, False]
+
+
 async def test_servers_with_access_control_send_a_client_their_addresses() -> None:
     async with serving_rpc("127.46.8.1") as first, serving_rpc("127.46.8.2", "s2") as second:
         join(first, second)

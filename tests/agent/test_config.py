@@ -373,6 +373,7 @@ def test_an_agent_may_open_as_many_files_as_its_limits_need_if_the_system_allows
     [
         ({"bind_addr": "0.0.0.0"}, "the HTTP API on 0.0.0.0 has no access control"),
         ({"bind_addr": "0.0.0.0"}, "gossip on 0.0.0.0 is not encrypted"),
+        ({"bind_addr": "0.0.0.0", "tls.verify_https_client": True}, "the HTTP API on 0.0.0.0 has no access control"),
         ({}, "only this machine can reach the pool address 127.0.0.1"),
         ({"client.enabled": True}, "this client has no servers"),
         ({"client.servers": ["a"]}, "client.servers has no effect without client.enabled"),

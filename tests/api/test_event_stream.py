@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 import trio
 from msgspec.structs import replace
+from trio.testing import MockClock
 
 from moot.agent.pool_member import EventRecorder
 from moot.gossip.config import WireConfig
@@ -107,6 +108,15 @@ async def test_filters_select_kinds_and_members(agent: FakeApiAgent, live: Runni
             agent.add_event(kind, name)
     assert await past(live, "after=start&kind=failed") == ["failed 5", "failed 6"]
     assert await past(live, "after=start&kind=joined,failed&member=a") == ["joined 1", "failed 5"]
+
+
+async def test_filtered_out_events_do_not_delay_heartbeats(nursery: trio.Nursery, autojump_clock: MockClock) -> None:
+    ring, sent = EventRing(RUN), trio.testing.MemorySendStream()
+    nursery.start_soon(event_stream.write_events, ring, 0, lambda event: False, True, sent.send_all)
+    for _ in range(25):
+        ring.add("joined", "a")
+        await trio.sleep(1)
+    assert sent.get_data_nowait().count(b": still here") == 2
 
 
 async def test_a_heartbeat_moves_the_client_past_events_it_did_not_ask_for(monkeypatch: pytest.MonkeyPatch) -> None:

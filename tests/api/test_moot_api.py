@@ -52,7 +52,7 @@ async def test_events_have_payloads_as_base64_or_text(agent: FakeApiAgent, live:
         ({"name": "x", "payload": "AA==", "text": "x"}, "give either payload (base64) or text, not both"),
         ({"name": "x"}, "it exceeds 512 bytes; send less, for example a link to the data"),
         ({"name": "x", "tags": {"role": "("}}, "tags: invalid regular expression"),
-        ({"name": "x", "tags": {str(n): "x" for n in range(64)}}, "a query can have at most 64 filters"),
+        ({"name": "x", "tags": {str(n): "x" for n in range(65)}}, "a query can have at most 64 filters"),
     ],
 )
 async def test_wrong_events_and_queries_are_rejected(

@@ -307,6 +307,8 @@ def test_each_event_is_delivered_to_each_member_once(records: list[Record], evid
 def test_all_running_members_have_the_same_keys_at_the_end() -> None:
     same = [KeyState(5, agent, ("k1",)) for agent in "abc"]
     assert outcome(history(same), "key-coverage") is HOLDS
+    reordered = KeyState(5, "a", ("k1", "k2", "k3")), KeyState(5, "b", ("k1", "k3", "k2"))
+    assert outcome(history(*reordered), "key-coverage") is HOLDS
     other = verdict(history(same, KeyState(50, "b", ("k2", "k1"))), "key-coverage")
     assert other.evidence[0].text == "b has k2, k1, most have k1"
     assert outcome(history(same, KeyState(50, "b", ("k2",)), crash(60, "b")), "key-coverage") is HOLDS

@@ -197,6 +197,11 @@ def lives(history: History, name: str) -> list[str]:
     return [life.what for life in history.of(Life) if life.agent == name]
 
 
+def test_a_pending_join_does_not_restart_a_killed_member() -> None:
+    scenario = scenario_of(do("kill 1"), do("restart 2 via 1"), do("kill 2", after=2.0), settle=15.0)
+    assert lives(run(scenario, 1).history, "moot-2")[-1] == "killed"
+
+
 def test_operations_are_undone_when_their_time_is_over() -> None:
     steps = do("loss 10%", lasts=5.0), do("slow 2 1s", lasts=1.0), do("stop 3", lasts=1.0), do("event x", after=2.0)
     assert [line for line in course(*steps) if ":" not in line] == [

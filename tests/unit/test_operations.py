@@ -141,6 +141,8 @@ def applied(*text: str) -> Faults:
         (["loss 100%", "loss 100% a>b", "heal cut a>b"], ["cut all"]),
         (["loss 100%", "heal cut all"], []),
         (["delay 1s tcp", "heal delay all tcp"], []),
+        (["cut a<>b", "cut a>b", "heal cut b<>a"], ["cut a>b"]),
+        (["loss 10% a>b udp", "loss 5% tcp", "heal loss udp"], ["loss 5% tcp"]),
         (["cut all<>a", "heal cut a"], []),
     ],
 )
