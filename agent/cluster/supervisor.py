@@ -2,6 +2,7 @@
 
 import os
 import re
+import shutil
 import signal
 import socket
 from collections.abc import Callable, Mapping, Sequence
@@ -461,5 +462,11 @@ class Supervisor:
         ClusterConfig(**asdict(self.config) | grown)  # raises ConfigError if the larger cluster would be invalid
         first = 1 + sum(CLONE not in agent.name for agent in self.members)
         added = [self._create(f"{self._prefix}-{first + number}", kind, self.config.label) for number in range(count)]
+        running = [agent for agent in self.members if agent.state == "running"]
+        if self.config.keys and running:  # the pool may have changed its keys since it started
+            for agent in added:
+                shutil.copy(
+                    launch.keyring_path(self.directory, running[0]), launch.keyring_path(self.directory, agent)
+                )
         await self._start({agent.name: [] if alone else self._peers(agent) for agent in added})
         return [agent.name for agent in added]
