@@ -56,6 +56,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         return next(ranks, len(prefixes))
 
     items.sort(key=rank)
+    gc.freeze()  # Otherwise every full garbage collection scans all modules and test items.
 
 
 @pytest.fixture(scope="session")

@@ -1,16 +1,13 @@
 """Conversations over Serf's RPC as they were captured between real clients and the real agent."""
 
-import json
 from collections import defaultdict
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 from moot.agent.serf_rpc.protocol import AUTH_REQUIRED, COMMANDS, WITHOUT_ARGUMENTS
 from moot.agent.serf_rpc.session import HANDSHAKE_REQUIRED, UNSUPPORTED_COMMAND
 from tests.support.rpc import canonical, unpack_all
-
-VECTORS = Path(__file__).parents[1] / "vectors"
+from tests.support.vectors import load
 
 
 class Conversation:
@@ -37,10 +34,6 @@ class Conversation:
         errors = (HANDSHAKE_REQUIRED, UNSUPPORTED_COMMAND)
         (last,) = unpack_all(self.answers[-1])
         return last.get("Error") in errors or unpack_all(self.sent[-1])[0].get("Name") == "["
-
-    def by_seq(self) -> dict[int, list[bytes]]:
-        """The answers under each seq, in order: headers, bodies and records."""
-        return by_seq(self.answers)
 
     def expected(self) -> dict[int, list[bytes]]:
         """The recorded responses without two oddities.
@@ -72,7 +65,7 @@ def conversations(*files: str) -> list[Conversation]:
     return [
         Conversation(scenario["scenario"], number, data)
         for name in files
-        for scenario in json.loads((VECTORS / name).read_text())["scenarios"]
+        for scenario in load(name)["scenarios"]
         for number, data in enumerate(scenario["conversations"])
     ]
 

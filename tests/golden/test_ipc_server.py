@@ -19,7 +19,8 @@ from moot.gossip.record import Ticket
 from moot.gossip.serf.events import KeyReport, MemberChange, MemberEvents, QueryAcked, QueryAnswered
 from moot.gossip.serf.members import SerfMember
 from moot.gossip.serf.messages import Coordinate, KeyResponse
-from tests.golden.ipc_conversations import Conversation, conversations, ids
+from tests.golden.ipc_conversations import Conversation, by_seq, conversations, ids
+from tests.golden.wire_vectors import VERSION_NAMES
 from tests.support.rpc import ADDRESS, FakeAgent, canonical, query_event, serf_member, session, unpack_all, user_event
 
 
@@ -31,7 +32,7 @@ class Script:
         self.agent = FakeAgent()
         self.agent.hold_queries = not conversation.is_whole
         self.runtime: dict[str, str] = {}
-        answers = conversation.by_seq()
+        answers = by_seq(conversation.answers)
         for command, seq, body, _ in conversation.requests():
             parts = [unpack_all(part)[0] for part in answers[seq]]
             if parts:
@@ -92,8 +93,7 @@ def report_of(command: str, data: dict[str, Any], error: str) -> KeyReport:
 
 
 def member_of(data: dict[str, Any]) -> SerfMember:
-    six = ("ProtocolMin", "ProtocolMax", "ProtocolCur", "DelegateMin", "DelegateMax", "DelegateCur")
-    versions = bytes(data[key] for key in six)
+    versions = bytes(data[key] for key in VERSION_NAMES)
     return serf_member(data["Name"], data["Addr"], data["Port"], data["Tags"], data["Status"], versions)
 
 
@@ -112,7 +112,7 @@ def reply_of(record: dict[str, Any]) -> QueryAcked | QueryAnswered:
     return QueryAnswered(Ticket(1), record["From"], record["Payload"] or b"")
 
 
-@pytest.mark.parametrize("conversation", conversations("ipc_cli.json", "ipc_raw.json"), ids=ids)
+@pytest.mark.parametrize("conversation", conversations("ipc_cli", "ipc_raw"), ids=ids)
 async def test_responses_equal_those_of_the_real_agent(
     conversation: Conversation, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -152,4 +152,4 @@ async def test_responses_equal_those_of_the_real_agent(
 
 
 def test_the_conversations_with_a_hangup_are_found() -> None:
-    assert sum(recording.is_cut_off for recording in conversations("ipc_raw.json")) == 4
+    assert sum(recording.is_cut_off for recording in conversations("ipc_raw")) == 4

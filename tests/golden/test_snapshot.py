@@ -1,17 +1,13 @@
 """Reads the snapshot of a real agent, and writes the same one."""
 
-import json
-from pathlib import Path
-
 from moot.gossip.record import Address
-from moot.gossip.serf.events import MemberChange, MemberEvent, UserEventReceived
-from moot.gossip.serf.messages import UserEvent
-from moot.gossip.serf.snapshot import FAILED, SnapshotRecorder, replay
+from moot.gossip.serf.events import MemberChange, MemberEvent
+from moot.gossip.serf.snapshot import FAILED, Restored, SnapshotRecorder, replay
+from tests.support.rpc import user_event
 from tests.support.serf import member_event, query_event
+from tests.support.vectors import load
 
-CONTENT: bytes = json.loads((Path(__file__).parent.parent / "vectors" / "snapshot.json").read_text())[
-    "content"
-].encode()
+CONTENT: bytes = load("snapshot")["content"].encode()
 NODES = {f"n{number}": Address(bytes((127, 0, 1, number)), 7946) for number in (1, 2, 3)}
 
 
@@ -19,22 +15,10 @@ def changed(change: MemberChange, name: str) -> MemberEvent:
     return member_event(change, name, NODES[name])
 
 
-def event(ltime: int) -> UserEventReceived:
-    return UserEventReceived(UserEvent(ltime, "deploy"))
-
-
-def test_the_snapshot_of_a_real_agent_is_replayed() -> None:
-    restored = replay([CONTENT], rejoin_after_leave=True)
-    assert restored.alive == {"n1": NODES["n1"], "n3": NODES["n3"]}
-    assert (restored.clock, restored.event_clock, restored.query_clock) == (6, 3, 4)
-    assert restored.warnings == []
-
-
-def test_after_a_leave_a_real_snapshot_restores_only_the_later_clock() -> None:
-    restored = replay([CONTENT], rejoin_after_leave=False)
-    assert restored.alive == {}
-    assert (restored.clock, restored.event_clock, restored.query_clock) == (6, 0, 0)
-    assert restored.warnings == []
+def test_the_snapshot_of_a_real_agent_that_left_is_replayed() -> None:
+    alive = {"n1": NODES["n1"], "n3": NODES["n3"]}
+    assert replay([CONTENT], rejoin_after_leave=True) == Restored(alive, {}, 6, 3, 4, ignored_leave=True)
+    assert replay([CONTENT], rejoin_after_leave=False) == Restored(clock=6)
 
 
 def test_the_same_events_produce_the_same_lines_except_for_failed_members() -> None:
@@ -45,9 +29,9 @@ def test_the_same_events_produce_the_same_lines_except_for_failed_members() -> N
         recorder.record(changed(join, "n2"), 1),
         recorder.record(changed(join, "n3"), 1),
         recorder.advance(2, 1, 1),
-        *(recorder.record(event(ltime), 2) for ltime in (1, 2)),
+        *(recorder.record(user_event("deploy", ltime=ltime), 2) for ltime in (1, 2)),
         *(recorder.record(query_event(ltime), 2) for ltime in (1, 2, 3, 4)),
-        recorder.record(event(3), 2),
+        recorder.record(user_event("deploy", ltime=3), 2),
         recorder.record(changed(failed, "n3"), 2),
         recorder.record(changed(leave, "n3"), 3),
         recorder.advance(4, 4, 5),

@@ -1,14 +1,12 @@
 """The trace of the real coordinate client, to the last bit."""
 
-import json
-from pathlib import Path
 from random import Random
 from typing import Any
 
 from moot.gossip.serf.coordinate import NANO, CoordinateClient, distance
 from moot.gossip.serf.messages import Coordinate
+from tests.support.vectors import load
 
-TRACE = Path(__file__).parent.parent / "vectors" / "vivaldi.json"
 FLOAT_ERROR = 1e-12
 """Far below a nanosecond: a distance is whole nanoseconds, however the float that carries it is rounded."""
 
@@ -21,7 +19,7 @@ def coordinate_of(found: dict[str, Any]) -> Coordinate:
 def test_forty_updates_give_the_coordinates_of_the_real_client_bit_for_bit() -> None:
     vivaldi = CoordinateClient(Random(1))
     done: list[str] = []
-    for step in json.loads(TRACE.read_text())["operations"]:
+    for step in load("vivaldi")["operations"]:
         before = vivaldi.coordinate
         match step["op"]:
             case "set":

@@ -8,12 +8,14 @@ import pytest
 from moot.gossip.config import WireConfig
 from moot.gossip.errors import CryptoError, WireError
 from moot.gossip.serf.messages import Coordinate, Query, Relay
-from moot.gossip.swim.messages import Ack, ErrorReply, PacketMessage, PushPull, StreamMessage, User
+from moot.gossip.swim.messages import Ack, PacketMessage, PushPull, User
 from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.packet import PacketCodec
 from moot.gossip.wire.serf_codec import decode_coordinate, decode_serf, encode_coordinate
 from moot.gossip.wire.stream import StreamReader, error_text, frame
-from tests.golden.wire_vectors import assert_same, describe, load
+from tests.golden.wire_vectors import assert_same, describe
+from tests.support.vectors import load
+from tests.support.wire import PLAIN, read, ring
 
 UDP = {scenario["scenario"]: scenario for scenario in load("captured_udp")["scenarios"]}
 TCP = {scenario["scenario"]: scenario for scenario in load("captured_tcp")["scenarios"]}
@@ -37,13 +39,8 @@ OTHER_FORMS = (b"\xacUserStateLen\xd1", b"\xa4Port\xd1", b"\xa4Addr\xc4")
 
 
 def keyring(scenario: dict[str, Any], nonce: bytes = bytes(12), first: str = "") -> Keyring | None:
-    keys = [bytes.fromhex(key) for key in scenario["keys_hex"]]
-    if not keys:
-        return None
-    ring = Keyring(keys, lambda: nonce)
-    if first:
-        ring.use(bytes.fromhex(first))
-    return ring
+    keys = [bytes.fromhex(key) for key in (first, *scenario["keys_hex"]) if key]
+    return ring(*keys, nonce=nonce) if keys else None
 
 
 def recorded_parts(recorded: dict[str, Any]) -> Iterator[dict[str, Any]]:
@@ -75,14 +72,14 @@ def assert_recorded(recorded: dict[str, Any], message: PacketMessage) -> None:
 @pytest.mark.parametrize(("name", "index"), PACKETS)
 def test_a_captured_packet_is_decoded_and_encoded(name: str, index: int) -> None:
     packet = UDP[name]["packets"][index]
-    opened = PacketCodec(WireConfig(), keyring(UDP[name])).decode(bytes.fromhex(packet["hex"]))
-    assert not opened.errors
-    for part, message in zip(recorded_parts(packet["decoded"]["message"]), opened.messages, strict=True):
-        assert_recorded(part, message)
     data, recorded = bytes.fromhex(packet["hex"]), packet["decoded"]
-    ring = keyring(UDP[name], nonce=data[1:13], first=recorded.get("key", ""))
-    codec = PacketCodec(WireConfig(compress=name in ("comp", "enc")), ring)
-    messages = codec.decode(data).messages
+    keys = keyring(UDP[name], nonce=data[1:13], first=recorded.get("key", ""))
+    codec = PacketCodec(WireConfig(compress=name in ("comp", "enc")), keys)
+    decoded = PacketCodec(PLAIN, keyring(UDP[name])).decode(data)
+    assert not decoded.errors
+    messages = decoded.messages
+    for part, message in zip(recorded_parts(recorded["message"]), messages, strict=True):
+        assert_recorded(part, message)
     fresh = [User(message.body) if isinstance(message, User) else message for message in messages]
     bodies = [message.body for message in messages if isinstance(message, User)]
     ours = codec.encode(fresh, crc="crc32" in recorded)
@@ -97,39 +94,31 @@ def test_a_captured_packet_is_decoded_and_encoded(name: str, index: int) -> None
     assert codec.encode(messages, crc="crc32" in recorded) == data
 
 
-def read(name: str, data: bytes, *, dialer: bool) -> tuple[StreamMessage | None, StreamReader]:
-    reader = StreamReader(WireConfig(), keyring(TCP[name]), expect_label=dialer)
-    return reader.feed(data), reader
-
-
 @pytest.mark.parametrize(("name", "index", "side"), READABLE)
 def test_a_captured_stream_is_decoded_and_encoded(name: str, index: int, side: str) -> None:
     stream = TCP[name]["streams"][index]
     recorded, data = stream[f"{side}_sent"], bytes.fromhex(stream[f"{side}_sent_hex"])
-    message, reader = read(name, data, dialer=side == "dialer")
-    assert message is not None
-    assert not reader.errors
+    message = read(data, PLAIN, keyring(TCP[name]), dialer=side == "dialer")
     assert_same(recorded["header"], describe(message))
     if isinstance(message, PushPull):
-        found = describe(message)["states"]
-        assert isinstance(found, list)
-        for wanted, member in zip(recorded["nodes"], found, strict=True):
-            assert_same(wanted, member)
+        for wanted, member in zip(recorded["nodes"], message.members, strict=True):
+            assert_same(wanted, describe(member))
         assert_same(recorded["user_state"]["body"], describe(message.state))
-    ring = keyring(TCP[name], nonce=data[6:18], first=recorded.get("key", ""))
-    ours = frame(message, WireConfig(compress=recorded.get("compressed", False)), ring, dialer=side == "dialer")
+    keys = keyring(TCP[name], nonce=data[6:18], first=recorded.get("key", ""))
+    ours = frame(message, WireConfig(compress=recorded.get("compressed", False)), keys, dialer=side == "dialer")
     if any(form in data for form in OTHER_FORMS):
         assert ours != data
-        assert read(name, ours, dialer=side == "dialer")[0] == message
+        assert read(ours, PLAIN, keys, dialer=side == "dialer") == message
     else:
         assert ours == data
 
 
-@pytest.mark.parametrize(("name", "index"), UNREADABLE)
+@pytest.mark.parametrize(("name", "index"), [*UNREADABLE, ("enc", 4)])
 def test_a_captured_stream_without_its_key_gets_the_error_text_of_the_real_listener(name: str, index: int) -> None:
     stream = TCP[name]["streams"][index]
+    keys = keyring({"keys_hex": []}, first=stream["listener_sent"].get("key", ""))
     with pytest.raises(CryptoError) as refused:
-        read(name, bytes.fromhex(stream["dialer_sent_hex"]), dialer=True)
+        read(bytes.fromhex(stream["dialer_sent_hex"]), PLAIN, keys)
     assert error_text(refused.value) == stream["listener_sent"]["header"]["Error"]
 
 
@@ -141,13 +130,3 @@ def test_a_captured_dead_message_on_a_stream_is_refused_where_the_listener_was_s
         reader.feed(bytes.fromhex(stream["dialer_sent_hex"]))
     assert reader.kind == 5
     assert not stream["listener_sent_hex"]
-
-
-def test_the_listener_answered_an_unknown_key_with_an_error_under_its_own() -> None:
-    stream = TCP["enc"]["streams"][4]
-    outdated = Keyring([bytes.fromhex(stream["listener_sent"]["key"])], lambda: bytes(12))
-    reader = StreamReader(WireConfig(), outdated, expect_label=True)
-    with pytest.raises(CryptoError) as refused:
-        reader.feed(bytes.fromhex(stream["dialer_sent_hex"]))
-    message, _ = read("enc", bytes.fromhex(stream["listener_sent_hex"]), dialer=False)
-    assert message == ErrorReply(error_text(refused.value))

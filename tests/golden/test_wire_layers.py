@@ -5,16 +5,15 @@ import pytest
 from moot.gossip.config import WireConfig
 from moot.gossip.errors import CryptoError
 from moot.gossip.pack import unpack
-from moot.gossip.record import Address
-from moot.gossip.swim.members import Status
 from moot.gossip.swim.messages import ErrorReply, Ping, PushPull, Suspect, User
 from moot.gossip.wire import lzw
 from moot.gossip.wire.codec import decode, encode
 from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.packet import PacketCodec, compressed, lzw_data
-from moot.gossip.wire.stream import StreamReader, frame
+from moot.gossip.wire.serf_codec import decode_serf
+from moot.gossip.wire.stream import frame
 from tests.golden.wire_vectors import assert_same, describe, vectors
-from tests.unit.wire.test_stream import read
+from tests.support.wire import PLAIN, read
 
 MEMBERLIST = vectors("memberlist_messages")
 LZW = vectors("lzw")
@@ -22,12 +21,10 @@ ENCRYPTION = vectors("encryption")
 STREAMS = vectors("streams")
 LABELS = vectors("labels")
 
-PLAIN = WireConfig()
 COMPRESSING = WireConfig(compress=True)
-UNUSED = bytes(12)
 
 
-def keyring(key_hex: str, nonce: bytes = UNUSED) -> Keyring:
+def keyring(key_hex: str, nonce: bytes) -> Keyring:
     return Keyring([bytes.fromhex(key_hex)], lambda: nonce)
 
 
@@ -101,55 +98,26 @@ def test_a_labelled_stream_is_read_and_written_like_the_real_one(name: str) -> N
     assert frame(message, config, keys, dialer=False) == data[6:]
 
 
-PUSH_PULLS = [name for name in STREAMS if name.startswith("push_pull")]
-
-
-@pytest.mark.parametrize("name", PUSH_PULLS)
+@pytest.mark.parametrize("name", [name for name in STREAMS if name.startswith("push_pull")])
 def test_a_push_pull_is_read_and_written_like_the_real_one(name: str) -> None:
-    vector = STREAMS[name]
-    keys = keyring(vector["key_hex"]) if "key_hex" in vector else None
-    reader = StreamReader(PLAIN, keys, expect_label=True)
-    message = reader.feed(bytes.fromhex(vector["hex"]))
-    assert isinstance(message, PushPull)
-    first, second = message.members
-    assert (first.name, first.address, first.status) == ("node-a", Address.parse("127.0.1.1", 7946), Status.ALIVE)
-    assert (second.name, second.incarnation, second.status) == ("node-b", 4, Status.LEFT)
-    assert message.join is ("join" in name or "compressed" in name)
-    # the state in these vectors is not Serf's: the error is reported, and the members are still valid
-    faults = [] if name == "push_pull_plain_no_user_state" else ["state"]
-    assert [error.kind for error in reader.errors] == faults
-    assert message.state is None
-    data = bytes.fromhex(vector["hex"])
-    encrypted = data[0] == 0x0A
-    keys = keyring(vector["key_hex"], data[6:18]) if encrypted else None
-    config = WireConfig(
-        compress="compressed" in name and not name.endswith("false"), encryption_version=data[5] if encrypted else 1
-    )
+    data = bytes.fromhex(STREAMS[name]["hex"])
+    keys = keyring(STREAMS[name]["key_hex"], data[6:18]) if data[0] == 0x0A else None
+    # The state in these vectors is not Serf's. That is reported, but the members are still valid.
     state = b"" if name == "push_pull_plain_no_user_state" else b"user-state"
+    message = read(data, PLAIN, keys, errors="state" if state else "")
+    assert isinstance(message, PushPull)
+    assert (message.join, message.state) == ("join" in name or "compressed" in name, None)
+    for recorded, member in zip(STREAMS["push_pull_plain_join"]["decoded"]["states"], message.members, strict=True):
+        assert_same(recorded, describe(member))
+    compress = "compressed" in name and not name.endswith("false")
+    config = WireConfig(compress=compress, encryption_version=data[5] if keys else 1)
     assert frame(PushPull(message.join, message.members, state), config, keys, dialer=True) == data
 
 
-def test_a_user_message_has_a_header_with_its_length_on_a_stream() -> None:
-    vector = STREAMS["user_msg_stream"]
-    data = bytes.fromhex(vector["hex"])
-    message = read(data)
-    assert isinstance(message, User)
-    assert message.raw == bytes.fromhex(vector["decoded"]["body_hex"])
-    assert frame(message, PLAIN, None, dialer=True) == data
-
-
-def test_an_error_reply_is_read_and_written_like_the_real_one() -> None:
-    data = bytes.fromhex(STREAMS["err_stream"]["hex"])
-    message = read(data)
-    assert message == ErrorReply("Encryption is configured but remote state is not encrypted")
-    assert frame(message, PLAIN, None, dialer=False) == data
-
-
-def test_the_decoded_push_pull_has_the_recorded_fields() -> None:
-    vector = STREAMS["push_pull_plain_join"]
-    found = describe(read(bytes.fromhex(vector["hex"])))
-    assert_same(vector["decoded"], found)
-    states = found["states"]
-    assert isinstance(states, list)
-    for recorded, state in zip(vector["decoded"]["states"], states, strict=True):
-        assert_same(recorded, state)
+def test_user_messages_and_errors_on_streams_are_read_and_written_like_real_ones() -> None:
+    body = bytes.fromhex(STREAMS["user_msg_stream"]["decoded"]["body_hex"])
+    error = ErrorReply("Encryption is configured but remote state is not encrypted")
+    for name, message in (("user_msg_stream", User(decode_serf(body), body)), ("err_stream", error)):
+        data = bytes.fromhex(STREAMS[name]["hex"])
+        assert read(data) == message
+        assert frame(message, PLAIN, None, dialer=True) == data

@@ -1,14 +1,14 @@
 """Single messages, compared with the bytes of the Go libraries."""
 
+import re
 from typing import Any
 
 import pytest
 
-from moot.gossip.pack import as_fields, i64, pack, unpack
 from moot.gossip.serf.members import decode_tags, encode_tags
 from moot.gossip.serf.messages import Coordinate, NodeFilter, Relay, TagFilter
 from moot.gossip.swim.messages import User
-from moot.gossip.wire.codec import HEADER_KEYS, decode, encode
+from moot.gossip.wire.codec import decode, encode
 from moot.gossip.wire.serf_codec import (
     decode_coordinate,
     decode_filter,
@@ -22,9 +22,8 @@ from tests.support.serf import decode_any_serf
 MEMBERLIST = vectors("memberlist_messages")
 SERF = vectors("serf_messages")
 
-LAYERED = {name for name in MEMBERLIST if name.startswith(("compound", "compressed", "crc"))}
-HEADERS = {name for name in MEMBERLIST if "header" in name}
-SINGLE = sorted(MEMBERLIST.keys() - LAYERED - HEADERS)
+SINGLE = [name for name in MEMBERLIST if not re.search("^(compound|compressed|crc)|header", name)]
+"""The other vectors are layers and headers, which the tests of whole packets and streams cover."""
 
 REENCODED_DIFFERENTLY = {
     "ack_empty_payload": "an empty payload that is not nil; we send nil, as every relayed ack is",
@@ -44,54 +43,23 @@ def both(vector: dict[str, Any]) -> list[bytes]:
     return [bytes.fromhex(vector["hex"])] + ([bytes.fromhex(new)] if new != "same" else [])
 
 
-@pytest.mark.parametrize("name", SINGLE)
+@pytest.mark.parametrize("name", SINGLE + SERF_SINGLE)
 def test_a_message_of_the_real_library_is_decoded_and_encoded(name: str) -> None:
-    vector = MEMBERLIST[name]
+    vector = (MEMBERLIST | SERF)[name]
+    read = decode_any_serf if name in SERF else decode
     for data in both(vector):
-        message = decode(data)
+        message: Any = read(data)
         assert data[0] == vector["decoded"]["type"]
-        if name == "user_udp":
-            assert isinstance(message, User)
+        if isinstance(message, User):
             assert message.raw == bytes.fromhex(vector["decoded"]["body_hex"])
         else:
             assert_same(vector["decoded"], describe(message))
-    data = bytes.fromhex(MEMBERLIST[name]["hex"])
-    message = decode(data)
-    ours = encode(message)
-    if name in REENCODED_DIFFERENTLY:
-        assert ours != data
-        assert decode(ours) == message
-    else:
-        assert ours == data
-
-
-@pytest.mark.parametrize("name", sorted(HEADERS))
-def test_a_bare_header_is_read_from_both_libraries_and_written_like_the_older_one(name: str) -> None:
-    vector = MEMBERLIST[name]
-    for data in both(vector):
-        fields = as_fields(unpack(data), HEADER_KEYS)
-        for key, value in vector["decoded"].items():
-            assert fields.get(key.encode()) == value
-            assert isinstance(value, bool) or i64(fields, key.encode()) == value
-        assert pack(fields) == both(vector)[0]
-
-
-@pytest.mark.parametrize("name", SERF_SINGLE)
-def test_a_serf_message_of_the_real_library_is_decoded_and_encoded(name: str) -> None:
-    vector = SERF[name]
-    for data in both(vector):
-        message = decode_any_serf(data)
-        assert data[0] == vector["decoded"]["type"]
-        assert_same(vector["decoded"], describe(message))
         if isinstance(message, Relay):
             assert message.inner == bytes.fromhex(SERF["query_response"]["hex"])
-        ours = encode_serf(message)
-        if name in REENCODED_DIFFERENTLY:
-            assert ours != data
-            assert decode_any_serf(ours) == message
-        else:
-            # whichever library wrote it, we write signed integers as the older one does
-            assert ours == both(SERF[name])[0]
+        encoded = encode_serf(message) if name in SERF else encode(message)
+        assert read(encoded) == message
+        # moot always writes signed integers as the older library does.
+        assert (encoded.hex() != vector["hex"]) is (name in REENCODED_DIFFERENTLY)
 
 
 @pytest.mark.parametrize("name", FILTERS)

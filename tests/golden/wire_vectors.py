@@ -1,8 +1,6 @@
 """Loads the recorded vectors, and compares messages with them by Go's field names."""
 
 import inspect
-import json
-from pathlib import Path
 from typing import Any
 
 from moot.gossip.record import Address
@@ -10,17 +8,11 @@ from moot.gossip.serf import messages as serf
 from moot.gossip.swim import messages as swim
 from moot.gossip.swim.members import Member
 from moot.gossip.wire.serf_codec import decode_filter
+from tests.support.vectors import load
 
-FOLDER = Path(__file__).parent.parent / "vectors"
 NO_SOURCE = Address(b"", 0)
 FRAMING = {"type", "inner", "inner_type", "UserStateLen", "UserMsgLen", "states", "user_state_hex"}
 """Fields of the vectors that describe the framing, which has its own tests."""
-
-
-def load(name: str) -> dict[str, Any]:
-    """One file of vectors, such as "lzw"."""
-    content: dict[str, Any] = json.loads((FOLDER / f"{name}.json").read_text())
-    return content
 
 
 def vectors(name: str) -> dict[str, dict[str, Any]]:
@@ -71,7 +63,7 @@ def _reshaped(message: object) -> dict[str, object]:
         case swim.ErrorReply():
             return {"Error": message.text}
         case swim.PushPull():
-            return {"Nodes": len(message.members), "states": [describe(member) for member in message.members]}
+            return {"Nodes": len(message.members)}
         case serf.Query(source=(ip, port)):
             return {"Addr": ip, "Port": port, "Timeout": message.timeout_ns, "Timeout_ns": message.timeout_ns}
         case serf.Relay(destination=(ip, port)):

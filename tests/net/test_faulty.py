@@ -41,10 +41,6 @@ class Member:
     def send(self, data: bytes, to: "Member") -> None:
         self.transport.send_packet(data, to.address)
 
-    def send_without_faults(self, data: bytes, to: "Member") -> None:
-        """Send like a member that does not know the faults."""
-        Transport.send_packet(self.transport, data, to.address)
-
     def handle(self, data: bytes, source: Address) -> None:
         self.received.append(data)
         self.sources.append(source)
@@ -68,15 +64,13 @@ class Member:
 
 
 @asynccontextmanager
-async def running(
-    *members: Member, passive: frozenset[str] = frozenset(), unknown: frozenset[str] = frozenset()
-) -> AsyncIterator[Callable[[Faults], None]]:
-    """Run members; yields a function that changes the faults of all."""
-    addresses = {member.name: [member.address] for member in members if member.name not in unknown}
+async def running(*members: Member, passive: Sequence[str] = ()) -> AsyncIterator[Callable[[Faults], None]]:
+    """Run members, and yield a function that sets their faults. No injector knows the member `unknown`."""
+    addresses = {member.name: [member.address] for member in members if member.name != "unknown"}
 
     def update(faults: Faults) -> None:
         for member in members:
-            member.transport.injector.update(faults, addresses, passive)
+            member.transport.injector.update(faults, addresses, frozenset(passive))
 
     update(Faults())
     async with trio.open_nursery() as nursery:
@@ -123,19 +117,17 @@ async def test_the_sender_drops_delays_duplicates_and_changes_packets() -> None:
 
 async def test_the_receiver_applies_the_faults_of_passive_and_unknown_members() -> None:
     one, active, passive, unknown = (Member(name) for name in ("one", "active", "passive", "unknown"))
-    async with running(
-        one, active, passive, unknown, passive=frozenset({"passive"}), unknown=frozenset({"unknown"})
-    ) as update:
+    async with running(one, active, passive, unknown, passive=["passive"]) as update:
         update(fault(loss=1.0))
         for other in (passive, unknown, active):
-            other.send_without_faults(other.name.encode(), one)
+            Transport.send_packet(other.transport, other.name.encode(), one.address)  # bypasses the injector
         await until(lambda: one.counters.packets_in == 3)
         assert one.received == [b"active"]
 
 
 async def test_a_relay_applies_faults_only_to_packets_for_passive_members() -> None:
     relay, one, passive = Member("front", relays=True), Member("one"), Member("passive")
-    async with running(relay, one, passive, passive=frozenset({"front", "passive"})) as update:
+    async with running(relay, one, passive, passive=["front", "passive"]) as update:
         update(fault(loss=1.0))
         relay.send(b"x", passive)
         relay.send(b"x", one)

@@ -2,6 +2,7 @@
 
 import os
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -37,11 +38,7 @@ def test_a_change_that_cannot_be_saved_changes_neither_file_nor_keyring(
 ) -> None:
     keyring = keyring_at(tmp_path / "keyring")
     keyring.add(NEW)
-
-    def full(*args: object) -> None:
-        raise OSError(28, "No space left on device")
-
-    monkeypatch.setattr(os, step, full)
+    monkeypatch.setattr(os, step, Mock(side_effect=OSError(28, "No space left on device")))
     for change in (keyring.use, keyring.remove):
         with pytest.raises(KeyringError, match="keyring file not written: No space left on device"):
             change(NEW)

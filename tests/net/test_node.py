@@ -9,8 +9,10 @@ import subprocess
 import sys
 import time
 from base64 import b64encode
+from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 import trio
@@ -41,9 +43,12 @@ def text(key: bytes) -> str:
     return b64encode(key).decode()
 
 
-async def join_all(pool: Pool) -> None:
-    assert [outcome.error for outcome in await pool.join_all()] == [None] * (len(pool.nodes) - 1)
-    await until(pool.converged)
+@contextlib.asynccontextmanager
+async def joined(*settings: NodeSettings) -> AsyncIterator[Pool]:
+    async with open_pool(*settings) as pool:
+        assert [outcome.error for outcome in await pool.join_all()] == [None] * (len(settings) - 1)
+        await until(pool.converged)
+        yield pool
 
 
 @pytest.mark.parametrize(
@@ -54,8 +59,7 @@ async def join_all(pool: Pool) -> None:
 async def test_a_pool_from_the_first_join_to_the_removal_of_a_member(options: dict[str, object]) -> None:
     # with such long suspicions, only the report of a closed port shows the crash soon
     patient = dataclasses.replace(FAST_SWIM, suspicion_mult=1000)
-    async with open_pool(*nodes("abcd", swim=patient, **options)) as pool:
-        await join_all(pool)
+    async with joined(*nodes("abcd", swim=patient, **options)) as pool:
         await pool["a"].set_tags({"role": "db"})
         await until(lambda: all(node.members()[0].tags == {"role": "db"} for node in pool.nodes.values()))
         settings = pool["c"].settings
@@ -93,8 +97,7 @@ async def test_a_join_has_an_outcome_for_each_address() -> None:
 
 
 async def test_the_later_of_two_nodes_with_one_name_ends() -> None:
-    async with open_pool(*nodes("abc")) as pool:
-        await join_all(pool)
+    async with joined(*nodes("abc")) as pool:
         twin = Node(settings_of("b", bind_host="127.41.0.2"))
         with pytest.RaisesGroup(NameTaken):
             async with trio.open_nursery() as nursery:
@@ -109,8 +112,7 @@ async def test_the_later_of_two_nodes_with_one_name_ends() -> None:
 
 
 async def test_events_and_queries_reach_other_nodes_and_their_replies_return() -> None:
-    async with open_pool(*nodes("ab", keys=(KEY,))) as pool:
-        await join_all(pool)
+    async with joined(*nodes("ab", keys=(KEY,))) as pool:
         received: list[object] = []
 
         def respond(event: object) -> None:
@@ -156,10 +158,7 @@ async def test_queries_end_with_their_block_or_node() -> None:
 
 async def test_keys_are_changed_on_all_nodes_and_saved(tmp_path: Path) -> None:
     files = {name: tmp_path / f"{name}.json" for name in "abc"}
-    async with open_pool(
-        *[settings_of(name, keys=(KEY,), keyring_file=path) for name, path in files.items()]
-    ) as pool:
-        await join_all(pool)
+    async with joined(*[settings_of(name, keys=(KEY,), keyring_file=path) for name, path in files.items()]) as pool:
         for name, operation, key in (("a", "install", NEW), ("b", "use", NEW), ("c", "remove", KEY)):
             report = await PoolKeys(pool[name]).ask(operation, key)
             assert (report.error, sorted(report.answers), report.silent) == ("", ["a", "b", "c"], ())
@@ -174,16 +173,14 @@ async def test_keys_are_changed_on_all_nodes_and_saved(tmp_path: Path) -> None:
 
 async def test_keys_are_not_sent_while_unencrypted_messages_are_accepted() -> None:
     lenient = settings_of("a", keys=[KEY], wire=WireConfig(verify_incoming=False))
-    async with open_pool(lenient, settings_of("b", keys=[KEY])) as pool:
-        await join_all(pool)
+    async with joined(lenient, settings_of("b", keys=[KEY])) as pool:
         report = await pool["b"].change_keys("list")
         assert {name for name, answer in report.answers.items() if answer.result} == {"b"}
 
 
 @pytest.mark.parametrize("how", ["packets", "streams"])
 async def test_a_member_that_returns_with_an_old_key_is_noticed(how: str) -> None:
-    async with open_pool(*nodes("ab", keys=(KEY,))) as pool:
-        await join_all(pool)
+    async with joined(*nodes("ab", keys=(KEY,))) as pool:
         keys, events = PoolKeys(pool["a"]), list[object]()
         pool["a"].listen(events.append)
         address = pool["b"].address
@@ -206,9 +203,7 @@ async def test_a_member_that_returns_with_an_old_key_is_noticed(how: str) -> Non
 
 async def test_a_killed_node_rejoins_by_its_snapshot_without_past_events(tmp_path: Path) -> None:
     a = settings_of("a", snapshot=tmp_path / "snapshot")
-    async with open_pool(*nodes("b")) as pool:
-        await pool.start(a)
-        await join_all(pool)
+    async with joined(*nodes("b"), a) as pool:
         pool["b"].user_event("deploy", b"v1")
         await until(lambda: "event-clock: 1" in a.snapshot.read_text() if a.snapshot else False)
         address = pool["b"].address
@@ -229,9 +224,7 @@ async def test_a_killed_node_rejoins_by_its_snapshot_without_past_events(tmp_pat
 
 async def test_a_node_that_left_rejoins_only_with_the_setting(tmp_path: Path) -> None:
     snapshot = tmp_path / "snapshot"
-    async with open_pool(*nodes("b")) as pool:
-        await pool.start(settings_of("a", snapshot=snapshot))
-        await join_all(pool)
+    async with joined(*nodes("b"), settings_of("a", snapshot=snapshot)) as pool:
         with trio.CancelScope() as scope:
             scope.cancel()  # a leave that is in the snapshot also takes place
             await pool["a"].leave()
@@ -284,25 +277,17 @@ async def test_an_invalid_setting_ends_the_node_and_its_events(options: dict[str
 
 
 async def test_commands_fail_when_the_node_stops() -> None:
-    errors: list[str] = []
+    async def join(node: Node) -> None:
+        with pytest.raises(CommandError, match=r"^the node has stopped$"):
+            await node.join([f"127.41.0.3:{silent.getsockname()[1]}"])
 
-    async def join(node: Node, port: int) -> None:
-        try:
-            await node.join([f"127.41.0.3:{port}"])
-        except CommandError as error:
-            errors.append(str(error))
-
-    (silent,) = await trio.open_tcp_listeners(0, host="127.41.0.3")
-    port = silent.socket.getsockname()[1]
-    for _ in range(20):  # trio runs tasks in random order
-        async with open_pool(*nodes("a")) as pool, trio.open_nursery() as nursery:
-            node = pool["a"]
-            nursery.start_soon(join, node, port)
-            await trio.testing.wait_all_tasks_blocked()
-            pool.kill("a")
-            nursery.start_soon(join, node, port)
-    await silent.aclose()
-    assert errors == ["the node has stopped"] * 40
+    with socket.create_server(("127.41.0.3", 0)) as silent:
+        for _ in range(20):  # trio runs tasks in random order
+            async with open_pool(*nodes("a")) as pool, trio.open_nursery() as nursery:
+                nursery.start_soon(join, pool["a"])
+                await trio.testing.wait_all_tasks_blocked()
+                nursery.start_soon(join, pool["a"])
+                pool.kill("a")
 
 
 INTERRUPTED = """
@@ -341,8 +326,7 @@ def test_ctrl_c_ends_a_busy_node_only_with_a_keyboard_interrupt() -> None:
 
 async def test_other_members_use_the_advertised_address() -> None:
     wildcard = settings_of("a", bind_host="0.0.0.0", advertise=("127.41.0.7", 0))
-    async with open_pool(wildcard, *nodes("b")) as pool:
-        await join_all(pool)
+    async with joined(wildcard, *nodes("b")) as pool:
         known = pool["b"].member("a")
         assert known is not None
         assert known.address == Address.parse("127.41.0.7", pool["a"].bind_address.port)
@@ -364,31 +348,20 @@ def test_a_wildcard_address_is_replaced_by_a_private_one_of_the_host() -> None:
 # work
 
 
-class CountSteps(trio.abc.Instrument):
-    """Counts how often tasks run."""
-
-    def __init__(self) -> None:
-        self.count = 0
-
-    def before_task_step(self, task: trio.lowlevel.Task) -> None:
-        self.count += 1
-
-
 async def test_idle_nodes_wake_up_only_for_probes() -> None:
     def rounds() -> int:
         return sum(node.counters.gossip_rounds for node in pool.nodes.values())
 
-    async with open_pool(*nodes("ab")) as pool:
-        await join_all(pool)
+    async with joined(*nodes("ab")) as pool:
         gossiped, before = True, 0
         while gossiped:  # on a busy machine, the nodes may suspect each other
-            before, steps = rounds(), CountSteps()
+            before, steps = rounds(), Mock(["before_task_step"])
             trio.lowlevel.add_instrument(steps)
             await trio.sleep(2.0)
             trio.lowlevel.remove_instrument(steps)
             gossiped = rounds() != before
     # two probes a second each, with three timers and two packets; a gossip timer would add a hundred a second
-    assert steps.count < 80
+    assert steps.before_task_step.call_count < 80
 
 
 async def test_a_ping_is_answered_before_less_urgent_messages() -> None:

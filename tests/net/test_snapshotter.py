@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 import trio
@@ -20,27 +21,22 @@ from moot.gossip.net.snapshotter import CLOCK_INTERVAL, COMPACT_INTERVAL, FLUSH_
 from moot.gossip.record import Address
 from moot.gossip.serf import snapshot
 from moot.gossip.serf.events import MemberChange, MemberEvent, RejoinAbandoned
-from moot.gossip.serf.members import MemberStatus, SerfMember
 from moot.gossip.serf.snapshot import Restored, replay
 from tests.support.pool import until
-from tests.support.swim import member
+from tests.support.serf import member_event
 
 TICK = 1.1 * FLUSH_INTERVAL
 HERE = Address.parse("127.0.0.1", 7946)
 ALIVE_A = "alive: a 127.0.0.1:7946"
 
 
-def changed(change: MemberChange, name: str) -> MemberEvent:
-    return MemberEvent(change, SerfMember(member(name, at=HERE), MemberStatus.ALIVE))
-
-
 def joined(name: str) -> MemberEvent:
-    return changed(MemberChange.JOIN, name)
+    return member_event(MemberChange.JOIN, name)
 
 
-def flapping(count: int) -> list[MemberEvent]:
-    """A member that fails and rejoins, and is alive at the end."""
-    return [changed(change, "a") for change in (MemberChange.FAILED, MemberChange.JOIN) for _ in range(count)]
+def flapping() -> list[MemberEvent]:
+    """Return enough failures and joins of the member `a` to cause a compaction."""
+    return [member_event(MemberChange.FAILED, "a"), joined("a")] * (snapshot.COMPACT_SIZE_MIN // 50)
 
 
 class Snapshot:
@@ -108,7 +104,7 @@ async def test_recorded_events_are_restored_after_a_restart(file: Snapshot, cloc
     async with file.running():
         assert file.writer.restored == Restored()
         assert stat.S_IMODE(file.path.stat().st_mode) == 0o644
-        file.record(joined("a"), joined("b"), changed(MemberChange.FAILED, "b"))
+        file.record(joined("a"), joined("b"), member_event(MemberChange.FAILED, "b"))
         file.clocks = (5, 6, 7)
     again = Snapshot(file.path)
     async with again.running():
@@ -208,9 +204,7 @@ async def test_the_new_file_of_a_serf_agent_that_crashed_while_compacting_is_use
 async def test_a_file_that_cannot_be_read_is_never_written(
     file: Snapshot, clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def broken(*args: object, **options: object) -> Restored:
-        raise OSError(errno.EIO, "Input/output error")
-
+    monkeypatch.setattr(snapshotter, "replay", Mock(side_effect=OSError(errno.EIO, "Input/output error")))
     os.mkfifo(file.path.with_name("pipe"))
     file.path.write_text(ALIVE_A)
     for path, reason in (
@@ -219,8 +213,6 @@ async def test_a_file_that_cannot_be_read_is_never_written(
         (Path("/dev/zero"), "not a regular file"),
         (file.path, "Input/output error"),
     ):
-        if path == file.path:
-            monkeypatch.setattr(snapshotter, "replay", broken)
         unusable = Snapshot(path)
         async with unusable.running():
             unusable.record(joined("b"))
@@ -252,7 +244,7 @@ async def test_a_full_disk_loses_no_written_line_and_missing_ones_are_written_la
         await trio.sleep(TICK)
         written = file.path.read_bytes()
         with disk_full_at(len(written) + 10):
-            file.record(joined("late"), changed(MemberChange.FAILED, "m1"))
+            file.record(joined("late"), member_event(MemberChange.FAILED, "m1"))
             await trio.sleep(TICK)
             file.record(joined("later"))
             await trio.sleep(3 * COMPACT_INTERVAL)
@@ -268,35 +260,25 @@ async def test_a_full_disk_loses_no_written_line_and_missing_ones_are_written_la
     assert restored.failed == {"m1": HERE}
 
 
-async def test_compaction_is_retried_every_30_seconds_and_at_a_leave(
-    file: Snapshot, clock: MockClock, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    attempts: list[float] = []
-
-    def full() -> bool:
-        attempts.append(trio.current_time())
-        return True
-
+async def test_compaction_is_retried_every_30_seconds_and_at_a_leave(file: Snapshot, clock: MockClock) -> None:
+    full = Mock(return_value=True)
     file.writer = Snapshotter(file.path, rejoin_after_leave=False, report=file.reports.append, is_full=full)
     async with file.running():
         file.record(joined("a"))
         await trio.sleep(TICK)
-        assert len(attempts) == 2  # an append and a compaction
+        assert full.call_count == 2  # an append and a compaction
         await trio.sleep(3 * COMPACT_INTERVAL)
-        assert len(attempts) == 5
+        assert full.call_count == 5
         await file.writer.leave()
-        assert len(attempts) == 6
-        monkeypatch.setattr(file.writer, "_is_full", lambda: False)
+        assert full.call_count == 6
+        full.return_value = False
     assert file.lines[-1] == "leave"
 
 
 async def test_an_error_while_syncing_a_leave_is_reported(file: Snapshot, monkeypatch: pytest.MonkeyPatch) -> None:
-    def broken(handle: int) -> None:
-        raise OSError(errno.EIO, "Input/output error")
-
     await file.writer.open()
     with monkeypatch.context() as patched:
-        patched.setattr(os, "fsync", broken)
+        patched.setattr(os, "fsync", Mock(side_effect=OSError(errno.EIO, "Input/output error")))
         await file.writer.leave()
     assert file.reports == ["could not be written: Input/output error"]
     await file.writer.close()
@@ -306,19 +288,12 @@ async def test_an_error_while_syncing_a_leave_is_reported(file: Snapshot, monkey
 # compaction
 
 
-@pytest.fixture
-def small(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Files are compacted from 1,000 bytes on."""
-    monkeypatch.setattr(snapshot, "COMPACT_SIZE_MIN", 1000)
-
-
-@pytest.mark.usefixtures("small")
 @pytest.mark.parametrize(("old", "new"), [(0o640, 0o640), (0o757, 0o644)], ids=["kept", "executable, as by Serf"])
 async def test_a_large_file_is_compacted_and_continued(file: Snapshot, clock: MockClock, old: int, new: int) -> None:
     file.path.touch()
     file.path.chmod(old)
     async with file.running():
-        file.record(joined("b"), *flapping(20))
+        file.record(joined("b"), *flapping())
         await trio.sleep(TICK)
         compacted = ["alive: b 127.0.0.1:7946", ALIVE_A, "clock: 0", "event-clock: 0", "query-clock: 0"]
         assert file.lines == compacted
@@ -328,7 +303,6 @@ async def test_a_large_file_is_compacted_and_continued(file: Snapshot, clock: Mo
     assert file.reports == []
 
 
-@pytest.mark.usefixtures("small")
 async def test_a_crash_during_compaction_leaves_a_complete_file(
     file: Snapshot, clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -341,7 +315,7 @@ async def test_a_crash_during_compaction_leaves_a_complete_file(
     original = os.replace
     monkeypatch.setattr(os, "replace", replace)
     async with file.running():
-        file.record(joined("b"), *flapping(20))
+        file.record(joined("b"), *flapping())
         await trio.sleep(TICK)
     assert contents == [Restored(alive={"b": HERE, "a": HERE})] * 2
 
@@ -359,16 +333,15 @@ def slow_disk(monkeypatch: pytest.MonkeyPatch) -> tuple[trio.Event, threading.Ev
     return called, resume
 
 
-@pytest.mark.usefixtures("small")
 async def test_events_during_a_slow_compaction_are_appended_to_the_new_file(
     file: Snapshot, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     called, resume = slow_disk(monkeypatch)
     async with file.running():
-        file.record(*flapping(20))
+        file.record(*flapping())
         with trio.fail_after(30):
             await called.wait()
-        file.record(joined("b"), changed(MemberChange.FAILED, "a"))
+        file.record(joined("b"), member_event(MemberChange.FAILED, "a"))
         resume.set()
         await until(lambda: "b" in file.content().alive)
     assert file.content() == Restored(alive={"b": HERE}, failed={"a": HERE})

@@ -2,6 +2,7 @@
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from unittest.mock import Mock
 
 import pytest
 import trio
@@ -18,16 +19,13 @@ from moot.gossip.swim.effects import Timer
 class Log:
     """Running timers, and what they called at which time."""
 
-    def __init__(self, injector: FaultInjector | None = None) -> None:
+    def __init__(self, *times: float) -> None:
         self.calls: list[tuple[float, object]] = []
-        self.start = trio.current_time()
         self.timers = Timers(self.fire)
-        if injector is not None:
-            self.timers = Timers(self.fire, injector.now, injector.to_trio_time)
-            injector.changed = self.timers.update_sleep
+        self.add(*times)
 
-    def note(self, what: object) -> None:
-        self.calls.append((round(trio.current_time() - self.start, 6), what))
+    def note(self, call: object) -> None:
+        self.calls.append((round(trio.current_time(), 6), call))
 
     def fire(self, kind: Timer, token: int) -> None:
         self.note(token)
@@ -47,8 +45,7 @@ class Log:
 
 
 async def test_timers_fire_in_order_and_simultaneous_ones_as_they_were_set(autojump_clock: MockClock) -> None:
-    log = Log()
-    log.add(0.5, 0.1, 0.5, 0.3)
+    log = Log(0.5, 0.1, 0.5, 0.3)
     async with log.running():
         await trio.sleep(0.2)
         log.timers.add(trio.current_time() + 0.05, Timer.GOSSIP, 9)  # earlier than all others
@@ -56,27 +53,18 @@ async def test_timers_fire_in_order_and_simultaneous_ones_as_they_were_set(autoj
     assert log.calls == [(0.1, 1), (0.25, 9), (0.3, 3), (0.5, 0), (0.5, 2)]
 
 
-async def test_timers_that_set_each_other_leave_time_for_other_tasks(autojump_clock: MockClock) -> None:
-    log = Log()
-
-    def fire(kind: Timer, token: int) -> None:
-        log.note(token)
-        log.timers.add(trio.current_time(), kind, token + 1)
-
-    log.timers._fire = fire
-    log.add(0)
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(log.timers.run, lambda: None, log.note)
-        for _ in range(20):
-            await trio.lowlevel.checkpoint()
-        nursery.cancel_scope.cancel()
-    assert [token for _, token in log.calls] == list(range(len(log.calls)))
-    assert len(log.calls) >= 2
+async def test_timers_that_set_each_other_let_other_tasks_run(nursery: trio.Nursery, mock_clock: MockClock) -> None:
+    fire = Mock(side_effect=lambda kind, token: timers.add(timers.now(), kind, token + 1))
+    timers: Timers = Timers(fire)
+    timers.add(timers.now(), Timer.PROBE, 0)
+    nursery.start_soon(timers.run, Mock(), Mock())
+    for _ in range(20):
+        await trio.lowlevel.checkpoint()
+    assert [call.args[1] for call in fire.call_args_list][:2] == [0, 1]
 
 
 async def test_waiting_packets_are_read_first_after_a_pause_of_the_process(autojump_clock: MockClock) -> None:
-    log = Log()
-    log.add(1)
+    log = Log(1)
     async with log.running():
         autojump_clock.jump(60)
         await trio.testing.wait_all_tasks_blocked()
@@ -88,8 +76,7 @@ async def test_a_sleep_of_the_machine_is_reported_before_any_timer_fires(
 ) -> None:
     time_suspended = 0.0
     monkeypatch.setattr(timers_module, "time_suspended", lambda: time_suspended)
-    log = Log()
-    log.add(1, 2, 3)
+    log = Log(1, 2, 3)
     async with log.running():
         await trio.sleep(1.5)
         time_suspended = 3600.0
@@ -103,7 +90,7 @@ async def test_stale_timers_wake_no_task(autojump_clock: MockClock) -> None:
     log.add(1, 2, 3)
     async with log.running():
         assert log.timers._sleep is not None
-        assert log.timers._sleep.deadline == log.start + 3
+        assert log.timers._sleep.deadline == 3
         await trio.sleep(5)
     assert log.calls == [(3, 2)]
 
@@ -119,7 +106,9 @@ async def test_timers_fire_after_a_batch_of_packets_without_waking_the_task(auto
 
 async def test_timers_follow_an_injected_clock_error(autojump_clock: MockClock) -> None:
     injector = FaultInjector("me")
-    log = Log(injector)
+    log = Log()
+    log.timers = Timers(log.fire, injector.now, injector.to_trio_time)
+    injector.changed = log.timers.update_sleep
     log.add(10, 20, 30, 40)
 
     def set_clock(clock: Clock) -> None:

@@ -2,7 +2,7 @@
 
 import socket
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import ExitStack, asynccontextmanager
 
 import pytest
 import trio
@@ -165,13 +165,9 @@ async def test_invalid_addresses_are_refused(host: str, port: int) -> None:
         Transport.bind(host, port, Counters())
 
 
-async def test_port_0_selects_one_that_is_free_for_tcp_and_udp() -> None:
-    others = [socket.socket(socket.AF_INET, socket.SOCK_DGRAM) for _ in range(200)]
-    for other in others:
-        other.bind((HOST, 0))
-    opened = [Transport.bind(HOST, 0, Counters()) for _ in range(50)]
-    assert len({transport.address.port for transport in opened}) == 50
-    for transport in opened:
-        transport.close()
-    for other in others:
-        other.close()
+async def test_port_0_selects_a_port_that_is_free_for_tcp_and_udp() -> None:
+    with ExitStack() as stack:
+        for _ in range(200):
+            stack.enter_context(socket.socket(type=socket.SOCK_DGRAM)).bind((HOST, 0))
+        for _ in range(50):
+            stack.callback(Transport.bind(HOST, 0, Counters()).close)

@@ -83,25 +83,13 @@ def test_member_events_report_the_difference_from_the_last_report(
 
 
 @given(histories)
-def test_user_events_are_delivered_once_within_the_period_unless_superseded(
-    history: list[tuple[float, object]],
-) -> None:
+def test_user_events_are_delivered_once_within_the_period_unless_superseded(history: list[Delivery]) -> None:
     added, delivered = play(history)
-    out = [event for _, event in delivered if isinstance(event, UserEventReceived)]
-    for _, event in added:
-        if not isinstance(event, UserEventReceived):
-            continue
-        if any(event is item for item in out):
-            out.remove(event)
-        else:
-            assert event.event.coalesce
-            assert any(
-                item.event.name == event.event.name and item.event.ltime > event.event.ltime
-                for _, item in added
-                if isinstance(item, UserEventReceived)
-            )
-    assert out == []
-    arrivals = {id(event): at for at, event in added}
-    for at, event in delivered:
-        if isinstance(event, UserEventReceived):
-            assert at - arrivals[id(event)] <= PERIOD + 1e-9
+    events = [event.event for _, event in added if isinstance(event, UserEventReceived)]
+    pending = {id(event): (at, event.event) for at, event in added if isinstance(event, UserEventReceived)}
+    for at, output in delivered:
+        if isinstance(output, UserEventReceived):
+            assert at - pending.pop(id(output))[0] <= PERIOD + 1e-9
+    for _, dropped in pending.values():
+        assert dropped.coalesce
+        assert any(event.name == dropped.name and event.ltime > dropped.ltime for event in events)

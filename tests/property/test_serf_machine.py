@@ -1,6 +1,7 @@
 """Invariants of Serf under any messages, timers and commands in any order."""
 
 from collections import Counter
+from contextlib import suppress
 from functools import partial
 
 from hypothesis import settings
@@ -88,14 +89,14 @@ class SerfMachine(RuleBasedStateMachine):
         self.serf = self.node.serf
         self.ltimes: dict[str, int] = {}
         self.clocks = (1, 1, 1)
-        self.events: Counter[tuple[int, str, bytes]] = Counter()
-        self.done: Counter[int] = Counter()
-        self.asked: list[tuple[int, Query]] = []
-        self.keys: list[int] = []
-        self.received: dict[tuple[int, int], Query] = {}
-        self.answered: Counter[tuple[int, int]] = Counter()
-        self.replies: Counter[tuple[type, int, str]] = Counter()
-        self.ended: Counter[int] = Counter()
+        self.sent: list[Query] = []
+        self.received: list[Query] = []
+        self.open_tickets: set[int] = set()
+        self.seen: set[object] = set()
+
+    def assert_once(self, *key: object) -> None:
+        assert key not in self.seen
+        self.seen.add(key)
 
     @rule(message=swim_messages)
     def receive_member_state(self, message: Alive | Suspect | Dead) -> None:
@@ -126,27 +127,27 @@ class SerfMachine(RuleBasedStateMachine):
     @rule(ack=st.booleans(), relay_factor=st.integers(0, 2), timeout=st.sampled_from((0.0, 1.0, 30.0)))
     def ask(self, ack: bool, relay_factor: int, timeout: float) -> None:
         params = QueryParams("load", ack=ack, relay_factor=relay_factor, timeout=timeout)
-        self.asked.append(self.serf.sent_queries.send(self.node.now, params))
+        ticket, query = self.serf.sent_queries.send(self.node.now, params)
+        self.open_tickets.add(ticket)
+        self.sent.append(query)
 
     @rule(pick=st.integers(0, 5), sender=names, flags=st.integers(0, 1), off=st.sampled_from((0, 0, 0, 1)))
     def receive_response(self, pick: int, sender: str, flags: int, off: int) -> None:
-        if self.asked:
-            _, query = self.asked[pick % len(self.asked)]
+        if self.sent:
+            query = self.sent[pick % len(self.sent)]
             self.node.receive_serf(QueryResponse(query.ltime + off, query.id, sender, flags, b"x"))
 
     @rule(pick=st.integers(0, 5))
     def respond(self, pick: int) -> None:
         if self.received:
-            key, query = list(self.received.items())[pick % len(self.received)]
-            try:
+            query = self.received[pick % len(self.received)]
+            with suppress(CommandError):
                 self.serf.received_queries.respond(self.node.now, query, b"fine")
-            except CommandError:
-                return
-            self.answered[key] += 1
+                self.assert_once("response", query.ltime, query.id)
 
     @rule(operation=st.sampled_from(("install", "use", "remove", "list")))
     def ask_for_keys(self, operation: str) -> None:
-        self.keys.append(self.serf.sent_queries.key_operation(self.node.now, operation, bytes(16)))
+        self.open_tickets.add(self.serf.sent_queries.key_operation(self.node.now, operation, bytes(16)))
 
     @rule(seconds=st.sampled_from((0.3, 7.0, 140.0)))
     def serf_time_passes(self, seconds: float) -> None:
@@ -186,14 +187,10 @@ class SerfMachine(RuleBasedStateMachine):
         self.ltimes = now
 
     @invariant()
-    def the_clock_is_ahead_of_every_member_and_within_uint64(self) -> None:
-        assert all(member.ltime < self.node.clock() for member in self.serf.members())
-        assert self.node.clock() <= LTIME_MAX
-
-    @invariant()
-    def clocks_never_fall(self) -> None:
+    def clocks_never_fall_and_stay_ahead_of_all_members(self) -> None:
         now = self.serf.clocks
-        assert all(new >= old for old, new in zip(self.clocks, now, strict=True))
+        assert all(old <= new <= LTIME_MAX for old, new in zip(self.clocks, now, strict=True))
+        assert all(member.ltime < self.node.clock() for member in self.serf.members())
         self.clocks = now
 
     @invariant()
@@ -237,34 +234,23 @@ class SerfMachine(RuleBasedStateMachine):
             assert me.status is MemberStatus.LEFT
 
     @invariant()
-    def nothing_is_delivered_or_ended_twice(self) -> None:
-        for received in self.node.take(UserEventReceived):
-            self.events[(received.event.ltime, received.event.name, received.event.payload)] += 1
-        for ended in self.node.take(CommandDone):
-            self.done[ended.ticket] += 1
-        assert all(count == 1 for count in self.events.values())
-        assert all(count == 1 for count in self.done.values())
-
-    @invariant()
-    def a_query_is_delivered_and_answered_at_most_once(self) -> None:
-        for received in self.node.take(QueryReceived):
-            key = (received.query.ltime, received.query.id)
-            assert key not in self.received
-            assert not received.query.name.startswith("_serf_")
-            self.received[key] = received.query
-        assert all(count == 1 for count in self.answered.values())
-
-    @invariant()
-    def every_member_replies_once_and_nothing_comes_after_the_end(self) -> None:
-        for event in self.node.log:
-            if isinstance(event, QueryAcked | QueryAnswered):
-                assert not self.ended[event.ticket]
-                self.replies[type(event), event.ticket, event.sender] += 1
-            elif isinstance(event, QueryDone | KeysDone):
-                self.ended[event.ticket] += 1
+    def nothing_is_reported_twice_or_after_the_end_of_its_query(self) -> None:
+        for effect in self.node.log:
+            match effect:
+                case UserEventReceived(event=event):
+                    self.assert_once("event", event.ltime, event.name, event.payload)
+                case CommandDone():
+                    self.assert_once("command", effect.ticket)
+                case QueryReceived(query=query):
+                    self.assert_once("query", query.ltime, query.id)
+                    assert not query.name.startswith("_serf_")
+                    self.received.append(query)
+                case QueryAcked() | QueryAnswered():
+                    self.assert_once(type(effect), effect.ticket, effect.sender)
+                    assert effect.ticket in self.open_tickets
+                case QueryDone() | KeysDone():
+                    self.open_tickets.remove(effect.ticket)
         self.node.log.clear()
-        assert all(count == 1 for count in (self.replies + self.ended).values())
-        assert set(self.ended) <= {ticket for ticket, _ in self.asked} | set(self.keys)
 
 
 TestSerf = SerfMachine.TestCase

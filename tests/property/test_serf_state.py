@@ -3,13 +3,11 @@
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from moot.gossip.config import WireConfig
 from moot.gossip.serf.messages import SerfPushPull
 from moot.gossip.swim.messages import PushPull
-from moot.gossip.wire.stream import StreamReader, frame
+from moot.gossip.wire.stream import frame
 from tests.support.serf import SerfDriver
-
-WIRE = WireConfig()
+from tests.support.wire import PLAIN, read
 
 floods = st.lists(
     st.tuples(
@@ -36,10 +34,7 @@ def test_the_event_buffer_is_read_back_as_it_was_sent(received: list[tuple[int, 
             node.event(ltime, f"{name}{number}", bytes(size))
     state = node.serf.local_state()
     slots = [(slot.ltime, list(slot.events)) for slot in state.events if slot]
-    message = PushPull(False, [], state)
-    reader = StreamReader(WIRE, None, expect_label=True)
-    found = reader.feed(frame(message, WIRE, None, dialer=True))
-    assert reader.errors == []
+    found = read(frame(PushPull(False, [], state), PLAIN, None, dialer=True))
     assert isinstance(found, PushPull)
     assert isinstance(found.state, SerfPushPull)
     assert [(slot.ltime, list(slot.events)) for slot in found.state.events if slot] == slots

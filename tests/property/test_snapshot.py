@@ -46,13 +46,8 @@ files = st.lists(junk, max_size=20).map(b"\n".join)
 
 def state_of(restored: Restored) -> tuple[object, ...]:
     """The restored members and clocks. Mapped IPv4 counts as IPv4, as in text."""
-    return (
-        {name: str(at) for name, at in restored.alive.items()},
-        {name: str(at) for name, at in restored.failed.items()},
-        restored.clock,
-        restored.event_clock,
-        restored.query_clock,
-    )
+    members = [{name: str(at) for name, at in table.items()} for table in (restored.alive, restored.failed)]
+    return members, restored.clock, restored.event_clock, restored.query_clock
 
 
 def play(recorder: SnapshotRecorder, history: list[tuple[object, int]]) -> bytes:
@@ -78,7 +73,9 @@ def test_compaction_at_any_point_restores_the_same_state(
     compacted = recorder.content()
     first = replay([appended], rejoin_after_leave=rejoins)
     assert state_of(replay([compacted], rejoin_after_leave=rejoins)) == state_of(first)
-    assert first.warnings == []
+    assert first.warnings == replay([compacted], rejoin_after_leave=rejoins).warnings == []
+    recorded = {step.member.name for step, _ in before if isinstance(step, MemberEvent)}
+    assert {*first.alive, *first.failed} <= recorded, "a name has injected a line"
     more = play(recorder, after)
     whole = state_of(replay([appended, more], rejoin_after_leave=rejoins))
     assert state_of(replay([compacted, more], rejoin_after_leave=rejoins)) == whole
@@ -100,13 +97,3 @@ def test_a_recorder_continues_an_existing_file(content: bytes, history: list[tup
 def test_the_chunk_size_does_not_matter(content: bytes, size: int, rejoins: bool) -> None:
     chunks = [content[start : start + size] for start in range(0, len(content), size)]
     assert replay(chunks, rejoin_after_leave=rejoins) == replay([content], rejoin_after_leave=rejoins)
-
-
-@given(st.lists(member_events, max_size=20))
-def test_no_name_forges_a_line(events: list[MemberEvent]) -> None:
-    recorder = SnapshotRecorder()
-    written = b"".join(recorder.record(event, 1) for event in events)
-    for text in (written, recorder.content()):
-        restored = replay([text], rejoin_after_leave=False)
-        assert {*restored.alive, *restored.failed} <= {event.member.name for event in events}
-        assert restored.warnings == []

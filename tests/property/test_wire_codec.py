@@ -13,12 +13,7 @@ from moot.gossip.serf.members import decode_tags, encode_tags
 from moot.gossip.serf.messages import SerfMessage
 from moot.gossip.swim.messages import ErrorReply, PacketMessage, User
 from moot.gossip.wire.codec import LAYOUTS, decode, encode, size_of
-from moot.gossip.wire.serf_codec import (
-    decode_coordinate,
-    decode_filter,
-    encode_filter,
-    encode_serf,
-)
+from moot.gossip.wire.serf_codec import decode_coordinate, decode_filter, encode_filter, encode_serf
 from tests.property import wire_strategies as wire
 from tests.support.serf import decode_any_serf
 
@@ -64,12 +59,6 @@ def test_any_bytes_are_a_message_or_a_wire_error(data: bytes) -> None:
     assert again == message or isinstance(message, User)
 
 
-@given(st.integers(0, 11), st.binary())
-def test_any_bytes_after_a_type_byte_are_a_serf_message_or_a_wire_error(kind: int, body: bytes) -> None:
-    with suppress(WireError):
-        decode_any_serf(bytes((kind,)) + body)
-
-
 @given(wire.messages_of_serf, st.data())
 def test_a_damaged_serf_message_is_another_one_or_a_wire_error(message: SerfMessage, data: st.DataObject) -> None:
     encoded = bytearray(encode_serf(message))
@@ -101,7 +90,10 @@ def test_any_meta_has_immutable_tags(meta: bytes) -> None:
 
 
 @given(st.binary())
-def test_any_bytes_are_a_filter_or_a_wire_error(data: bytes) -> None:
+def test_any_bytes_are_a_serf_message_a_filter_or_a_wire_error(data: bytes) -> None:
+    for kind in range(12):
+        with suppress(WireError):
+            decode_any_serf(bytes((kind,)) + data)
     with suppress(WireError):
         found = decode_filter(data)
         assert decode_filter(encode_filter(found)) == found

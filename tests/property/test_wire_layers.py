@@ -105,20 +105,16 @@ def test_any_stream_gives_a_message_or_asks_for_more_or_is_a_wire_error(
 
 
 @given(st.binary(max_size=2000) | st.lists(st.sampled_from([b"ab", b"abc", b"\0" * 50]), max_size=400).map(b"".join))
-def test_lzw_expands_to_what_was_compressed(data: bytes) -> None:
+def test_lzw_survives_a_round_trip_and_detects_truncation(data: bytes) -> None:
     compressed = lzw.compress(data)
     assert lzw.decompress(compressed, len(data)) == data
     assert lzw.decompress(compressed + b"rest", len(data)) == data
+    for size in (0, len(compressed) // 2, len(compressed) - 2):
+        with pytest.raises(WireError, match="truncated"):
+            lzw.decompress(compressed[:size], len(data))
 
 
 @given(st.binary(), st.integers(0, 5000))
 def test_any_bytes_expand_within_the_limit_or_are_a_wire_error(data: bytes, limit: int) -> None:
     with suppress(WireError):
         assert len(lzw.decompress(data, limit)) <= limit
-
-
-@given(st.binary(min_size=1, max_size=300), st.data())
-def test_compressed_data_without_its_end_is_truncated(data: bytes, draw: st.DataObject) -> None:
-    compressed = lzw.compress(data)
-    with pytest.raises(WireError, match="truncated"):
-        lzw.decompress(compressed[: draw.draw(st.integers(0, len(compressed) - 2))], len(data))

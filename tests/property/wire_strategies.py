@@ -26,7 +26,6 @@ u64s = st.one_of(st.integers(0, (1 << 64) - 1), st.sampled_from([0, 1, 1 << 32])
 ips = st.one_of(st.binary(min_size=4, max_size=4), st.binary(min_size=16, max_size=16))
 addresses = st.builds(Address, ips, u16s)
 sources = st.none() | st.builds(Address, ips, st.integers(1, 0xFFFF))
-floats = st.floats(allow_nan=False, allow_infinity=False)
 
 members = st.builds(
     Member,
@@ -61,9 +60,6 @@ states = st.builds(
     u64s,
 )
 tags = st.dictionaries(texts, texts, max_size=3)
-filters: st.SearchStrategy[serf.Filter] = st.one_of(
-    st.builds(serf.NodeFilter, st.lists(texts, max_size=4)), st.builds(serf.TagFilter, texts, texts)
-)
 i64s = st.integers(-(1 << 63), (1 << 63) - 1)
 queries = st.builds(
     serf.Query, u64s, u32s, addresses, texts, st.lists(blobs, max_size=3), u32s, u8s, i64s, texts, blobs
@@ -71,7 +67,6 @@ queries = st.builds(
 conflict_members = st.builds(
     serf.ConflictMember, names, addresses, tags, st.integers(0, 4), st.binary(min_size=6, max_size=6)
 )
-coordinates = st.builds(serf.Coordinate, st.lists(floats, min_size=8, max_size=8), floats, floats, floats)
 user_bodies: st.SearchStrategy[serf.SerfMessage] = st.one_of(
     st.builds(serf.LeaveIntent, u64s, texts, st.booleans()),
     st.builds(serf.JoinIntent, u64s, texts),

@@ -27,13 +27,15 @@ from tests.support.digests import SEEDS
 Plant = Callable[[pytest.MonkeyPatch], None]
 
 
-def skip(owner: type, method: str, answer: object = None) -> Plant:
-    """A bug: this method does nothing."""
+def replaces(owner: object, name: str) -> Callable[[Callable[..., object]], Plant]:
+    """Turn a function into a bug that replaces `owner.name`. Its first argument is the original function."""
+    original = getattr(owner, name)
+    return lambda bug: lambda patch: patch.setattr(owner, name, lambda *args: bug(original, *args))
 
-    def plant(patch: pytest.MonkeyPatch) -> None:
-        patch.setattr(owner, method, lambda *_, **__: answer)
 
-    return plant
+def skip(owner: type, method: str, result: object = None) -> Plant:
+    """Return a bug in which a method does nothing."""
+    return lambda patch: patch.setattr(owner, method, lambda *_, **__: result)
 
 
 def no_probes(patch: pytest.MonkeyPatch) -> None:
@@ -44,73 +46,57 @@ def failed_probes_ignored(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Prober, "on_deadline", lambda self, now: self._end())
 
 
-def any_alive_claim_accepted(patch: pytest.MonkeyPatch) -> None:
-    decide = member_state.decide_alive
-
-    def decide_alive(known: Member | None, received: Member, me: str, reclaimable: bool) -> Decision:
-        if known is not None and known.name != me and known.status is Status.DEAD:
-            return Decision.APPLY
-        return decide(known, received, me, reclaimable)
-
-    patch.setattr(member_state, "decide_alive", decide_alive)
+@replaces(member_state, "decide_alive")
+def any_alive_claim_accepted(
+    decide: Callable[..., Decision], known: Member | None, received: Member, me: str, reclaimable: bool
+) -> Decision:
+    if known is not None and known.name != me and known.status is Status.DEAD:
+        return Decision.APPLY
+    return decide(known, received, me, reclaimable)
 
 
-def push_pull_ignores_the_dead(patch: pytest.MonkeyPatch) -> None:
-    merge = PushPullSync._merge_members
-
-    def merge_members(self: PushPullSync, now: float, members: Sequence[Member]) -> None:
-        merge(self, now, [member for member in members if member.status is Status.ALIVE])
-
-    patch.setattr(PushPullSync, "_merge_members", merge_members)
+@replaces(PushPullSync, "_merge_members")
+def push_pull_ignores_the_dead(
+    merge: Callable[..., None], self: PushPullSync, now: float, members: Sequence[Member]
+) -> None:
+    merge(self, now, [member for member in members if member.status is Status.ALIVE])
 
 
-def older_leave_intent_accepted(patch: pytest.MonkeyPatch) -> None:
-    apply = Membership.apply_leave_intent
-
-    def apply_leave_intent(self: Membership, now: float, intent: LeaveIntent) -> bool:
-        known = self._table.get(intent.node)
-        if known is None or intent.ltime >= known.ltime:
-            return apply(self, now, intent)
-        apply(self, now, replace(intent, ltime=known.ltime + 1))
-        return False  # or members would pass it on without end
-
-    patch.setattr(Membership, "apply_leave_intent", apply_leave_intent)
-
-
-def equal_leave_intent_accepted(patch: pytest.MonkeyPatch) -> None:
-    apply = Membership.apply_leave_intent
-
-    def apply_leave_intent(self: Membership, now: float, intent: LeaveIntent) -> bool:
-        known = self._table.get(intent.node)
-        if known is not None and intent.ltime == known.ltime:
-            self._table.put(replace(known, ltime=known.ltime - 1))
+@replaces(Membership, "apply_leave_intent")
+def older_leave_intent_accepted(
+    apply: Callable[..., bool], self: Membership, now: float, intent: LeaveIntent
+) -> bool:
+    known = self._table.get(intent.node)
+    if known is None or intent.ltime >= known.ltime:
         return apply(self, now, intent)
-
-    patch.setattr(Membership, "apply_leave_intent", apply_leave_intent)
-
-
-def older_join_intent_accepted(patch: pytest.MonkeyPatch) -> None:
-    apply = Membership.apply_join_intent
-
-    def apply_join_intent(self: Membership, now: float, intent: JoinIntent) -> bool:
-        known = self._table.get(intent.node)
-        if known is not None and known.status is MemberStatus.LEAVING:
-            self._table.put(replace(known, ltime=-1))
-        return apply(self, now, intent)
-
-    patch.setattr(Membership, "apply_join_intent", apply_join_intent)
+    apply(self, now, replace(intent, ltime=known.ltime + 1))
+    return False  # or members would pass it on without end
 
 
-def event_delivered_twice(patch: pytest.MonkeyPatch) -> None:
-    receive = UserEvents._receive
+@replaces(Membership, "apply_leave_intent")
+def equal_leave_intent_accepted(
+    apply: Callable[..., bool], self: Membership, now: float, intent: LeaveIntent
+) -> bool:
+    known = self._table.get(intent.node)
+    if known is not None and intent.ltime == known.ltime:
+        self._table.put(replace(known, ltime=known.ltime - 1))
+    return apply(self, now, intent)
 
-    def receive_twice(self: UserEvents, event: UserEvent) -> bool:
-        is_new = receive(self, event)
-        if is_new:
-            self._context.effects.notify(UserEventReceived(event))
-        return is_new
 
-    patch.setattr(UserEvents, "_receive", receive_twice)
+@replaces(Membership, "apply_join_intent")
+def older_join_intent_accepted(apply: Callable[..., bool], self: Membership, now: float, intent: JoinIntent) -> bool:
+    known = self._table.get(intent.node)
+    if known is not None and known.status is MemberStatus.LEAVING:
+        self._table.put(replace(known, ltime=-1))
+    return apply(self, now, intent)
+
+
+@replaces(UserEvents, "_receive")
+def event_delivered_twice(receive: Callable[..., bool], self: UserEvents, event: UserEvent) -> bool:
+    is_new = receive(self, event)
+    if is_new:
+        self._context.effects.notify(UserEventReceived(event))
+    return is_new
 
 
 def event_lost(patch: pytest.MonkeyPatch) -> None:

@@ -45,14 +45,13 @@ def history(seed: int, *, wire: bool = False, keys: tuple[bytes, ...] = (), meas
     return repr((cluster.history, cluster.queue.event_count))
 
 
-@pytest.mark.parametrize("seed", [1, 2, 3])
-def test_a_seed_gives_the_same_history_with_objects_and_with_bytes(seed: int) -> None:
-    assert history(seed) == history(seed, wire=True) == history(seed, measure=True) != history(seed + 1)
-
-
-def test_encryption_does_not_change_the_history() -> None:
-    keys = (bytes(range(16)),)
-    assert history(1, keys=keys) == history(1, wire=True, keys=keys)
+def test_a_seed_gives_the_same_history_with_objects_with_bytes_and_while_measuring() -> None:
+    histories = {seed: history(seed) for seed in (1, 2, 3)}
+    assert len(set(histories.values())) == 3
+    for seed, expected in histories.items():
+        assert history(seed, wire=True, measure=True) == expected
+    assert history(1, measure=True) == histories[1]
+    assert history(1, keys=(bytes(16),)) == history(1, wire=True, keys=(bytes(16),))
 
 
 # the event queue

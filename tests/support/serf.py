@@ -137,10 +137,6 @@ class SerfDriver(Driver):
         """The kind and member name of each member event since the last call."""
         return [(event.change.value, event.member.name) for event in self.take(MemberEvent)]
 
-    def changed(self, change: MemberChange, name: str) -> bool:
-        """Whether this was the only member event since the last call."""
-        return self.changes() == [(change.value, name)]
-
     def gossip(self) -> list[object]:
         """Serf messages for one packet; this counts as sending them once."""
         return [user.body for user in self.serf.get_broadcasts(self.now, 2, 1400)]

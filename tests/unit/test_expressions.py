@@ -22,26 +22,9 @@ x{1000}|x{1001}|(x{100}){11}|x{2,1}|x**|x??|x{2}{3}|x{,2}|^*hello|*|(*)|(a|a)|[|
 (?=h)|(?!h)|(?<=h)|(?>h)|(?#c)h|(?P=n)|(?P<>h)|(?U)h.*?|(?ims-U:hello)|\a|\bhello\b|[\b]|[\w-]+|[^\pL]*|(?i)\x{212a}
 (?:|(?|(?P|(?P<|x{0}hello|(|\|hello\
 """.replace("\n", "|").strip("|")
-
-
-def each_expression() -> list[str]:
-    """The expressions above, one by one. They are divided by bars, those with a bar of their own are given here."""
-    own = [
-        "a|b|hello",
-        "|*",
-        "(|a)*hello",
-        "(^|h)*.*",
-        "\\",
-        "",
-        "\udcff",
-        "[\udcff]",
-        "h\0",
-        "\\\0",
-        "\\\n",
-        "é|λ",
-        ".",
-    ]
-    return [*EXPRESSIONS.split("|"), *own]
+"""Expressions separated by bars."""
+ALTERNATIONS = ("a|b|hello", "|*", "(|a)*hello", "(^|h)*.*", "é|λ")
+ODD_CHARACTERS = ("\\", "", "\udcff", "[\udcff]", "h\0", "\\\0", "\\\n", ".")
 
 
 def found(expression: str, text: str) -> bool | None:
@@ -119,7 +102,7 @@ def test_a_real_agent_finds_and_refuses_the_same(serf_binary: str) -> None:
         client = RpcClient(address)
         for text in TEXTS:
             client.call("tags", Tags={"v": text}, DeleteTags=None)
-            for expression in each_expression():
+            for expression in (*EXPRESSIONS.split("|"), *ALTERNATIONS, *ODD_CHARACTERS):
                 theirs = None
                 try:  # it searches ^expression$, and closes the connection if it refuses
                     theirs = bool(

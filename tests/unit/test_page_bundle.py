@@ -70,9 +70,7 @@ def test_text_and_shapes_can_be_seen(theme: int) -> None:
     pairs = [(text, ground) for text in ("text", "faint", "accent", "bad") for ground in ("card", "soft", "page")]
     pairs += [("accent-text", "accent"), *((f"{status}-ink", status) for status in STATUSES)]
     pairs += [("mark-text", mark) for mark in ("good", "bad", "open")]
-    assert {pair: round(contrast(found[pair[0]], found[pair[1]]), 1) for pair in pairs} == {
-        pair: pytest.approx(max(4.5, contrast(found[pair[0]], found[pair[1]])), abs=0.06) for pair in pairs
-    }
+    assert [(text, ground) for text, ground in pairs if round(contrast(found[text], found[ground]), 1) < 4.5] == []
     shapes = [*(f"{status}-line" for status in STATUSES), "accent", *(f"side-{side}" for side in "abcd")]
     assert {name for name in shapes if contrast(found[name], found["card"]) < 3} == set()
 

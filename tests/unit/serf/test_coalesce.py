@@ -1,10 +1,5 @@
 """Coalescing: what is delivered, when, and in which order."""
 
-import json
-from pathlib import Path
-
-import pytest
-
 from moot.gossip.serf.events import (
     PERIOD,
     QUIESCENCE,
@@ -69,38 +64,18 @@ def test_each_kind_of_change_is_one_event_in_the_order_of_the_changes() -> None:
 
 def test_of_the_user_events_with_one_name_those_with_the_highest_time_are_delivered() -> None:
     coalescer = Coalescer()
-    old, x, cache, older, y = (
-        user(*parts)
-        for parts in (("deploy", 5, b"old"), ("deploy", 7, b"x"), ("cache", 1), ("deploy", 6), ("deploy", 7, b"y"))
-    )
-    for event in (old, x, cache, older, y):
+    old, x, y, cache = user("deploy", 5), user("deploy", 7, b"x"), user("deploy", 7, b"y"), user("cache", 1)
+    for event in (old, x, cache, user("deploy", 6), y):
         assert coalescer.add(0.0, event) == ()
     assert coalescer.flush(1.0) == [x, y, cache]
     coalescer.add(2.0, old)
     assert coalescer.flush(3.0) == [old]
 
 
-def test_a_real_agent_delivers_the_same_of_two_user_events() -> None:
-    steps = json.loads((Path(__file__).parents[2] / "vectors" / "serf_trace.json").read_text())["steps"]
-    (step,) = [step for step in steps if step["step"] == "coalesced: only highest LTime"]
-    ltime, name, payload = step["observed"][0]
-    coalescer = Coalescer()
-    coalescer.add(0.0, user(name, ltime - 1, b"1"))
-    coalescer.add(0.1, user(name, ltime, payload.encode()))
-    assert coalescer.flush(1.1) == [user(name, ltime, payload.encode())]
-
-
-@pytest.mark.parametrize(
-    "event",
-    [
-        user("deploy", 5, coalesce=False),
-        query_event(1),
-        MemberLeaving(SerfMember(member("a"), MemberStatus.LEAVING)),
-    ],
-    ids=lambda event: type(event).__name__,
-)
-def test_other_events_are_delivered_at_once(event: object) -> None:
-    assert Coalescer().add(0.5, event) == (event,)
+def test_other_events_are_delivered_immediately() -> None:
+    leaving = MemberLeaving(SerfMember(member("a"), MemberStatus.LEAVING))
+    for event in (user("deploy", 5, coalesce=False), query_event(1), leaving):
+        assert Coalescer().add(0.5, event) == (event,)
 
 
 def test_members_and_user_events_are_due_independently() -> None:

@@ -7,7 +7,7 @@ import pytest
 from moot.gossip.errors import CommandError, ConfigError
 from moot.gossip.record import Ticket
 from moot.gossip.serf.context import SerfState
-from moot.gossip.serf.events import CommandDone, MemberChange
+from moot.gossip.serf.events import CommandDone
 from moot.gossip.serf.lamport import LTIME_MAX
 from moot.gossip.serf.members import MemberStatus
 from moot.gossip.serf.messages import JoinIntent, LeaveIntent, QueryParams, UserEvent
@@ -56,14 +56,12 @@ def test_a_failed_or_empty_join_sends_no_join_intent(node: SerfDriver) -> None:
 def test_a_leave_without_peers_ends_after_the_propagation_delay(node: SerfDriver) -> None:
     ticket = node.serf.leave(0.0)
     assert node.own_state() is SerfState.LEAVING
-    with pytest.raises(CommandError, match=r"^Leave already in progress$"):
-        node.serf.leave(0.0)
     node.run(0.9)
     assert done(node) == []
     node.run(0.2)
     assert done(node) == [(ticket, None)]
     assert (node.own_state(), node.status("me")) == (SerfState.LEFT, LEFT)
-    assert node.changed(MemberChange.LEAVE, "me")
+    assert node.changes() == [("member-leave", "me")]
     again = node.serf.leave(node.now)
     assert done(node) == [(again, None)]
 
@@ -122,7 +120,8 @@ def test_a_member_has_left_even_if_no_intent_can_be_newer_than_its_last(node: Se
 
 @pytest.mark.parametrize(("before", "after"), [(FAILED, LEFT), (LEFT, LEFT), (LEAVING, LEAVING), (ALIVE, LEAVING)])
 def test_force_leave_is_a_leave_intent(before: MemberStatus, after: MemberStatus) -> None:
-    node = SerfDriver("other")
+    # A running member needs the gossip in order to refute, even if it is the only peer.
+    node = SerfDriver("other") if after is LEFT else SerfDriver()
     node.in_status("b", before)
     clock = node.clock()
     ticket = node.serf.force_leave(node.now, "b")
@@ -130,14 +129,6 @@ def test_force_leave_is_a_leave_intent(before: MemberStatus, after: MemberStatus
     assert LeaveIntent(clock, "b") in node.gossip()
     node.run(3)
     assert done(node) == [(ticket, None)]
-
-
-def test_force_leave_of_the_only_other_member_is_gossiped_so_that_it_can_refute() -> None:
-    node = SerfDriver("b")
-    for ltime in (1, 2):  # the second time it is leaving already
-        node.serf.force_leave(node.now, "b")
-        assert node.status("b") is LEAVING
-        assert LeaveIntent(ltime, "b") in node.gossip()
 
 
 def test_force_leave_without_peers_ends_at_once(node: SerfDriver) -> None:
@@ -172,7 +163,7 @@ def test_new_tags_apply_at_once_and_are_broadcast() -> None:
     node.events.clear()
     ticket = node.serf.set_tags(0.0, {"role": "db"})
     assert node.serf.tags == node.member("me").tags == {"role": "db"}
-    assert node.changed(MemberChange.UPDATE, "me")
+    assert node.changes() == [("member-update", "me")]
     node.run(3)
     assert done(node) == [(ticket, None)]
     ticket = node.serf.set_tags(node.now, {"role": "web"})

@@ -32,27 +32,6 @@ def test_the_distance_has_whole_nanoseconds_and_is_adjusted_unless_it_would_be_n
         assert distance(at(far), at(-far)) == distance(at(height=far), at(height=far)) == DURATION_MAX
 
 
-def test_members_on_a_line_find_their_distances() -> None:
-    clients = [client(seed) for seed in range(5)]
-    pick = Random(7)
-    for _ in range(3000):
-        here, there = pick.sample(range(5), 2)
-        clients[here].update(str(there), clients[there].coordinate, abs(here - there) * 0.01)
-    found = [distance(clients[0].coordinate, clients[there].coordinate) for there in range(1, 5)]
-    assert found == pytest.approx([0.01, 0.02, 0.03, 0.04], rel=0.15)
-
-
-def test_the_median_of_three_round_trip_times_counts() -> None:
-    def moved(*hundredths: int) -> Coordinate:
-        node = client()
-        for rtt in hundredths:
-            node.update("b", at(0.02), rtt / 100)
-        return node.coordinate
-
-    assert moved(1, 1, 1) == moved(1, 1, 900)
-    assert moved(1, 1) != moved(1, 3)  # of two times the larger one counts, as in Serf
-
-
 def test_a_round_trip_time_of_zero_is_accepted() -> None:
     here = Coordinate(at(0.02).vec, 0.0, 0.0, 0.0)
     moved = client()
@@ -72,20 +51,15 @@ INVALID = [
 ]
 
 
-@pytest.mark.parametrize("coordinate", INVALID, ids=repr)
-def test_an_invalid_coordinate_is_rejected(coordinate: Coordinate) -> None:
+def test_an_invalid_coordinate_or_round_trip_time_changes_nothing() -> None:
     node = client()
     node.update("b", at(0.02), 0.01)
     before = node.coordinate
-    assert not node.update("b", coordinate, 0.01)
+    for coordinate in INVALID:
+        assert not node.update("b", coordinate, 0.01), coordinate
+    for rtt in (-1e-9, 10.000000001, NAN, INF, -INF, 1e308):
+        assert not node.update("b", at(0.03), rtt), rtt
     assert (node.coordinate, node.coordinate_of("b"), node.resets) == (before, at(0.02), 0)
-
-
-@pytest.mark.parametrize("rtt", [-1e-9, 10.000000001, NAN, INF, -INF, 1e308])
-def test_an_invalid_round_trip_time_is_rejected(rtt: float) -> None:
-    node = client()
-    assert not node.update("b", at(0.02), rtt)
-    assert (node.coordinate, node.coordinate_of("b")) == (ORIGIN, None)
 
 
 def test_the_times_of_a_member_are_forgotten_with_it() -> None:

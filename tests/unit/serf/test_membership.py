@@ -6,7 +6,7 @@ import pytest
 
 from moot.gossip.config import SerfConfig
 from moot.gossip.serf import membership
-from moot.gossip.serf.events import MemberChange, MemberEvent, MemberLeaving
+from moot.gossip.serf.events import MemberChange, MemberEvent
 from moot.gossip.serf.lamport import LTIME_MAX
 from moot.gossip.serf.members import MemberStatus, encode_tags
 from moot.gossip.serf.membership import NAME_MAX, RECENT_MAX
@@ -23,7 +23,7 @@ ALIVE, LEAVING, LEFT, FAILED = MemberStatus.ALIVE, MemberStatus.LEAVING, MemberS
 # events of Swim
 
 
-def test_a_failure_names_the_member_that_declared_it(node: SerfDriver) -> None:
+def test_a_failure_has_a_source_and_a_time_that_a_force_leave_keeps(node: SerfDriver) -> None:
     node.alive("b")
     node.run(1)
     node.dies("b")
@@ -32,6 +32,9 @@ def test_a_failure_names_the_member_that_declared_it(node: SerfDriver) -> None:
         (MemberChange.JOIN, ""),
         (MemberChange.FAILED, "judge"),
     ]
+    node.run(1)
+    node.leave_intent("b", 3)
+    assert node.member("b").gone_at == 1
     node.alive("b", inc=2)
     assert node.member("b").gone_at == 0.0
 
@@ -43,7 +46,7 @@ def test_new_tags_are_an_update() -> None:
     node.receive(alive("b", 2, meta=encode_tags({"role": "db"})))
     assert node.member("b").tags == {"role": "db"}
     assert node.ltime("b") == 3
-    assert node.changed(MemberChange.UPDATE, "b")
+    assert node.changes() == [("member-update", "b")]
 
 
 @pytest.mark.parametrize(("after", "flaps"), [(59.9, 1), (60.0, 0)])
@@ -65,7 +68,7 @@ def test_a_member_that_returns_soon_after_a_failure_has_flapped(node: SerfDriver
     ("before", "leave", "join"),
     [(ALIVE, LEAVING, ALIVE), (LEAVING, LEAVING, ALIVE), (LEFT, LEFT, LEFT), (FAILED, LEFT, FAILED)],
 )
-def test_newer_intents_are_applied_and_gossiped_and_others_are_not(
+def test_only_newer_intents_are_applied_and_gossiped_as_the_bytes_received(
     before: MemberStatus, leave: MemberStatus, join: MemberStatus
 ) -> None:
     for intent, after in ((LeaveIntent(9, "b"), leave), (JoinIntent(9, "b"), join)):
@@ -76,34 +79,11 @@ def test_newer_intents_are_applied_and_gossiped_and_others_are_not(
         node.receive_serf(LeaveIntent(ltime, "b"), JoinIntent(ltime, "b"))
         assert node.serf.table.version == version
         assert node.gossip() == []
-        node.receive_serf(intent)
+        node.receive(User(intent, b"original bytes"))
         assert (node.status("b"), node.ltime("b"), node.clock()) == (after, 9, 10)
         assert node.changes() == ([("member-leave", "b")] if (before, after) == (FAILED, LEFT) else [])
         assert node.serf.table.version > version
-        assert node.gossip() == [intent]
-
-
-def test_a_forced_leave_keeps_the_time_of_the_failure() -> None:
-    node = SerfDriver("b")
-    node.run(3)
-    node.dies("b")
-    node.run(1)
-    node.leave_intent("b", 3)
-    assert node.member("b").gone_at == 3
-
-
-def test_members_that_start_and_stop_leaving_are_reported() -> None:
-    node = SerfDriver("b")
-    node.leave_intent("b", 3)
-    node.join_intent("b", 4)
-    assert [event.member.status for event in node.take(MemberLeaving)] == [LEAVING, ALIVE]
-
-
-def test_intents_are_gossiped_as_the_bytes_received() -> None:
-    node = SerfDriver("b")
-    user = User(LeaveIntent(3, "b"), b"\x00 as it came")
-    node.receive(user)
-    assert node.serf.get_broadcasts(0.0, 2, 1400)[0] is user
+        assert node.serf.get_broadcasts(0.0, 2, 1400) == [User(intent, b"original bytes")]
 
 
 def test_an_intent_about_an_unknown_name_is_gossiped_once_and_stored_for_five_minutes(node: SerfDriver) -> None:

@@ -9,7 +9,7 @@ from moot.gossip.record import Address
 from moot.gossip.serf import membership
 from moot.gossip.serf.members import MemberStatus
 from moot.gossip.serf.membership import PRUNED_MAX, Pruned
-from moot.gossip.serf.messages import JoinIntent, LeaveIntent
+from moot.gossip.serf.messages import LeaveIntent
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.members import Status
 from moot.gossip.swim.messages import Ack, Ping
@@ -133,30 +133,18 @@ def test_a_member_returns_after_a_newer_join_intent() -> None:
     assert (node.status("b"), node.ltime("b")) == (ALIVE, 10)
 
 
-def test_a_member_returns_when_it_answers_a_ping() -> None:
+def test_a_member_is_pinged_on_one_stream_at_a_time_and_returns_when_it_answers() -> None:
     node = after_prune()
-    node.receive(alive("b", 1))
-    assert node.status("b") is None
-    node.run(1.0)
-    (ping,) = pings(node)
-    assert ping.to == member("b").address
-    node.reply(ping, Ping(1, "b"))  # no answer to a ping
-    assert node.status("b") is None
-    node.receive(alive("b", 1))
-    node.run(1.0)
-    node.reply(pings(node)[-1], Ack(1))
-    assert (node.status("b"), node.ltime("b")) == (ALIVE, 9)
-
-
-def test_a_member_that_does_not_answer_stays_pruned_and_may_be_pinged_again() -> None:
-    node = after_prune()
-    for count in (1, 2):
+    for count, reply in enumerate((None, Ping(1, "b"), Ack(1)), 1):
         node.receive(alive("b", 3), alive("b", 3))
         node.run(1.0)
         node.receive(alive("b", 3))
-        assert len(pings(node)) == count
-        node.fail(pings(node)[-1])
-        assert node.status("b") is None
+        assert (node.status("b"), pinged(node)) == (None, [member("b").address] * count)
+        if reply is None:
+            node.fail(pings(node)[-1])
+        else:
+            node.reply(pings(node)[-1], reply)
+    assert (node.status("b"), node.ltime("b")) == (ALIVE, 9)
 
 
 HERE, FORGED, OTHER = address(2), address(3), address(4)
@@ -233,18 +221,10 @@ def after_unnoticed_prune() -> SerfDriver:
     return node
 
 
-def test_a_running_member_is_listed_again_after_its_join_intent() -> None:
+def test_a_running_member_receives_the_prune_again_and_is_listed_after_two_minutes() -> None:
     node = after_unnoticed_prune()
     node.sync(push_pull({"b": 0, "me": 0}), [member("b")])
     assert node.gossip() == [LeaveIntent(1, "b", True)]
-    node.join_intent("b", 10)
-    assert (node.status("b"), node.ltime("b")) == (ALIVE, 10)
-    assert node.changes() == [("member-join", "b")]
-    assert JoinIntent(10, "b") in node.gossip()
-
-
-def test_a_running_member_is_listed_again_after_two_minutes() -> None:
-    node = after_unnoticed_prune()
     node.run(115.0, Timer.REAP)
     assert node.status("b") is None
     node.run(15.0)

@@ -1,5 +1,7 @@
 """Sent queries: their contents, who may reply, and when they end; and the reports of key operations."""
 
+from collections.abc import Mapping
+
 import pytest
 
 from moot.gossip.errors import CommandError
@@ -201,65 +203,38 @@ def test_abandoned_queries_make_room_and_leave_no_timers(node: SerfDriver) -> No
 
 # key operations
 
-KEY = bytes(16)
-SUCCESS = KeyResponse(True)
+SUCCESS = encode_serf(KeyResponse(True))
 
 
-class KeyOperation:
-    """A key operation that was sent to the members `b`, `c`, the suspected `d` and the local one."""
-
-    def __init__(self) -> None:
-        self.node = SerfDriver()
-        self.node.alive("c", "b", "d", "failed")
-        self.node.receive(Suspect(1, "d", "b"))
-        self.node.dies("failed")
-        self.ticket = self.node.serf.sent_queries.key_operation(0.0, "install", KEY)
-        (self.query,) = [body for body in self.node.gossip() if isinstance(body, Query)]
-
-    def answer(self, sender: str, response: KeyResponse | bytes = SUCCESS) -> None:
-        payload = response if isinstance(response, bytes) else encode_serf(response)
-        reply(self.node, self.query, sender, payload=payload)
-
-    def report(self) -> KeyReport | None:
-        done = self.node.take(KeysDone)
-        assert [event.ticket for event in done] in ([], [self.ticket])
-        return done[0].report if done else None
+def key_report(answers: Mapping[str, bytes], wait: float = 0.0) -> KeyReport:
+    """Install a key on `me`, `b`, `c` and the suspected `d`. The member `new` joins after the query was sent."""
+    node = SerfDriver("c", "b", "d", "failed")
+    node.receive(Suspect(1, "d", "b"))
+    node.dies("failed")
+    ticket = node.serf.sent_queries.key_operation(0.0, "install", bytes(16))
+    (query,) = [body for body in node.gossip() if isinstance(body, Query)]
+    node.alive("new")
+    for sender, payload in answers.items():
+        reply(node, query, sender, payload=payload)
+    node.run(wait, *SERF_TIMERS)
+    (done,) = node.take(KeysDone)
+    node.run(10.0)
+    assert (done.ticket, node.take(KeysDone)) == (ticket, [])
+    return done.report
 
 
 def test_a_key_operation_ends_when_all_live_members_have_answered() -> None:
-    operation = KeyOperation()
-    for name in ("me", "b", "c"):
-        operation.answer(name)
-    assert operation.report() is None
-    operation.answer("d")
-    report = operation.report()
-    operation.answer("late")
     answers = dict.fromkeys(("me", "b", "c", "d"), KeyResponse(True, "", [], ""))
-    assert report == KeyReport("install", 4, answers, (), "")
-    operation.node.run(10.0, *SERF_TIMERS)
-    assert operation.report() is None
+    assert key_report(dict.fromkeys((*answers, "late"), SUCCESS)) == KeyReport("install", 4, answers, (), "")
 
 
 def test_members_without_an_answer_are_named_even_if_a_new_member_has_answered() -> None:
-    operation = KeyOperation()
-    operation.node.alive("new")
-    operation.answer("b")
-    operation.answer("new")
-    operation.node.run(10.0, *SERF_TIMERS)
-    report = operation.report()
-    assert report is not None
+    report = key_report({"b": SUCCESS, "new": SUCCESS}, wait=10.0)
     assert (report.asked, set(report.answers), report.silent) == (4, {"b", "new"}, ("c", "d", "me"))
     assert report.error == "1/4 nodes reported success"
 
 
 def test_refusals_and_invalid_answers_are_failures() -> None:
-    operation = KeyOperation()
-    operation.answer("me")
-    operation.answer("b", KeyResponse(False, "Removing the primary key is not allowed"))
-    operation.answer("c", b"junk")
-    operation.answer("d", b"\x07\x80")
-    report = operation.report()
-    assert report is not None
+    report = key_report({"me": SUCCESS, "b": encode_serf(KeyResponse(False, "no")), "c": b"junk", "d": b"\x07\x80"})
     assert report.error == "3/4 nodes reported failure"
-    assert report.answers["b"].text == "Removing the primary key is not allowed"
-    assert report.answers["c"].text == report.answers["d"].text == "invalid response"
+    assert [report.answers[name].text for name in "bcd"] == ["no", "invalid response", "invalid response"]

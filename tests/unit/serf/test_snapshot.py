@@ -4,15 +4,10 @@ import pytest
 
 from moot.gossip.record import Address
 from moot.gossip.serf import snapshot
-from moot.gossip.serf.events import (
-    MemberChange,
-    MemberLeaving,
-    RejoinAbandoned,
-    UserEventReceived,
-)
+from moot.gossip.serf.events import MemberChange, MemberLeaving, RejoinAbandoned
 from moot.gossip.serf.members import MemberStatus, SerfMember
-from moot.gossip.serf.messages import UserEvent
 from moot.gossip.serf.snapshot import LINE_MAX, WARNINGS_MAX, Restored, SnapshotRecorder, replay
+from tests.support.rpc import user_event
 from tests.support.serf import member_event, query_event
 from tests.support.swim import address, member
 
@@ -64,38 +59,12 @@ def test_names_may_contain_blanks_and_any_bytes() -> None:
     assert read("alive: a  127.0.0.1:7946", "not-alive: a ").alive == {}
 
 
-def test_a_leave_removes_all_members_unless_the_agent_rejoins() -> None:
-    lines = (
-        "alive: a 127.0.0.1:7946",
-        "# moot failed: b 127.0.0.2:7946",
-        "clock: 5",
-        "event-clock: 6",
-        "query-clock: 7",
-        "leave",
-        "clock: 8",
-    )
-    assert read(*lines) == Restored(clock=8)
-    assert read(*lines, rejoin=True) == Restored({"a": A}, {"b": B}, 8, 6, 7, ignored_leave=True)
-
-
 @pytest.mark.parametrize(
     ("line", "error"),
     [
-        *(
-            (f"alive: {rest}", "no address")
-            for rest in (
-                "a",
-                "127.0.0.1:7946",
-                "a 127.0.0.1",
-                "a 127.0.0.1:0",
-                "a 127.0.0.1:65536",
-                "a 127.0.0.1:7946x",
-                "a 127.0.0.256:7946",
-                "a localhost:7946",
-                "a [127.0.0.1:7946",
-                "a :7946",
-            )
-        ),
+        *((f"alive: {rest}", "no address") for rest in ("a", "127.0.0.1:7946")),
+        *((f"alive: a 127.0.0.1{port}", "no address") for port in ("", ":0", ":65536", ":7946x")),
+        *((f"alive: a {host}:7946", "no address") for host in ("127.0.0.256", "localhost", "[127.0.0.1", "")),
         ("# moot failed: a", "no address"),
         *((f"clock: {number}", "not a 64-bit") for number in ("", "-1", "+1", "1_0", "\u0661", "1 ", str(2**64))),
         ("event-clock: " + "9" * 5000, "not a 64-bit"),
@@ -126,17 +95,12 @@ def test_a_line_after_nul_bytes_is_read(torn: bytes, size: int) -> None:
     assert replay(chunks, rejoin_after_leave=False) == Restored(alive={"a": A, "c": B})
 
 
-def test_an_incomplete_last_line_is_ignored() -> None:
-    restored = replay([b"alive: a 127.0.0.1:7946\nalive: b 127.0.0.2:79"], rejoin_after_leave=False)
-    assert (restored.alive, restored.torn_size) == ({"a": A}, 21)
-    assert restored.warnings == ["incomplete last line skipped, probably from a crash"]
-
-
-def test_long_lines_are_skipped() -> None:
+def test_long_and_incomplete_lines_are_skipped() -> None:
     chunks = [b"clock: 3\n", *[b"x" * 65536] * 64, b"\nclock: 4\n", *[b"y" * 65536] * 64]
     restored = replay(chunks, rejoin_after_leave=False)
     assert (restored.clock, restored.torn_size) == (4, 64 * 65536)
     assert restored.warnings[0].startswith(f"line 2 skipped, longer than {LINE_MAX} bytes: 'xxx")
+    assert restored.warnings[1:] == ["incomplete last line skipped, probably from a crash"]
 
 
 def test_the_oldest_of_too_many_members_are_dropped(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -176,14 +140,9 @@ def test_members_without_a_valid_address_or_name_are_not_recorded_as_alive() -> 
 
 
 def test_clocks_are_recorded_when_they_have_advanced() -> None:
-    events = [
-        UserEventReceived(UserEvent(5, "deploy")),
-        UserEventReceived(UserEvent(5, "other")),
-        UserEventReceived(UserEvent(4, "old")),
-        query_event(7),
-        MemberLeaving(SerfMember(member("a"), MemberStatus.LEAVING)),
-    ]
-    assert recorded(*events) == ["event-clock: 5", "query-clock: 7"]
+    events = [user_event("deploy", ltime=ltime) for ltime in (5, 5, 4)]
+    leaving = MemberLeaving(SerfMember(member("a"), MemberStatus.LEAVING))
+    assert recorded(*events, query_event(7), leaving) == ["event-clock: 5", "query-clock: 7"]
     recorder = SnapshotRecorder()
     assert recorder.advance(1, 1, 1) == b""
     assert recorder.record(member_event(JOIN, "a"), 5) == b"alive: a 127.0.0.1:7946\nclock: 4\n"
@@ -192,7 +151,7 @@ def test_clocks_are_recorded_when_they_have_advanced() -> None:
     assert recorder.advance(6, 3, 9) == b""
 
 
-def test_a_compacted_file_has_the_members_the_clocks_and_a_leave() -> None:
+def test_a_compacted_file_keeps_a_leave_which_removes_all_members_unless_the_agent_rejoins() -> None:
     recorder = SnapshotRecorder(Restored({"a": A}, {"b": B, "c": B}, clock=3, event_clock=4))
     assert recorder.record(RejoinAbandoned("c"), 1) == b"not-alive: c\n"
     assert recorder.record(RejoinAbandoned("c"), 1) == b""
@@ -200,15 +159,13 @@ def test_a_compacted_file_has_the_members_the_clocks_and_a_leave() -> None:
     clocks = ["clock: 3", "event-clock: 4", "query-clock: 0"]
     assert recorder.content().decode().splitlines() == [*members, *clocks]
     assert [recorder.leave(), recorder.leave()] == [b"leave\n", b""]
-    assert (
-        recorded(
-            member_event(JOIN, "d"), UserEventReceived(UserEvent(5, "x")), RejoinAbandoned("a"), recorder=recorder
-        )
-        == []
-    )
+    late = (member_event(JOIN, "d"), user_event("x", ltime=5), RejoinAbandoned("a"))
+    assert recorded(*late, recorder=recorder) == []
     assert recorder.content().decode().splitlines() == [*members, *clocks, "leave"]
     assert recorder.advance(10, 11, 12) == b"clock: 9\n"
     assert recorder.content().decode().splitlines() == [*members, *clocks, "leave", "clock: 9"]
+    assert read(*members, *clocks, "leave", "clock: 9") == Restored(clock=9)
+    assert read(*members, *clocks, "leave", rejoin=True) == Restored({"a": A}, {"b": B}, 3, 4, ignored_leave=True)
 
 
 def test_a_file_may_have_twice_the_size_of_a_compacted_one() -> None:

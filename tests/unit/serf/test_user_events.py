@@ -48,12 +48,8 @@ def test_a_clock_witnesses_newer_times_that_a_regular_pool_can_have_reached() ->
 
 
 def test_a_clock_catches_up_with_any_time_and_stops_at_the_end() -> None:
-    clock = LamportClock()
-    for ltime, after in (
-        (2**63 + 2 * JUMP_MAX, 2**63 + 2 * JUMP_MAX),
-        (5, 2**63 + 2 * JUMP_MAX),
-        (LTIME_MAX + 1, LTIME_MAX),
-    ):
+    clock, huge = LamportClock(), 2**63 + 2 * JUMP_MAX
+    for ltime, after in ((huge, huge), (5, huge), (LTIME_MAX + 1, LTIME_MAX)):
         clock.catch_up(ltime)
         assert clock.time == after
     clock.increment()

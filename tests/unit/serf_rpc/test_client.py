@@ -84,7 +84,7 @@ def perform(client: RpcClient, command: str, arguments: dict[str, Any]) -> None:
         client.call(command, **arguments)
 
 
-@pytest.mark.parametrize("conversation", conversations("ipc_cli.json"), ids=ids)
+@pytest.mark.parametrize("conversation", conversations("ipc_cli"), ids=ids)
 def test_requests_equal_those_recorded_from_the_serf_command(conversation: Conversation) -> None:
     failures = []
     with answering(*conversation.answers) as (address, received), RpcClient(address) as client:
@@ -104,7 +104,7 @@ def test_requests_equal_those_recorded_from_the_serf_command(conversation: Conve
 
 
 def test_recorded_responses_of_the_real_agent_are_decoded() -> None:
-    found = {recording.commands[1:]: recording for recording in reversed(conversations("ipc_cli.json"))}
+    found = {recording.commands[1:]: recording for recording in reversed(conversations("ipc_cli"))}
     responses = found["stats", "get-coordinate", "get-coordinate"].answers
     with answering(*responses) as (address, _), RpcClient(address) as client:
         assert client.stats()["agent"] == {"name": "n1"}

@@ -1,7 +1,5 @@
 """Settings, and the formulas against the results of memberlist's functions."""
 
-import json
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -11,10 +9,9 @@ from moot.gossip.errors import ConfigError
 from moot.gossip.swim.gossip import retransmit_limit
 from moot.gossip.swim.member_state import Suspicion, confirmations_needed, suspicion_remaining, suspicion_timeout
 from moot.gossip.swim.push_pull import push_pull_scale
+from tests.support.vectors import load
 
-VALUES: dict[str, list[dict[str, Any]]] = json.loads(
-    (Path(__file__).parents[2] / "vectors" / "formulas.json").read_text()
-)["values"]
+VALUES = load("formulas")["values"]
 
 
 @pytest.mark.parametrize("row", VALUES["suspicion_min_and_retransmit"], ids=lambda row: f"n={row['n']}")
@@ -40,9 +37,10 @@ def test_confirmations_shorten_a_suspicion(row: dict[str, Any]) -> None:
     assert round(computed * 1e9) == row["remaining_ns"]
 
 
-def test_small_pools_ask_for_no_confirmations() -> None:
+def test_small_pools_use_the_shortest_timeout_without_confirmations() -> None:
     assert [confirmations_needed(4, n) for n in (1, 2, 3, 4, 100)] == [0, 0, 0, 2, 2]
     assert confirmations_needed(2, 100) == 0
+    assert Suspicion(0.0, "a", 3, LAN).due == 4.0
 
 
 def test_each_other_member_may_confirm_a_suspicion_once() -> None:
@@ -54,10 +52,6 @@ def test_each_other_member_may_confirm_a_suspicion_once() -> None:
     assert suspicion.confirm(1.0, "c")
     assert suspicion.due == 4.0
     assert not suspicion.confirm(1.0, "d")
-
-
-def test_small_pools_use_the_shortest_timeout() -> None:
-    assert Suspicion(0.0, "a", 3, LAN).due == 4.0
 
 
 def test_all_profiles_enable_lifeguard() -> None:

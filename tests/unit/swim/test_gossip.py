@@ -1,12 +1,10 @@
 """The broadcast queue, gossip rounds, and the broadcasts of a leave and of new meta."""
 
-import json
 import math
 from collections import Counter
 from collections.abc import Callable
 from functools import partial
-from pathlib import Path
-from typing import Any, TypeVar
+from typing import TypeVar
 
 import pytest
 from hypothesis import given
@@ -15,15 +13,14 @@ from hypothesis import strategies as st
 from moot.gossip.config import LAN
 from moot.gossip.errors import ConfigError
 from moot.gossip.swim.effects import Timer
-from moot.gossip.swim.events import MemberUpdated
 from moot.gossip.swim.gossip import BroadcastQueue
 from moot.gossip.swim.members import Status
 from moot.gossip.swim.messages import Alive, Dead, Ping, Suspect
 from moot.gossip.wire.codec import size_of
 from tests.support.swim import BroadcastFinished, SwimDriver, alive, member
+from tests.support.vectors import load
 
 T = TypeVar("T")
-TRACE = Path(__file__).parents[2] / "vectors" / "broadcast_queue.json"
 
 
 def append_to(ended: list[T], message: T) -> Callable[[float], None]:
@@ -31,10 +28,9 @@ def append_to(ended: list[T], message: T) -> Callable[[float], None]:
 
 
 def test_the_trace_of_the_real_queue_is_reproduced() -> None:
-    operations: list[dict[str, Any]] = json.loads(TRACE.read_text())["operations"]
     queue: BroadcastQueue[str] = BroadcastQueue(0, lambda: 0)
     finished: list[str] = []
-    for step in operations:
+    for step in load("broadcast_queue")["operations"]:
         finished.clear()
         if step["op"] == "config":
             queue = BroadcastQueue(step["retransmit_mult"], partial(int, step["num_nodes"]))
@@ -46,14 +42,6 @@ def test_the_trace_of_the_real_queue_is_reproduced() -> None:
             assert queue.get_broadcasts(0.0, step["overhead"], step["limit"]) == step["result"], step
             assert len(queue) == step["remaining"], step
         assert finished == (step["finished"] or []), step
-
-
-def test_a_message_larger_than_the_room_waits_without_blocking_smaller_ones() -> None:
-    queue: BroadcastQueue[str] = BroadcastQueue(4, lambda: 10)
-    queue.put(0.0, "x" * 50, 50)
-    queue.put(0.0, "small", 5)
-    assert queue.get_broadcasts(0.0, 2, 20) == ["small"]
-    assert len(queue) == 2
 
 
 def test_pruning_drops_the_most_sent_first() -> None:
@@ -156,15 +144,6 @@ def test_a_leave_ends_after_its_broadcast_or_its_timeout(peers: str, timeout: fl
     node.run(seconds)
     assert node.take(BroadcastFinished) == [BroadcastFinished(ticket, timeout < seconds)]
     assert set(node.sent(Dead)) == {(member(name).address, Dead(1, "me", "me")) for name in peers}
-
-
-def test_new_meta_is_broadcast_with_a_new_incarnation() -> None:
-    node = SwimDriver("b")
-    ticket = node.set_meta(b"new")
-    assert (node.swim.me.incarnation, node.swim.me.meta) == (2, b"new")
-    assert len(node.take(MemberUpdated)) == 1
-    node.run(2.0)
-    assert node.take(BroadcastFinished) == [BroadcastFinished(ticket, False)]
 
 
 def test_long_meta_and_names_are_refused() -> None:

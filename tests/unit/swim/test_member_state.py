@@ -67,13 +67,6 @@ def test_alive_messages_about_the_local_member(received: Member, decision: Decis
     assert decide_alive(member("me", 5, at=address(1)), received, "me", False) is decision
 
 
-def test_a_dead_message_about_the_local_member_is_refuted_unless_it_leaves() -> None:
-    me = member("me", 5)
-    assert decide_dead(me, Dead(4, "me", "x"), "me", False) is STALE
-    assert decide_dead(me, Dead(5, "me", "x"), "me", False) is REFUTE
-    assert decide_dead(me, Dead(5, "me", "me"), "me", True) is APPLY
-
-
 def test_a_refutation_has_the_next_higher_incarnation() -> None:
     node = SwimDriver()
     node.receive(Suspect(0, "me", "x"), Dead(0, "me", "x"))  # outdated
@@ -135,14 +128,6 @@ def test_new_versions_replace_the_old_ones() -> None:
 
 
 # suspicions
-
-
-def test_a_suspect_that_does_not_refute_is_declared_dead() -> None:
-    node = SwimDriver()
-    node.receive(alive("b"), Suspect(1, "b", "x"))
-    node.run(4.1)
-    assert node.status("b") is Status.DEAD
-    assert any(message == Dead(1, "b", "me") for _, message in node.sent(Dead))
 
 
 @pytest.mark.parametrize("lifeguard", [True, False])

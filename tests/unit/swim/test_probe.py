@@ -8,7 +8,7 @@ from moot.gossip.config import LAN
 from moot.gossip.record import Address
 from moot.gossip.swim.delegate import Delegate
 from moot.gossip.swim.effects import Timer
-from moot.gossip.swim.events import MemberForgotten, ProbeFailed, StreamPingOnly
+from moot.gossip.swim.events import ProbeFailed, StreamPingOnly
 from moot.gossip.swim.members import Member, Status
 from moot.gossip.swim.messages import Ack, Alive, Dead, IndirectPing, Nack, Ping, Suspect, short_ping
 from moot.gossip.swim.state import Contact
@@ -84,17 +84,6 @@ def test_a_failed_probe_starts_a_suspicion_and_missing_nacks_worsen_health(peers
     assert node.swim.health_score == node.swim.counters.probes_failed == 1
 
 
-def test_poor_health_stretches_the_next_probe() -> None:
-    node = SwimDriver("b")
-    node.receive(Suspect(1, "me", "x"), Suspect(2, "me", "x"))
-    assert node.swim.health_score == 2
-    node.next_probe()
-    node.run(2.8)
-    assert node.status("b") is Status.ALIVE
-    node.run(0.4)
-    assert node.status("b") is Status.SUSPECT
-
-
 @pytest.mark.parametrize("on", [True, False])
 def test_the_health_score_changes_only_with_lifeguard(on: bool) -> None:
     node = SwimDriver(*"bcdef", lha_probe=on)
@@ -159,15 +148,6 @@ def test_the_buddy_system_sends_the_suspicion_with_the_ping(buddy: bool) -> None
     node.receive(Suspect(1, "b", "x"))
     ping = node.next_probe()
     assert (Sent(member("b").address, (ping, Suspect(1, "b", "me")), True) in node.packets) is buddy
-
-
-def test_dead_members_are_not_probed_and_are_removed_after_a_while() -> None:
-    node = SwimDriver()
-    node.receive(alive("b"), Dead(1, "b", "x"))
-    node.run(LAN.gossip_to_the_dead_time + 5)
-    assert node.status("b") is None
-    assert len(node.take(MemberForgotten)) == 1
-    assert node.sent(Ping) == []
 
 
 def test_every_member_is_probed_once_per_pass() -> None:

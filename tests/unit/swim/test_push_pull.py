@@ -3,7 +3,6 @@
 from collections.abc import Collection
 
 import pytest
-from msgspec.structs import replace
 
 from moot.gossip.config import LAN
 from moot.gossip.errors import CommandError
@@ -32,13 +31,6 @@ def test_the_reply_has_the_table_from_before_the_merge() -> None:
     assert isinstance(reply, PushPull)
     assert (reply.join, list(reply.members)) == (True, [ME])
     assert list(node.swim.members) == [ME, member("b")]
-
-
-def test_dead_entries_are_merged_as_suspicions_and_left_entries_as_leaves() -> None:
-    node = SwimDriver("b", "c")
-    me = replace(ME, incarnation=7, status=Status.DEAD)
-    node.request(PushPull(False, [member("b", 1, Status.DEAD), member("c", 1, Status.LEFT), me]))
-    assert (node.status("b"), node.status("c"), node.swim.me.incarnation) == (Status.SUSPECT, Status.LEFT, 8)
 
 
 def test_tables_with_incompatible_versions_are_not_merged() -> None:

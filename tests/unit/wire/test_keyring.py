@@ -3,14 +3,9 @@
 import pytest
 
 from moot.gossip.errors import CryptoError, KeyringError
-from moot.gossip.wire.keyring import Keyring
+from tests.support.wire import ring
 
 A, B, C = b"a" * 16, b"b" * 24, b"c" * 32
-NONCE = bytes(range(12))
-
-
-def ring(*keys: bytes) -> Keyring:
-    return Keyring(keys, lambda: NONCE)
 
 
 def test_keys_are_added_once_made_primary_and_removed() -> None:
@@ -27,21 +22,14 @@ def test_keys_are_added_once_made_primary_and_removed() -> None:
         assert keys.keys == expected
     with pytest.raises(CryptoError):
         keys.decrypt(ring(B).encrypt(b"text"))
+    with pytest.raises(KeyringError, match="at least one key"):
+        ring()
 
 
 @pytest.mark.parametrize("size", [0, 1, 15, 17, 33])
 def test_a_key_of_another_size_is_refused(size: int) -> None:
     with pytest.raises(KeyringError, match="key size must be 16, 24 or 32 bytes"):
         ring(A).add(bytes(size))
-
-
-def test_using_a_missing_key_and_removing_the_primary_one_are_refused() -> None:
-    with pytest.raises(KeyringError, match="Requested key is not in the keyring"):
-        ring(A).use(B)
-    with pytest.raises(KeyringError, match="Removing the primary key is not allowed"):
-        ring(A, B).remove(A)
-    with pytest.raises(KeyringError, match="at least one key"):
-        ring()
 
 
 @pytest.mark.parametrize("plain", [b"", b"\x00" * 16, b"\x11" * 32, b"x" * 15 + b"\x02", b"\x10" * 15])

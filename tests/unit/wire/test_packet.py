@@ -7,29 +7,31 @@ from moot.gossip.errors import CryptoError, LimitExceeded, WireError
 from moot.gossip.record import Address
 from moot.gossip.swim.messages import Ack, IndirectPing, Nack, PacketMessage, Ping, User, short_ping
 from moot.gossip.wire.codec import encode, size_of
-from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.packet import PacketCodec, compound
+from tests.support.wire import BLUE, ring
 
 PING = Ping(1, "moot")
 NACK = Nack(2)
-BLUE = WireConfig(label=b"blue")
 
 
 def codec(config: WireConfig | None = None, *keys: bytes) -> PacketCodec:
-    return PacketCodec(config or WireConfig(), Keyring(keys, lambda: bytes(12)) if keys else None)
+    return PacketCodec(config or WireConfig(), ring(*keys) if keys else None)
 
 
-def test_an_invalid_part_does_not_affect_the_others() -> None:
-    junk = [b"", b"\x63", b"\x00\xc1", b"\x06\x80", b"\x0d\x80", b"\x0c\0\0\0\0" + encode(PING), b"\x08"]
-    decoded = codec().decode(compound(encode(PING), *junk, encode(NACK)))
-    assert decoded.messages == [PING, NACK]
-    assert [error.kind for error in decoded.errors] == [
-        "empty",
-        "unsupported",
-        "malformed",
-        *["unsupported"] * 3,
-        "empty",
-    ]
+@pytest.mark.parametrize(
+    ("packet", "messages", "errors"),
+    [
+        (compound(encode(PING), b"", b"\x08", encode(NACK)), [PING, NACK], ["empty"] * 2),
+        (compound(b"\x00\xc1", encode(NACK)), [NACK], ["malformed"]),
+        (compound(b"\x63", b"\x06\x80", b"\x0d\x80", b"\x0c\0\0\0\0" + encode(PING)), [], ["unsupported"] * 4),
+        (compound(encode(PING), encode(NACK))[:-1], [PING], ["truncated"]),
+        (compound(encode(PING)) + b"rest", [PING], []),
+        (compound(), [], []),
+    ],
+)
+def test_an_invalid_part_does_not_affect_the_others(packet: bytes, messages: list[object], errors: list[str]) -> None:
+    decoded = codec().decode(packet)
+    assert (decoded.messages, [error.kind for error in decoded.errors]) == (messages, errors)
 
 
 def test_pings_that_are_shorter_than_their_response_are_refused() -> None:
@@ -46,18 +48,6 @@ def test_pings_that_are_shorter_than_their_response_are_refused() -> None:
     for request in (short_ping(1, "a"), Ping(1, "abc"), Ping(1, "a", at, "b"), IndirectPing(1, at, "a", False)):
         assert codec().decode(encode(request)).errors == []
     assert size_of(short_ping(0xFFFF_FFFF, "")) >= size_of(Ack(0xFFFF_FFFF))
-
-
-def test_parts_before_one_that_is_cut_off_are_kept() -> None:
-    whole = compound(encode(PING), encode(NACK))
-    decoded = codec().decode(whole[:-1])
-    assert decoded.messages == [PING]
-    assert [error.kind for error in decoded.errors] == ["truncated"]
-
-
-def test_bytes_after_the_last_part_are_ignored() -> None:
-    assert codec().decode(compound(encode(PING)) + b"rest").messages == [PING]
-    assert codec().decode(compound()).messages == []
 
 
 def test_more_than_255_messages_take_several_packets() -> None:
@@ -83,7 +73,7 @@ def test_a_message_beyond_16_bits_of_length_goes_alone_or_not_at_all() -> None:
         (codec(), [b"\x0c\0\0\0"], "unsupported: message type 12"),
         (codec(), [b"\x09\x82\xa4Algo\x01\xa3Buf\xa0"], "other than LZW"),
         (codec(), [b"", b"\x0c\0\0\0\0"], "empty"),
-        (codec(None, bytes(16)), [Keyring([bytes(16)], lambda: bytes(12)).encrypt(b"")], "empty"),
+        (codec(None, bytes(16)), [ring(bytes(16)).encrypt(b"")], "empty"),
         (codec(), [label + encode(PING) for label in (b"\xf4\x04blue", b"\xf4\x00")], "label"),
         (codec(BLUE), [label + encode(PING) for label in (b"", b"\xf4\x03red", b"\xf4\x05blue")], "does not match"),
         (codec(BLUE), [b"\xf4", b"\xf4\x04blu", b"\xf4\x00"], "header without its label"),

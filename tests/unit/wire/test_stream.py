@@ -1,96 +1,73 @@
 """StreamReader and frame: labels, encryption, push/pulls and errors."""
 
-from itertools import pairwise
+from itertools import pairwise, product
+from typing import Any
 
 import pytest
 
-from moot.gossip.config import WireConfig
-from moot.gossip.errors import CryptoError, LimitExceeded, WireError
+from moot.gossip.config import EVENT_SLOTS_MAX, SerfConfig, WireConfig
+from moot.gossip.errors import ConfigError, CryptoError, LimitExceeded, WireError
 from moot.gossip.pack import pack
 from moot.gossip.record import Address
 from moot.gossip.serf.messages import JoinIntent, SerfPushPull, Unknown
 from moot.gossip.swim.members import Member, Status
-from moot.gossip.swim.messages import Ack, Ping, PushPull, StreamMessage, User
+from moot.gossip.swim.messages import Ack, Ping, PushPull, User
 from moot.gossip.wire.codec import encode
-from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.limits import USER_MAX
 from moot.gossip.wire.lzw import TABLE_SIZE_MAX
 from moot.gossip.wire.serf_codec import encode_serf
 from moot.gossip.wire.stream import StreamReader, frame, member_cache
+from tests.support.wire import BLUE, PLAIN, read, ring
 
-PLAIN = WireConfig()
-BLUE = WireConfig(label=b"blue")
+KEYS = ring(bytes(16))
 PING = Ping(1, "b")
 MEMBER = Member("a", Address.parse("127.0.0.1", 7946), 3, Status.SUSPECT, b"\xff\x80")
 STATE = SerfPushPull(5, {"a": 4, "b": 0}, ["b"], 2, [], 1)
 
 
-def ring(key: bytes = bytes(16)) -> Keyring:
-    return Keyring([key], lambda: bytes(12))
-
-
-def read(
-    data: bytes, config: WireConfig = PLAIN, keys: Keyring | None = None, *, dialer: bool = True
-) -> StreamMessage:
-    message = StreamReader(config, keys, expect_label=dialer).feed(data)
-    assert message is not None
-    return message
-
-
 def test_a_reply_under_a_label_is_authenticated_by_it() -> None:
-    reply = frame(Ack(1), BLUE, ring(), dialer=False)
-    assert read(reply, BLUE, ring(), dialer=False) == Ack(1)
+    reply = frame(Ack(1), BLUE, KEYS, dialer=False)
+    assert read(reply, BLUE, KEYS, dialer=False) == Ack(1)
     with pytest.raises(CryptoError):
-        read(reply, PLAIN, ring(), dialer=False)
+        read(reply, PLAIN, KEYS, dialer=False)
 
 
-def test_a_different_label_is_refused() -> None:
+def test_a_different_label_or_a_label_on_a_reply_is_refused() -> None:
     for config, header in ((PLAIN, b"\xf4\x04blue"), (BLUE, b""), (BLUE, b"\xf4\x03red"), (BLUE, b"\xf4\x00")):
         with pytest.raises(WireError, match="label"):
             read(header + encode(PING), config)
-
-
-def test_a_label_on_a_reply_is_an_unexpected_message() -> None:
     with pytest.raises(WireError, match="type 244"):
         read(b"\xf4\x04blue" + encode(PING), BLUE, dialer=False)
 
 
 def test_a_plain_stream_is_accepted_if_incoming_is_not_verified() -> None:
     config = WireConfig(verify_incoming=False, verify_outgoing=False)
-    assert frame(PING, config, ring(), dialer=True) == encode(PING)
-    assert read(encode(PING), config, ring()) == PING
-    assert read(frame(PING, PLAIN, ring(), dialer=True), config, ring()) == PING
+    assert frame(PING, config, KEYS, dialer=True) == encode(PING)
+    assert read(encode(PING), config, KEYS) == PING
+    assert read(frame(PING, PLAIN, KEYS, dialer=True), config, KEYS) == PING
 
 
 def test_a_truncated_message_in_an_encrypted_frame_is_an_error() -> None:
     cut = encode(PushPull(True, [MEMBER], STATE))[:-1]
     head = b"\x0a" + (29 + len(cut)).to_bytes(4, "big")
     with pytest.raises(WireError, match="truncated"):
-        read(head + ring().encrypt(cut, head), PLAIN, ring())
+        read(head + KEYS.encrypt(cut, head), PLAIN, KEYS)
 
 
 def test_a_member_that_cannot_be_read_is_left_out_and_reported() -> None:
     nodes = [{"Name": "bad", "State": 4}, {"Name": "b", "Port": 65536}, {"Name": "c", "Addr": b"abc"}, {"Name": "d"}]
     nodes += [{"Name": "e", "Meta": b"m" * 513}, {"Name": "n" * 1025}, {"Name": "f", "Vsn": b"v" * 17}]
     data = b"\x06" + pack({"Join": True, "Nodes": len(nodes)}) + b"".join(map(pack, nodes))
-    reader = StreamReader(PLAIN, None, expect_label=True)
-    message = reader.feed(data)
+    message = read(data, errors="field field address meta name versions")
     assert message == PushPull(True, [Member("d", Address(b"", 0), 0, Status.ALIVE, b"", b"")])
-    assert [error.kind for error in reader.errors] == ["field", "field", "address", "meta", "name", "versions"]
 
 
 def test_members_are_merged_also_when_the_state_cannot_be_read() -> None:
     for state, kind in ((b"\x02\xc1", "malformed"), (b"\x63", "state"), (encode_serf(JoinIntent(1, "a")), "state")):
-        reader = StreamReader(PLAIN, None, expect_label=True)
-        message = reader.feed(frame(PushPull(False, [MEMBER], state), PLAIN, None, dialer=True))
-        assert message == PushPull(False, [MEMBER], None)
-        assert [error.kind for error in reader.errors] == [kind]
+        assert read(encode(PushPull(False, [MEMBER], state)), errors=kind) == PushPull(False, [MEMBER], None)
 
 
-def test_user_messages_travel_on_streams_too() -> None:
-    assert read(frame(User(JoinIntent(1, "a")), PLAIN, None, dialer=True)) == User(
-        JoinIntent(1, "a"), encode_serf(JoinIntent(1, "a"))
-    )
+def test_a_user_message_may_be_unknown_but_not_empty_or_too_long() -> None:
     assert read(frame(User(b"\x63?"), PLAIN, None, dialer=True)) == User(Unknown(0x63), b"\x63?")
     with pytest.raises(WireError, match="empty"):
         read(b"\x08\x80")
@@ -103,8 +80,8 @@ def test_a_large_push_pull_is_read_in_slices() -> None:
     state = SerfPushPull(5, {member.name: 1 for member in members}, [member.name for member in members], 2, [], 1)
     message = PushPull(False, members, state)
     for config in (PLAIN, WireConfig(compress=True)):
-        reader = StreamReader(config, ring(), expect_label=True)
-        reader.add(frame(message, config, ring(), dialer=True))
+        reader = StreamReader(config, KEYS, expect_label=True)
+        reader.add(frame(message, config, KEYS, dialer=True))
         sizes = []
         while (read := reader.parse()) is None:
             assert not reader.needs_data
@@ -131,3 +108,12 @@ def test_a_member_that_arrives_in_the_same_bytes_is_decoded_once() -> None:
     assert isinstance(first, PushPull)
     assert isinstance(second, PushPull)
     assert next(iter(first.members)) is next(iter(second.members))
+
+
+def test_buffers_are_limited_to_the_size_that_peers_can_read() -> None:
+    slots = (None,) * SerfConfig(event_buffer=EVENT_SLOTS_MAX).event_buffer
+    read(encode(PushPull(False, (), SerfPushPull(1, {}, (), 1, slots, 1))))
+    for name, size in product(("event_buffer", "query_buffer"), (0, EVENT_SLOTS_MAX + 1)):
+        settings: dict[str, Any] = {name: size}
+        with pytest.raises(ConfigError, match=f"{name} must"):
+            SerfConfig(**settings)
