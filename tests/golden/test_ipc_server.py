@@ -36,20 +36,22 @@ class Script:
         for command, seq, body, _ in conversation.requests():
             parts = [unpack_all(part)[0] for part in answers[seq]]
             if parts:
-                self._learn(command, seq, body, parts[0]["Error"], [part for part in parts[1:] if "Seq" not in part])
+                self._prepare(
+                    command, seq, body, parts[0]["Error"], [part for part in parts[1:] if "Seq" not in part]
+                )
 
-    def happen(self) -> Iterable[int]:
+    def deliver_events(self) -> Iterable[int]:
         """Deliver the events that the real agent delivered; returns the Seq of their stream if there is one."""
         if not self.agent.feeds:
             return ()
-        happened, self.events = self.events, {}
-        for events in happened.values():
+        pending, self.events = self.events, {}
+        for events in pending.values():
             ((_, feed),) = self.agent.feeds
             for event in events:
                 feed.send_nowait(event)
-        return happened
+        return pending
 
-    def _learn(self, command: str, seq: int, body: Any, error: str, rest: list[Any]) -> None:  # noqa: ANN401 - whatever was recorded
+    def _prepare(self, command: str, seq: int, body: Any, error: str, rest: list[Any]) -> None:  # noqa: ANN401 - whatever was recorded
         agent = self.agent
         if command == "stream":
             if not error:
@@ -128,7 +130,7 @@ async def test_responses_equal_those_of_the_real_agent(
         async with session(script.agent, handshake=False) as caller:
 
             async def receive(seq: int, count: int) -> None:
-                """Until there are so many under this seq; records of others may come in between."""
+                """Read until `count` objects have arrived for `seq`. Other objects may be interleaved."""
                 nonlocal last
                 while len(received[seq]) < count:
                     found = await caller.next()
@@ -137,13 +139,13 @@ async def test_responses_equal_those_of_the_real_agent(
 
             for command, seq, _, request in conversation.requests():
                 if command not in ("stream", "monitor"):
-                    for streamed in script.happen():
+                    for streamed in script.deliver_events():
                         await receive(streamed, len(expected[streamed]))
                 await caller.send(request)
                 if seq in expected:
                     # as the client did, wait for the answer before the next request
                     await receive(seq, len(received[seq]) + 1)
-            script.happen()
+            script.deliver_events()
             for seq, parts in expected.items():
                 await receive(seq, len(parts))
             assert {seq: parts[: len(expected[seq])] for seq, parts in received.items()} == expected

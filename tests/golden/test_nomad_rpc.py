@@ -22,11 +22,11 @@ METHODS = [
 ]
 
 
-def test_the_first_request_is_the_same_to_the_byte() -> None:
+def test_the_first_request_is_byte_identical() -> None:
     assert PLAIN.startswith(bytes([Mode.RPC]) + encode_request("Status.Ping", 1, {}))
 
 
-def test_the_responses_are_the_same_to_the_byte() -> None:
+def test_the_responses_are_byte_identical() -> None:
     assert ANSWERS[0] == Header("Status.Ping", 1).encode() + EMPTY
     assert ANSWERS[1] == Header("Status.Leader", 2).encode() + pack.pack("127.0.0.77:4647")
     assert ANSWERS[4] == Header("Status.Leader", 5, "No path to region").encode() + EMPTY
@@ -43,7 +43,7 @@ async def test_the_responses_of_a_server_are_understood() -> None:
         bodies.append(response[1])
     assert decode_result(bodies[1], str) == "127.0.0.77:4647"
     (member,) = decode_result(bodies[2], MembersResponse).members
-    assert (member.name, member.addr, member.port) == ("go1.global", "127.0.0.77", 4648), "its IP has sixteen bytes"
+    assert (member.name, member.addr, member.port) == ("go1.global", "127.0.0.77", 4648), "the IP is 16 bytes long"
 
 
 async def test_the_requests_of_a_client_are_answered() -> None:

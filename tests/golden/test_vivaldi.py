@@ -8,7 +8,7 @@ from moot.gossip.serf.messages import Coordinate
 from tests.support.vectors import load
 
 FLOAT_ERROR = 1e-12
-"""Far below a nanosecond: a distance is whole nanoseconds, however the float that carries it is rounded."""
+"""Tolerance for rounding, in seconds. Distances are whole nanoseconds."""
 
 
 def coordinate_of(found: dict[str, Any]) -> Coordinate:

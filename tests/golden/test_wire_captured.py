@@ -30,7 +30,7 @@ SIDES = [
 UNREADABLE = [("mixed", 3), ("mixed", 7)]
 """Encrypted with an unknown key."""
 UNEXPECTED = [("mixed", 4), ("mixed", 8)]
-"""A dead message, which has no place on a stream."""
+"""A dead message, which is invalid on a stream."""
 READABLE = [side for side in SIDES if side[2] == "listener" or side[:2] not in UNREADABLE + UNEXPECTED]
 
 
@@ -82,14 +82,14 @@ def test_a_captured_packet_is_decoded_and_encoded(name: str, index: int) -> None
         assert_recorded(part, message)
     fresh = [User(message.body) if isinstance(message, User) else message for message in messages]
     bodies = [message.body for message in messages if isinstance(message, User)]
-    ours = codec.encode(fresh, crc="crc32" in recorded)
+    encoded = codec.encode(fresh, crc="crc32" in recorded)
     if name == "new" and any(isinstance(body, Query | Relay) for body in bodies):
-        # the newer library writes the signed fields of these two in the signed family; we never do
-        assert ours != data
-        again = codec.decode(ours).messages
+        # Unlike moot, the newer library encodes some fields of these messages as signed integers.
+        assert encoded != data
+        again = codec.decode(encoded).messages
         assert [describe(message) for message in again] == [describe(message) for message in messages]
     else:
-        assert ours == data
+        assert encoded == data
     # received messages are forwarded unchanged
     assert codec.encode(messages, crc="crc32" in recorded) == data
 
@@ -105,12 +105,12 @@ def test_a_captured_stream_is_decoded_and_encoded(name: str, index: int, side: s
             assert_same(wanted, describe(member))
         assert_same(recorded["user_state"]["body"], describe(message.state))
     keys = keyring(TCP[name], nonce=data[6:18], first=recorded.get("key", ""))
-    ours = frame(message, WireConfig(compress=recorded.get("compressed", False)), keys, dialer=side == "dialer")
+    encoded = frame(message, WireConfig(compress=recorded.get("compressed", False)), keys, dialer=side == "dialer")
     if any(form in data for form in OTHER_FORMS):
-        assert ours != data
-        assert read(ours, PLAIN, keys, dialer=side == "dialer") == message
+        assert encoded != data
+        assert read(encoded, PLAIN, keys, dialer=side == "dialer") == message
     else:
-        assert ours == data
+        assert encoded == data
 
 
 @pytest.mark.parametrize(("name", "index"), [*UNREADABLE, ("enc", 4)])

@@ -32,16 +32,16 @@ def keyring(key_hex: str, nonce: bytes) -> Keyring:
 def test_a_compound_under_its_layers_is_read_and_written_like_the_real_one(name: str) -> None:
     data = bytes.fromhex(MEMBERLIST[name]["hex"])
     codec = PacketCodec(PLAIN, None)
-    opened = codec.decode(data)
-    assert not opened.errors
-    assert [type(message) for message in opened.messages] == [Ping, Suspect]
-    ours = codec.encode(opened.messages, crc=name == "crc_compound")
+    decoded = codec.decode(data)
+    assert not decoded.errors
+    assert [type(message) for message in decoded.messages] == [Ping, Suspect]
+    encoded = codec.encode(decoded.messages, crc=name == "crc_compound")
     if name == "compressed_compound":
-        # compressed it is longer than plain, so a packet would go out plain
-        assert compressed(ours) == data
-        assert PacketCodec(COMPRESSING, None).encode(opened.messages, crc=False) == ours
+        # Compression makes this packet longer, so the codec sends it uncompressed.
+        assert compressed(encoded) == data
+        assert PacketCodec(COMPRESSING, None).encode(decoded.messages, crc=False) == encoded
     else:
-        assert ours == data
+        assert encoded == data
 
 
 def test_a_user_message_under_crc_and_compression_is_read_and_written_like_the_real_one() -> None:
@@ -80,9 +80,9 @@ def test_a_labelled_packet_is_read_and_written_like_the_real_one(name: str) -> N
     label = vector["label"].encode()
     keys = keyring(vector["key_hex"], data[len(label) + 3 :][:12]) if "key_hex" in vector else None
     codec = PacketCodec(WireConfig(label=label), keys)
-    opened = codec.decode(data)
-    assert opened.messages == [decode(bytes.fromhex(vector["plaintext_hex"]))]
-    assert codec.encode(opened.messages, crc=False) == data
+    decoded = codec.decode(data)
+    assert decoded.messages == [decode(bytes.fromhex(vector["plaintext_hex"]))]
+    assert codec.encode(decoded.messages, crc=False) == data
     assert len(data) == len(bytes.fromhex(vector["plaintext_hex"])) + codec.overhead
 
 

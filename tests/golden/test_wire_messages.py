@@ -26,8 +26,8 @@ SINGLE = [name for name in MEMBERLIST if not re.search("^(compound|compressed|cr
 """The other vectors are layers and headers, which the tests of whole packets and streams cover."""
 
 REENCODED_DIFFERENTLY = {
-    "ack_empty_payload": "an empty payload that is not nil; we send nil, as every relayed ack is",
-    "push_pull_left_member": "a nil Events array; we keep an array",
+    "ack_empty_payload": "moot sends nil instead of an empty payload",
+    "push_pull_left_member": "moot sends an empty Events array instead of nil",
 }
 """Vectors that moot encodes in an equivalent form, and the difference."""
 

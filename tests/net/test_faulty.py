@@ -84,7 +84,7 @@ async def running(*members: Member, passive: Sequence[str] = ()) -> AsyncIterato
 
 
 def fault(**options: Any) -> Faults:
-    return Faults(links={"it": LinkFault(**options)})
+    return Faults(links={"test": LinkFault(**options)})
 
 
 async def test_the_error_from_a_closed_port_is_delayed_like_a_packet() -> None:
@@ -94,7 +94,7 @@ async def test_the_error_from_a_closed_port_is_delayed_like_a_packet() -> None:
     async with running(one):
         one.transport.injector.update(fault(delay=0.3), {"one": [one.address], "two": [two.address]}, frozenset())
         began = trio.current_time()
-        one.send_without_faults(b"ping", two)
+        Transport.send_packet(one.transport, b"ping", two.address)  # bypasses the injector
         await until(lambda: refused == [two.address])
         assert trio.current_time() - began >= 0.3
 
@@ -173,7 +173,7 @@ async def test_a_blocked_stream_continues_when_the_fault_ends(way: tuple[str, st
         update(Faults())
 
 
-async def test_a_stream_is_delayed_by_each_crossing() -> None:
+async def test_a_stream_is_delayed_in_both_directions() -> None:
     one, two = Member("one"), Member("two")
     async with running(one, two) as update:
         update(fault(delay=0.05))

@@ -48,12 +48,12 @@ def test_a_change_that_cannot_be_saved_changes_neither_file_nor_keyring(
 
 
 def test_a_folder_that_cannot_be_read_does_not_matter(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    really = os.open
+    real_open = os.open
 
     def forbidden(path: Path, flags: int, mode: int = 0o777) -> int:
         if flags & os.O_DIRECTORY:
             raise PermissionError(13, "Permission denied")
-        return really(path, flags, mode)
+        return real_open(path, flags, mode)
 
     monkeypatch.setattr(os, "open", forbidden)
     save_keys(tmp_path / "keyring", [NEW])

@@ -82,7 +82,7 @@ async def test_a_join_has_an_outcome_for_each_address() -> None:
     async with open_pool(*nodes("ab")) as pool:
         port = pool["b"].address.port
         outcomes = await pool["a"].join(
-            [f"b/127.41.0.1:{port}", "127.41.0.2:9", "/x", "nobody.invalid", f"127.41.0.1:{port}", "127.41.0.1"]
+            [f"b/127.41.0.1:{port}", "127.41.0.2:9", "/x", "unknown.invalid", f"127.41.0.1:{port}", "127.41.0.1"]
         )
         errors = [outcome.error or "" for outcome in outcomes]
         assert errors[:3] == [
@@ -90,7 +90,7 @@ async def test_a_join_has_an_outcome_for_each_address() -> None:
             "Failed to join 127.41.0.2: dial tcp 127.41.0.2:9: connect: connection refused",
             "Failed to resolve /x: empty node name provided",
         ]
-        assert errors[3].startswith("Failed to resolve nobody.invalid: lookup nobody.invalid: ")
+        assert errors[3].startswith("Failed to resolve unknown.invalid: lookup unknown.invalid: ")
         assert errors[4:] == ["", ""]  # the same address again, and that of the node itself
         assert outcomes[5].address == pool["a"].address
         assert await pool["a"].join([]) == []
@@ -189,7 +189,7 @@ async def test_a_member_that_returns_with_an_old_key_is_noticed(how: str) -> Non
         await keys.change("install", text(NEW), force=True)
         await keys.change("use", text(NEW), force=True)
         await keys.change("remove", text(KEY), force=True)
-        # it sends packets by itself, or responds when the others try to reconnect
+        # The member either sends a packet or responds to a reconnect.
         back = await pool.start(settings_of("b", keys=(KEY,), bind_host=address.host, bind_port=address.port))
         if how == "packets":
             assert back._transport is not None
@@ -201,7 +201,7 @@ async def test_a_member_that_returns_with_an_old_key_is_noticed(how: str) -> Non
 # snapshots
 
 
-async def test_a_killed_node_rejoins_by_its_snapshot_without_past_events(tmp_path: Path) -> None:
+async def test_a_killed_node_rejoins_from_its_snapshot_without_past_events(tmp_path: Path) -> None:
     a = settings_of("a", snapshot=tmp_path / "snapshot")
     async with joined(*nodes("b"), a) as pool:
         pool["b"].user_event("deploy", b"v1")
@@ -210,7 +210,7 @@ async def test_a_killed_node_rejoins_by_its_snapshot_without_past_events(tmp_pat
         pool.kill("b")
         await until(lambda: pool.all_see(b="failed") and "failed: b" in (tmp_path / "snapshot").read_text())
         pool.kill("a")
-        # during an outage it also looks for members that had failed
+        # after an outage, the node also looks for members that had failed
         events: list[object] = []
         back = Node(a)
         back.listen(events.append)
@@ -226,7 +226,7 @@ async def test_a_node_that_left_rejoins_only_with_the_setting(tmp_path: Path) ->
     snapshot = tmp_path / "snapshot"
     async with joined(*nodes("b"), settings_of("a", snapshot=snapshot)) as pool:
         with trio.CancelScope() as scope:
-            scope.cancel()  # a leave that is in the snapshot also takes place
+            scope.cancel()  # a cancelled leave still completes, because the snapshot has recorded it
             await pool["a"].leave()
         await until(lambda: pool["a"].serf.state is SerfState.LEFT)
         pool.kill("a")
@@ -376,11 +376,11 @@ async def test_a_ping_is_answered_before_less_urgent_messages() -> None:
 
     async with open_pool(*nodes("a")) as pool:
         pool["a"].listen(receive)
-        with trio.socket.socket(type=socket.SOCK_DGRAM) as stranger:
-            await stranger.connect((pool["a"].address.host, pool["a"].address.port))
+        with trio.socket.socket(type=socket.SOCK_DGRAM) as sock:
+            await sock.connect((pool["a"].address.host, pool["a"].address.port))
             for packet in (*packets, codec.encode([short_ping(7, "a")], False)):
-                await stranger.send(packet)
+                await sock.send(packet)
             with trio.fail_after(PATIENCE):
-                assert codec.decode(await stranger.recv(65_536)).messages == [Ack(7)]
+                assert codec.decode(await sock.recv(65_536)).messages == [Ack(7)]
         assert len(received) < 2_500
         await until(lambda: len(received) == 2_500)

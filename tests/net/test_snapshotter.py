@@ -147,7 +147,7 @@ async def test_a_leave_is_on_disk_when_it_returns_and_only_the_clock_follows(
     assert file.lines[3:] == ["clock: 2"]
 
 
-async def test_an_overruled_leave_is_removed(file: Snapshot, clock: MockClock) -> None:
+async def test_a_leave_is_removed_when_the_agent_rejoins(file: Snapshot, clock: MockClock) -> None:
     file.path.write_text(f"{ALIVE_A}\nleave\n")
     rejoining = Snapshot(file.path, rejoin=True)
     async with rejoining.running():
@@ -357,7 +357,7 @@ async def test_closing_waits_for_a_leave(file: Snapshot, monkeypatch: pytest.Mon
             await called.wait()
             nursery.start_soon(file.writer.close)
             await trio.testing.wait_all_tasks_blocked()
-            nursery.start_soon(file.writer.leave)  # finds it closed
+            nursery.start_soon(file.writer.leave)  # runs after the file is closed
             await trio.testing.wait_all_tasks_blocked()
             resume.set()
     assert file.lines == [ALIVE_A, "leave"]

@@ -52,8 +52,8 @@ async def test_a_name_is_resolved_to_all_its_addresses_each_time(autojump_clock:
     table["pool"] = ["10.0.0.3"]
     assert await resolve_target("pool", 7946, 1) == [Address.parse("10.0.0.3", 7946)]
     assert await resolve_target("::1", 7946, 1) == [Address.parse("::1", 7946)]
-    with pytest.raises(ResolveError, match="lookup nobody: name or service not known"):
-        await resolve_target("nobody", 7946, 1)
+    with pytest.raises(ResolveError, match="lookup unknown: name or service not known"):
+        await resolve_target("unknown", 7946, 1)
     with pytest.raises(ResolveError, match="lookup slow: i/o timeout"):
         await resolve_target("slow", 7946, 1)
 

@@ -56,7 +56,7 @@ def test_the_local_coordinate_is_bounded_reproducible_and_accepted_by_peers(
 
 @given(coordinates(moderate, st.just(8)), coordinates(moderate, st.just(8)))
 def test_distance_is_the_same_both_ways(a: Coordinate, b: Coordinate) -> None:
-    # adding up in another order may cost a nanosecond, and the sign where nothing is left after the adjustments
+    # The order of additions can change the result by a nanosecond, and its sign if it is close to zero.
     left = math.dist(a.vec, b.vec) + a.height + b.height + a.adjustment + b.adjustment
     assume(abs(left) > 1 / NANO)
     assert math.isclose(distance(a, b), distance(b, a), abs_tol=1.5 / NANO)

@@ -111,7 +111,7 @@ class SerfMachine(RuleBasedStateMachine):
         self.node.receive_serf(message)
 
     @rule(state=states, members=st.lists(records, max_size=3, unique_by=lambda row: row.name), join=st.booleans())
-    def sync(self, state: SerfPushPull, members: list[Member], join: bool) -> None:
+    def receive_push_pull(self, state: SerfPushPull, members: list[Member], join: bool) -> None:
         self.node.sync(state, members, join=join)
 
     @rule(answers=st.booleans())
@@ -125,7 +125,7 @@ class SerfMachine(RuleBasedStateMachine):
                 self.node.fail(stream)
 
     @rule(ack=st.booleans(), relay_factor=st.integers(0, 2), timeout=st.sampled_from((0.0, 1.0, 30.0)))
-    def ask(self, ack: bool, relay_factor: int, timeout: float) -> None:
+    def send_query(self, ack: bool, relay_factor: int, timeout: float) -> None:
         params = QueryParams("load", ack=ack, relay_factor=relay_factor, timeout=timeout)
         ticket, query = self.serf.sent_queries.send(self.node.now, params)
         self.open_tickets.add(ticket)
@@ -146,7 +146,7 @@ class SerfMachine(RuleBasedStateMachine):
                 self.assert_once("response", query.ltime, query.id)
 
     @rule(operation=st.sampled_from(("install", "use", "remove", "list")))
-    def ask_for_keys(self, operation: str) -> None:
+    def send_key_operation(self, operation: str) -> None:
         self.open_tickets.add(self.serf.sent_queries.key_operation(self.node.now, operation, bytes(16)))
 
     @rule(seconds=st.sampled_from((0.3, 7.0, 140.0)))

@@ -57,7 +57,7 @@ def test_a_damaged_packet_gives_messages_or_one_wire_error(
     damaged = data.draw(st.integers(0, len(packet) - 1))
     packet[damaged] ^= data.draw(st.integers(1, 255))
     if damaged == outermost or (keyring is None and not crc):
-        # the first byte says how to read the rest, and is covered by neither encryption nor checksum
+        # the first byte determines how to read the rest, and is covered by neither encryption nor checksum
         with suppress(WireError):
             codec.decode(bytes(packet))
     else:

@@ -152,29 +152,29 @@ def test_a_slow_member_counts_unless_only_healthy_ones_are_wanted() -> None:
 
 
 def healed(*more: Record, end: float = 100.0) -> History:
-    parted = [*all_saw(12, "c", "failed"), saw(12, "c", "a", "failed"), saw(12, "c", "b", "failed")]
-    return history(fault(10, 20, "partition c"), parted, more, end=end)
+    split = [*all_saw(12, "c", "failed"), saw(12, "c", "a", "failed"), saw(12, "c", "b", "failed")]
+    return history(fault(10, 20, "partition c"), split, more, end=end)
 
 
 def back(at: float, pairs: str) -> list[Record]:
     return [saw(at, pair[0], pair[1], "alive", "failed") for pair in pairs.split()]
 
 
-def test_views_converge_if_they_agree_after_the_fault_and_do_not_part_again() -> None:
+def test_views_converge_if_they_agree_after_the_fault_and_do_not_diverge_again() -> None:
     run = healed(*back(25, "ac bc ca"), *back(28, "cb"))
     found = verdict(run, "convergence", within=10.0)
     assert found.outcome is HOLDS
     assert found.figures["slowest"] == pytest.approx(8.0)
     assert outcome(run, "convergence", within=7.9) is VIOLATED
-    parted = healed(*back(25, "ac bc ca cb"), saw(50, "a", "c", "failed"))
-    assert "alive in 2 views, failed in 1 view" in verdict(parted, "convergence", within=10.0).evidence[0].text
+    split = healed(*back(25, "ac bc ca cb"), saw(50, "a", "c", "failed"))
+    assert "alive in 2 views, failed in 1 view" in verdict(split, "convergence", within=10.0).evidence[0].text
 
 
 @pytest.mark.parametrize(
     "lasting",
     [
         [Life(10, "d", "stopped")],
-        *(fault(10, 90, words) for words in ("clock d +1h", "disk-full d", "cut d", "partition d")),
+        *(fault(10, 90, operation) for operation in ("clock d +1h", "disk-full d", "cut d", "partition d")),
         [*fault(10, 90, "cut d"), crash(10, "d"), *all_saw(12, "d", "failed", by="abc")],
     ],
 )
@@ -184,9 +184,9 @@ def test_a_lasting_fault_of_one_member_does_not_hide_that_others_disagree(lastin
     assert "c is alive in " in verdict(wrong, "convergence", within=30.0).evidence[0].text
 
 
-@pytest.mark.parametrize("words", ["loss 30%", "slow d 1s", "cut all>d", "cut d udp", "flood d", "partition a,b"])
-def test_convergence_is_unknown_while_a_fault_can_make_all_views_wrong(words: str) -> None:
-    run = history(fault(10, 200, words), saw(15, "a", "c", "failed"), names="abcd")
+@pytest.mark.parametrize("operation", ["loss 30%", "slow d 1s", "cut all>d", "cut d udp", "flood d", "partition a,b"])
+def test_convergence_is_unknown_while_a_fault_can_make_all_views_wrong(operation: str) -> None:
+    run = history(fault(10, 200, operation), saw(15, "a", "c", "failed"), names="abcd")
     assert outcome(run, "convergence", within=30.0) is UNKNOWN
 
 
@@ -243,7 +243,7 @@ def test_a_member_that_left_stays_left_or_is_forgotten() -> None:
 # incarnations and Lamport times
 
 
-def test_incarnations_and_lamport_times_of_one_life_never_fall() -> None:
+def test_incarnations_and_lamport_times_never_fall_without_a_restart() -> None:
     before = saw(10, "a", "b", "alive", incarnation=3, ltime=5)
     assert outcome(history(before, saw(20, "a", "b", "suspect", incarnation=3, ltime=5)), "never-falls") is HOLDS
     found = verdict(history(before, saw(20, "a", "b", "suspect", incarnation=2, ltime=4)), "never-falls")
@@ -257,7 +257,7 @@ def test_incarnations_and_lamport_times_of_one_life_never_fall() -> None:
     assert outcome(history(before, restarted, samples), "never-falls") is not VIOLATED
 
 
-def test_messages_about_an_earlier_life_may_arrive_late() -> None:
+def test_messages_from_before_a_restart_may_arrive_late() -> None:
     late = [
         saw(10, "a", "b", "alive", incarnation=2, ltime=5),
         crash(20, "b"),
@@ -331,7 +331,7 @@ def test_http_answers_commands_and_waits_end_in_time() -> None:
     assert outcome(history(Waited(10, "agreed", 60.0, False)), "reached") is VIOLATED
 
 
-# all of them
+# all checkers
 
 
 def records() -> st.SearchStrategy[Record]:
@@ -353,8 +353,8 @@ def records() -> st.SearchStrategy[Record]:
 
 
 @given(st.lists(records(), max_size=40), st.floats(0, 50), st.sampled_from(["partition a", "cut b", "slow c 1s"]))
-def test_every_checker_has_a_verdict_on_any_history(found: list[Record], at: float, words: str) -> None:
-    run = history(found, fault(at, at + 20, words))
+def test_every_checker_has_a_verdict_on_any_history(found: list[Record], at: float, operation: str) -> None:
+    run = history(found, fault(at, at + 20, operation))
     for name in CHECKERS:
         result = verdict(run, name)
         assert result.summary
@@ -365,5 +365,5 @@ def test_every_checker_has_a_verdict_on_any_history(found: list[Record], at: flo
 
 def test_a_fault_may_name_hundreds_of_members() -> None:
     names = [f"moot-{number}" for number in range(1, 481)]
-    parted = fault(10, 20, f"partition {','.join(names[:240])} {','.join(names[240:])}")
-    assert outcome(history(parted, names=names), "accuracy") is HOLDS
+    split = fault(10, 20, f"partition {','.join(names[:240])} {','.join(names[240:])}")
+    assert outcome(history(split, names=names), "accuracy") is HOLDS

@@ -35,7 +35,7 @@ def test_a_clock_may_run_fast_jump_forward_or_stand_still() -> None:
 
 
 @pytest.mark.parametrize("full", [False, True])
-def test_a_member_returns_by_its_snapshot_unless_its_disk_was_full(full: bool) -> None:
+def test_a_member_rejoins_from_its_snapshot_unless_its_disk_was_full(full: bool) -> None:
     cluster = joined(4, snapshots=True)
     if full:
         cluster.disks["n0"] = Disk()

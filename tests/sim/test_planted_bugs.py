@@ -47,7 +47,7 @@ def failed_probes_ignored(patch: pytest.MonkeyPatch) -> None:
 
 
 @replaces(member_state, "decide_alive")
-def any_alive_claim_accepted(
+def any_alive_message_accepted(
     decide: Callable[..., Decision], known: Member | None, received: Member, me: str, reclaimable: bool
 ) -> Decision:
     if known is not None and known.name != me and known.status is Status.DEAD:
@@ -70,7 +70,7 @@ def older_leave_intent_accepted(
     if known is None or intent.ltime >= known.ltime:
         return apply(self, now, intent)
     apply(self, now, replace(intent, ltime=known.ltime + 1))
-    return False  # or members would pass it on without end
+    return False  # otherwise the intent would be gossiped forever
 
 
 @replaces(Membership, "apply_leave_intent")
@@ -111,7 +111,7 @@ ENGINE_BUGS: dict[str, tuple[Plant, str, Sequence[str]]] = {
     "suspicion never confirmed": (skip(Suspicion, "confirm"), "dark-host", ("detection",)),
     "no indirect pings": (skip(Prober, "send_indirect_pings", 0), "broken-link", ("accuracy",)),
     "no refutation": (skip(MemberStates, "refute"), "half-deaf", ("accuracy",)),
-    "any alive claim accepted": (any_alive_claim_accepted, "old-claims", ("resurrection",)),
+    "any alive message accepted": (any_alive_message_accepted, "old-claims", ("resurrection",)),
     "no push/pull": (skip(PushPullSync, "on_tick"), "udp-cut", ("delivery",)),
     "push/pull ignores the dead": (push_pull_ignores_the_dead, "restart-without-udp", ("convergence",)),
     "no reconnects": (skip(Membership, "choose_failed"), "partition-heals", ("convergence",)),

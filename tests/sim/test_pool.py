@@ -1,4 +1,4 @@
-"""Whole pools in virtual time: joins, gossip, failure detection and restarts. The library has more stories."""
+"""Whole pools in virtual time: joins, gossip, failure detection and restarts. See also the scenario library."""
 
 from dataclasses import replace
 from functools import partial
@@ -47,9 +47,9 @@ def test_members_join_and_leave_a_pool_whose_lamport_clocks_were_advanced_by_an_
     cluster.crash("n5")
     for host in cluster.hosts.values():
         for leap in (1, 2):
-            forged = JoinIntent(2**63 + leap * JUMP_MAX, "nobody")
+            forged = JoinIntent(2**63 + leap * JUMP_MAX, "unknown")
             host.receive(host.core.on_packet, host.address, [User(forged, encode_serf(forged))])
-    cluster.run_for(60.0)  # until the messages are gossiped no more, so that n5 does not receive them
+    cluster.run_for(60.0)  # until gossip of the messages has ended, so that n5 does not receive them
     cluster.start("n5", ["n1"])
     cluster.run_until(cluster.converged, 60.0)
     assert cluster.serf("n5").clocks[0] > 2**63 + 2 * JUMP_MAX
@@ -106,9 +106,7 @@ def test_a_member_that_missed_its_own_failure_returns(swim: SwimConfig, seed: in
 
 
 @pytest.mark.parametrize(("swim", "stopped", "running"), [(LAN, 8.0, 0.064), (LOCAL, 16.0, 0.064), (LOCAL, 8.0, 1.0)])
-def test_members_that_pause_again_and_again_suspect_no_others(
-    swim: SwimConfig, stopped: float, running: float
-) -> None:
+def test_members_that_pause_repeatedly_suspect_no_others(swim: SwimConfig, stopped: float, running: float) -> None:
     cluster = SimCluster(64, seed=1, swim=swim, serf=None)
     cluster.boot_converged()
     cluster.run_for(3.0)
@@ -133,7 +131,7 @@ def test_a_wait_ends_with_its_command_or_times_out_with_the_seed() -> None:
     cluster = SimCluster(1, seed=77)
     cluster.boot_cold()
     cluster.run_for(1.0)
-    cluster.force_leave("n0", "nobody")
+    cluster.force_leave("n0", "unknown")
     assert cluster.now < 2.0
     with pytest.raises(TimeoutError, match="seed 77"):
         cluster.run_until(lambda: False, 1)

@@ -174,10 +174,10 @@ def test_a_seed_always_draws_the_same_faults() -> None:
     assert len({operation.verb for _, operation in drawn}) >= 5
 
 
-# running them
+# simulated runs
 
 
-def course(*steps: Step | Wait | RandomFaults) -> list[str]:
+def run_log(*steps: Step | Wait | RandomFaults) -> list[str]:
     """The lives, faults and commands of a run, as text."""
     lines = []
     for record in run(scenario_of(*steps, settle=15.0), 1).history.records:
@@ -204,7 +204,7 @@ def test_a_pending_join_does_not_restart_a_killed_member() -> None:
 
 def test_operations_are_undone_when_their_time_is_over() -> None:
     steps = do("loss 10%", lasts=5.0), do("slow 2 1s", lasts=1.0), do("stop 3", lasts=1.0), do("event x", after=2.0)
-    assert [line for line in course(*steps) if ":" not in line] == [
+    assert [line for line in run_log(*steps) if ":" not in line] == [
         "began loss 10%",
         "began slow moot-2 1s",
         "ended slow moot-2 1s",
@@ -215,14 +215,14 @@ def test_operations_are_undone_when_their_time_is_over() -> None:
 
 
 def test_commands_have_a_result_or_an_error() -> None:
-    lines = course(
-        *(do(words) for words in ("query load", "force-leave nobody", "join 2 1", "leave 4")),
+    lines = run_log(
+        *(do(operation) for operation in ("query load", "force-leave unknown", "join 2 1", "leave 4")),
         do("kill 2", "stop 2", "start 1", "kill 9", "join 1 2", "kill 1-3"),
     )
     assert [line for line in lines if ":" not in line] == ["moot-4 leaving", "moot-2 killed", "moot-4 left"]
     for line in (
         "query load: 0 answers",
-        "force-leave nobody by moot-1: done",
+        "force-leave unknown by moot-1: done",
         "join 2 1: joined 1 of 1",
         "stop 2: moot-2 is not running",
         "start 1: moot-1 is already running",
@@ -321,18 +321,18 @@ class SlowDriver:
         [RandomFaults(faults=("partition",), lasts=20.0, every=5.0), do("event x")],
         [do("partition 1", lasts=5.0), Step(do=(Operation("partition 2"),), at=6.0, lasts=20.0)],
     ],
-    ids=["by chance", "in turn"],
+    ids=["random", "consecutive"],
 )
 def test_the_end_of_a_fault_does_not_end_the_next_one_of_its_kind(steps: list[Step | RandomFaults]) -> None:
     lines: list[str] = []
     ScenarioRunner(scenario_of(*steps), 1, SlowDriver(), lines.append).play()
-    verbs = [words.partition(" ")[0] for words in lines if "partition" in words]
+    verbs = [operation.partition(" ")[0] for operation in lines if "partition" in operation]
     assert len(verbs) >= 4
     assert verbs == ["partition", "heal"] * (len(verbs) // 2)
 
 
 def test_a_member_that_restarts_retries_its_own_join() -> None:
-    """Each life numbers its tickets anew, so the end of the first join is not that of the second one."""
+    """Ticket numbers repeat after a restart, so the result of the first join must not count for the second."""
     steps = [do(operation, after=0.1) for operation in ("delay 2s tcp", "move 2", "clear")]
     found = run(scenario_of(*steps, Wait(until=Goal("agreed"), after=1.0), size=2), 0)
     assert [wait.reached for wait in found.history.of(Waited)] == [True, True]

@@ -1,6 +1,6 @@
 """Digests of what simulated members see in each library scenario, for the seeds 1 to 3.
 
-A change that must not alter behaviour leaves them as they are. After one that is meant to, record them again:
+A refactoring must leave the digests unchanged. After an intended change of behaviour, record them again with
 `python -m tests.support.digests`.
 """
 

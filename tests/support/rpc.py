@@ -80,12 +80,12 @@ class FakeAgent:
         self.coordinates: dict[str, Coordinate] = {}
         self.replies: Sequence[QueryAcked | QueryAnswered] = ()
         self.open_queries: list[trio.MemorySendChannel[QueryAcked | QueryAnswered]] = []
-        """Further replies go here. Closing one is the query's deadline."""
+        """Channels for further replies. Closing a channel ends its query."""
         self.hold_queries = False
         """Keep queries open after the prepared replies."""
         self.feeds: list[tuple[EventFilter, trio.MemorySendChannel[Event]]] = []
         self.proceed = trio.Event()
-        """Joins and leaves wait for it."""
+        """Joins and leaves block until this event is set."""
         self.proceed.set()
         self.ended = trio.Event()
         self.log = RecordingLog()
@@ -102,7 +102,7 @@ class FakeAgent:
             handlers=lambda: self.handlers,
         )
 
-    def _note(self, name: str, *arguments: object) -> None:
+    def _record(self, name: str, *arguments: object) -> None:
         self.calls.append((name, *arguments))
         waiting = self.refusals.get(name)
         if waiting and (text := waiting.pop(0)):
@@ -112,26 +112,26 @@ class FakeAgent:
         return self.listing
 
     async def join(self, addresses: Sequence[str], *, replay: bool) -> Sequence[JoinOutcome]:
-        self._note("join", list(addresses), replay)
+        self._record("join", list(addresses), replay)
         await self.proceed.wait()
         return self.outcomes
 
     async def leave(self) -> None:
-        self._note("leave")
+        self._record("leave")
         await self.proceed.wait()
 
     async def force_leave(self, name: str, *, prune: bool) -> None:
-        self._note("force_leave", name, prune)
+        self._record("force_leave", name, prune)
 
     async def set_tags(self, tags: Mapping[str, str]) -> None:
-        self._note("set_tags", tags)
+        self._record("set_tags", tags)
 
     def user_event(self, name: str, payload: bytes, *, coalesce: bool) -> None:
-        self._note("user_event", name, payload, coalesce)
+        self._record("user_event", name, payload, coalesce)
 
     @contextmanager
     def query(self, params: QueryParams) -> Iterator[trio.MemoryReceiveChannel[QueryAcked | QueryAnswered]]:
-        self._note("query", params)
+        self._record("query", params)
         send, receive = trio.open_memory_channel[QueryAcked | QueryAnswered](1000)
         for reply in self.replies:
             send.send_nowait(reply)
@@ -146,11 +146,11 @@ class FakeAgent:
             self.calls.append(("query ended", params.name))
 
     def respond(self, query: Query, payload: bytes) -> None:
-        self._note("respond", query.id, payload)
+        self._record("respond", query.id, payload)
 
     async def change_keys(self, operation: str, key: bytes) -> KeyReport:
         if operation != "list":
-            self._note("key", key)
+            self._record("key", key)
         return self.reports.pop(0) if self.reports else KeyReport("list", 0, {}, (), "")
 
     def stats(self) -> dict[str, str]:
@@ -194,7 +194,7 @@ class Caller:
         return await self.next()
 
     async def next(self) -> Any:  # noqa: ANN401 - any object
-        """The next object, with text and byte strings apart. Raises EndOfChannel at the end."""
+        """The next object, with text as str and binary data as bytes. Raises EndOfChannel at the end."""
         while True:
             for found in self._objects:
                 return found
@@ -239,7 +239,7 @@ async def session(
 
 
 def canonical(value: object) -> bytes:
-    """An object in the RPC's form, every map in the order of its keys."""
+    """Encode an object as the RPC does, with sorted map keys."""
     packed: bytes = msgpack.packb(_in_order(value), use_bin_type=True, unicode_errors="surrogateescape")
     return packed
 
@@ -251,7 +251,7 @@ def _in_order(value: object) -> object:
 
 
 def unpack_all(data: bytes | Iterable[bytes]) -> list[Any]:
-    """All objects in these bytes, text and byte strings apart."""
+    """All objects in these bytes, with text as str and binary data as bytes."""
     unpacker = msgpack.Unpacker(raw=False, unicode_errors="surrogateescape")
     unpacker.feed(data if isinstance(data, bytes) else b"".join(data))
     return list(unpacker)
@@ -259,7 +259,7 @@ def unpack_all(data: bytes | Iterable[bytes]) -> list[Any]:
 
 @contextmanager
 def answering(*responses: bytes, silent: bool = False) -> Iterator[tuple[str, bytearray]]:
-    """A server that sends all responses and then disconnects or stays silent; its address and what it received."""
+    """Send all responses to one client, then disconnect or stay silent. Yields the address and the received bytes."""
     received = bytearray()
     with socket.create_server(("127.0.0.1", 0)) as listener:
 

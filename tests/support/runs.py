@@ -12,7 +12,7 @@ NAMES = ("a", "b", "c")
 
 
 def pool(names: Sequence[str] = NAMES) -> list[Record]:
-    """All start at 0, and see each other at 1."""
+    """Return records in which all members start at time 0 and see each other at time 1."""
     records: list[Record] = [Life(0.0, name, "started") for name in names]
     records += [saw(1.0, observer, subject, "alive", "none") for observer in names for subject in names]
     return records
@@ -24,9 +24,9 @@ def saw(at: float, observer: str, subject: str, status: str, before: str = "aliv
     return Seen(at, observer, subject, before, status, **given)
 
 
-def fault(began: float, ended: float, words: str) -> list[Record]:
+def fault(began: float, ended: float, operation: str) -> list[Record]:
     """A fault begins and ends."""
-    return [FaultBegan(began, words), FaultEnded(ended, words)]
+    return [FaultBegan(began, operation), FaultEnded(ended, operation)]
 
 
 def crash(at: float, name: str) -> Record:

@@ -1,11 +1,11 @@
 """Golden scripts of Swim. tests/golden/test_scripts.py describes the format. The commands are:
 
-members NAME…              members become known as alive with incarnation 1
-hear MESSAGE               a packet with `alive b=2`, `suspect b=1 by c`, `dead b=1 by b`
-sync NAME=INC:STATUS …     a peer's push/pull with these entries
-run SECONDS                time passes
-leave                      the local member leaves
-show                       print the table
+members NAME…                members become known as alive with incarnation 1
+receive MESSAGE              a packet with `alive b=2`, `suspect b=1 by c`, `dead b=1 by b`
+push-pull NAME=INC:STATUS …  a peer's push/pull with these entries
+run SECONDS                  time passes
+leave                        the local member leaves
+show                         print the table
 """
 
 from collections.abc import Iterator
@@ -41,12 +41,12 @@ class SwimScript:
         match command.split():
             case ["members", *names]:
                 node.receive(*(Alive(self._member(f"{name}=1")) for name in names))
-            case ["hear", "alive", entry]:
+            case ["receive", "alive", entry]:
                 node.receive(Alive(self._member(entry)))
-            case ["hear", kind, entry, "by", source]:
+            case ["receive", kind, entry, "by", source]:
                 name, inc = entry.split("=")
                 node.receive((Suspect if kind == "suspect" else Dead)(int(inc), name, source))
-            case ["sync", *entries]:
+            case ["push-pull", *entries]:
                 node.request(PushPull(True, [self._member(entry) for entry in entries]))
             case ["run", seconds]:
                 node.run(float(seconds))
@@ -74,7 +74,7 @@ class SwimScript:
             case Ping(node=node):
                 return f"ping {node}"
             case IndirectPing(node=node):
-                return f"please ping {node}"
+                return f"indirect-ping {node}"
             case Alive(member=member):
                 return f"alive {member.name}={member.incarnation}"
             case Suspect() | Dead():
@@ -91,19 +91,19 @@ class SwimScript:
             case MemberJoined(member=member):
                 return f"* {member.name} joined"
             case MemberGone(member=member, source=source):
-                return f"* {member.name} is {member.status.name.lower()}, says {source}"
+                return f"* {member.name} is declared {member.status.name.lower()} by {source}"
             case MemberSuspected(member=member, source=source):
                 return f"* {member.name} is suspected by {source}"
             case SuspicionExpired(member=member, confirmed=confirmed):
-                return f"* suspicion of {member.name} expires, {confirmed} confirmed it"
+                return f"* suspicion of {member.name} expires with {confirmed} confirmations"
             case SuspicionLifted(member=member):
-                return f"* {member.name} is cleared"
+                return f"* {member.name} is no longer suspected"
             case MemberForgotten(member=member):
-                return f"* {member.name} is forgotten"
+                return f"* {member.name} is removed"
             case Refutation(incarnation=incarnation, source=source):
-                return f"* we refute {source} as me={incarnation}"
+                return f"* message from {source} refuted with me={incarnation}"
             case ProbeFailed(member, expected, received):
                 return f"* probe of {member.name} failed, {received} of {expected} nacks"
             case BroadcastFinished(timed_out=False):
-                return "* the news is out"
+                return "* broadcast finished"
         return repr(effect)

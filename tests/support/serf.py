@@ -19,7 +19,7 @@ from moot.gossip.swim.messages import Alive, Dead, PushPull, StreamMessage, User
 from moot.gossip.wire import serf_codec
 from tests.support.swim import ME, PEER, Driver, address, member
 
-ASKER = address(9, 7946)
+ORIGIN = address(9, 7946)
 SERF_TIMERS = [kind for kind in Timer if kind >= Timer.REAP]
 """With only these timers, there are no probes and no gossip rounds."""
 
@@ -80,11 +80,11 @@ class SerfDriver(Driver):
         self.receive_serf(UserEvent(ltime, name, payload))
 
     def dies(self, name: str) -> None:
-        """Another member declares this one dead."""
-        self.receive(Dead(self._incarnation(name), name, "judge"))
+        """Receive a dead message about `name` from another member."""
+        self.receive(Dead(self._incarnation(name), name, "observer"))
 
     def leaves(self, name: str) -> None:
-        """A member leaves Swim, without an intent."""
+        """Receive a dead message from `name` itself, without a leave intent."""
         self.receive(Dead(self._incarnation(name), name, name))
 
     def in_status(self, name: str, status: MemberStatus) -> None:
@@ -126,11 +126,11 @@ class SerfDriver(Driver):
         return self.member(name).ltime
 
     def own_state(self) -> SerfState:
-        """A method, because mypy assumes that a property does not change between assertions."""
+        """This is a method because mypy assumes that a property does not change between assertions."""
         return self.serf.state
 
     def clock(self, which: str = "member") -> int:
-        """One of the three clocks."""
+        """Return the time of the `member`, `event` or `query` clock."""
         return int(self.serf.stats()[f"{which}_time"])
 
     def changes(self) -> list[tuple[str, str]]:
@@ -153,11 +153,11 @@ class SerfDriver(Driver):
 
 
 class Responder(SerfDriver):
-    """Knows the member `asker` at ASKER, and so answers its queries."""
+    """Knows the member `origin` at ORIGIN, and so answers its queries."""
 
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
-        self.receive(Alive(member("asker", at=ASKER)))
+        self.receive(Alive(member("origin", at=ORIGIN)))
         self.events.clear()
 
 

@@ -1,15 +1,15 @@
 """Golden scripts of Serf. tests/golden/test_scripts.py describes the format. The commands are:
 
-alive NAME=INC …               members announce themselves
-dead NAME | left NAME          a dead message from another member, or from the member itself
-hear join NAME LTIME           a join intent by gossip
-hear leave NAME LTIME [prune]  a leave intent by gossip
-hear event LTIME TEXT          a user event by gossip
-sync NAME=LTIME[:left] …       a peer's push/pull with these Lamport times; clock=N is its clock
+alive NAME=INC …                  members announce themselves
+dead NAME | left NAME             a dead message from another member, or from the member itself
+receive join NAME LTIME           a join intent by gossip
+receive leave NAME LTIME [prune]  a leave intent by gossip
+receive event LTIME TEXT          a user event by gossip
+push-pull NAME=LTIME[:left] …     a peer's push/pull with these Lamport times; clock=N is its clock
 force-leave NAME [prune] | leave | join NAME
-run SECONDS                    time passes for Serf; Swim stands still
-gossip                         print the queued messages for one packet
-show                           members as NAME STATUS @LTIME, and the clock
+run SECONDS                       time passes for Serf; Swim's timers do not fire
+gossip                            print the queued messages for one packet
+show                              members as NAME STATUS @LTIME, and the clock
 """
 
 from collections.abc import Iterator
@@ -48,14 +48,14 @@ class SerfScript:
                 node.dies(name)
             case ["left", name]:
                 node.leaves(name)
-            case ["hear", "join", name, ltime]:
+            case ["receive", "join", name, ltime]:
                 node.join_intent(name, int(ltime))
-            case ["hear", "leave", name, ltime, *prune]:
+            case ["receive", "leave", name, ltime, *prune]:
                 node.leave_intent(name, int(ltime), bool(prune))
-            case ["hear", "event", ltime, name]:
+            case ["receive", "event", ltime, name]:
                 node.event(int(ltime), name)
-            case ["sync", *entries]:
-                self._sync(entries)
+            case ["push-pull", *entries]:
+                self._push_pull(entries)
             case ["force-leave", name, *prune]:
                 node.serf.force_leave(node.now, name, bool(prune))
             case ["leave"]:
@@ -65,13 +65,13 @@ class SerfScript:
             case ["run", seconds]:
                 node.run(float(seconds), *(kind for kind in Timer if kind >= Timer.BROADCAST_TIMEOUT))
             case ["gossip"]:
-                yield from (f"says {self._intent(body)}" for body in node.gossip())
+                yield from (f"broadcasts {self._intent(body)}" for body in node.gossip())
             case _:
                 assert command == "show"
                 yield from (f"{listed.name} {listed.status.value} @{listed.ltime}" for listed in node.serf.members())
                 yield f"clock {node.clock()}"
 
-    def _sync(self, entries: list[str]) -> None:
+    def _push_pull(self, entries: list[str]) -> None:
         ltimes: dict[str, int] = {}
         left = []
         for entry in entries:
@@ -86,9 +86,9 @@ class SerfScript:
     def _intent(self, body: object) -> str:
         match body:
             case JoinIntent(ltime=ltime, node=node):
-                return f"{node} is here @{ltime}"
+                return f"join {node} @{ltime}"
             case LeaveIntent(ltime=ltime, node=node, prune=prune):
-                return f"{node} leaves @{ltime}" + (", forget it" if prune else "")
+                return f"leave {node} @{ltime}" + (" prune" if prune else "")
         raise AssertionError(body)
 
     def _effect(self, effect: object) -> str | None:
@@ -98,9 +98,9 @@ class SerfScript:
                 return f"* {change.value} {listed.name}"
             case MemberLeaving(member=listed):
                 leaving = listed.status is MemberStatus.LEAVING
-                return f"* {listed.name} is about to leave" if leaving else f"* {listed.name} stays"
+                return f"* {listed.name} is leaving" if leaving else f"* {listed.name} is alive again"
             case CommandDone(error=error):
-                return f"* done: {error or 'well'}"
+                return f"* done: {error or 'ok'}"
             case Opened() | UserEventReceived() | JoinDone():
                 return repr(effect)
         return None

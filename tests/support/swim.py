@@ -70,7 +70,7 @@ class Opened:
 
 
 @dataclass
-class Armed:
+class PendingTimer:
     """A timer that the core set."""
 
     at: float
@@ -95,7 +95,7 @@ class Driver:
         self.now = 0.0
         self.packets: list[Sent] = []
         self.streams: list[Opened] = []
-        self.timers: list[Armed] = []
+        self.timers: list[PendingTimer] = []
         self.events: list[object] = []
         self.log: list[object] = []
         """Packets, streams and events in their order."""
@@ -115,7 +115,7 @@ class Driver:
 
     def set_timer(self, after: float, kind: Timer, token: int, /) -> None:
         assert after >= 0
-        self.timers.append(Armed(self.now + after, kind, token))
+        self.timers.append(PendingTimer(self.now + after, kind, token))
 
     def notify(self, event: object, /) -> None:
         self.events.append(event)
@@ -153,7 +153,7 @@ class Driver:
         for stream in streams:
             self.core.on_stream_end(self.now, stream.ticket, None, "refused")
 
-    def fire(self, timer: Armed) -> None:
+    def fire(self, timer: PendingTimer) -> None:
         """Fire one timer, and advance the clock if the timer is not due yet."""
         self.timers.remove(timer)
         self.now = max(self.now, timer.at)

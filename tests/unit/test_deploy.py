@@ -1,4 +1,4 @@
-"""What is in deploy/: that it names what exists, and is as Grafana, Prometheus and systemd want it."""
+"""The files in deploy/ use existing metrics and options, and are valid for Grafana, Prometheus and systemd."""
 
 import itertools
 import json
@@ -28,14 +28,14 @@ RULES = DEPLOY / "prometheus" / "moot.rules.yml"
 BOARD: dict[str, Any] = json.loads((DEPLOY / "grafana" / "moot.json").read_text())
 UNIT = (DEPLOY / "systemd" / "moot.service").read_text()
 UNITS = {"none", "ops", "pps", "cps", "reqps", "percentunit", "s", "bytes", "Bps"}
-"""Units of Grafana's that we use."""
+"""The Grafana units that the dashboard may use."""
 SCRAPED = frozenset({"job", "instance"})
 """Labels that Prometheus itself adds."""
 NAME = re.compile(r"\b(?:moot_|process_|up\b)\w*")
 LABELS = re.compile(r'(\w+)\s*(?:=~|!~|!=|=)\s*"|\b(?:by|on|ignoring|without)\s*\(([\w, ]+)\)')
 
 
-def full() -> str:
+def metrics() -> str:
     """The metrics of an agent that has every series with a label."""
     agent = dev_agent()
     agent.log_lines = dict.fromkeys(LEVELS, 0)
@@ -52,7 +52,7 @@ def full() -> str:
 
 SERIES: dict[str, set[str]] = {"up": set()}
 """The labels of every series."""
-for family in text_string_to_metric_families(full()):
+for family in text_string_to_metric_families(metrics()):
     for sample in family.samples:
         SERIES.setdefault(sample.name, set()).update(sample.labels)
 
@@ -64,18 +64,18 @@ def panels() -> Iterator[dict[str, Any]]:
 
 
 def expressions() -> list[tuple[str, str]]:
-    """All of the dashboard and of the alerts, with where they stand."""
-    asked = [(panel["title"], target["expr"]) for panel in panels() for target in panel.get("targets", ())]
+    """Return the location and text of each expression in the dashboard and the alerts."""
+    queries = [(panel["title"], target["expr"]) for panel in panels() for target in panel.get("targets", ())]
     for variable in BOARD["templating"]["list"]:
         if variable["type"] == "query":
             found = re.fullmatch(r"label_values\((.*), (\w+)\)", variable["query"]["query"])
             assert found is not None
-            asked.append((f"variable {variable['name']}", f"count by ({found[2]}) ({found[1]})"))
-    return asked + [(name, alert["expr"]) for name, alert in alerts().items()]
+            queries.append((f"variable {variable['name']}", f"count by ({found[2]}) ({found[1]})"))
+    return queries + [(name, alert["expr"]) for name, alert in alerts().items()]
 
 
 def alerts() -> dict[str, dict[str, str]]:
-    """Name to expression, summary and severity."""
+    """Return the expression, summary and severity of each alert by name."""
     rules = [rule for group in yaml.safe_load(RULES.read_text())["groups"] for rule in group["rules"]]
     return {rule["alert"]: {"expr": rule["expr"], **rule["labels"], **rule["annotations"]} for rule in rules}
 
@@ -95,28 +95,28 @@ def test_dashboard_and_alerts_use_series_and_labels_that_exist() -> None:
 
 
 def test_every_series_is_on_the_dashboard() -> None:
-    shown, exposed = (
+    plotted, exposed = (
         {re.sub("_(bucket|count|sum)$", "", name) for name in names}
         for names in (NAME.findall(" ".join(expression for _, expression in expressions())), SERIES)
     )
-    assert exposed - shown == {"process_virtual_memory_bytes"}
+    assert exposed - plotted == {"process_virtual_memory_bytes"}
 
 
 def table() -> str:
     """The table of metrics in docs/monitoring.md, which leaves out the process metrics."""
     lines = ["| name | type | labels | |", "| --- | --- | --- | --- |"]
-    for family in text_string_to_metric_families(full()):
+    for family in text_string_to_metric_families(metrics()):
         if family.name.startswith("process_"):
             continue
         name = f"{family.name}_total" if family.type == "counter" else family.name
         labels = ", ".join(
-            f"`{label}`" for label in sorted(set().union(*(it.labels for it in family.samples)) - {"le"})
+            f"`{label}`" for label in sorted(set().union(*(sample.labels for sample in family.samples)) - {"le"})
         )
         lines.append(f"| `{name}` | {family.type} | {labels} | {family.documentation.rstrip('.')} |")
     return "\n".join(lines) + "\n"
 
 
-def test_the_table_of_metrics_is_made_of_what_is_exposed(request: pytest.FixtureRequest) -> None:
+def test_the_table_of_metrics_lists_the_exposed_metrics(request: pytest.FixtureRequest) -> None:
     page = ROOT / "docs" / "monitoring.md"
     prose = page.read_text().partition("| name | type |")[0]
     if request.config.getoption("--rewrite"):
@@ -138,7 +138,7 @@ def test_the_panels_of_the_dashboard_do_not_overlap_and_have_units() -> None:
     assert set(re.findall(r"\$\{?(\w+)", json.dumps(BOARD))) - {"__rate_interval", "__all"} == declared
 
 
-def test_every_alert_says_how_bad_it_is_and_where() -> None:
+def test_every_alert_has_a_severity_and_names_its_instance() -> None:
     for name, alert in alerts().items():
         assert name.startswith("Moot")
         assert alert["severity"] in {"warning", "critical"}
@@ -148,12 +148,12 @@ def test_every_alert_says_how_bad_it_is_and_where() -> None:
 
 def test_promtool_accepts_the_metrics_and_alerts_fire_only_when_they_should() -> None:
     tool = require_tool("promtool", "Debian's package prometheus")
-    for words, given in (
-        (["check", "metrics"], full()),
+    for args, stdin in (
+        (["check", "metrics"], metrics()),
         (["check", "config", str(DEPLOY / "prometheus" / "prometheus.yml")], ""),
         (["test", "rules", str(Path(__file__).with_name("moot.rules.test.yml"))], ""),
     ):
-        done = subprocess.run([tool, *words], input=given, capture_output=True, text=True, timeout=60, check=False)
+        done = subprocess.run([tool, *args], input=stdin, capture_output=True, text=True, timeout=60, check=False)
         assert (done.returncode, done.stderr) == (0, ""), done.stdout
 
 
@@ -163,7 +163,7 @@ def test_the_service_starts_and_reloads_an_agent_with_options_that_exist() -> No
     assert (Path(program).name, Path(program).is_absolute(), name) == ("moot", True, "agent")
     known = {flag for option in agent_command.params if isinstance(option, click.Option) for flag in option.opts}
     assert {flag for flag in flags if flag.startswith("-")} <= known
-    assert ("--leave-on-terminate" in flags) == ("--rejoin" in flags), "a restart must not leave it alone"
+    assert ("--leave-on-terminate" in flags) == ("--rejoin" in flags), "an agent that leaves must rejoin"
     assert (unit["ExecReload"], unit["StateDirectory"]) == ("/bin/kill -HUP $MAINPID", "moot")
     assert "/var/lib/moot" in flags
     assert f"u {unit['User']} " in (DEPLOY / "systemd" / "moot.sysusers").read_text()
@@ -173,7 +173,7 @@ def test_systemd_accepts_the_service_and_its_isolation(tmp_path: Path) -> None:
     analyze = require_tool("systemd-analyze", "Debian's package systemd")
     unit = tmp_path / "moot.service"
     unit.write_text(UNIT.replace("/usr/local/bin/moot", "/bin/true"))
-    for words in (["verify"], ["security", "--offline=true", "--threshold=20"]):
-        done = subprocess.run([analyze, *words, unit], capture_output=True, text=True, timeout=60, check=False)
+    for args in (["verify"], ["security", "--offline=true", "--threshold=20"]):
+        done = subprocess.run([analyze, *args, unit], capture_output=True, text=True, timeout=60, check=False)
         assert done.returncode == 0, done.stdout + done.stderr
         assert unit.name not in done.stderr, done.stderr

@@ -1,4 +1,4 @@
-"""Regular expressions: RE2's meaning, as Go has it, at a bounded cost."""
+"""Regular expressions match as they do in Go, at a bounded cost."""
 
 import time
 
@@ -28,7 +28,7 @@ ODD_CHARACTERS = ("\\", "", "\udcff", "[\udcff]", "h\0", "\\\0", "\\\n", ".")
 
 
 def found(expression: str, text: str) -> bool | None:
-    """Whether it is found, None when the expression is refused."""
+    """Return whether the expression matches the text, or None if the expression is refused."""
     try:
         return expressions.compile(expression).search(text)
     except ExpressionError:
@@ -50,12 +50,12 @@ def test_an_invalid_expression_is_refused_each_time_and_writes_nothing(
 
 
 @pytest.mark.parametrize("good", [r"\\C", r"\Q\C\E", r"\Q\C", r"\QC\E\x43", "[C]"])
-def test_the_escape_of_a_single_byte_is_not_found_where_there_is_none(good: str) -> None:
+def test_text_that_only_resembles_the_single_byte_escape_is_accepted(good: str) -> None:
     expressions.compile(good)
 
 
 @pytest.mark.parametrize("text", ["\udce2\udc82", "\udced\udca0\udc80", "\ud800"])
-def test_each_byte_that_is_no_utf8_counts_as_one_character(text: str) -> None:
+def test_each_invalid_utf8_byte_counts_as_one_character(text: str) -> None:
     assert found(f"^.{{{len(text)}}}$", text)
     assert found("^\ufffd+$", text)
 
@@ -98,20 +98,20 @@ def test_any_expression_is_compiled_or_refused_and_any_text_can_be_searched(expr
 def test_a_real_agent_finds_and_refuses_the_same(serf_binary: str) -> None:
     different = []
     with SerfPool() as running:
-        address = running.start("serf", "judge").rpc
+        address = running.start("serf", "reference").rpc
         client = RpcClient(address)
         for text in TEXTS:
             client.call("tags", Tags={"v": text}, DeleteTags=None)
             for expression in (*EXPRESSIONS.split("|"), *ALTERNATIONS, *ODD_CHARACTERS):
-                theirs = None
-                try:  # it searches ^expression$, and closes the connection if it refuses
-                    theirs = bool(
+                expected = None
+                try:  # Serf searches for ^expression$, and disconnects if the expression is invalid.
+                    expected = bool(
                         client.call("members-filtered", Name="", Status="", Tags={"v": expression})[b"Members"]
                     )
                 except RpcClosed:
                     client.close()
                     client = RpcClient(address)
-                if theirs != (ours := found(f"^{expression}$", text)):
-                    different.append((expression, text, theirs, ours))
+                if expected != (actual := found(f"^{expression}$", text)):
+                    different.append((expression, text, expected, actual))
         client.close()
     assert different == []

@@ -117,7 +117,7 @@ def test_selectors_name_members_in_their_order(selector: str, numbers: list[int]
     assert select(selector, NAMES) == [f"moot-{number}" for number in numbers]
 
 
-@pytest.mark.parametrize("selector", ["13", "0", "5-3", "nobody", "x*", "", "a b", "1,,2", "!"])
+@pytest.mark.parametrize("selector", ["13", "0", "5-3", "unknown", "x*", "", "a b", "1,,2", "!"])
 def test_selectors_that_select_no_member_are_refused(selector: str) -> None:
     with pytest.raises(ConfigError):
         select(selector, NAMES)

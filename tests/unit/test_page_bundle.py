@@ -1,4 +1,4 @@
-"""The page's files: what the one-file page relies on, sizes, and colours that all people can tell apart."""
+"""The page's files: bundling, sizes and accessible colours."""
 
 import gzip
 import hashlib
@@ -59,13 +59,13 @@ def _colour(text: str) -> Colour:
 
 
 def contrast(one: Colour, other: Colour) -> float:
-    """As WCAG 2 defines it."""
+    """Return the contrast ratio as defined by WCAG 2."""
     lights = sorted(0.2126 * red + 0.7152 * green + 0.0722 * blue + 0.05 for red, green, blue in (one, other))
     return lights[1] / lights[0]
 
 
 @pytest.mark.parametrize("theme", [0, 1], ids=["light", "dark"])
-def test_text_and_shapes_can_be_seen(theme: int) -> None:
+def test_text_and_shapes_have_enough_contrast(theme: int) -> None:
     found = colours()[theme]
     pairs = [(text, ground) for text in ("text", "faint", "accent", "bad") for ground in ("card", "soft", "page")]
     pairs += [("accent-text", "accent"), *((f"{status}-ink", status) for status in STATUSES)]

@@ -3,7 +3,7 @@
 from moot.gossip.rate_limit import RateLimiter
 
 
-def test_actions_may_follow_at_once_after_a_quiet_time_and_else_at_the_average_rate() -> None:
+def test_a_burst_is_allowed_and_further_actions_follow_at_the_average_rate() -> None:
     limiter = RateLimiter(0.5, 3)
     assert [limiter.allow(100.0) for _ in range(4)] == [True, True, True, False]
     assert limiter.due(100.0) == 102.0

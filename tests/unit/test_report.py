@@ -1,4 +1,4 @@
-"""Reports: what a reader without scripts, a CI server and `moot lab judge` find in them."""
+"""Reports: the static HTML, the JUnit file and the saved history."""
 
 import re
 from pathlib import Path
@@ -36,7 +36,7 @@ def violated() -> Result:
     )
 
 
-def test_the_verdict_is_plain_text_with_times_that_lead_there(tmp_path: Path) -> None:
+def test_the_verdict_is_plain_text_with_links_to_the_times(tmp_path: Path) -> None:
     text = write_report([violated()], tmp_path).read_text()
     verdicts = text.partition('<section id="verdicts"')[2].partition("</section>")[0]
     assert re.findall(r"(\w+): (\w+)</b>", verdicts) == [
@@ -48,7 +48,7 @@ def test_the_verdict_is_plain_text_with_times_that_lead_there(tmp_path: Path) ->
     assert "and &lt;b&gt;no&lt;/b&gt; more." in verdicts
 
 
-def test_names_do_no_harm(tmp_path: Path) -> None:
+def test_names_are_escaped(tmp_path: Path) -> None:
     run = history(crash(10, HOSTILE), saw(11, "a", HOSTILE, "failed"), names=("a", "b", HOSTILE))
     text = write_report([ran(run, Expect(check="completeness", bounds={}), name=HOSTILE)], tmp_path).read_text()
     assert "<img" not in text
@@ -56,7 +56,7 @@ def test_names_do_no_harm(tmp_path: Path) -> None:
     Xml.parse(tmp_path / "junit.xml")
 
 
-def test_junit_tells_violated_and_unknown_and_expected_apart(tmp_path: Path) -> None:
+def test_junit_distinguishes_violated_unknown_and_expected_verdicts(tmp_path: Path) -> None:
     failed = library.scenario("tcp-cut"), History(seed=7)
     page = write_report(
         [violated(), Result(*failed, error="not ready\n  <moot-2>"), Result(*failed, error="!", crashed=True)],

@@ -62,7 +62,7 @@ def test_each_kind_of_change_is_one_event_in_the_order_of_the_changes() -> None:
     assert "d" not in coalescer._reported
 
 
-def test_of_the_user_events_with_one_name_those_with_the_highest_time_are_delivered() -> None:
+def test_only_the_newest_user_events_of_each_name_are_delivered() -> None:
     coalescer = Coalescer()
     old, x, y, cache = user("deploy", 5), user("deploy", 7, b"x"), user("deploy", 7, b"y"), user("cache", 1)
     for event in (old, x, cache, user("deploy", 6), y):
@@ -90,7 +90,7 @@ def test_members_and_user_events_are_due_independently() -> None:
     assert coalescer.due is None
 
 
-def test_too_many_waiting_events_are_delivered_at_once() -> None:
+def test_too_many_waiting_events_are_delivered_immediately() -> None:
     coalescer = Coalescer()
     for number in range(WAITING_MAX):
         assert coalescer.add(0.0, member_event(JOIN, f"m{number}")) == ()

@@ -131,7 +131,7 @@ def test_force_leave_is_a_leave_intent(before: MemberStatus, after: MemberStatus
     assert done(node) == [(ticket, None)]
 
 
-def test_force_leave_without_peers_ends_at_once(node: SerfDriver) -> None:
+def test_force_leave_without_peers_ends_immediately(node: SerfDriver) -> None:
     node.in_status("b", FAILED)
     ticket = node.serf.force_leave(node.now, "b")
     assert done(node) == [(ticket, None)]
@@ -158,7 +158,7 @@ def test_force_leave_reports_that_it_could_not_be_gossiped() -> None:
 # tags
 
 
-def test_new_tags_apply_at_once_and_are_broadcast() -> None:
+def test_new_tags_apply_immediately_and_are_broadcast() -> None:
     node = SerfDriver("b", tags={"role": "web"})
     node.events.clear()
     ticket = node.serf.set_tags(0.0, {"role": "db"})

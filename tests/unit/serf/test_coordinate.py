@@ -1,4 +1,4 @@
-"""Coordinates: what moves the local one, and what is rejected."""
+"""Coordinates: distances, updates and invalid input."""
 
 import math
 from random import Random
@@ -77,8 +77,8 @@ def test_the_times_of_a_member_are_forgotten_with_it() -> None:
 
 def test_an_extreme_coordinate_is_reset_together_with_the_adjustment() -> None:
     node, other = client(), client()
-    # so close and so high that the push becomes a leap
-    assert node.update("liar", at(2e-6, height=COMPONENT_MAX, adjustment=-COMPONENT_MAX), 10.0)
+    # A tiny distance and a huge height push the coordinate out of range.
+    assert node.update("attacker", at(2e-6, height=COMPONENT_MAX, adjustment=-COMPONENT_MAX), 10.0)
     assert (node.resets, node.coordinate) == (1, ORIGIN)
     other._index = 1
     for _ in range(40):

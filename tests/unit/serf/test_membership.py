@@ -1,4 +1,4 @@
-"""The member list: what Swim's events, intents, push/pulls and time change. tests/golden/serf has whole stories."""
+"""How Swim's events, intents, push/pulls and timers change the member list. See also tests/golden/serf."""
 
 from random import Random
 
@@ -30,7 +30,7 @@ def test_a_failure_has_a_source_and_a_time_that_a_force_leave_keeps(node: SerfDr
     assert node.member("b").gone_at == 1
     assert [(event.change, event.source) for event in node.take(MemberEvent)][-2:] == [
         (MemberChange.JOIN, ""),
-        (MemberChange.FAILED, "judge"),
+        (MemberChange.FAILED, "observer"),
     ]
     node.run(1)
     node.leave_intent("b", 3)
@@ -215,7 +215,7 @@ def test_the_local_state_has_all_members_and_the_recent_events(node: SerfDriver)
     assert state.events == [EventSlot(3, (("deploy", b""),))]
 
 
-def test_a_push_pull_without_a_state_of_serf_is_merged_too(node: SerfDriver) -> None:
+def test_a_push_pull_without_serf_state_is_merged_too(node: SerfDriver) -> None:
     for name, state in (("b", None), ("c", b"\x05junk")):
         node.request(PushPull(False, [member(name)], state))
         assert node.status(name) is ALIVE
@@ -244,7 +244,7 @@ def test_members_are_reaped_after_their_timeout_and_may_return(status: MemberSta
     assert node.status("b") is ALIVE
 
 
-def test_no_data_is_kept_of_a_reaped_member() -> None:
+def test_no_data_is_kept_about_a_reaped_member() -> None:
     node = SerfDriver("b", config=SerfConfig(reconnect_timeout=1))
     coordinate = encode_coordinate(Coordinate((0.0,) * 8, 1.5, 0.0, 1e-5))
     node.serf.on_rtt(0.0, node.member("b").record, 0.05, coordinate)

@@ -43,7 +43,7 @@ def after_prune(prune_memory: float = 24 * 3600.0) -> SerfDriver:
 
 
 @pytest.mark.parametrize("status", [FAILED, LEFT])
-def test_members_that_failed_or_left_are_removed_at_once(node: SerfDriver, status: MemberStatus) -> None:
+def test_members_that_failed_or_left_are_removed_immediately(node: SerfDriver, status: MemberStatus) -> None:
     node.in_status("b", status)
     assert "b" not in node.serf.membership.pruned
     node.leave_intent("b", 9, prune=True)
@@ -59,15 +59,15 @@ def test_a_prune_is_newer_than_the_time_that_a_push_pull_gives_a_left_member_in_
 
 
 def test_a_leaving_member_is_removed_when_it_has_had_time_to_refute(node: SerfDriver) -> None:
-    for name in ("b", "goes"):
+    for name in ("b", "c"):
         node.in_status(name, LEAVING)
         node.leave_intent(name, 9, prune=True)
         node.leave_intent(name, 10, prune=True)
-    node.leaves("goes")
+    node.leaves("c")
     node.run(DELAY - 0.1, *SERF_TIMERS)
-    assert (node.status("b"), node.status("goes")) == (LEAVING, LEFT)
+    assert (node.status("b"), node.status("c")) == (LEAVING, LEFT)
     node.run(0.2)
-    assert node.changes()[-2:] == [("member-reap", "b"), ("member-reap", "goes")]
+    assert node.changes()[-2:] == [("member-reap", "b"), ("member-reap", "c")]
 
 
 @pytest.mark.parametrize("back", ["refutes", "restarts"])
@@ -197,11 +197,11 @@ def test_old_messages_are_accepted_when_the_prune_has_expired(memory: float, aft
 
 def test_a_peer_that_missed_the_prune_receives_it_again() -> None:
     node = after_prune()
-    node.sync(push_pull({"b": 9}), [member("b", 3, Status.DEAD)])  # knows of it
-    node.sync(push_pull({"b": 0}), [member("b", 4)])  # may know that the member has restarted
+    node.sync(push_pull({"b": 9}), [member("b", 3, Status.DEAD)])  # this peer has seen the prune
+    node.sync(push_pull({"b": 0}), [member("b", 4)])  # this peer may have seen a restart
     assert node.gossip() == []
     node = after_prune()
-    node.sync(push_pull({"b": 0}), [member("b", 1)])  # the same, until the ping has ended
+    node.sync(push_pull({"b": 0}), [member("b", 1)])  # a restart is possible until the ping ends
     assert node.gossip() == []
     node.serf.membership.pruned.checking.clear()
     for _ in range(3):

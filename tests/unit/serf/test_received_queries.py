@@ -33,7 +33,7 @@ from moot.gossip.serf.received_queries import (
 from moot.gossip.swim.messages import User
 from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.serf_codec import decode_serf, encode_filter, encode_serf
-from tests.support.serf import ASKER, Responder, SerfDriver
+from tests.support.serf import ORIGIN, Responder, SerfDriver
 from tests.support.swim import Sent, address, alive
 
 
@@ -48,12 +48,12 @@ def query(
     payload: bytes = b"",
     timeout: float = 3.2,
 ) -> Query:
-    return Query(ltime, number, ASKER, "asker", filters, flags, relay_factor, int(timeout * 1e9), name, payload)
+    return Query(ltime, number, ORIGIN, "origin", filters, flags, relay_factor, int(timeout * 1e9), name, payload)
 
 
 def responses(node: SerfDriver) -> list[object]:
     """The messages that went to the sender of the queries."""
-    return [user.body for to, user in node.sent(User) if to == ASKER]
+    return [user.body for to, user in node.sent(User) if to == ORIGIN]
 
 
 def relays(node: SerfDriver) -> list[Relay]:
@@ -153,7 +153,7 @@ def test_the_sender_receives_an_ack_if_it_wants_one_and_one_response() -> None:
             respond(node, late)
 
 
-def test_a_response_has_a_limited_size_and_may_be_repeated_shorter() -> None:
+def test_a_response_has_a_limited_size_and_a_shorter_one_may_follow() -> None:
     node = Responder()
     node.receive_serf(query(flags=0))
     (question,) = received(node)
@@ -165,8 +165,8 @@ def test_a_response_has_a_limited_size_and_may_be_repeated_shorter() -> None:
 
 
 def test_nothing_is_sent_to_an_address_at_which_no_member_is_known(node: SerfDriver) -> None:
-    node.receive(alive("asker"))
-    node.receive_serf(query(relay_factor=1), Relay(ASKER, "asker", b"\x05x"), Relay(ASKER, "unknown", b"\x05x"))
+    node.receive(alive("origin"))
+    node.receive_serf(query(relay_factor=1), Relay(ORIGIN, "origin", b"\x05x"), Relay(ORIGIN, "unknown", b"\x05x"))
     with pytest.raises(CommandError, match="does not belong to a known member"):
         respond(node, received(node)[0])
     assert node.packets == []
@@ -183,7 +183,7 @@ def test_replies_and_relays_are_sent_at_a_limited_rate() -> None:
     assert node.serf.counters.replies_withheld == 550
     node.run(100.0)
     node.packets.clear()
-    node.receive_serf(*[Relay(ASKER, "asker", b"\x05x")] * 50)
+    node.receive_serf(*[Relay(ORIGIN, "origin", b"\x05x")] * 50)
     assert len(node.packets) == 20
     node = Responder(config=SerfConfig(reply_rate=1, reply_burst=3))
     node.alive("b", "c", "d", "e", "f")
@@ -221,9 +221,9 @@ def test_replies_are_also_sent_through_live_members_that_support_it() -> None:
     assert len(relays(node)) == 2
     node.receive_serf(query(4, 7, relay_factor=5))
     targets = {to for to, user in node.sent(User) if isinstance(user.body, Relay)}
-    assert targets == {node.member("b").address, node.member("d").address, ASKER}
+    assert targets == {node.member("b").address, node.member("d").address, ORIGIN}
     relay = relays(node)[0]
-    assert (relay.destination, relay.destination_name) == (ASKER, "asker")
+    assert (relay.destination, relay.destination_name) == (ORIGIN, "origin")
     assert decode_serf(relay.inner) == QueryResponse(3, 7, "me", RESPONSE_ACK)
     node.packets.clear()
     node.receive_serf(query(5, 7, relay_factor=7))  # needs a larger pool
@@ -233,7 +233,9 @@ def test_replies_are_also_sent_through_live_members_that_support_it() -> None:
 def test_a_response_that_is_too_large_for_a_relay_is_only_sent_directly() -> None:
     node = Responder()
     node.alive("b", "c")
-    room = 900 + 1024 - len(encode_serf(Relay(ASKER, "asker", encode_serf(QueryResponse(3, 1, "me", 0, bytes(900))))))
+    room = (
+        900 + 1024 - len(encode_serf(Relay(ORIGIN, "origin", encode_serf(QueryResponse(3, 1, "me", 0, bytes(900))))))
+    )
     node.receive_serf(query(3, 1, flags=0, relay_factor=1), query(3, 2, flags=0, relay_factor=1))
     fits, too_large = received(node)
     respond(node, fits, bytes(room))
@@ -247,8 +249,8 @@ def test_a_response_that_is_too_large_for_a_relay_is_only_sent_directly() -> Non
 
 def test_a_relayed_message_is_forwarded_unchanged() -> None:
     node = Responder()
-    node.receive_serf(Relay(ASKER, "asker", b"\x05 any message"), Relay(ASKER, "asker", b""))
-    assert node.packets == [Sent(ASKER, (User(b"\x05 any message", b"\x05 any message"),), False)]
+    node.receive_serf(Relay(ORIGIN, "origin", b"\x05 any message"), Relay(ORIGIN, "origin", b""))
+    assert node.packets == [Sent(ORIGIN, (User(b"\x05 any message", b"\x05 any message"),), False)]
 
 
 # answers to other agents
@@ -290,8 +292,8 @@ def test_a_conflict_query_about_an_unknown_name_or_the_local_member() -> None:
     node.receive(alive("\udcff\udcfe", at=address(5)), alive("n" * 500, meta=encode_tags({"k": "v" * 500})))
     assert conflict(node, b"\xff\xfe") != ConflictResponse(None)
     assert conflict(node, b"n" * 500) is None  # too large
-    # the sender may have moved, which gossip delivers in the meantime
-    assert conflict(node, b"asker") is None
+    # The answer about the sender is delayed, so that gossip about its new address can arrive first.
+    assert conflict(node, b"origin") is None
     node.run(CONFLICT_DELAY)
     assert len([message for message in responses(node) if isinstance(message, QueryResponse)]) == 1
 
@@ -337,7 +339,7 @@ def test_keys_are_installed_used_removed_and_listed() -> None:
         ("remove-key", OLD, "Removing the primary key is not allowed"),
     ],
 )
-def test_the_answer_says_why_a_key_operation_failed(operation: str, key: bytes, error: str) -> None:
+def test_the_answer_explains_why_a_key_operation_failed(operation: str, key: bytes, error: str) -> None:
     node = KeyResponder(OLD)
     assert change(node, operation, key) == KeyResponse(False, error, [], "")
     for payload in (b"", b"\x07\xc1", b"\x00\x80", b"junk"):

@@ -1,4 +1,4 @@
-"""Sent queries: their contents, who may reply, and when they end; and the reports of key operations."""
+"""Sent queries: their contents, replies and deadlines, and the reports of key operations."""
 
 from collections.abc import Mapping
 
@@ -115,7 +115,7 @@ def test_a_query_does_not_wait_for_members_that_are_gone() -> None:
 
 
 @pytest.mark.parametrize("params", [QueryParams("load", nodes=("c",)), QueryParams("load", tags={"role": "["})])
-def test_a_query_that_matches_no_member_ends_at_once(node: SerfDriver, params: QueryParams) -> None:
+def test_a_query_that_matches_no_member_ends_immediately(node: SerfDriver, params: QueryParams) -> None:
     node.in_status("c", MemberStatus.FAILED)
     send(node, params)
     assert node.take(QueryDone) == []

@@ -168,7 +168,7 @@ def test_a_compacted_file_keeps_a_leave_which_removes_all_members_unless_the_age
     assert read(*members, *clocks, "leave", rejoin=True) == Restored({"a": A}, {"b": B}, 3, 4, ignored_leave=True)
 
 
-def test_a_file_may_have_twice_the_size_of_a_compacted_one() -> None:
+def test_a_file_may_grow_to_twice_the_size_of_a_compacted_one() -> None:
     recorder = SnapshotRecorder()
     assert recorder.size_max == 128 * 1024
     recorded(*(member_event(JOIN, f"n{number}") for number in range(1000)), recorder=recorder)

@@ -21,7 +21,7 @@ from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.messages import PushPull, User
 from moot.gossip.wire.codec import size_of
 from moot.gossip.wire.serf_codec import encode_serf
-from tests.support.serf import ASKER, SerfDriver, answer_join, push_pull
+from tests.support.serf import ORIGIN, SerfDriver, answer_join, push_pull
 from tests.support.swim import address, member
 
 
@@ -82,7 +82,7 @@ def test_a_full_slot_keeps_its_keys_and_accepts_no_more() -> None:
 
 
 def test_an_event_is_delivered_once_and_gossiped_as_the_bytes_received(node: SerfDriver) -> None:
-    user = User(UserEvent(5, "a", b"x", True), b"bytes as they came")
+    user = User(UserEvent(5, "a", b"x", True), b"original bytes")
     node.receive(user, user)
     assert node.take(UserEventReceived) == [UserEventReceived(UserEvent(5, "a", b"x", True))]
     assert node.serf.get_broadcasts(0.0, 2, 1400) == [user]
@@ -221,7 +221,7 @@ def test_a_push_pull_delivers_a_limited_number_of_events() -> None:
 def test_intents_are_gossiped_before_queries_and_those_before_events(node: SerfDriver) -> None:
     node.event(3)
     node.event(4)
-    node.receive_serf(Query(3, 1, ASKER, "asker", (), 0, 0, 10**9, "load"))
+    node.receive_serf(Query(3, 1, ORIGIN, "origin", (), 0, 0, 10**9, "load"))
     node.join_intent("b", 3)
     messages = node.serf.get_broadcasts(0.0, 2, 1400)
     assert [type(user.body).__name__ for user in messages] == ["JoinIntent", "Query", "UserEvent", "UserEvent"]
@@ -229,7 +229,7 @@ def test_intents_are_gossiped_before_queries_and_those_before_events(node: SerfD
     assert len(node.serf.get_broadcasts(0.0, 2, size - 1)) == 3
 
 
-def test_long_queues_are_reported_and_cut(node: SerfDriver) -> None:
+def test_long_queues_are_reported_and_truncated(node: SerfDriver) -> None:
     for number in range(127):
         node.event(1 + number)
     node.run(31, Timer.QUEUE_CHECK)

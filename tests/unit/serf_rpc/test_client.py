@@ -37,7 +37,7 @@ def test_other_protocols_are_a_wire_error(junk: bytes) -> None:
         client.members()
 
 
-def test_an_agent_that_disconnects_or_stays_silent_is_given_up() -> None:
+def test_a_disconnect_or_timeout_raises_rpc_closed() -> None:
     for silent in (False, True):
         with (
             answering(HANDSHAKE, b"\xdd\xff\xff\xff\xff", silent=silent) as (address, _),

@@ -1,4 +1,4 @@
-"""Splitting received bytes into objects, and the limits of that."""
+"""Splitting received bytes into objects, within limits on size and count."""
 
 import msgpack
 import pytest

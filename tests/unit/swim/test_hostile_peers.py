@@ -96,7 +96,7 @@ def test_the_highest_incarnation_does_not_wrap_and_prevents_new_meta() -> None:
         node.set_meta(b"new")
 
 
-def test_pings_of_strangers_do_not_use_up_gossip() -> None:
+def test_pings_from_unknown_hosts_do_not_use_up_gossip() -> None:
     node = SwimDriver(*"bcdef")
     node.receive(Dead(1, "b", "x"))
     for seq in range(20):

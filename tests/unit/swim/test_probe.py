@@ -209,7 +209,7 @@ def test_a_datagram_is_answered_once() -> None:
 
 def test_a_relay_sends_a_short_ping_and_forwards_the_ack() -> None:
     node = SwimDriver()
-    node.receive(alive("far"), IndirectPing(40, address(60), "far", True, address(50), "asker"))
+    node.receive(alive("far"), IndirectPing(40, address(60), "far", True, address(50), "origin"))
     (packet,) = node.packets
     (ping,) = packet.messages
     assert isinstance(ping, Ping)
@@ -224,14 +224,14 @@ def test_a_relay_sends_a_short_ping_and_forwards_the_ack() -> None:
 @pytest.mark.parametrize("wanted", [True, False])
 def test_a_relay_sends_a_requested_nack_if_the_target_is_silent(wanted: bool, lifeguard: bool) -> None:
     node = SwimDriver(lha_probe=lifeguard)
-    node.receive(alive("far"), IndirectPing(40, address(60), "far", wanted, address(50), "asker"))
+    node.receive(alive("far"), IndirectPing(40, address(60), "far", wanted, address(50), "origin"))
     node.run(LAN.probe_timeout)
     assert node.sent(Nack) == ([(PEER, Nack(40))] if wanted else [])
 
 
 def test_a_relay_does_not_ping_unknown_names() -> None:
     node = SwimDriver()
-    node.receive(IndirectPing(40, address(60), "far", True, address(50), "asker"))
+    node.receive(IndirectPing(40, address(60), "far", True, address(50), "origin"))
     node.run(LAN.probe_timeout)
     assert node.packets == []
 

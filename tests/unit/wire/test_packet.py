@@ -58,7 +58,7 @@ def test_more_than_255_messages_take_several_packets() -> None:
         codec().encode(messages[:256], False)
 
 
-def test_a_message_beyond_16_bits_of_length_goes_alone_or_not_at_all() -> None:
+def test_a_message_of_64_kib_cannot_be_part_of_a_compound() -> None:
     large = User(b"\xee" * 0x10000)
     assert len(codec().encode([large], False)) == 0x10001
     with pytest.raises(LimitExceeded, match="65537 bytes in a compound"):
@@ -95,7 +95,7 @@ def test_without_the_label_check_the_label_still_authenticates() -> None:
             lenient.decode(other + sent.removeprefix(b"\xf4\x04blue"))
 
 
-def test_a_plain_packet_is_dropped_where_encryption_is_required_only() -> None:
+def test_a_plain_packet_is_dropped_only_if_encryption_is_required() -> None:
     key, plain = bytes(16), encode(PING)
     with pytest.raises(CryptoError):
         codec(None, key).decode(plain)

@@ -25,7 +25,7 @@ MEMBER = Member("a", Address.parse("127.0.0.1", 7946), 3, Status.SUSPECT, b"\xff
 STATE = SerfPushPull(5, {"a": 4, "b": 0}, ["b"], 2, [], 1)
 
 
-def test_a_reply_under_a_label_is_authenticated_by_it() -> None:
+def test_the_label_authenticates_an_encrypted_reply() -> None:
     reply = frame(Ack(1), BLUE, KEYS, dialer=False)
     assert read(reply, BLUE, KEYS, dialer=False) == Ack(1)
     with pytest.raises(CryptoError):
@@ -62,7 +62,7 @@ def test_a_member_that_cannot_be_read_is_left_out_and_reported() -> None:
     assert message == PushPull(True, [Member("d", Address(b"", 0), 0, Status.ALIVE, b"", b"")])
 
 
-def test_members_are_merged_also_when_the_state_cannot_be_read() -> None:
+def test_members_are_merged_even_if_the_state_cannot_be_read() -> None:
     for state, kind in ((b"\x02\xc1", "malformed"), (b"\x63", "state"), (encode_serf(JoinIntent(1, "a")), "state")):
         assert read(encode(PushPull(False, [MEMBER], state)), errors=kind) == PushPull(False, [MEMBER], None)
 
