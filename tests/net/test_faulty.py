@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, closing, suppress
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 import trio
@@ -17,10 +18,10 @@ from moot.agent.cluster import serf_proxy
 from moot.agent.cluster.member import dialling_process
 from moot.agent.cluster.serf_proxy import SerfProxy
 from moot.gossip.counters import Counters
-from moot.gossip.faults.model import Faults, LinkFault
+from moot.gossip.faults.model import RETRY_FIRST, Faults, LinkFault
 from moot.gossip.faults.operations import Operation, apply
 from moot.gossip.net.event_feed import SnapshotNote
-from moot.gossip.net.faulty import FaultInjector, FaultyStream, FaultyTransport
+from moot.gossip.net.faulty import DelayLine, FaultInjector, FaultyStream, FaultyTransport
 from moot.gossip.net.transport import ByteStream, Transport, to_address
 from moot.gossip.record import Address
 from tests.support.pool import PATIENCE, open_pool, settings_of, until
@@ -99,7 +100,25 @@ async def test_the_error_from_a_closed_port_is_delayed_like_a_packet() -> None:
         assert trio.current_time() - began >= 0.3
 
 
-async def test_the_sender_drops_delays_duplicates_and_changes_packets() -> None:
+async def test_without_faults_packets_and_streams_pass_directly() -> None:
+    one = Member("one", owner=Mock(side_effect=AssertionError("no member is passive")))
+    one.send(b"x", one)
+    assert one.counters.packets_out == 1
+    assert one.transport.injector.is_passive("unknown")
+    async with running(one):
+        await one.exchange(one)
+
+
+async def test_each_delayed_call_runs_at_its_own_time(nursery: trio.Nursery, autojump_clock: MockClock) -> None:
+    line, times = DelayLine(), list[float]()
+    nursery.start_soon(line.run)
+    for after in (5.0, 3.0):
+        line.add(after, lambda: times.append(trio.current_time()))
+    await trio.sleep(6.0)
+    assert times == [3.0, 5.0]
+
+
+async def test_the_sender_drops_delays_and_duplicates_packets() -> None:
     one, two = Member("one"), Member("two")
     async with running(one, two) as update:
         update(fault(source=frozenset({"one"}), loss=1.0))
@@ -169,6 +188,7 @@ async def test_a_blocked_stream_continues_when_the_fault_ends(way: tuple[str, st
         nursery.start_soon(one.exchange, two)
         one.send(b"packet", two)
         await until(lambda: two.received == [b"packet"])
+        await trio.sleep(2 * RETRY_FIRST)
         assert len(nursery.child_tasks) == 1
         update(Faults())
 

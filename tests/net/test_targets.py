@@ -19,6 +19,7 @@ from tests.support.pool import ScriptedResolver
         ("[::1]", ("::1", 4648)),
         ("n/[::1]:7946", ("::1", 7946)),
         ("host.example:1", ("host.example", 1)),
+        ("host.example:65535", ("host.example", 65535)),
         ("host.example:", ("host.example", 4648)),
     ],
 )

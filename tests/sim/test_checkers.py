@@ -302,6 +302,7 @@ def test_each_event_is_delivered_to_each_member_once(records: list[Record], evid
     found = verdict(history(*records), "delivery")
     assert [piece.text for piece in found.evidence] == evidence
     assert found.outcome is (VIOLATED if evidence else HOLDS)
+    assert all(piece.at > SENT.at for piece in found.evidence)
 
 
 def test_all_running_members_have_the_same_keys_at_the_end() -> None:

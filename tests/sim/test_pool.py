@@ -176,6 +176,7 @@ def test_a_member_that_restarts_quickly_has_not_failed(seed: int) -> None:
         cluster.start("n05", ["n00"])
         cluster.run_for(3.0)
     assert [*cluster.events_of(CrashProven), *failures(cluster)] == []
+    assert cluster.starts["n05"] == 21
 
 
 def test_forged_reports_about_a_running_member_only_cause_probes() -> None:

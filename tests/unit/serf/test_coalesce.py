@@ -86,6 +86,9 @@ def test_members_and_user_events_are_due_independently() -> None:
     assert coalescer.flush(1.0) == [user("deploy", 5)]
     assert coalescer.due == 1.9
     coalescer.add(1.5, user("deploy", 6))
+    assert [type(event) for event in coalescer.flush(9.0)] == [MemberEvents, UserEventReceived]
+    coalescer.add(9.0, user("deploy", 7))
+    coalescer.add(9.0, member_event(JOIN, "b"))
     assert [type(event) for event in coalescer.close()] == [MemberEvents, UserEventReceived]
     assert coalescer.due is None
 

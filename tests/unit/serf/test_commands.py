@@ -127,7 +127,8 @@ def test_force_leave_is_a_leave_intent(before: MemberStatus, after: MemberStatus
     ticket = node.serf.force_leave(node.now, "b")
     assert (node.status("b"), node.ltime("b"), node.clock()) == (after, clock, clock + 1)
     assert LeaveIntent(clock, "b") in node.gossip()
-    node.run(3)
+    node.gossip_all()
+    node.run(0.1)
     assert done(node) == [(ticket, None)]
 
 

@@ -122,6 +122,9 @@ def test_leave_intents_about_the_local_member_are_refuted_once_per_gossip_interv
     node.run(0.3)
     assert node.gossip() == [JoinIntent(20, "me")]
     assert (node.ltime("me"), node.clock()) == (20, 21)
+    node.leave_intent("me", 30)
+    node.run(0.3)
+    assert node.ltime("me") == 31
 
 
 def test_a_leave_intent_whose_time_came_first_in_a_push_pull_is_refuted(node: SerfDriver) -> None:
@@ -147,11 +150,13 @@ def test_a_member_that_is_listed_as_leaving_but_answers_receives_the_intent_to_r
 # push/pulls
 
 
-def test_a_push_pull_advances_the_clocks_to_those_of_the_peer(node: SerfDriver) -> None:
+def test_a_push_pull_advances_the_clocks_unless_the_times_are_implausible(node: SerfDriver) -> None:
     node.sync(push_pull(ltime=0, event_ltime=0, query_ltime=0))
     assert node.serf.clocks == (1, 1, 1)
     node.sync(push_pull({"b": LTIME_MAX}, ltime=LTIME_MAX, event_ltime=LTIME_MAX, query_ltime=9))
-    assert node.serf.clocks == (1, 1, 9)
+    node.leave_intent("b", LTIME_MAX)
+    node.join_intent("b", LTIME_MAX)
+    assert (node.serf.clocks, node.gossip(), node.serf.counters.refused["lamport-time"]) == ((1, 1, 9), [], 4)
     node.sync(push_pull(ltime=60, event_ltime=70, query_ltime=80))
     assert node.serf.clocks == (60, 70, 80)
 
@@ -297,6 +302,9 @@ def test_names_take_a_limited_number_of_bytes(monkeypatch: pytest.MonkeyPatch) -
     assert node.status(f) is ALIVE
     node.alive(b, inc=2)
     assert [listed.name[0] for listed in node.serf.members()] == ["a", "c", "d", "e", "f", "m"]
+    node.dies(a)
+    node.dies(e)  # fills the table exactly
+    assert (node.status(a), node.status(e)) == (None, FAILED)
 
 
 def test_push_pulls_stay_acceptable_when_members_with_long_names_fail(node: SerfDriver) -> None:

@@ -46,7 +46,9 @@ def after_prune(prune_memory: float = 24 * 3600.0) -> SerfDriver:
 def test_members_that_failed_or_left_are_removed_immediately(node: SerfDriver, status: MemberStatus) -> None:
     node.in_status("b", status)
     assert "b" not in node.serf.membership.pruned
+    version = node.serf.table.version
     node.leave_intent("b", 9, prune=True)
+    assert node.serf.table.version >= version + 2  # the intent and the removal
     assert node.changes() == [("member-leave", "b")] * (status is FAILED) + [("member-reap", "b")]
     assert "b" in node.serf.membership.pruned
 
@@ -207,6 +209,14 @@ def test_a_peer_that_missed_the_prune_receives_it_again() -> None:
     for _ in range(3):
         node.sync(push_pull({"b": 4}), [member("b", 3, Status.DEAD)])
     assert node.gossip() == [LeaveIntent(9, "b", True)]
+
+
+def test_a_prune_is_not_repeated_if_the_member_may_have_restarted_through_the_peer(node: SerfDriver) -> None:
+    node.in_status("b", FAILED)
+    node.leave_intent("b", 9, prune=True)
+    node.gossip_all()
+    node.sync(push_pull({"b": 0}), [member("b")])
+    assert node.gossip() == []
 
 
 def after_unnoticed_prune() -> SerfDriver:

@@ -188,7 +188,7 @@ def test_replies_and_relays_are_sent_at_a_limited_rate() -> None:
     node = Responder(config=SerfConfig(reply_rate=1, reply_burst=3))
     node.alive("b", "c", "d", "e", "f")
     node.receive_serf(query(relay_factor=5))
-    assert (len(node.sent(User)), len(relays(node))) == (3, 2)
+    assert (len(node.sent(User)), len(relays(node)), node.serf.counters.replies_withheld) == (3, 2, 1)
 
 
 def test_the_program_can_respond_to_a_limited_number_of_queries() -> None:

@@ -108,7 +108,8 @@ def test_a_query_ends_when_all_matching_members_have_replied(params: QueryParams
 
 def test_a_query_does_not_wait_for_members_that_are_gone() -> None:
     node = SerfDriver("b", "c")
-    query = send(node, QueryParams("load", nodes=("b", "c")))
+    query = send(node, QueryParams("load", nodes=("b", "c"), ack=True))
+    assert not reply(node, query, "b", RESPONSE_ACK)
     assert not reply(node, query, "b")
     node.dies("c")
     assert len(node.take(QueryDone)) == 1

@@ -44,6 +44,7 @@ def test_a_clock_witnesses_newer_times_that_a_regular_pool_can_have_reached() ->
     other = LamportClock()
     other.witness(2**63 + JUMP_MAX)
     clock.increment()
+    assert clock.time == other.time + 1
     assert other.is_plausible(clock.time)
 
 

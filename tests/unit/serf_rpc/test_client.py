@@ -6,7 +6,7 @@ from typing import Any
 import msgpack
 import pytest
 
-from moot.agent.serf_rpc.client import RpcClient, RpcClosed, RpcError
+from moot.agent.serf_rpc.client import Reply, RpcClient, RpcClosed, RpcError
 from moot.gossip.errors import WireError
 from tests.golden.ipc_conversations import Conversation, conversations, ids
 from tests.support.rpc import answering, canonical, request, unpack_all
@@ -68,6 +68,14 @@ def test_records_that_arrive_before_a_response_are_kept() -> None:
         assert (event.kind, event.id, event.name, event.payload) == ("query", 9, "load", b"p")
         assert [record[b"Log"] for record in itertools.islice(lines, 2)] == [b"a", b"b"]
     assert received.endswith(request("respond", 4, ID=9, Payload=b"42"))
+
+
+def test_the_client_authenticates_and_skips_empty_replies_to_a_query() -> None:
+    sent = (("response", "a"), ("response", ""), ("done", ""))
+    records = [response(3, {"Type": kind, "From": sender, "Payload": b"42"}) for kind, sender in sent]
+    with answering(*map(response, (1, 2, 3)), *records) as (address, received), RpcClient(address, "key") as client:
+        assert list(client.query("load")) == [Reply("response", "a", b"42")]
+    assert request("auth", 2, AuthKey="key") in received
 
 
 # ---- recorded conversations

@@ -60,6 +60,13 @@ async def test_a_join_fails_if_no_address_could_be_joined() -> None:
     assert agent.calls[0] == ("join", ["a", "b"], True)
 
 
+async def test_tags_are_added_and_deleted() -> None:
+    async with session(agent := FakeAgent()) as caller:
+        agent.tags = {"a": "1", "b": "2"}
+        assert await caller.ask("tags", 2, Tags={"c": "3"}, DeleteTags=["a"]) == head(2)
+    assert agent.calls == [("set_tags", {"b": "2", "c": "3"})]
+
+
 @pytest.mark.parametrize(("text", "fault"), [("!!!", 0), ("abc", 0), ("abcde", 4), ("AAA=AAAA", 4), ("é", 0)])
 def test_keys_that_are_not_base64_are_refused(text: str, fault: int) -> None:
     with pytest.raises(CommandError, match=rf"^illegal base64 data at input byte {fault}$"):
@@ -209,6 +216,8 @@ async def test_a_monitor_shows_the_latest_lines_and_new_ones_from_its_level_up()
         agent.monitored.debug("detail")
         agent.monitored.error("new")
         assert (await caller.take(2))[1]["Log"].endswith("agent: new")
+        assert await caller.ask("stop", 3, Stop=2) == head(3)
+        assert await caller.ask("monitor", 4, LogLevel="err") == head(4)
 
 
 async def test_a_slow_monitor_loses_lines_and_shows_how_many() -> None:
