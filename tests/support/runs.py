@@ -25,17 +25,14 @@ def saw(at: float, observer: str, subject: str, status: str, before: str = "aliv
 
 
 def fault(began: float, ended: float, operation: str) -> list[Record]:
-    """A fault begins and ends."""
     return [FaultBegan(began, operation), FaultEnded(ended, operation)]
 
 
 def crash(at: float, name: str) -> Record:
-    """An agent dies."""
     return Life(at, name, "killed")
 
 
 def prune(at: float, name: str) -> Record:
-    """A member is pruned."""
     return Command(at, f"prune {name}", "a")
 
 
@@ -49,10 +46,8 @@ def history(*parts: Record | Iterable[Record], end: float = 100.0, names: Sequen
 
 
 def outcome(run: History, checker: str, **bounds: Bound) -> Outcome:
-    """The outcome of a checker."""
     return verdict(run, checker, **bounds).outcome
 
 
 def verdict(run: History, checker: str, **bounds: Bound) -> Verdict:
-    """The verdict of a checker."""
     return CHECKERS[checker](Timeline(run), **bounds)
