@@ -79,7 +79,7 @@ class Serf(Delegate):
         contacts: Contacts | None = None,
         serf_name_index: NameIndex | None = None,
     ) -> None:
-        """`name_index` is for Swim's table and `serf_name_index` is for Serf's. May raise ConfigError."""
+        """`name_index` is for Swim's member table and `serf_name_index` is for Serf's. May raise ConfigError."""
         self.name = name
         self.counters = counters or Counters()
         self.swim = swim = Swim(
@@ -305,7 +305,8 @@ class Serf(Delegate):
         state, members = remote.state, remote.members
         if not isinstance(state, SerfPushPull):
             return
-        # only requested joins can prove a conflict; in a reconnect, an attacker may have forged the failed member
+        # only a join that the program requested can prove a name conflict: a reconnect goes to the address of a
+        # failed member, which an attacker may have forged
         self._name_check.check(members, joining=join in self._joins)
         queries = self.received_queries.recent.clock
         if join in self._joins:

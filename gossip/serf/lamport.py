@@ -52,8 +52,8 @@ class RecentMessages(Generic[K]):
     Deviation: Serf limits the number of slots but not their size, so a peer can fill the memory and every
     push/pull with messages of one Lamport time. Here `budget` limits the whole buffer in bytes. When it is exceeded,
     the oldest slots are dropped and their Lamport times rejected, because missing a late message is better than
-    delivering one twice. A slot accepts at most `slot_keys` keys and `slot_budget` bytes, so that peers with such
-    limits accept our push/pulls.
+    delivering one twice. A slot accepts at most `slot_keys` keys and `slot_budget` bytes, because peers may
+    reject a push/pull with larger slots.
     """
 
     def __init__(self, size: int, budget: int, slot_keys: int, slot_budget: int) -> None:

@@ -151,8 +151,8 @@ class SerfTable(PagedTable[SerfMember]):
         self.alive_count = 0
         """Number of members with the status ALIVE, not counting LEAVING ones."""
         self.size = 0
-        """Maximum size of all members in a push/pull, in bytes. Members that left count twice because they are listed
-        twice, and so do failed members, which a force-leave can mark as left."""
+        """Bytes that the current members take up in a push/pull, estimated on the high side. Members that left are
+        listed twice, so they count twice. Failed members count twice too, as a force-leave can mark them as left."""
         self.live_size = 0
         """The part of `size` for ALIVE and LEAVING members."""
         self.version = 0

@@ -55,9 +55,9 @@ class PrunedMembers(dict[str, Pruned]):
     """Pruned members by name.
 
     Peers that missed the prune still send outdated alive messages. Such a message is accepted only after the member
-    has answered a TCP ping. There is one ping at a time for each name. In addition to the message being checked, the
-    latest one with another address is kept and checked next. Otherwise an attacker could repeat a forged message with
-    a dead address to keep the real one from being checked.
+    has answered a TCP ping. Only one address per name is checked at a time. If alive messages with other addresses
+    arrive in the meantime, the latest is kept and checked next. Otherwise an attacker could keep the real address
+    from being checked by repeatedly announcing a false one.
     """
 
     def __init__(self, context: SerfContext) -> None:
@@ -258,8 +258,8 @@ class Membership:
         """Store an intent about an unlisted name. Returns whether it is new and should be gossiped.
 
         Deviation: the number of stored intents is limited here, but not in Serf. At the limit, new names are rejected
-        and old ones are kept. A dropped intent would count as new when it arrives again, so members would gossip a
-        flood of forged names indefinitely.
+        and old ones are kept. If old intents were evicted instead, they would count as new when they arrived again,
+        and members would gossip a flood of forged names indefinitely.
         """
         name, ltime, leave = intent.node, intent.ltime, isinstance(intent, LeaveIntent)
         pruned = self.pruned.get(name)
@@ -285,8 +285,8 @@ class Membership:
     def merge(self, now: float, remote: SerfPushPull, members: Collection[Member]) -> None:
         """Merge the members of a peer's push/pull (delegate.go MergeRemoteState). `members` is Swim's part of it.
 
-        The state does not contain the Lamport times of leave intents. As in Serf, a member that the peer lists as
-        left is treated like a leave intent whose time is one above that of the peer's entry.
+        A push/pull does not contain the leave intents themselves. As in Serf, for each member that the peer lists as
+        left, we apply a leave intent whose Lamport time is one above the time that the peer reports for that member.
 
         Deviation: this rule applies only to failed and unknown members, and to the local member, which refutes the
         intent. Serf applies it to all members, so every push/pull raises a left member's Lamport time. If the member
@@ -354,8 +354,8 @@ class Membership:
     def _remind(self, now: float) -> None:
         """Send a leave intent to members that are listed as leaving but still answer, so that they refute it.
 
-        Deviation: in Serf, such a member can stay leaving indefinitely. If a leave intent and a join intent have the
-        same Lamport time, members that receive the leave intent first reject the join intent as old, and the member
+        Deviation: in Serf, such a member can be listed as leaving forever. If a leave intent and a join intent have
+        the same Lamport time, peers that receive the leave intent first reject the join intent as old, and the member
         itself ignores the leave intent for the same reason.
         """
         share = REMINDERS / max(1, self._table.alive_count)

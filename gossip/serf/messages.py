@@ -137,7 +137,7 @@ class ConflictMember(Struct, frozen=True):
 
 
 class ConflictResponse(Struct, frozen=True):
-    """The responder's entry for the name in params, or None if it has none."""
+    """The responder's entry for the disputed name, or None if it has none."""
 
     member: ConflictMember | None
 

@@ -66,8 +66,8 @@ TRUNCATED_MAX = 40
 """A key list that is too large for a response is cut to this many keys, then shortened further until it fits."""
 CONFLICT_DELAY = 1.0
 """Delay in seconds before answering a conflict query about the sender's own name. The sender may have restarted at a
-new address, and the delay lets gossip deliver that address first. Serf waits at least 1.6 s for the responses, and
-exits if they contain the old address or no member.
+new address, and the delay lets gossip deliver that address first. A Serf agent waits at least 1.6 s for the
+responses, and exits if they contain the old address or no member.
 """
 KEY_CHANGES_RATE = 4.0
 """Average number of keyring changes per second that other members may request.

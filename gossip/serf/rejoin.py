@@ -107,7 +107,7 @@ class NameCheck:
             if joining:
                 self._context.swim.ping_member(same[0], partial(self._on_ping_end, same[0]))
         else:
-            self._accepted = len(members) > len(same)  # otherwise the agent has joined itself
+            self._accepted = len(members) > len(same)  # joining our own address does not count
 
     def _on_ping_end(self, other: Member, now: float, reply: StreamMessage | None, reason: str) -> None:
         """Report the conflict if the other member answered, or else replace its old entry in the pool."""

@@ -34,7 +34,7 @@ PING = "_serf_ping"
 OPEN_MAX = 1024
 """Maximum number of open queries."""
 USER_QUERIES_MAX = 960
-"""Maximum number of open queries sent by the program. The rest are reserved for key operations."""
+"""Maximum number of open queries sent by the program. The remainder of `OPEN_MAX` is reserved for key operations."""
 UNKNOWN_SENDERS_MAX = 64
 """Maximum number of responses per query from unknown names: members that have just joined, or forged names."""
 SEARCH_EFFORT_MAX = 30_000_000

@@ -93,7 +93,7 @@ class _AddressBook:
     def __init__(self) -> None:
         self._by_name: dict[str, tuple[bytes, Address]] = {}
         self.size = 0
-        """Maximum size of the lines in bytes."""
+        """Bytes that the current members take up in a snapshot, estimated on the high side."""
 
     def __len__(self) -> int:
         return len(self._by_name)

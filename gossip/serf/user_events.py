@@ -24,7 +24,7 @@ COST_BYTES = 64
 EVENTS_MAX = BUDGET_BYTES // COST_BYTES
 """Maximum number of events in the buffer, and of events accepted from one push/pull (about 50 ms of work).
 
-Deviation: Serf accepts any number. An empty event takes one byte on the wire, so a state of one megabyte could
+Deviation: Serf accepts any number. An empty event takes one byte on the wire, so a push/pull of one megabyte could
 block the agent for half a second.
 """
 WAITING_MAX = 512
@@ -109,8 +109,9 @@ class UserEvents:
                 remaining -= len(slot.events)
         if not alone:
             self._merged = True
+            # during a join, keep ignoring old events if this peer has seen none, since it may be new to the pool too
             if state.event_ltime > 1 or not self._joining:
-                self.ignore_old = False  # during a join, a peer without events does not count: it may be new too
+                self.ignore_old = False
             self._process_waiting(now)
 
     def _process_waiting(self, now: float) -> None:

@@ -194,7 +194,7 @@ class Swim(SwimState):
         responder = self.prober.last_responder
         is_old = message.node == self.name and message.incarnation < self.incarnation and not self.leaving
         if is_old and responder is not None and responder.name == message.source:
-            # the message came with the ack to our last probe, so its sender has missed our latest alive message
+            # the member that acked our last probe has an outdated view of us, so send it our latest alive message
             self.prober.last_responder = None
             self.send(responder.address, Alive(self.me))
         self.member_states.apply_remote(now, message)

@@ -109,8 +109,8 @@ def decide_alive(known: Member | None, received: Member, me: str, reclaimable: b
     """Classify an alive message (memberlist aliveNode).
 
     If `reclaimable` is set, a member that died or left may return at another address with any incarnation above 0.
-    Deviation: messages with incarnation 0, which no live member sends, are ignored. Given one, memberlist stores a
-    hidden dead record for an unknown member, and may revive one that left.
+    Deviation: messages with incarnation 0, which no live member sends, are ignored. In memberlist, such a message
+    creates a hidden dead record if the member is unknown, and may revive a member that has left.
     """
     if received.incarnation == 0:
         return Decision.STALE
@@ -187,9 +187,9 @@ class MemberStates:
     def apply_remote(self, now: float, message: Suspect | Dead) -> None:
         """Apply a suspect or dead message from a peer.
 
-        Deviation: messages with the highest possible incarnation are ignored, as they cannot be refuted. In
-        memberlist, an attacker can exploit this to remove a member with two forged messages. If such a member really
-        fails, each peer detects that with its own probes.
+        Deviation: messages with the highest possible incarnation are ignored, as they cannot be refuted. memberlist
+        accepts them, so an attacker can remove a member with two forged messages. If a member with that incarnation
+        really fails, each peer detects the failure with its own probes.
         """
         if message.incarnation < UINT32_MAX:
             if isinstance(message, Suspect):

@@ -126,7 +126,7 @@ ROWS_PER_MEMBER_MAX = 4
 
 
 def entry_bytes(member: Member) -> int:
-    """Maximum size of a member in a push/pull, in bytes."""
+    """Bytes that this member takes up in a push/pull, estimated on the high side."""
     name_bytes = len(member.name) if member.name.isascii() else 4 * len(member.name)
     return _ENTRY_BYTES + len(member.address.ip) + name_bytes + len(member.meta)
 
@@ -298,7 +298,7 @@ class MemberTable(PagedTable[Member]):
         self.live_count = 0
         """Number of members that are ALIVE or SUSPECT."""
         self.wire_bytes = 0
-        """Maximum size of all members in a push/pull, in bytes."""
+        """Bytes that the current members take up in a push/pull, estimated on the high side."""
         self.gone_at: dict[str, float] = {}
 
     def find(self, name: str, address: Address) -> Member | None:
@@ -334,7 +334,7 @@ class MemberTable(PagedTable[Member]):
         """Renumber the rows if most are empty. Returns whether that happened.
 
         Choosing peers and probe targets takes longer the more rows there are, so a flood of forged names would
-        otherwise slow it down permanently. Tables with a shared index are never compacted.
+        otherwise cause a permanent slowdown. Tables with a shared index are never compacted.
         """
         if self._name_index.shared or self.rows.length <= ROWS_PER_MEMBER_MAX * self._length + 64:
             return False

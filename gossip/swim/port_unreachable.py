@@ -2,10 +2,10 @@
 
 A host answers a UDP packet to a closed port with ICMP "port unreachable", and refuses TCP connections. One such
 report may be late, forged, or true of only one transport, so it merely starts a check: we probe the member
-immediately and try the other transport. If both are refused, we ask others to ping the member, and try both again
-after a pause that allows for a quick restart. If both are refused again, the crash is proven. Any ack ends the check,
-even through another member, so that a firewall that rejects only us, or an attacker who can forge packets only to us,
-cannot remove a member.
+immediately and try the other transport. If both UDP and TCP are refused, we ask other members to ping it, and we try
+both again after a pause that allows for a quick restart. If both are refused again, the crash is proven. Any ack ends
+the check, even a relayed one. A member therefore cannot be removed by a firewall that rejects only our traffic, or by
+an attacker who can send forged packets only to us.
 
 An alive message that moves a name to another address starts a check, too. The move is accepted if nothing listens at
 the old address, or if the member left and does not answer there. If the member is recorded as dead or left, an ack
@@ -45,7 +45,7 @@ REPORTS_MAX = 32
 IGNORE_AFTER_RELAY = 60.0
 """How long to ignore reports about an address that refused us but answered other members, in seconds."""
 REFUTE_TIME = 3.0
-"""Time limit in seconds for a member to refute that it died or left. After that, its address may change."""
+"""Seconds that a member has to refute the claim that it died or left. After that, its address may change."""
 IGNORE_AFTER_CRASH = 10.0
 """How many seconds to ignore reports about a crashed member's address, so that forgeries cannot make it flap."""
 

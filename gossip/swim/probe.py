@@ -68,7 +68,8 @@ class Prober:
         self.tick_due = inf
         """When the next probe is due."""
         self.overdue_at = inf
-        """Any input after this time means that the process was paused. Infinite from a pause until the next tick."""
+        """If the next probe tick has not run by this time, we assume that the process was paused. After a pause, the
+        value is infinite until the next tick."""
 
     def start(self, now: float) -> None:
         """Start at a random time within the first interval, so that members do not probe in lockstep."""

@@ -1,7 +1,7 @@
 """Address validation: a new host receives only pings until one of its members has answered.
 
 Without encryption, an attacker can announce members at any address. Deviation: memberlist immediately sends gossip
-and responses to such an address, up to a hundred times the bytes that the attacker sent.
+and responses to such an address, which amplifies the attacker's traffic up to a hundredfold.
 """
 
 from collections import deque
