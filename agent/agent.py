@@ -124,7 +124,7 @@ class Agent:
                         await self._ended.wait()
                         await self._stop()
                         services.cancel_scope.cancel()
-                    lock.close()  # lets the next agent start while event handlers finish
+                    lock.close()  # lets a new agent use the data directory while event handlers finish
                 nursery.cancel_scope.cancel()
         if self._failure is not None:
             raise self._failure
@@ -377,7 +377,7 @@ def raise_file_limit() -> str | None:
     if soft not in range(DESCRIPTORS):
         return None
     return (
-        f"the process may open {soft} files, so HTTP and RPC are limited to {soft // 4} connections each;"
+        f"the process can open only {soft} files, so HTTP and RPC are limited to {soft // 4} connections each;"
         f" raise the limit with `ulimit -Hn {DESCRIPTORS}`, or LimitNOFILE={DESCRIPTORS} for systemd"
     )
 

@@ -45,9 +45,10 @@ LATE_OUTPUT: Final = 0.2
 """How many seconds to keep reading after a script exits, in case its children still write output.
 Deviation: Serf waits until they all close the pipe, so a script that starts a daemon blocks every handler."""
 READ_DELAY: Final = 0.001
-"""Delay in seconds between reads past OUTPUT_MAX, so that endless output cannot keep the agent busy."""
+"""Seconds between reads once the output exceeds OUTPUT_MAX, so that endless output cannot keep the agent busy."""
 SERF_VARIABLE_PREFIXES: Final = ("SERF_EVENT", "SERF_SELF_", "SERF_TAG_", "SERF_USER_", "SERF_QUERY_")
-"""Prefixes of variables that scripts do not inherit. They would be stale if a handler had started this agent."""
+"""Prefixes of variables that scripts do not inherit. If another agent's handler started this agent,
+these variables still describe that agent and its event."""
 
 Event: TypeAlias = MemberEvents | UserEventReceived | QueryReceived
 

@@ -257,12 +257,12 @@ class EventLog:
             case SnapshotNote(text):
                 log.warn(text)
             case RejoinAbandoned(name):
-                log.info("member listed in the snapshot not found, giving up", name=name)
+                log.info("could not find a member listed in the snapshot, giving up", name=name)
             case NameInUse(address):
                 log.error("the pool has another member with this name; exiting", address=address)
 
     async def report_refused(self, counters: Counters) -> None:
-        """Report once a minute which messages were refused, until cancelled."""
+        """Log the number and kinds of refused messages once a minute, until cancelled."""
         before: Counter[str] = Counter()
         while True:
             await trio.sleep(REPEAT_AFTER)

@@ -111,7 +111,7 @@ def _refused(facts: Facts) -> Iterator[Problem]:
 def _silent(facts: Facts, explained: Collection[str]) -> Iterator[Problem]:
     """Find members that are listed as alive but do not answer."""
     alive = facts.with_status("alive")
-    if len(facts.unanswered) > 1 and set(alive) <= set(facts.unanswered):  # the observer itself may be among them
+    if len(facts.unanswered) > 1 and set(alive) <= set(facts.unanswered):  # `unanswered` may include the observer
         yield Problem("unheard", [facts.observer], "no other member answered a query", alive)
         return
     groups: dict[str, list[str]] = {"udp": [], "silent": []}

@@ -120,7 +120,7 @@ class Timing(Struct, omit_defaults=True):
 
 
 class Moot(Struct):
-    pool: Annotated[Pool, "pool type: nomad uses Nomad's names and tags, serf can include serf agents"] = "nomad"
+    pool: Annotated[Pool, "a nomad pool uses Nomad's names and tags; serf agents can join a serf pool"] = "nomad"
     profile: Annotated[Profile, "timing preset; nomad pools default to wan"] = "lan"
     label: Annotated[str, Meta(max_length=255), "label of the pool; packets with another label are refused"] = ""
     label_verify_incoming: Annotated[bool, "set to false while changing the pool's label"] = True

@@ -83,7 +83,7 @@ def keyring_file(settings: Config) -> Path | None:
 def overruled_key(settings: Config) -> str | None:
     """A warning if the configured key is not the primary key of the keyring file. Raises ConfigError.
 
-    The file takes precedence, as in Nomad, because the pool may have rotated its key since it was configured.
+    The file takes precedence, as in Nomad, because the pool may have rotated to a newer key.
     """
     path = keyring_file(settings)
     if path is None or not settings.server.encrypt or not path.exists():

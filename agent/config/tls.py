@@ -59,7 +59,8 @@ def build_contexts(settings: Tls, *, region: str = "global", is_server: bool = T
             http.set_alpn_protocols(["http/1.1"])
         if settings.rpc:
             rpc_server, rpc_client = _context(settings), _context(settings, server_side=False)
-            rpc_client.check_hostname = settings.verify_server_hostname and is_server  # client names are unchecked
+            # test the agent's own certificate; only a server's certificate needs a particular name
+            rpc_client.check_hostname = settings.verify_server_hostname and is_server
             if reason := _handshake_error(rpc_client, rpc_server, f"server.{region}.nomad"):
                 warnings.append(f"tls: other agents will refuse the certificate in {settings.cert_file}: {reason}")
             rpc_client.check_hostname = settings.verify_server_hostname

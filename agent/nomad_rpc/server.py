@@ -125,7 +125,7 @@ class NomadRpcServer:
             raise WireError("mode", f"mode {mode.hex()} is not served")
         reader = MessageReader(stream, REQUEST_MAX)
         while await self._serve_request(stream, reader):
-            pass  # using a separate method frees each request before waiting for the next
+            pass  # each request's memory is freed when the call returns, so it is not held while the client is idle
 
     async def _serve_request(self, stream: trio.abc.Stream, reader: MessageReader) -> bool:
         """Serve one request. Returns False if the client has disconnected."""

@@ -17,7 +17,7 @@ RECEIVE_BYTES: Final = 16 * 1024
 SEND_BYTES: Final = 16 * 1024
 DRAIN_BYTES_MAX: Final = 1024 * 1024
 REQUEST_TIMEOUT: Final = 30.0
-"""Timeout in seconds for receiving the rest of a header after its first byte, and then for the arguments."""
+"""Seconds allowed for a header to arrive once it has begun. The arguments then get the same amount of time."""
 SEND_TIMEOUT: Final = 600.0
 """Timeout in seconds for a client that stops reading. It is long because users pipe `monitor` into a pager."""
 CLOSE_TIMEOUT: Final = 1.0

@@ -266,7 +266,8 @@ class Session:
         name, status = text(arguments, b"Name"), text(arguments, b"Status")
         try:
             expressions.check_cost((name, status, *tags.values()))
-            # Like Serf, add ^ and $ without grouping. An empty pattern matches any name, but only an empty tag.
+            # Like Serf, add ^ and $ without grouping.
+            # An empty name or status pattern matches anything; an empty tag pattern requires an empty or missing tag.
             wanted = [expressions.compile(f"^{pattern}$") if pattern else None for pattern in (name, status)]
             wanted += [expressions.compile(f"^{pattern}$") for pattern in tags.values()]
         except ExpressionError as error:

@@ -54,7 +54,7 @@ def cluster(plan: Plan) -> Iterator[Row]:
             began = time.monotonic()
             moot.start_agents()
             agents = moot.status().agents
-            # Ask in parallel, because the agents will soon be busy joining.
+            # Check in parallel that the agents respond, before they become busy joining.
             with ThreadPoolExecutor(size) as threads:
                 list(threads.map(_await_answer, agents))
             seconds = time.monotonic() - began
@@ -96,7 +96,7 @@ def idle(plan: Plan) -> Iterator[Row]:
         traffic = machine.count_udp(IDLE_SECONDS, GOSSIP_PORT, hosts)
     for unit, moot, serf in zip(("packets", "bytes"), *traffic, strict=True):
         rates = moot / agent_seconds, serf / agent_seconds
-        yield Row(f"UDP {unit} per agent and second", [rates], BenchGoal(1.1, ratio=True))
+        yield Row(f"UDP {unit} per agent per second", [rates], BenchGoal(1.1, ratio=True))
 
 
 def ping(plan: Plan) -> Iterator[Row]:
@@ -110,7 +110,7 @@ def ping(plan: Plan) -> Iterator[Row]:
 
 
 def _ping_us(pool: MeasuredPool, keyring: Keyring | None) -> float:
-    """CPU time per ping in µs, with enough in flight to keep the agent busy. Raises TimeoutError on lost acks."""
+    """Keep the agent busy with pings, and return its CPU time per ping in µs. Raises TimeoutError on lost acks."""
     (agent,) = pool.agents
     before = pool.cpu_seconds()
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:

@@ -22,7 +22,10 @@ rng = random.Random(1)
 
 
 def join(plan: Plan) -> Iterator[Row]:
-    """Measure convergence when all agents join at once. For its size, a pool of 99 retransmits the least."""
+    """Measure convergence when all agents join at once.
+
+    A pool of 99 is a worst case, because the number of retransmissions goes up at 100 members.
+    """
     for profile, sizes in (("lan", [30, 60, 99, 100]), ("local", [30, 60, 100])):
         for size in [plan.size] if plan.size else sizes:
             goal = BenchGoal(1.2) if (profile, size) == ("lan", 100) else BenchGoal(5.0, worst=True)

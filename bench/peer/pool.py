@@ -112,7 +112,7 @@ class MeasuredPool(ExitStack):
 
     def join(self) -> None:
         """Form one pool. Raises OSError if the agents do not agree."""
-        for _ in range(2):  # joining again syncs any members that an agent missed through gossip
+        for _ in range(2):  # the second join tells each agent about any members that gossip failed to announce
             for first in range(1, len(self.agents), CONCURRENT_JOINS):
                 self.poller.wait_for(self.request_joins(self.agents[first : first + CONCURRENT_JOINS]))
         if math.isinf(self.time_to_agree(time.monotonic(), JOIN_TIMEOUT)):
