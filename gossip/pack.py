@@ -3,7 +3,7 @@
 Encoding: structures become maps with sorted keys, strings and byte strings become "raw" (never str8 or bin, which old
 peers refuse), unsigned integers take the shortest form, and floats are always 64 bits wide.
 
-Decoding accepts what both generations of go-msgpack accept: strings and byte strings of either type, integers of any
+Decoding accepts what old and new go-msgpack versions accept: strings and byte strings as str or bin, integers of any
 type and width, structures as maps or as arrays in declaration order, and nil or a missing field as zero. Field names
 and strings are bytes on the wire. Strings are decoded as UTF-8 with surrogateescape, so that they encode to the same
 bytes again.
@@ -319,7 +319,8 @@ class Cursor:
         `overhead` is the memory in bytes that a decoded entry takes in addition to its encoded size.
         """
         skip, tell, width = self._scanner.skip, self._scanner.tell, 2 if pairs else 1
-        window, start = self._peek(self._fed - self._start), 0  # the scanner's input; the next entry's offset
+        # `window` holds the unread part of the scanner's input, and the next entry begins at `window[start]`
+        window, start = self._peek(self._fed - self._start), 0
         for number in range(1, count * width + 1):
             try:
                 skip()  # try without `_scan` first, because a generator per object would double the time

@@ -9,7 +9,7 @@ JOIN_HINTS: Final = {
     "invalid msgtype|state is not encrypted": "check the key and the port; the default gossip port is 4648, or 7946"
     " for serf agents",
     "crypt": "check the key, which all agents of a pool share; a keyring file overrides --encrypt",
-    "is not a server": "join pools of serf agents with --pool serf",
+    "is not a server": "use --pool serf to join a pool of serf agents",
     "speaks (delegate )?protocol": "the two agents have no common protocol version",
     "connection refused": "start the other agent first; an agent with --retry-join keeps trying",
     "i/o timeout|no route to host|unreachable": "check the address and the firewalls",

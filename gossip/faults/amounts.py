@@ -15,7 +15,7 @@ def seconds(text: str) -> float:
     """Parse `50ms`, `1.5s`, `2m`, `1h`, or seconds without a unit. Raises ConfigError."""
     match = _AMOUNT.fullmatch(text)
     if match is None or match[2] not in _DURATIONS:
-        raise ConfigError(f"{text!r} is not a duration; write it like 50ms, 1.5s or 2m")
+        raise ConfigError(f"{text!r} is not a duration; use a value such as 50ms, 1.5s or 2m")
     amount = float(match[1]) * _DURATIONS[match[2]]
     if amount > SECONDS_MAX:
         raise ConfigError(f"{text!r} is longer than ten years")
@@ -51,7 +51,7 @@ def share(text: str) -> float:
     match = _AMOUNT.fullmatch(text)
     amount = float(match[1]) / (100.0 if match[2] else 1.0) if match and match[2] in ("", "%") else -1.0
     if not 0.0 <= amount <= 1.0:
-        raise ConfigError(f"{text!r} is not a fraction; write it like 10% or 0.1")
+        raise ConfigError(f"{text!r} is not a fraction; use a value from 0% to 100%, or from 0 to 1")
     return amount
 
 

@@ -182,7 +182,7 @@ def _set(faulty: dict[str, T], names: Sequence[str], value: T, normal: T) -> Non
 
 
 def key_of(name: str) -> bytes:
-    """Derive an encryption key from a name, as in `key install second`, so that scenario files need no secrets.
+    """Derive an encryption key from a name, so that a scenario can say `key install my-key` and hold no secrets.
 
     If the name is a base64-encoded key of 16, 24 or 32 bytes, that key is returned instead.
     """

@@ -15,7 +15,7 @@ _FORBIDDEN = re.compile(r"[\s<>→↔]")
 def check(selector: str) -> str:
     """Check a selector's syntax, and return it unchanged. Raises ConfigError."""
     if not selector or _FORBIDDEN.search(selector) or not all(part.strip("!") for part in selector.split(",")):
-        raise ConfigError(f"{selector!r} names no members; write a name, a number, 1-5, a glob, or a list of these")
+        raise ConfigError(f"{selector!r} is not a selector; use names, numbers, ranges or globs, joined by commas")
     return selector
 
 

@@ -168,7 +168,7 @@ class FaultyTransport(Transport):
     def _apply_faults(
         self, sender: str, to: str, extra_delay: float, data: bytes, handle: PacketHandler, other: Address
     ) -> None:
-        """Pass on the copies of a packet that are not dropped, adding `extra_delay` seconds to each."""
+        """Pass a packet to `handle` after `extra_delay` seconds. Faults can drop, duplicate or further delay it."""
         for delay in self.injector.faults.packet(sender, to, self.injector.rng):
             self._deliver(delay + extra_delay, data, handle, other)
 

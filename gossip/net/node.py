@@ -363,7 +363,7 @@ class Node:
             finally:
                 self._feed.close()
         if self._name_taken:
-            raise NameTaken(f"the pool has another member {self.settings.name!r}; give this one another name")
+            raise NameTaken(f"the pool already has a member named {self.settings.name!r}; choose a different name")
 
     def _make_core(self, transport: Transport) -> Serf:
         settings = self.settings

@@ -1,9 +1,9 @@
 """Writes the snapshot file while an agent runs. `gossip.serf.snapshot` defines its contents.
 
 Lines are collected for 500 ms and then appended. Appended lines survive a crash of the process. After a crash of the
-machine up to about 30 s of them may be missing, because only `leave` and compacted files are synced to disk, as in
-Serf. This avoids waiting for the disk, and the first member that answers after a restart provides the missing
-information.
+machine, the lines of the last 30 s or so may be missing: as in Serf, the file is synced to disk only when the agent
+leaves or the file is compacted. This avoids waiting for the disk. After a restart, the first member that answers
+provides the missing information.
 
 After a failed append the file may end with an incomplete line, so nothing more is appended. Instead the file is
 compacted, that is, rewritten from the current state. A failed compaction is retried every 30 s.
@@ -29,7 +29,7 @@ from moot.gossip.serf.snapshot import Restored, SnapshotRecorder, replay
 
 READ_SIZE = 64 * 1024
 READ_MAX = 64 * 1024 * 1024
-"""Maximum number of bytes read from the end of the file. Compaction keeps files below a third of this size."""
+"""Maximum bytes to read; the start of a larger file is skipped. Compaction keeps files below a third of this size."""
 MODE = 0o644
 """Mode of a new file before the umask is applied, as in Serf. Snapshots contain no secrets."""
 MODE_KEPT = 0o664

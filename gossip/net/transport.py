@@ -27,7 +27,7 @@ RECEIVE_BUFFER = 2 * 1024 * 1024
 DRAIN_MAX = 64
 """Maximum number of packets to process before yielding to timers and streams."""
 DRAIN_TIME = 0.005
-"""Time limit for one batch in seconds. Finishing the last packet can take a few milliseconds more."""
+"""Time limit in seconds for one batch of packets. The last packet can overrun it by a few milliseconds."""
 CATCH_UP_MAX = 4096
 """Maximum number of packets to read after the process was paused. This is more than the kernel's buffer holds."""
 CATCH_UP_TIME = 0.1
@@ -106,7 +106,7 @@ class Transport:
     def report_refusals(self, handle: Callable[[Address], None]) -> None:
         """Call `handle` with the destination of each packet whose port was unreachable, if the system reports it."""
         if _ERROR_QUEUE:
-            # an IPv6 socket needs the first option for IPv4-mapped addresses
+            # even an IPv6 socket needs this IPv4 option, to receive errors for IPv4-mapped addresses
             self._udp.setsockopt(socket.IPPROTO_IP, _IP_RECVERR, 1)
             if self._family == socket.AF_INET6:
                 self._udp.setsockopt(socket.IPPROTO_IPV6, _IPV6_RECVERR, 1)
@@ -252,7 +252,7 @@ def _sockaddr(to: Address, family: int) -> tuple[str, int]:
     """Convert an Address to a socket address of the given family. Raises OSError if they are incompatible."""
     host = to.host
     if not host or (family == socket.AF_INET and ":" in host):
-        raise OSError(errno.EAFNOSUPPORT, "no such address on this socket")
+        raise OSError(errno.EAFNOSUPPORT, "the socket does not support this kind of address")
     if family == socket.AF_INET6 and ":" not in host:
         host = f"::ffff:{host}"
     return host, to.port

@@ -256,7 +256,7 @@ class SimCluster:
         began = self.now
         while not condition():
             if self.now - began >= timeout:
-                raise TimeoutError(f"not reached within {timeout} virtual seconds (seed {self.seed})")
+                raise TimeoutError(f"the condition was not met within {timeout} virtual seconds (seed {self.seed})")
             self.run_for(step)
         return self.now - began
 

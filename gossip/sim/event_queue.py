@@ -13,7 +13,7 @@ TICKS_PER_SECOND = 10_000
 
 
 class EventQueue:
-    """Runs calls in chronological order, first in, first out within each tick.
+    """Runs calls in chronological order. Calls that are due in the same tick run in the order they were scheduled.
 
     `now` is the time in seconds since the start. Times are rounded up to the next tick of 0.1 ms, so that no call is
     early.

@@ -13,7 +13,7 @@ from moot.gossip.wire.serf_codec import encode_serf
 FLOOD_INTERVAL: Final = 0.05
 """Seconds between packets to one member."""
 INCARNATIONS: Final = 20
-"""Upper bound for forged incarnations. It is kept low because members could not refute the maximum 32-bit value."""
+"""Upper bound for forged incarnations. It is low so that members can always refute with a higher incarnation."""
 GHOSTS: Final = 5
 
 

@@ -102,7 +102,7 @@ class Network:
         self._transmit(self._name_at(to), source.name, source.process, source.core.on_refused, to, "packet")
 
     def _transmit(self, source: str, to: str, call: Callable[..., None], *args: object) -> None:
-        """Schedule a call for each copy of a packet that arrives."""
+        """Schedule `call` to run when a packet arrives. Faults can drop, delay or duplicate the packet."""
         latency = self._rng.uniform(*LATENCY)
         for delay in self.faults.packet(source, to, self._rng):
             self.queue.after(latency + delay, call, *args)

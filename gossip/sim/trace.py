@@ -16,8 +16,9 @@ _HIDDEN: Final = ("source", "source_node", "filters", "flags", "relay_factor", "
 class Sent(Struct, frozen=True):
     """A packet or stream message, with the time at which it was sent.
 
-    `to` is the name of the receiver, or its address if no member ever used that address. `delays` contains each
-    copy's travel time. If no copy arrives, `failure` is `lost`, `refused`, `unreadable` or `host down`.
+    `to` is the name of the receiver, or its address if no member ever used that address. `delays` contains the
+    travel time, or several if a fault duplicated the packet. If the message does not arrive, `failure` is `lost`,
+    `refused`, `unreadable` or `host down`.
     """
 
     at: float
@@ -42,7 +43,7 @@ def describe(message: Message) -> str:
         case Suspect() | Dead():
             return f"{type(message).__name__} {message.node} incarnation {message.incarnation} by {message.source}"
         case Ack(seq=seq):
-            return f"Ack {seq}"  # its payload is a coordinate
+            return f"Ack {seq}"  # omit the payload, which is only a coordinate
         case PushPull(join=join, members=members, state=state):
             clock = f", clock {state.ltime}" if isinstance(state, SerfPushPull) else ""
             return f"PushPull {len(members)} members{' to join' if join else ''}{clock}"

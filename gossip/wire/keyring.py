@@ -58,7 +58,7 @@ class Keyring:
             raise KeyringError("key size must be 16, 24 or 32 bytes")
         if key not in self._ciphers:
             if len(self._ciphers) >= KEYS_MAX:
-                raise KeyringError(f"the keyring is full with {KEYS_MAX} keys")
+                raise KeyringError(f"the keyring is full ({KEYS_MAX} keys)")
             self._replace({**self._ciphers, key: self._new_cipher(key)})
 
     def use(self, key: bytes) -> None:

@@ -18,7 +18,7 @@ WIDTH_MAX: Final = 12
 CODES_MAX: Final = 1 << WIDTH_MAX
 
 TABLE_SIZE_MAX: Final = 8 * 1024 * 1024
-"""Upper bound on the code table's memory use. In the worst case, each entry is one byte longer than the last."""
+"""Upper bound on the code table's memory use. In the worst case, each entry is a byte longer than the one before."""
 
 _FIRST: Final = 258
 """The first code that is added to the table."""
@@ -74,7 +74,7 @@ def decompress_chunks(data: bytes, limit: int) -> Iterator[bytes]:
             yield b"".join(pieces)
             pieces, yielded = [], size
         if control == CLEAR:
-            # clear codes produce no output, so a long run of them would never reach the size limit or yield
+            # limit clear codes: they produce no output, so a run of them would never hit `limit` or end a chunk
             clears += 1
             if clears > 1 + at // _CLEAR_EVERY:
                 raise WireError("malformed", "too many clear codes in compressed data")

@@ -112,7 +112,7 @@ _TAG_FILTER: Final = Layout(TagFilter, Tag=text, Expr=text)
 _EVENT: Final = Layout(lambda name, payload: (name, payload), Name=text, Payload=octets)
 _STATUS_LTIME: Final = Layout(lambda name, ltime: (name, ltime), Name=node_name, LTime=u64)
 
-# the byte 0x92 turns the key and value of a map entry into an array of two elements
+# prepending the array header 0x92 turns the key and value of a map entry into an array of two elements
 _ltime_cache = DecodeCache(lambda raw: _STATUS_LTIME.read(unpack_small(b"\x92" + raw)), limits.MEMBER_CACHE_MAX // 2)
 _coordinate_encoder = msgspec.msgpack.Encoder(order="sorted")
 _coordinate_decoder = msgspec.msgpack.Decoder(Coordinate)

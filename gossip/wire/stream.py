@@ -135,7 +135,7 @@ class StreamReader:
         cursor.overhead = len(data) + lzw.TABLE_SIZE_MAX
         for index, chunk in enumerate(lzw.decompress_chunks(data, limits.STREAM_MAX)):
             cursor.feed(chunk)
-            if index:  # a small message needs no pause
+            if index:  # no pause after the first chunk, so that a small message is parsed in one call
                 yield
         cursor.overhead = 0
         return (yield from self._byte())

@@ -239,7 +239,8 @@ def test_an_agent_with_a_duplicate_name_exits_or_causes_a_warning() -> None:
         with run_agent(*join) as second:
             assert second.process.wait(TIMEOUT) == 1
             assert (
-                "moot: the pool has another member 'n2'; give this one another name with --node" in second.log_text()
+                "moot: the pool already has a member named 'n2'; choose a different name with --node"
+                in second.log_text()
             )
         with run_agent(*join, "--conflict", "warn") as third:
             line = agents[0].wait_for("two members have the same name; the first is kept")

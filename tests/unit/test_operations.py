@@ -66,7 +66,7 @@ def test_operations_on_links_are_faults(text: str, fault: LinkFault) -> None:
         ("loss 110%", "not a fraction"),
         ("delay soon", "not a duration"),
         ("delay 10ms±20ms", "negative"),
-        ("cut a>b>c", "names no members"),
+        ("cut a>b>c", "is not a selector"),
         ("loss 10% a b", "loss PERCENT"),
         ("slow 3", "slow MEMBERS"),
         ("clock 3", "clock MEMBERS"),
