@@ -79,9 +79,9 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
 
     def __post_init__(self) -> None:
         if self.serf > self.size:
-            raise ConfigError(f"serf: must be at most size, {self.size}")
+            raise ConfigError(f"serf: must be at most the cluster size ({self.size})")
         if self.labels and len(self.labels) != len(self.islands):
-            raise ConfigError("labels: must have one per island")
+            raise ConfigError("labels: must have one label per island")
         for island in self.islands:
             select(island, self.names)
         self.configs()

@@ -80,7 +80,7 @@ class Cluster:
         return str(self._request("scenario"))
 
     def page(self, port: int = 0) -> str:
-        """The URL of the live page, including its token. Port 0 selects the first free port from 4640."""
+        """The URL of the live page, including its token. Port 0 selects the first free port, starting at 4640."""
         return str(self._request("page", port=port))
 
     def history(self) -> str:

@@ -15,8 +15,8 @@ from moot.gossip.faults.selectors import CLONE
 from moot.gossip.net.files import save_keys
 
 LOCAL_TIMING: Final = {"retransmit_mult": 4, "push_pull_interval": "5s"}
-"""With memberlist's local profile, a member gossips an update to only two others. One member in five then has to
-wait up to 15 s for the next push/pull. These settings send more messages, which is cheap on one machine."""
+"""With memberlist's local profile, a member gossips an update to only two others. One member in five misses it, and
+waits up to 15 s for the next push/pull. These settings send more messages, which is cheap on one machine."""
 RETRY_INTERVAL: Final = "1s"
 NETWORKS: Final = [f"127.{77 + number // 250}.{number % 250}" for number in range(500)]
 PORTS: Final = ((4646, 4647, 4648), (24646, 24647, 24648))

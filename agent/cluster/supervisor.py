@@ -285,7 +285,7 @@ class Supervisor:
         sent = 0
         with suppress(trio.BrokenResourceError):  # the agent has exited
             while True:
-                await self.processes.until(lambda: self._faults_version > sent)  # noqa: B023  # not called later
+                await self.processes.until(lambda: self._faults_version > sent)  # noqa: B023  # awaited right here
                 sent = self._faults_version
                 await stream.send_all(encode(self._current_faults()) + b"\n")
 

@@ -71,8 +71,9 @@ def completeness(run: Timeline, *, within: float = 30.0) -> Verdict:
 def detection(run: Timeline, *, last: float = inf, window: float = 120.0) -> Verdict:
     """All observers detect each crash in time. `last` is the limit for the slowest observer, in seconds.
 
-    The verdict reports the minimum, median, 99th percentile and maximum latency in seconds, each for its worst crash.
-    An observer that needs more than `window` seconds is treated as never detecting the crash.
+    The verdict reports the minimum, median, 99th percentile and maximum latency in seconds. If there are several
+    crashes, it reports the highest value of each statistic. An observer that needs more than `window` seconds is
+    treated as never detecting the crash.
     """
     figures = {"first": 0.0, "median": 0.0, "p99": 0.0, "last": 0.0}
     late = []
@@ -143,7 +144,8 @@ def accuracy(
 def flaps(run: Timeline, *, most: float = 0.0, total: float = inf, grace: float = 30.0) -> Verdict:
     """Members rarely flap. `most` is the limit per view, and `total` is the limit across all views.
 
-    A flap is a false failure (see `accuracy`) followed by a recovery. Each one moves work off a member and back.
+    A flap is a false failure (see `accuracy`) followed by a recovery. Flaps are costly, because a scheduler moves
+    work away from a member that appears to have failed.
     """
     returns: dict[tuple[str, str], list[Seen]] = {}
     for pair, views in run.views.items():
@@ -200,7 +202,7 @@ def _is_unjustified(run: Timeline, seen: Seen, grace: float, healthy_only: bool 
 
 def _accusation(run: Timeline, seen: Seen, lasted: float) -> Evidence:
     text = f"{seen.observer} {'suspects' if seen.status == 'suspect' else 'sees'} {seen.subject}"
-    text += f"{' failed' if seen.status == 'failed' else ''} while it runs"
+    text += f"{' as failed' if seen.status == 'failed' else ''} although {seen.subject} is running"
     text += f", accused by {seen.accuser}" if seen.accuser else ""
     text += f", confirmed by {count(seen.confirmed, 'other')}" if seen.confirmed else ""
     refutations = run.refutations.get(seen.subject, [])
@@ -249,7 +251,7 @@ def convergence(run: Timeline, *, within: float = 60.0, listed: bool = False) ->
 
 
 def zombie(run: Timeline, *, within: float = 60.0) -> Verdict:
-    """A dead member that is pruned leaves all views in at most `within` seconds, and stays out until it restarts.
+    """At most `within` seconds after a dead member is pruned, it disappears from all views until it restarts.
 
     If the member stays in one view, it can spread to all the others again.
     """
@@ -390,7 +392,7 @@ def never_falls(run: Timeline) -> Verdict:
 
 
 def _predates_restart(run: Timeline, old: Seen, at: float) -> bool:
-    """Whether `old` describes an earlier process, because the current process never reached that incarnation."""
+    """Whether `old` describes an earlier process, as shown by an incarnation that the current one never reached."""
     lives = run.lives_by_member.get(old.subject, [])
     current = [life for life in lives if life.began <= at < life.ended]
     claims = [

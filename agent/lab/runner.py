@@ -94,7 +94,7 @@ class ScenarioRunner:
     def _wait(self, goal: Goal, within: float, text: str) -> bool:
         driver = self._driver
         began = driver.now
-        deadline = round(began + within, TIME_DIGITS)  # otherwise the simulated clock may stop just short
+        deadline = round(began + within, TIME_DIGITS)  # otherwise the simulated clock may never quite reach it
         self._progress(f"waiting until {text}, {seconds_text(within)} at most")
         while not (reached := driver.is_reached(goal)) and driver.now < deadline:
             self._advance(min(driver.now + POLL_INTERVAL, deadline))

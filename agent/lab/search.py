@@ -122,7 +122,7 @@ def axis(text: str) -> tuple[str, list[Setting]]:
     """Parse `size=8,16`, `suspicion_mult=2..8` or `loss=0%,10%` into a name and values. Raises ConfigError."""
     name, _, values = text.partition("=")
     if name not in TYPES:
-        raise ConfigError(f"{name!r} is not a setting; write it like suspicion_mult=2..8 or loss=0%,10%")
+        raise ConfigError(f"{name!r} is not a setting; use a form such as suspicion_mult=2..8 or loss=0%,10%")
     low, _, high = values.partition("..")
     texts = map(str, range(int(low), int(high) + 1)) if low.isdecimal() and high.isdecimal() else values.split(",")
     try:

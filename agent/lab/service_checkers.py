@@ -36,7 +36,7 @@ def delivery(run: Timeline, *, within: float = 30.0) -> Verdict:
             judged += len(expected)
             for at, arrived in zip(expected, _matched(expected, arrivals, within), strict=True):
                 if at + within < arrived < inf:
-                    text = f"{agent} got {name} only {took(arrived - at)} after it was sent"
+                    text = f"{agent} did not get {name} until {took(arrived - at)} after it was sent"
                     wrong.append(Evidence(arrived, text))
                 elif arrived == inf and at + within > run.end:
                     undecided += 1
@@ -76,7 +76,7 @@ def key_coverage(run: Timeline) -> Verdict:
     keys, number = Counter(keyrings.values()).most_common(1)[0]
     common = ", ".join(keys) or "no key"
     other = [
-        Evidence(state.at, f"{state.agent} has {', '.join(state.keys) or 'no key'}, most have {common}")
+        Evidence(state.at, f"{state.agent} has {', '.join(state.keys) or 'no key'}; most agents have {common}")
         for state in running
         if keyrings[state.agent] != keys
     ]
@@ -88,7 +88,7 @@ def key_coverage(run: Timeline) -> Verdict:
 def answered(run: Timeline, *, within: float = 1.0) -> Verdict:
     """Every agent that is not paused answers each HTTP request in at most `within` seconds.
 
-    An agent can gossip well while its API hangs.
+    An agent's API can hang even though its gossip still works.
     """
     late = []
     latencies = []

@@ -57,7 +57,7 @@ class Period:
         self._cuts: dict[str, tuple[frozenset[str], frozenset[str]]] = {}
 
     def cuts(self, agent: str) -> tuple[frozenset[str], frozenset[str]]:
-        """The agents that `agent` cannot reach, and those that cannot reach it, by UDP or by TCP."""
+        """The agents that `agent` cannot reach, and those that cannot reach it. Both UDP and TCP must be cut."""
 
         def is_cut(source: str, to: str) -> bool:
             return self.faults.is_cut(source, to, "packet") and self.faults.is_cut(source, to, "stream")
@@ -227,7 +227,7 @@ class Timeline:
         groups = [awake - frozenset.intersection(*period.cuts(agent)) for agent in awake]
         together = max(groups, key=len, default=awake)
         apart = awake - together
-        # a split is not clean if an agent is cut off in one direction only, or from only some of the others
+        # compare the largest group only if it is a majority, has no cuts inside, and is cut off from all other agents
         clean = all(awake & frozenset.union(*period.cuts(agent)) == apart for agent in together)
         return together if clean and len(apart) < len(together) else frozenset()
 

@@ -32,7 +32,7 @@ def randomize(scenario: Scenario, seed: int) -> Scenario:
 def expand_random_steps(scenario: Scenario, seed: int, names: Sequence[str] = ()) -> Scenario:
     """Replace a scenario's random faults with the concrete steps that the seed generates.
 
-    `names` replaces the scenario's member names.
+    If `names` is given, the faults target these members instead of the scenario's own.
     """
     steps: list[AnyStep] = []
     for step in scenario.steps:

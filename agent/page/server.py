@@ -47,7 +47,7 @@ NO_STORE_HEADERS: Final = (*HEADERS, ("Cache-Control", "no-store"))
 
 Handler = Callable[[Request], Awaitable[Response]]
 BATCH_TIME: Final = 0.02
-"""How long to collect records before sending, in seconds. Agents report a change milliseconds apart, in any order."""
+"""How long to collect records before sending, in seconds, so that records that arrive out of order can be sorted."""
 CLOCK_INTERVAL: Final = 1.0
 
 
@@ -93,7 +93,7 @@ class Page:
 
 
 async def listen(page: Page, host: str = "127.0.0.1", port: int = 0) -> tuple[HttpServer, Address]:
-    """Open a server for the page. Port 0 selects the first free port from 4640. Raises OSError."""
+    """Open a server for the page. Port 0 selects the first free port, starting at 4640. Raises OSError."""
 
     def report(what: str, error: Exception) -> None:
         print(f"moot: {what}: {error!r}", file=sys.stderr)

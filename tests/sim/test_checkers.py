@@ -90,7 +90,8 @@ def test_the_failure_of_a_running_member_is_false_and_has_a_source() -> None:
     found = verdict(run, "accuracy")
     assert found.outcome is VIOLATED
     assert found.evidence[0].text == (
-        "a sees c failed while it runs, accused by b, confirmed by 2 others, refuted after 1s, alive again after 2s"
+        "a sees c as failed although c is running, accused by b, confirmed by 2 others, "
+        "refuted after 1s, alive again after 2s"
     )
     assert outcome(run, "accuracy", most=1.0) is HOLDS
     assert outcome(run, "flaps") is VIOLATED
@@ -104,7 +105,7 @@ def test_false_suspicions_are_reported_and_count_on_request() -> None:
     assert (found.outcome, found.figures["false_suspicions"]) == (HOLDS, 1)
     assert found.summary.endswith(", 1 false suspicion")
     strict = verdict(run, "accuracy", suspicions=0.0)
-    assert strict.evidence[0].text.startswith("a suspects c while it runs, accused by b")
+    assert strict.evidence[0].text.startswith("a suspects c although c is running, accused by b")
     caused = history(crash(39, "c"), saw(40, "a", "c", "suspect", accuser="b"))
     assert outcome(caused, "accuracy", suspicions=0.0) is HOLDS
 
@@ -286,7 +287,7 @@ SENT = EventSent(10, "a", "deploy", "v")
         ([SENT, *delivered(11, "abc")], []),
         ([SENT, *delivered(11, "abcc")], ["c got deploy 2 times"]),
         ([SENT, *delivered(11, "ab")], ["c did not get deploy within 30s"]),
-        ([SENT, *delivered(11, "ab"), *delivered(45, "c")], ["c got deploy only 35s after it was sent"]),
+        ([SENT, *delivered(11, "ab"), *delivered(45, "c")], ["c did not get deploy until 35s after it was sent"]),
         ([SENT, *delivered(11, "ab"), crash(12, "c")], []),
         # the same event sent twice
         ([SENT, EventSent(20, "a", "deploy", "v"), *delivered(11, "abc"), *delivered(21, "abc")], []),
@@ -311,7 +312,7 @@ def test_all_running_members_have_the_same_keys_at_the_end() -> None:
     reordered = KeyState(5, "a", ("k1", "k2", "k3")), KeyState(5, "b", ("k1", "k3", "k2"))
     assert outcome(history(*reordered), "key-coverage") is HOLDS
     other = verdict(history(same, KeyState(50, "b", ("k2", "k1"))), "key-coverage")
-    assert other.evidence[0].text == "b has k2, k1, most have k1"
+    assert other.evidence[0].text == "b has k2, k1; most agents have k1"
     assert outcome(history(same, KeyState(50, "b", ("k2",)), crash(60, "b")), "key-coverage") is HOLDS
 
 
