@@ -50,7 +50,7 @@ class Route(Struct, frozen=True):
     role: Literal["any", "server", "client"] = "any"
     """The role an agent must have to serve this endpoint."""
     needs_token: bool = True
-    """False for routes without access control, and for handlers that check the token after their parameters."""
+    """False for routes without access control, and for handlers that check the token themselves."""
     allows_cors: bool = False
     """Whether cross-origin reads are allowed when the operator sets Access-Control-Allow-Origin."""
     checks_query: bool = False

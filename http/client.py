@@ -105,7 +105,7 @@ class ApiClient:
             tls = create_default_context()
         self._tls = tls if parts.scheme == "https" else None
         self._server_name = server_name or host
-        self._address = (host.encode(), DEFAULT_PORT if port is None else port)  # bytes avoid loading `idna`
+        self._address = (host.encode(), DEFAULT_PORT if port is None else port)  # a str host would load `idna`
         self._prefix = quote(parts.path.rstrip("/"), safe="/%")
         authority = f"{f'[{host}]' if ':' in host else host}:{self._address[1]}"
         self.url = f"{parts.scheme}://{authority}{self._prefix}"
@@ -244,7 +244,7 @@ class ApiClient:
         if status == 400 and body.startswith("Client sent an HTTP request to an HTTPS server"):
             text = f"the agent at {self.url} speaks TLS: use https://"
         if status == 404 and not body and path.startswith("/v1/moot/"):
-            text = f"the server at {self.url} has no {path}; it is not a moot agent, or an older version"
+            text = f"the server at {self.url} has no {path}; it is either an older moot or another program"
         return ApiError(status, body, text)
 
     def _parse(self, raw: bytes) -> dict[str, Any]:

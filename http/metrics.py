@@ -43,7 +43,7 @@ COUNTERS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
         "probes_failed": ("gossip_failed_probes", "Probes without an answer."),
         "suspicions": ("gossip_suspicions", "Times a member was suspected."),
         "refutations": ("gossip_refutations", "Times this agent refuted a suspicion."),
-        "refusals": ("gossip_refusals", "Members checked because their host refused a packet or a connection."),
+        "refusals": ("gossip_refusals", "Crash checks triggered by a refused packet or connection."),
         "crashes_proven": ("gossip_proven_crashes", "Members whose host refused packets and connections twice."),
         "pauses": ("gossip_pauses", "Times this agent was paused for so long that it discarded its probes."),
         "flaps": ("member_flaps", "Members that came back soon after they failed."),
@@ -71,10 +71,10 @@ COUNTERS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
         "errors": ("rpc_failed_requests", "Requests to the RPC port that failed.", "method"),
     },
     "ipc": {
-        "connections": ("ipc_connections", "Connections accepted by the client RPC."),
-        "connections_refused": ("ipc_refused_connections", "Connections rejected by the client RPC."),
-        "requests": ("ipc_requests", "Requests to the client RPC.", "command"),
-        "errors": ("ipc_failed_requests", "Requests to the client RPC that failed.", "command"),
+        "connections": ("ipc_connections", "Connections accepted by Serf's client RPC."),
+        "connections_refused": ("ipc_refused_connections", "Connections rejected by Serf's client RPC."),
+        "requests": ("ipc_requests", "Requests to Serf's client RPC.", "command"),
+        "errors": ("ipc_failed_requests", "Requests to Serf's client RPC that failed.", "command"),
     },
 }
 """For each counter dataclass: the name, description and optional label of its metrics."""

@@ -51,7 +51,7 @@ class Limits(Struct, frozen=True, kw_only=True):
     """Limits on the resources that clients use. Durations are in seconds."""
 
     connections_max: int = 512
-    """The effective limit is at most a quarter of the process's file descriptor limit."""
+    """Maximum number of open connections. It is capped at a quarter of the process's file descriptor limit."""
     connections_per_client_max: int = 100
     """The limit per IP address, like Nomad's `limits.http_max_conns_per_client`; 0 means no limit."""
     header_bytes_max: int = 65_536
@@ -59,7 +59,7 @@ class Limits(Struct, frozen=True, kw_only=True):
     handshake_timeout: float = 5.0
     """Time allowed for the TLS handshake, like Nomad's `limits.https_handshake_timeout`."""
     idle_timeout: float = 120.0
-    """Time allowed between requests. Go's client keeps connections for 90 s."""
+    """Time allowed between requests. This exceeds the 90 s for which Go's client keeps an idle connection."""
     request_timeout: float = 10.0
     """Time allowed from a request's first byte to its last."""
     write_timeout: float = 30.0
@@ -94,8 +94,8 @@ App = Callable[[Request], Awaitable[Response]]
 class HttpServer:
     """An HTTP server. Call `listen`, then run `serve` in a nursery, and finally call `stop`.
 
-    `report` is called with the request's method and path for an unexpected exception, and with the client's IP
-    address for HandshakeFailed. While `tls` is set, new connections must use TLS.
+    Unexpected exceptions are passed to `report` with the request's method and path. HandshakeFailed is passed to it
+    with the client's IP address. While `tls` is set, new connections must use TLS.
     """
 
     def __init__(self, app: App, *, report: Callable[[str, Exception], None], limits: Limits | None = None) -> None:

@@ -73,7 +73,7 @@ def parsed_by(parse: Callable[[str], object]) -> Callable[[str], object]:
 def connected(address: str | None, *, changes: bool = False) -> Iterator[ApiClient]:
     """Create a client for an agent. API errors abort the command with a message.
 
-    Set `changes` if the command modifies the pool, so that an automatically selected address is printed first.
+    Set `changes` if the command modifies the pool. The address is then printed if it was chosen automatically.
     """
     if address is None:
         address, source = find_agent()

@@ -138,7 +138,7 @@ def _change(operation: str, key: str, force: bool, client: ApiClient, as_json: b
     else:
         click.echo(f"key {key_id} {done} on {len(change['done'])} of {members}")
         for name in change["unreachable"]:
-            echo(f"{name} failed and was not asked")
+            echo(f"{name} is listed as failed, so it was not asked")
     failed = [f"{name}: {reason}" for name, reason in change["failed"].items()]
     failed += [f"{name}: no answer" for name in change["silent"]]
     if failed:

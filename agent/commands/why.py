@@ -49,7 +49,7 @@ class AgentUnavailable(click.ClickException):
 def why(member: str | None, address: str | None, as_json: bool) -> int:
     """Diagnose problems with the pool or one member, and suggest commands to fix them.
 
-    --address can also be a Nomad agent, or the RPC address of a serf agent. The exit code is 1 if a problem is found,
+    --address can also point to a Nomad agent or to a serf agent's RPC port. The exit code is 1 if a problem is found,
     and 2 if the agent cannot be queried.
     """
     try:

@@ -36,7 +36,7 @@ async def test_a_report_is_one_file_and_keys_move_through_time(browser: Chromium
     await until(browser, "document.querySelector('.verdict').innerText.startsWith('✗')")
     await browser.key("2")
     await until(browser, "document.querySelector('#member h1')?.innerText === 'moot-2'")
-    assert "The partition is between them" in await text(browser, "#member")
+    assert "A partition separates them" in await text(browser, "#member")
     await browser.run("location.hash = '#t=1.5'")
     await until(browser, "page.now === 1.5")
     await browser.key("End")
@@ -90,11 +90,11 @@ SITUATIONS: dict[str, tuple[list[Record], str]] = {
     "failed": ([crash(90, "c"), *FAILED], "a noticed after 1.0 s; all 3 knew"),
     "left": ([Life(90, "c", "left"), *LEFT], "remember it for a while"),
     "stopped": ([Life(90, "c", "stopped")], "exists, but is not running"),
-    "partitioned": ([FaultBegan(80, "partition c"), *FAILED], "between them"),
+    "partitioned": ([FaultBegan(80, "partition c"), *FAILED], "separates them"),
     "healed": ([*fault(80, 95, "partition c"), *FAILED], "retry failed members"),
     "accusing": (
         [*(suspects("a", name, 95) for name in "bcd"), *(Refuted(96, name, 2, "a") for name in "bd")],
-        "a reported it, and also b and d",
+        "a accused this member as well as b and d",
     ),
     "refuting": (
         [*(Refuted(at, "c", at, "b") for at in (60, 70, 80)), suspects("a", "c", 99)],

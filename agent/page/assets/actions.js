@@ -2,11 +2,11 @@
 import { DOWN, RUNNING, STOPPED } from "./state.js";
 
 export const QUESTIONS = [
-  ["one crashes", "kill 3"],
-  ["one hangs", "stop 2"],
+  ["a member crashes", "kill 3"],
+  ["a member hangs", "stop 2"],
   ["the network splits", "partition 1,2"],
   ["a link loses packets", "loss 40% 4"],
-  ["one more joins", "add 1"],
+  ["a new member joins", "add 1"],
 ];
 
 export const VERBS = [

@@ -166,7 +166,7 @@ class Page {
         this.log = { member, position, text: (this.log.text + text).slice(-20000) };
       }
     } catch {
-      return; // the stream notices when the supervisor has ended
+      return; // `source.follow` already reports a lost connection
     }
     this.change();
   }

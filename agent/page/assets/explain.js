@@ -79,7 +79,7 @@ function explainAgreement(model, state, now, running) {
   return { mark: "open", words, details: `${details} (${model.label(late[0])} was ${change} ${ago(now - life.at)})` };
 }
 
-// Explain one member as sentences and offers. An offer is an operation, or a member to look at.
+// Explain one member in sentences. `offers` are buttons that run an operation or select another member.
 export function explainMember(model, state, member, now) {
   const name = model.selector([member]);
   const counts = state.countsOf(member);
@@ -126,7 +126,7 @@ function explainEnded({ model, member, name, now, counts, life }) {
   }
   if (unaware) {
     const members = unaware === 1 ? "One member does" : `${unaware} members do`;
-    sentences.push(`${members} not know yet. Members ping each other in turn.`);
+    sentences.push(`${members} not know yet. Each member pings the others one at a time.`);
   } else if (counts[FAILED]) {
     sentences.push(SITUATIONS.failed.why);
     return { sentences, offers: [start, { label: "Force-leave", words: `force-leave ${name}` }] };
@@ -155,7 +155,7 @@ function explainAccused({ model, state, member, name, now, counts, others }, fau
 
   const side = model.sides(state).find((agents) => agents.includes(member)) || [];
   if (accusing.every((agent) => !side.includes(agent))) {
-    sentences.push("The partition is between them: neither pings nor refutations get through.");
+    sentences.push("A partition separates them: neither pings nor refutations get through.");
     sentences.push("Once it is healed, the sides reconnect.");
     return { sentences, offers: [{ label: "Heal the partition", words: "heal partition" }] };
   }
@@ -174,7 +174,7 @@ function explainAccused({ model, state, member, name, now, counts, others }, fau
   const accused = accusedBy(model, state, accuser, now).filter((other) => other !== member);
   if (accused.length && accuser !== member) {
     const label = model.label(accuser);
-    sentences.push(`${label} reported it, and also ${allNames(model, accused)}.`);
+    sentences.push(`${label} accused this member as well as ${allNames(model, accused)}.`);
     sentences.push(`${label} ${explain("accusing")}`);
     return { sentences, offers: [{ label: `Look at ${label}`, member: accuser }] };
   }

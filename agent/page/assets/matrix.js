@@ -2,7 +2,7 @@
 import { SYMBOLS, clear, colours, drawText, fitText } from "./paint.js";
 import { DOWN, STOPPED } from "./state.js";
 
-const NAMED_MAX = 32; // rows with names
+const NAMED_MAX = 32; // with more rows than this, names are omitted
 const DOT = 6; // pixels; smaller cells are drawn as one image
 const LETTERS = "ABCDEFGH";
 
@@ -113,7 +113,7 @@ export class MatrixView {
     });
   }
 
-  // Rows that agree end in the same letter.
+  // Draw a letter after each row. Agents with the same view get the same letter.
   drawGroups(c, groups) {
     const { font, sides } = colours();
     const { left, top, size, rows, columns } = this.grid;

@@ -5,7 +5,7 @@ import { explainMember } from "./explain.js";
 import { html, nothing } from "./lit.js";
 import { count, duration, printable } from "./words.js";
 
-// Tags that only agents need.
+// Nomad's internal tags, which the panel hides.
 const INTERNAL_TAGS = ["id", "port", "rpc_addr", "vsn", "mvn", "raft_vsn", "expect", "bootstrap", "nonvoter"];
 
 export function memberPanel(page) {

@@ -13,7 +13,7 @@ export class Model {
     this.names = [];
     this.numbers = new Map(); // by name
     this.agents = []; // numbers, in command-line order
-    this.memberOf = []; // the member of each agent; two agents can share a name
+    this.memberOf = []; // by agent: its member number, which agents with the same name share
     this.records = [];
     this.now = new PoolState();
     this.copies = [this.now.copy()];

@@ -6,7 +6,7 @@ const FORMING = 3; // seconds in which agents that start together learn of each 
 const MERGE_WINDOW = 60; // seconds in which rows about the same change are merged
 const EFFECT_WINDOW = 0.25; // changes within this many seconds of an action count as its effects
 const CHANGES_PROCESSES = /^(add|clear|clone|cont|fresh|kill|leave|move|restart|start|stop)\b/;
-const EVENT = 6; // the colour index after the statuses
+const EVENT = 6; // the colour index of user events; lower indexes are statuses
 
 export class News {
   constructor(model) {
@@ -60,7 +60,8 @@ export class News {
     return started(subject) > started(observer) - FORMING;
   }
 
-  // Record a receipt; `of` is the number expected. Old or repeated news starts a new item.
+  // Record a receipt; `of` is the number of receipts expected.
+  // Start a new item if the previous item is too old, or already has a receipt from this observer.
   receive(key, news, at, observer, of) {
     let item = this.open.get(key);
     if (!item || at - item.last > OLD_NEWS || item.receipts.some((receipt) => receipt.observer === observer)) {
@@ -145,7 +146,7 @@ function isSameCommand(cause, command) {
   return cause?.kind === "command" && command.began - cause.began < 0.05 && verb(cause.words) === verb(command.words);
 }
 
-// Add news to a section. The same change of several members is one row.
+// Add news to a section. Members that undergo the same change share a row.
 function addRow(section, item) {
   const isSame = ({ kind, code, joined, last }) =>
     kind === item.kind && code === item.code && joined === item.joined && item.began - last < MERGE_WINDOW;

@@ -22,7 +22,7 @@ export class Player {
     this.zoomed = null; // the previous range, and when the zoom began
   }
 
-  // Each message gives a bound for the supervisor's clock. Keep the tightest bound.
+  // Estimate the offset from the supervisor's clock. Network delay inflates each sample, so keep the smallest.
   syncClock(now) {
     this.offset = Math.min(this.offset, performance.now() / 1000 - now);
   }

@@ -22,7 +22,7 @@ export const SITUATIONS = {
   },
   "cut": {
     "is": "failed, but still running",
-    "why": "Messages are lost, or have another key or label. A join shows which.",
+    "why": "Messages are lost, or the key or label differs. Join it to find out.",
     "run": "moot join {address}"
   },
   "silent": {

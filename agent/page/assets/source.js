@@ -51,7 +51,7 @@ export class Source {
     return (await this.request(path, { method: "POST", body: JSON.stringify(body) })).json();
   }
 
-  // Call back with new records, and with the supervisor's clock, until the supervisor has ended.
+  // Pass new records and the supervisor's time to the callbacks. Reconnect after network errors.
   async follow(position, { onRecords, onTime, onConnected }) {
     for (;;) {
       try {
@@ -63,7 +63,7 @@ export class Source {
           position = id || position;
         }
       } catch (error) {
-        if (!(error instanceof TypeError)) throw error; // a different server refused the token
+        if (!(error instanceof TypeError)) throw error; // not a network error, but e.g. a rejected token
       }
       onConnected(false);
       await new Promise((resolve) => setTimeout(resolve, RETRY_SECONDS * 1000));

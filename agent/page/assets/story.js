@@ -1,11 +1,11 @@
-// What happened: sections of an action and the news that followed, the newest first.
+// The "What happened" panel. Each section shows an action and the news that followed; the newest comes first.
 import { badge } from "./controls.js";
 import { html, nothing } from "./lit.js";
 import { ALIVE } from "./state.js";
 import { clock, describeChange, duration, printable, shorten, someNames } from "./words.js";
 
 const SECTIONS_MAX = 60;
-const SLOW_MOTION_MAX = 2; // seconds; longer news needs no slow motion
+const SLOW_MOTION_MAX = 2; // seconds; news that took longer to spread needs no slow motion
 const CHANGES = {
   killed: "was killed",
   ended: "exited on its own",

@@ -44,7 +44,7 @@ function join(words) {
   return words.length < 2 ? words.join("") : `${words.slice(0, -1).join(", ")} and ${words.at(-1)}`;
 }
 
-// The first two of many members by name.
+// List up to three members by name. Longer lists become "a, b and 5 more".
 export function someNames(model, members) {
   const names = [...members].map((member) => model.label(member));
   return join(names.length > 3 ? [...names.slice(0, 2), `${names.length - 2} more`] : names);
