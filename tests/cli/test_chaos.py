@@ -118,7 +118,7 @@ def test_manual_operations_are_saved_as_scenario_and_history(mixed: Cluster, tmp
 
 
 def test_agents_that_are_added_after_a_key_rotation_get_the_new_key() -> None:
-    with run_cluster(size=1, keys=[KEY]) as cluster:
+    with run_cluster(name="rotated", size=1, keys=[KEY]) as cluster:
         assert moot("keys", "rotate", "--address", cluster.status().members[0].url).returncode == 0
         cluster.do("add 1")
         reach(cluster, "agreed")
