@@ -58,7 +58,7 @@ report_option = click.option(
 
 @click.group(commands=[explore, shrink, sweep])
 def lab() -> None:
-    """Run scenarios: a pool, a sequence of faults, and the expected results. `moot lab list` shows the library.
+    """Run scenarios. Each defines a pool, faults and expected results. `moot lab list` shows the built-in ones.
 
     Exit codes: 0 if every run met its scenario's expectations, 1 if any did not, 2 if the outcome is unknown.
     """

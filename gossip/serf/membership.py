@@ -308,7 +308,7 @@ class Membership:
         for name, ltime in newer.items():
             member = get(name)
             if member is not None and ltime <= member.ltime:
-                # the usual case: the entry has no new time, and the clock is already ahead of it
+                # the usual case: the peer's Lamport time for this member is no newer than ours
                 continue
             pruned = self.pruned.get(name)
             if pruned is not None and ltime < pruned.ltime:

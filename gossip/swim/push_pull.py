@@ -21,8 +21,8 @@ from moot.gossip.swim.state import SwimState
 from moot.gossip.swim.validation import Validation
 
 NEW_MEMBERS_DIVISOR = 8
-"""Extra push/pulls start when at least 1/8 of the live members are new. On average, a single join therefore causes at
-most 8 members to start one."""
+"""Extra push/pulls start when at least 1/8 of the live members are new. Averaged over many joins, this costs at
+most 8 extra push/pulls per join."""
 EXTRA_DELAY = 2
 """Average delay before the first extra push/pull, in gossip intervals."""
 DOUBLINGS_MAX = 5
