@@ -278,7 +278,7 @@ class Agent:
             self.rpc_server.tls_optional = settings.tls.rpc_upgrade_mode
 
     def _log_http_error(self, context: str, error: Exception) -> None:
-        """Log a bug with its traceback, or a failed TLS handshake."""
+        """Log a failed TLS handshake as a warning, and any other error with its traceback."""
         log = self.logs.logger("http")
         if isinstance(error, HandshakeFailed):
             log.warn("TLS handshake failed", client=context, reason=printable(str(error)))

@@ -32,7 +32,7 @@ ARRAY_MAX: Final = 64
 FIELDS_MAX: Final = 64
 """Maximum number of fields in a structure that a cursor reads. Real structures have up to 11."""
 OBJECT_MAX: Final = 16 * 1024
-"""Maximum size in bytes of one decoded object of a stream. A member in a push/pull is under 1 KiB."""
+"""Maximum encoded size in bytes of one object read from a stream. A member in a push/pull is under 1 KiB."""
 SLICE_BYTES: Final = 16 * 1024
 """Maximum number of bytes that a cursor reads before it yields to other tasks."""
 SLICE_OBJECTS: Final = 1024

@@ -27,7 +27,7 @@ VERBS = {
     "loss": "Drop a fraction of packets, such as 10%. TCP retransmits lost packets, so it only gets slower.",
     "delay": "Delay all messages, for example by 50ms±20ms.",
     "duplicate": "Deliver a fraction of packets twice.",
-    "reorder": "Hold back some packets, such as 10% by 50ms, so that later ones overtake them.",
+    "reorder": "Delay some packets so that later ones overtake them; 10% 50ms delays one in ten by 50ms.",
     "slow": "Make agents handle each message late, for example by 300ms; `off` removes the delay.",
     "clock": "Make clocks jump (+5s), or run too fast or too slow (drift 1%); `right` resets them.",
     "disk-full": "Make snapshot writes fail as on a full disk.",

@@ -163,7 +163,7 @@ def rotate_command(new: str | None, keep_old: bool, force: bool, client: ApiClie
         rotation.run(new_key() if new is None else new)
         done = True
     except ApiError as error:
-        # Retrying cannot fix a refusal before the first step, for example if the pool is not encrypted.
+        # If the agent refused before the first step (say, the pool is not encrypted), retrying will not help.
         is_final = 400 <= error.status < 500 and not rotation.id
         raise KeyChangeFailed(str(error), () if is_final else rotation.recovery_hints()) from None
     except KeyboardInterrupt:

@@ -1,4 +1,4 @@
-"""`moot ui`: the live page, for a running cluster or for recorded runs."""
+"""`moot ui`: shows a running cluster or recorded runs in the browser."""
 
 import signal
 import webbrowser

@@ -47,7 +47,7 @@ expression takes about ten thousand steps.
 FILTER_EFFORT = 5000
 """Steps charged for decoding one filter."""
 NAME_EFFORT = 400
-"""Additional steps per byte of a node filter, since each byte can be a name."""
+"""Additional steps charged per byte of a node filter, which in the worst case holds one name per byte."""
 PENDING_MAX = 1024
 """Maximum number of queries awaiting the program's response. Beyond this limit the oldest expire early."""
 RELAY_PROTOCOL_MIN = 5

@@ -148,7 +148,7 @@ def replay(chunks: Iterable[bytes], *, rejoin_after_leave: bool) -> Restored:
 
 
 def _lines(chunks: Iterable[bytes], restored: Restored) -> Iterator[bytes]:
-    """Yield the text after the last NUL byte of each complete line, and set `restored.torn_size`."""
+    """Yield each complete line, dropping any NUL bytes and the text before them. Sets `restored.torn_size`."""
     rest = b""
     for chunk in chunks:
         *lines, rest = (rest + chunk).split(b"\n")

@@ -307,8 +307,8 @@ class MemberStates:
         state.members.put(now, member)
         self.suspicions.pop(member.name, None)
         if is_versioned(member):
-            # Deviation: memberlist gossips members without versions, and then crashes or cannot push/pull,
-            # depending on its release
+            # Deviation: memberlist also gossips about members that have no protocol versions. Depending on
+            # the release, it then either crashes or can no longer push/pull.
             self._gossip.broadcast(now, message, member.name)
         if known is None or not known.is_live:
             state.delegate.on_event(now, MemberJoined(member))

@@ -189,7 +189,7 @@ def _ring_position(name: str) -> tuple[int, str]:
 
 
 def is_versioned(member: Member) -> bool:
-    """Whether the member has a complete version vector. Only such members take part in push/pulls.
+    """Whether the member has all six protocol version numbers. Only such members take part in push/pulls.
 
     Deviation: memberlist sends all members and reads a missing version as 0, which makes the merge fail. One
     datagram that announces a member without versions thus stops all push/pulls of a pool.
@@ -203,7 +203,7 @@ class TableSnapshot(Collection[Member]):
     def __init__(self, rows: Pages[Member], counts: Mapping[tuple[bytes, bool], int]) -> None:
         self.rows = rows
         self.version_counts = {key: count for key, count in counts.items() if len(key[0]) >= len(VERSIONS)}
-        """Number of members by version vector and by whether they are ALIVE."""
+        """Member counts, keyed by (protocol versions, whether the member is ALIVE)."""
         self._length = sum(self.version_counts.values())
 
     def __len__(self) -> int:
@@ -294,7 +294,7 @@ class MemberTable(PagedTable[Member]):
     def __init__(self, name_index: NameIndex) -> None:
         super().__init__(name_index)
         self._version_counts: Counter[tuple[bytes, bool]] = Counter()
-        """Number of members by version vector and by whether they are ALIVE."""
+        """Member counts, keyed by (protocol versions, whether the member is ALIVE)."""
         self.live_count = 0
         """Number of members that are ALIVE or SUSPECT."""
         self.wire_bytes = 0

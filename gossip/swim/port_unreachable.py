@@ -14,8 +14,8 @@ move, the member must also refute its recorded status.
 
 Deviation: memberlist ignores these reports and waits for a failed probe and the suspicion timeout, about 10 s with
 100 members. We announce the crash sooner, with a normal dead message. memberlist also keeps a crashed member from
-changing its address for 30 s, but lets a member that left do so unchecked. An attacker can therefore remove a live
-member with two forged messages.
+changing its address for 30 s, but lets a member that left do so unchecked. In memberlist, an attacker can
+therefore remove a live member with two forged messages.
 """
 
 import enum

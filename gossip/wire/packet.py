@@ -95,7 +95,7 @@ class DecodedPacket:
         count = data[1] if len(data) > 1 else 0
         offset = 2 + 2 * count
         if len(data) < offset:
-            raise WireError("truncated", "a compound without all its lengths")
+            raise WireError("truncated", "a compound message with a truncated header")
         for index in range(2, offset, 2):
             if len(self.errors) >= limits.PACKET_ERRORS_MAX:
                 return
