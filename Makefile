@@ -68,7 +68,7 @@ lint: env
 
 # regenerate the tables of keys and metrics, and the output of simulated runs, in docs/
 docs: env
-	$(BIN)/python -m pytest -q tests/test_docs.py tests/unit/test_deploy.py tests/cli/test_swim_page.py -k "is_made or is_generated or simulated" --rewrite
+	$(BIN)/python -m pytest -q tests/test_docs.py tests/unit/test_deploy.py tests/cli/test_swim_page.py -k "table_of_metrics or is_generated or simulated" --rewrite
 
 # resolve the versions that requirements.lock pins, for every supported Python at once
 lock:

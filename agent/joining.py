@@ -15,7 +15,7 @@ from moot.gossip.text import join_hint, printable
 RETRY_FIRST = 1.0
 """Delay in seconds before the first retry. It doubles with each retry, up to the retry interval."""
 MERGE_INTERVAL = 60.0
-"""How often to join the configured addresses that belong to no live member, in seconds. This merges split pools."""
+"""Seconds between attempts to join configured addresses that no live member uses. This merges split pools."""
 
 
 class Joiner:

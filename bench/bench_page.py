@@ -103,8 +103,10 @@ async def main() -> None:
             pid = cluster.status().pid
             before = cpu_seconds(pid)
             await trio.sleep(IDLE_SECONDS)
-            report(f"supervisor of {size}, % of a core", 100 * (cpu_seconds(pid) - before) / IDLE_SECONDS, goal)
-            report(f"supervisor of {size}, PSS, MiB", pss_mib(pid), 60)
+            report(
+                f"supervisor with {size} agents, % of a core", 100 * (cpu_seconds(pid) - before) / IDLE_SECONDS, goal
+            )
+            report(f"supervisor with {size} agents, PSS, MiB", pss_mib(pid), 60)
             if size == 5:
                 await live_page(cluster.page())
 

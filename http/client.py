@@ -36,7 +36,7 @@ INCOMPLETE = "the response is incomplete"
 TLS_HINTS = {
     "CERTIFICATE_REQUIRED|HANDSHAKE_FAIL": "it requires a client certificate: NOMAD_CLIENT_CERT and NOMAD_CLIENT_KEY",
     "UNKNOWN_CA|CERTIFICATE_|BAD_CERTIFICATE|DECRYPT_ERROR": "it rejected the client certificate",
-    "WRONG_VERSION|RECORD_LAYER|HTTP_REQUEST": "it does not speak TLS: use http://, with port 4646 by default",
+    "WRONG_VERSION|RECORD_LAYER|HTTP_REQUEST": "it does not speak TLS: use http:// (the default port is 4646)",
 }
 """Advice after a failed handshake, keyed by a regular expression for OpenSSL's reason code."""
 

@@ -43,7 +43,7 @@ class TlsStream:
         self._is_closed = False
 
     async def handshake(self) -> None:
-        """Raises HandshakeFailed, or BrokenResourceError if the client disconnects."""
+        """Do the handshake. Raises HandshakeFailed on failure, or BrokenResourceError if the client disconnects."""
         data = await self._transport.receive_some(RECORD_SIZE)
         if data and data[0] != HANDSHAKE:
             raise HandshakeFailed("the client does not use TLS", is_plain=True)

@@ -77,7 +77,7 @@ def list_command(show: bool, client: ApiClient, as_json: bool) -> None:
         rows = [[key["id"], str(len(key["holders"])), str(len(key["primary_of"]))] for key in listing["keys"]]
         if show:
             rows = [[*row, key["key"]] for row, key in zip(rows, listing["keys"], strict=True)]
-        print_table(["Id", "Held by", "Primary of", *["Key"] * show], rows)
+        print_table(["Id", "Held by", "Primary on", *["Key"] * show], rows)
         for problem in _problems(listing):
             echo(problem)
     primaries = {member["primary"] for member in members if member["primary"]}

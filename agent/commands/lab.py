@@ -107,7 +107,7 @@ def run(
     if simulated and (serf or keep):
         raise click.UsageError("--serf and --keep need real agents; leave out --sim")
     if keep and len(scenarios) * repeat > 1:
-        raise click.UsageError("only a single run can be kept")
+        raise click.UsageError("this works only with a single run")
     seeds = range(seed, seed + repeat)
     trials = [Trial(_adapt(scenario, serf, quick=quick), seed) for scenario in scenarios.values() for seed in seeds]
     if simulated:

@@ -136,7 +136,7 @@ class Moot(Struct):
     replay: Annotated[bool, "deliver the pool's past user events on the first join"] = False
     conflict: Annotated[Conflict, "how to handle a name conflict; nomad pools default to warn"] = "exit"
     crash_evidence: Annotated[CrashEvidence, "how to treat a member whose ports are closed"] = "fail"
-    reclaim_after: Annotated[Duration, "time until a failed member may use a new address; 0s means never"] = Duration(
+    reclaim_after: Annotated[Duration, "wait before a failed member may change address; 0s means never"] = Duration(
         "0"
     )
     reconnect_timeout: Annotated[Interval, "how long to keep failed members; 72h in nomad pools"] = Interval("24h")

@@ -392,7 +392,7 @@ def never_falls(run: Timeline) -> Verdict:
 
 
 def _predates_restart(run: Timeline, old: Seen, at: float) -> bool:
-    """Whether `old` describes an earlier process, as shown by an incarnation that the current one never reached."""
+    """Whether `old` predates a restart: its incarnation is higher than any that the current process has used."""
     lives = run.lives_by_member.get(old.subject, [])
     current = [life for life in lives if life.began <= at < life.ended]
     claims = [

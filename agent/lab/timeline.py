@@ -227,7 +227,7 @@ class Timeline:
         groups = [awake - frozenset.intersection(*period.cuts(agent)) for agent in awake]
         together = max(groups, key=len, default=awake)
         apart = awake - together
-        # compare the largest group only if it is a majority, has no cuts inside, and is cut off from all other agents
+        # compare views in the largest group only if it is a fully connected majority, cut off from all other agents
         clean = all(awake & frozenset.union(*period.cuts(agent)) == apart for agent in together)
         return together if clean and len(apart) < len(together) else frozenset()
 

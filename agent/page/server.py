@@ -112,7 +112,7 @@ def records_handlers(records: Records, header: Callable[[], dict[str, object]]) 
     """Build the `history` and `stream` handlers for a Page. `header` returns extra fields for the history header."""
 
     async def history(_request: Request) -> Response:
-        """Serve all records so far. The header gives the position from which to stream newer ones."""
+        """Serve all records so far. The first line gives the position from which to stream newer ones."""
         first, *lines = records.history([]).dump()
         live = {"live": True, "now": records.now(), "position": records.position}
         return Response("\n".join([encode(decode(first) | header() | live).decode(), *lines]).encode(), LINES)

@@ -113,7 +113,7 @@ def vanish(plan: Plan) -> Iterator[Row]:
 
 
 def time_between(starts: Sequence[float], ends: Sequence[float]) -> list[float]:
-    """The seconds from each start to its end, or infinity if the end timed out."""
+    """The elapsed seconds for each pair of start and end times, or infinity if the wait timed out."""
     return [end - start if end < math.inf else end for start, end in zip(starts, ends, strict=True)]
 
 

@@ -301,7 +301,7 @@ class Serf(Delegate):
         )
 
     def merge_remote_state(self, now: float, remote: PushPull, join: Ticket | None, /) -> None:
-        """Merge the peer's part of a push/pull. Like Serf, ignores state that is not a SerfPushPull."""
+        """Merge the peer's Serf state from a push/pull. Like Serf, ignores state that is not a SerfPushPull."""
         state, members = remote.state, remote.members
         if not isinstance(state, SerfPushPull):
             return

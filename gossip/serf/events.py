@@ -47,7 +47,7 @@ class RejoinAbandoned(ProtocolEvent, frozen=True):
 
 
 class QueueBacklog(ProtocolEvent, frozen=True):
-    """A broadcast queue is unusually long, because gossip is slow or another host floods the pool."""
+    """A broadcast queue is unusually long, because gossip is slow or another host is flooding the pool."""
 
     queue: str
     """The queue's name: "intent", "query" or "event"."""

@@ -109,7 +109,7 @@ class ReceivedQueries:
 
     def __init__(self, context: SerfContext, keyring: Keyring | None) -> None:
         config = context.config
-        # push/pulls do not contain this buffer, so one slot may use all of it
+        # queries are not sent in push/pulls, so a single slot may use the buffer's whole budget
         self.recent: RecentMessages[int] = RecentMessages(
             config.query_buffer, BUDGET_BYTES, BUDGET_BYTES // COST_BYTES, BUDGET_BYTES
         )

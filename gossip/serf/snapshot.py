@@ -233,7 +233,7 @@ class SnapshotRecorder:
         return b""
 
     def advance(self, member_time: int, event_time: int, query_time: int) -> bytes:
-        """Record the current times of the three clocks, which are one ahead of the last time witnessed."""
+        """Record the latest Lamport time that each clock has witnessed: its current value minus one."""
         lines = self._record_clock(CLOCK, member_time - 1)
         if not self.left:
             lines += self._record_clock(EVENT_CLOCK, event_time - 1) + self._record_clock(QUERY_CLOCK, query_time - 1)

@@ -180,7 +180,7 @@ class MemberStates:
                 state.delegate.on_event(now, NameConflict(known, received))
         elif decision is Decision.APPLY and self._is_admitted(received):
             if known is not None and not is_versioned(received):
-                # an incomplete version vector does not replace a complete one
+                # an incomplete list of protocol versions does not replace a complete one
                 received = replace(received, versions=known.versions)
             self._accept_alive(now, known, message if received is message.member else Alive(received))
 

@@ -30,7 +30,7 @@ class Status(enum.IntEnum):
 
 
 VERSIONS = bytes((1, 5, 2, 2, 5, 5))
-"""Default version vector: memberlist's minimum, maximum and current protocol, then the same for the delegate."""
+"""Default versions: memberlist's minimum, maximum and current protocol, then the same for the delegate."""
 
 
 class Member(Struct, frozen=True):

@@ -45,7 +45,7 @@ REPORTS_MAX = 32
 IGNORE_AFTER_RELAY = 60.0
 """How long to ignore reports about an address that refused us but answered other members, in seconds."""
 REFUTE_TIME = 3.0
-"""Seconds that a member has to refute the claim that it died or left. After that, its address may change."""
+"""Seconds allowed for a member to refute a claim that it died or left. After that, its address may change."""
 IGNORE_AFTER_CRASH = 10.0
 """How many seconds to ignore reports about a crashed member's address, so that forgeries cannot make it flap."""
 

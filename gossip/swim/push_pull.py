@@ -245,7 +245,7 @@ class PushPullSync:
 
 
 def _version_pairs(members: Collection[Member]) -> Collection[tuple[bytes, bool]]:
-    """The distinct `(version vector, is alive)` pairs among these members."""
+    """The distinct `(protocol versions, is alive)` pairs among these members."""
     if isinstance(members, TableSnapshot):
         return members.version_counts
     examples = {(member.versions, member.status): member for member in members}.values()

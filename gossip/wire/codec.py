@@ -66,7 +66,7 @@ def _member(name: str, at: Address, meta: bytes, incarnation: int, state: int, v
     if len(meta) > META_MAX:
         raise LimitExceeded("meta", f"meta of {len(meta)} bytes, more than {META_MAX}")
     if len(versions) > VERSIONS_MAX:
-        raise LimitExceeded("versions", f"a version vector of {len(versions)} bytes")
+        raise LimitExceeded("versions", f"a version list of {len(versions)} bytes")
     return Member(name, at, incarnation, Status(state), meta, versions)
 
 

@@ -32,7 +32,7 @@ MEMBER_SIZE_MIN: Final = 20
 MEMBER_OVERHEAD: Final = 400
 """Estimated memory use of a decoded member beyond its encoded size."""
 ENTRY_OVERHEAD: Final = 200
-"""Estimated memory use of a decoded entry of Serf's state beyond its encoded size."""
+"""Estimated extra bytes that each entry in Serf's state takes up once decoded, on top of its encoded size."""
 STREAM_ERRORS_MAX: Final = 64
 """Maximum number of errors reported per push/pull. Further invalid members and names are skipped silently."""
 MEMBER_CACHE_MAX: Final = 16 * 1024 * 1024

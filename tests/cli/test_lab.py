@@ -156,7 +156,7 @@ def test_a_saved_history_is_judged_again() -> None:
         ("run nowhere", "there is no scenario nowhere; choose from broken-link, "),
         ("run prune-live-gost", "there is no scenario prune-live-gost; did you mean prune-live-ghost?"),
         ("run nowhere.toml", "nowhere.toml: No such file"),
-        ("run tcp-cut --keep --repeat 2", "only a single run"),
+        ("run tcp-cut --keep --repeat 2", "only with a single run"),
         ("run tcp-cut --sim --serf 2", "--serf and --keep need real agents"),
         ("run tcp-cut --all", "a scenario's name or file, or --all"),
         ("trace dead-seed --from soon", "soon"),

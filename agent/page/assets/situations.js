@@ -12,7 +12,7 @@ export const SITUATIONS = {
   },
   "split": {
     "is": "listed as left, but still running",
-    "why": "Agents do not contact members that left. Let one side join the other.",
+    "why": "Agents do not contact members that left. Make one side join the other.",
     "run": "moot join {address}"
   },
   "failed": {
@@ -42,7 +42,7 @@ export const SITUATIONS = {
   },
   "forced": {
     "is": "running, so it refuted a force-leave",
-    "why": "Stop that agent first, or make it leave by itself.",
+    "why": "Stop that agent first, or ask it to leave.",
     "run": "moot leave --address {host}"
   },
   "refuting": {

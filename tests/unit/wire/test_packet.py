@@ -68,7 +68,7 @@ def test_a_message_of_64_kib_cannot_be_part_of_a_compound() -> None:
 @pytest.mark.parametrize(
     ("receiver", "packets", "error"),
     [
-        (codec(), [b"\x07", b"\x07\x02\x00\x01\x00", b"\x07\xff" + bytes(509)], "without all its lengths"),
+        (codec(), [b"\x07", b"\x07\x02\x00\x01\x00", b"\x07\xff" + bytes(509)], "with a truncated header"),
         (codec(), [codec().encode([PING], True)[:-1] + b"x"], "checksum does not match"),
         (codec(), [b"\x0c\0\0\0"], "unsupported: message type 12"),
         (codec(), [b"\x09\x82\xa4Algo\x01\xa3Buf\xa0"], "other than LZW"),
