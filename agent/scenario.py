@@ -127,6 +127,8 @@ class Goal(str):
     - `MEMBERS alive|failed|left`: every running agent sees these members with that status.
     - `MEMBERS gone`: no running agent lists these members.
     - `groups 2`: the agents form two pools.
+
+    As in Serf, a suspect member counts as alive.
     """
 
     kind: str

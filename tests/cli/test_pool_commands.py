@@ -222,7 +222,7 @@ def test_keys_are_listed_changed_and_rotated() -> None:
 
         lines = ask(first, "keys", "list").splitlines()
         assert lines[0] == "3 of 3 members listed their keys"
-        assert [line.split() for line in lines[1:]] == [["Id", "Held", "by", "Primary", "of"], [OLD_ID, "3", "3"]]
+        assert [line.split() for line in lines[1:]] == [["Id", "Held", "by", "Primary", "on"], [OLD_ID, "3", "3"]]
         assert ask(first, "keys", "list", "--show").split()[-1] == OLD
         assert ask(first, "keys", "install", NEW) == f"key {NEW_ID} installed on 3 of 3 members\n"
         assert ask(second, "keys", "use", "-", stdin=NEW + "\n") == f"key {NEW_ID} used on 3 of 3 members\n"
