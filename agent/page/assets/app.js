@@ -1,5 +1,5 @@
 // The page: holds the selection, follows the history, and redraws on changes.
-import { readAloud } from "./aloud.js";
+import { readAloud } from "./accessibility.js";
 import { listen } from "./input.js";
 import { render } from "./lit.js";
 import { MatrixView } from "./matrix.js";

@@ -1,6 +1,6 @@
 // Dragging members apart: out of the pool, or to another side of a partition.
 import { pointOf } from "./paint.js";
-import { shorten } from "./words.js";
+import { shorten } from "./format.js";
 
 const DRAG_THRESHOLD = 10; // pixels before a click becomes a drag
 

@@ -1,7 +1,7 @@
 // Explains the state of the pool, or of one member, at a given time. Pure functions of the model.
 import { SITUATIONS } from "./situations.js";
 import { ALIVE, DOWN, FAILED, LEAVING, LEFT, NONE, RUNNING, STATUSES, STOPPED, SUSPECT, sum } from "./state.js";
-import { ago, allNames, describeChange, duration, printable, ranges } from "./words.js";
+import { ago, allNames, describeChange, duration, printable, ranges } from "./format.js";
 
 const FRESH = 4; // seconds during which news may still be spreading
 const RECENT = 60; // seconds

@@ -3,7 +3,7 @@ import { QUESTIONS } from "./actions.js";
 import { badge, operation } from "./controls.js";
 import { explainMember } from "./explain.js";
 import { html, nothing } from "./lit.js";
-import { count, duration, printable } from "./words.js";
+import { count, duration, printable } from "./format.js";
 
 // Nomad's internal tags, which the panel hides.
 const INTERNAL_TAGS = ["id", "port", "rpc_addr", "vsn", "mvn", "raft_vsn", "expect", "bootstrap", "nonvoter"];

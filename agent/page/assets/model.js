@@ -1,7 +1,7 @@
 // Model: reads a history, and provides the pool's state at any time and the timeline's data.
 import { News } from "./news.js";
 import { CODES, PoolState, RUNNING, lastBefore } from "./state.js";
-import { printable, ranges } from "./words.js";
+import { printable, ranges } from "./format.js";
 
 const COPY_EVERY = 400; // minimum records between two copies of the state
 const SAMPLES_MAX = 2000; // for each agent

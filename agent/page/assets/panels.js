@@ -4,7 +4,7 @@ import { operation, underlined } from "./controls.js";
 import { explainPool } from "./explain.js";
 import { html, nothing } from "./lit.js";
 import { DOWN, NONE, STATUSES } from "./state.js";
-import { clock, printable, shorten } from "./words.js";
+import { clock, printable, shorten } from "./format.js";
 
 const MARKS = { good: "✓", bad: "✗", open: "…" };
 

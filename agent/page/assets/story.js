@@ -2,7 +2,7 @@
 import { badge } from "./controls.js";
 import { html, nothing } from "./lit.js";
 import { ALIVE } from "./state.js";
-import { clock, describeChange, duration, printable, shorten, someNames } from "./words.js";
+import { clock, describeChange, duration, printable, shorten, someNames } from "./format.js";
 
 const SECTIONS_MAX = 60;
 const SLOW_MOTION_MAX = 2; // seconds; news that took longer to spread needs no slow motion

@@ -2,7 +2,7 @@
 import { drawFigures } from "./figures.js";
 import { circle, clear, colours, drawText, fillPath, fitText, polyline, strokePath } from "./paint.js";
 import { DOWN, DRAW_ORDER, STOPPED, lastBefore, sum } from "./state.js";
-import { clock, shorten } from "./words.js";
+import { clock, shorten } from "./format.js";
 
 const STEPS = [
   0.0002, 0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 1800,

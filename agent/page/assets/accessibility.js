@@ -2,7 +2,7 @@
 import { explainPool } from "./explain.js";
 import { html, render } from "./lit.js";
 import { STATUSES } from "./state.js";
-import { allNames, clock } from "./words.js";
+import { allNames, clock } from "./format.js";
 
 export function readAloud(page) {
   const { model, state, now, player } = page;
