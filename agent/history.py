@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from hashlib import blake2b
 from typing import Annotated, Any, Literal, TypeAlias, TypeVar
 
-from msgspec import Meta, Struct, ValidationError, convert, to_builtins
+from msgspec import Meta, Struct, ValidationError, convert, field, to_builtins
 from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
@@ -74,15 +74,15 @@ class Life(Record, frozen=True, tag="life"):
 
 
 class FaultBegan(Record, frozen=True, tag="fault-began"):
-    """A fault began. `words` describes it as an operation, such as `partition moot-1 moot-2`."""
+    """A fault such as `partition moot-1 moot-2` began."""
 
-    words: str
+    operation: str = field(name="words")
 
 
 class FaultEnded(Record, frozen=True, tag="fault-ended"):
-    """A fault ended. `words` matches the corresponding FaultBegan record."""
+    """A fault ended. `operation` is the same as in its FaultBegan record."""
 
-    words: str
+    operation: str = field(name="words")
 
 
 class Command(Record, frozen=True, tag="command"):
@@ -91,7 +91,7 @@ class Command(Record, frozen=True, tag="command"):
     `agent` names the agent that ran the operation, if any.
     """
 
-    words: str
+    operation: str = field(name="words")
     agent: str = ""
     seconds: Seconds = 0.0
     error: str = ""
@@ -99,9 +99,9 @@ class Command(Record, frozen=True, tag="command"):
 
 
 class Waited(Record, frozen=True, tag="waited"):
-    """A step finished waiting. `words` is its goal, and `seconds` is the duration of the wait."""
+    """A step finished waiting. `seconds` is the duration of the wait."""
 
-    words: str
+    goal: str = field(name="words")
     seconds: Seconds
     reached: bool
 

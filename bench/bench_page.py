@@ -32,7 +32,7 @@ page.model.add = (records) => {
     add(records);
 };
 for (let count = 0; count < 20; count++) {
-    await page.run({ words: `event deploy v${count}` });
+    await page.run({ operation: `event deploy v${count}` });
     await new Promise((resolve) => setTimeout(resolve, 230));
 }
 return delays;

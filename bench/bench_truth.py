@@ -101,7 +101,7 @@ def measure(history: History) -> Timings:
         elif isinstance(record, Life) and record.what == "started":
             up = next(seen.at for seen in history.of(Seen) if seen.at >= record.at and seen.observer == record.agent)
             add("start: all see all", up, rejoined(record.agent))
-        elif isinstance(record, FaultBegan) and record.words.startswith("partition"):
+        elif isinstance(record, FaultBegan) and record.operation.startswith("partition"):
             add("partition: all see it", record.at, is_split)
         elif isinstance(record, FaultEnded):
             add("heal: all see all", record.at, agreed)

@@ -90,9 +90,9 @@ def _compact(records: Sequence[Record]) -> list[Record]:
             case Life():
                 latest[record.agent, record.what == "started"] = record
             case FaultBegan():
-                latest[record.words] = record
+                latest[record.operation] = record
             case FaultEnded():
-                latest.pop(record.words, None)
+                latest.pop(record.operation, None)
     return sorted(latest.values(), key=lambda record: record.at)
 
 
@@ -103,7 +103,7 @@ def scenario_of(status: ClusterStatus, records: Sequence[Record]) -> str:
     in the scenario's `story` field.
     """
     done = sorted(
-        (record.at - record.seconds, record.words)
+        (record.at - record.seconds, record.operation)
         for record in records
         if isinstance(record, Command) and not record.error
     )

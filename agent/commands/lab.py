@@ -317,12 +317,12 @@ def _events(records: Sequence[Record]) -> list[TraceEvent]:
             case Seen(observer=member, subject=subject, before=before, status=status) if before != status:
                 detail = f"{subject} {before} → {status}"
             case FaultBegan():
-                member, detail = "", f"fault begins: {record.words}"
+                member, detail = "", f"fault begins: {record.operation}"
             case FaultEnded():
-                member, detail = "", f"fault ends: {record.words}"
+                member, detail = "", f"fault ends: {record.operation}"
             case Waited(reached=reached, seconds=waited):
                 result = "" if reached else "timed out after "
-                member, detail = "", f"waited for {record.words}, {result}{seconds_text(waited)}"
+                member, detail = "", f"waited for {record.goal}, {result}{seconds_text(waited)}"
             case _:
                 continue
         details.setdefault((record.at, member), []).append(detail)

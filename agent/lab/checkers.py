@@ -258,10 +258,10 @@ def zombie(run: Timeline, *, within: float = 60.0) -> Verdict:
     evidence = []
     judged = undecided = 0
     for command in run.history.of(Command):
-        if command.error or not command.words.startswith("prune "):
+        if command.error or not command.operation.startswith("prune "):
             continue
         at = command.at - command.seconds
-        member = select_one(Operation(command.words).parts["MEMBER"], run.history.names)
+        member = select_one(Operation(command.operation).parts["MEMBER"], run.history.names)
         until = run.absent_until(member, at)
         if until == at:
             continue

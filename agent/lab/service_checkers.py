@@ -110,9 +110,9 @@ def answered(run: Timeline, *, within: float = 1.0) -> Verdict:
 def commands(run: Timeline, *, failed: float = 0.0, within: float = inf) -> Verdict:
     """Commands succeed in time. `failed` limits the number of failures, and `within` is the time limit in seconds."""
     given = run.history.of(Command)
-    wrong = [Evidence(command.at, f"{command.words}: {command.error}") for command in given if command.error]
+    wrong = [Evidence(command.at, f"{command.operation}: {command.error}") for command in given if command.error]
     slow = [command for command in given if command.seconds > within]
-    late = [Evidence(command.at, f"{command.words} took {took(command.seconds)}") for command in slow]
+    late = [Evidence(command.at, f"{command.operation} took {took(command.seconds)}") for command in slow]
     slowest = max((command.seconds for command in given), default=0.0)
     evidence = (wrong if len(wrong) > failed else []) + late
     if evidence:
@@ -127,7 +127,7 @@ def reached(run: Timeline) -> Verdict:
     """Each goal that a step of the scenario waits for is reached in time."""
     waits = run.history.of(Waited)
     missed = [
-        Evidence(wait.at, f"{wait.words}: not within {took(wait.seconds)}") for wait in waits if not wait.reached
+        Evidence(wait.at, f"{wait.goal}: not within {took(wait.seconds)}") for wait in waits if not wait.reached
     ]
     if missed:
         return violated(f"{count(len(missed), 'goal')} not reached in time", missed, waits=len(waits))

@@ -77,7 +77,7 @@ def _cause(history: History, failed_wait: Evidence, faults: frozenset[str]) -> t
     for command in history.of(Command):
         if command.at > failed_wait.at:
             break
-        operation = Operation(command.words)
+        operation = Operation(command.operation)
         if not goal.members:
             verbs += ["join"] * (operation.verb == "join")
         elif operation.verb in (*PROCESS_VERBS, "force-leave", "prune"):

@@ -143,11 +143,11 @@ class Timeline:
 
     def _find_disturbances(self, history: History) -> None:
         changes = [record for record in history.records if isinstance(record, Life | FaultBegan | FaultEnded)]
-        commands = [(command.at - command.seconds, command.words) for command in history.of(Command)]
+        commands = [(command.at - command.seconds, command.operation) for command in history.of(Command)]
         non_starts = [change.at for change in changes if not isinstance(change, Life) or change.what != "started"]
         first = min([*non_starts, *(at for at, _ in commands)], default=inf)
         times = {change.at for change in changes}
-        times |= {at for at, words in commands if words.startswith(("join ", "force-leave ", "prune "))}
+        times |= {at for at, text in commands if text.startswith(("join ", "force-leave ", "prune "))}
         self.disturbances = sorted(at for at in times if at >= first)
 
     # agents

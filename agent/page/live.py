@@ -28,7 +28,7 @@ LOG_MAX: Final = 20_000
 class OperationRequest(Struct, forbid_unknown_fields=True):
     """The body of a request to `do`: an operation to run, or a fault to undo."""
 
-    words: str = ""
+    operation: str = ""
     undo: str = ""
 
 
@@ -57,7 +57,7 @@ class LivePage:
         except MsgspecError as error:
             raise HttpError(400, str(error)) from None
         try:
-            operation = body.words or str(Operation(body.undo).undoing)
+            operation = body.operation or str(Operation(body.undo).undoing)
             if len(operation) > OPERATION_MAX:
                 raise ConfigError(f"an operation has at most {OPERATION_MAX} characters")
             return Response(encode(await self._supervisor.do(" ".join(operation.split()))), JSON)

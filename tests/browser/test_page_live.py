@@ -62,7 +62,7 @@ async def test_keys_kill_and_revive_an_agent_and_other_operations_appear(browser
     assert cluster.status().faults == []
 
     await browser.key("/")
-    await browser.run("document.querySelector('form').elements.words.value = 'kill 9'")
+    await browser.run("document.querySelector('form').elements.operation.value = 'kill 9'")
     await browser.run("document.querySelector('form').requestSubmit()")
     await shows(browser, ".error", "there is no member 9")
     saved = load(await browser.run("return (await page.source.request('scenario')).text()"))

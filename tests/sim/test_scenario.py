@@ -185,11 +185,11 @@ def run_log(*steps: Step | Wait | RandomFaults) -> list[str]:
             case Life() if record.at > 0 and record.what != "started":
                 lines.append(f"{record.agent} {record.what}")
             case FaultBegan():
-                lines.append(f"began {record.words}")
+                lines.append(f"began {record.operation}")
             case FaultEnded():
-                lines.append(f"ended {record.words}")
+                lines.append(f"ended {record.operation}")
             case Command():
-                lines.append(f"{record.words}: {record.error or record.result or 'done'}")
+                lines.append(f"{record.operation}: {record.error or record.result or 'done'}")
     return lines
 
 
@@ -236,8 +236,8 @@ def test_clear_ends_all_faults() -> None:
     wrong = ("stop 2", "slow 3 1s", "clock 4 +5s", "disk-full 1", "loss 5%", "flood 1")
     result = run(scenario_of(do(*wrong), do("clear", after=3.0), settle=40.0), 1)
     assert result.history.records[-1].at > 40
-    began = {record.words for record in result.history.of(FaultBegan)}
-    ended = {record.words for record in result.history.of(FaultEnded)}
+    began = {record.operation for record in result.history.of(FaultBegan)}
+    ended = {record.operation for record in result.history.of(FaultEnded)}
     assert began == ended
     assert len(began) == 5
 

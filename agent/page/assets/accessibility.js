@@ -6,8 +6,8 @@ import { allNames, clock } from "./format.js";
 
 export function readAloud(page) {
   const { model, state, now, player } = page;
-  const { words, details } = explainPool(model, state, now);
-  const text = `${words}. ${details}`;
+  const { summary, details } = explainPool(model, state, now);
+  const text = `${summary}. ${details}`;
   const announced = document.getElementById("announced"); // a live region: changes are announced immediately
   if (announced.textContent !== text) announced.textContent = text;
   render(poolText(page), document.getElementById("pool-text"));

@@ -40,8 +40,9 @@ export const VERBS = [
 // The amount last used with a verb, such as "30%".
 function amount(model, verb, fallback) {
   return (
-    model.commands.findLast(({ words }) => words.startsWith(`${verb} `))?.words.match(/\d[\d.]*(%|ms|s)/)?.[0] ||
-    fallback
+    model.commands
+      .findLast(({ operation }) => operation.startsWith(`${verb} `))
+      ?.operation.match(/\d[\d.]*(%|ms|s)/)?.[0] || fallback
   );
 }
 
@@ -53,19 +54,24 @@ export function actionsFor(model, selected) {
   const loss = amount(model, "loss", "30%");
   const delay = amount(model, "slow", "500ms");
   return [
-    { key: "k", label: "Kill", words: `kill ${targets}`, enabled: any(RUNNING) || any(STOPPED) },
+    { key: "k", label: "Kill", operation: `kill ${targets}`, enabled: any(RUNNING) || any(STOPPED) },
     any(STOPPED)
-      ? { key: "s", label: "Resume", words: `cont ${targets}`, enabled: true }
-      : { key: "s", label: "Stop", words: `stop ${targets}`, enabled: any(RUNNING) },
-    { key: "p", label: "Split off", words: `partition ${targets}`, enabled: selected.length < model.agents.length },
-    { key: "o", label: `Drop ${loss.replace("%", " %")}`, words: `loss ${loss} ${targets}`, enabled: true },
-    { key: "w", label: "Slow", words: `slow ${targets} ${delay}`, enabled: true },
+      ? { key: "s", label: "Resume", operation: `cont ${targets}`, enabled: true }
+      : { key: "s", label: "Stop", operation: `stop ${targets}`, enabled: any(RUNNING) },
+    {
+      key: "p",
+      label: "Split off",
+      operation: `partition ${targets}`,
+      enabled: selected.length < model.agents.length,
+    },
+    { key: "o", label: `Drop ${loss.replace("%", " %")}`, operation: `loss ${loss} ${targets}`, enabled: true },
+    { key: "w", label: "Slow", operation: `slow ${targets} ${delay}`, enabled: true },
     any(DOWN)
-      ? { key: "f", label: "Force-leave", words: `force-leave ${targets}`, enabled: selected.length === 1 }
-      : { key: "l", label: "Leave", words: `leave ${targets}`, enabled: any(RUNNING) },
+      ? { key: "f", label: "Force-leave", operation: `force-leave ${targets}`, enabled: selected.length === 1 }
+      : { key: "l", label: "Leave", operation: `leave ${targets}`, enabled: any(RUNNING) },
     any(DOWN)
-      ? { key: "r", label: "Start", words: `start ${targets}`, enabled: true }
-      : { key: "r", label: "Restart", words: `restart ${targets}`, enabled: true },
+      ? { key: "r", label: "Start", operation: `start ${targets}`, enabled: true }
+      : { key: "r", label: "Restart", operation: `restart ${targets}`, enabled: true },
   ];
 }
 

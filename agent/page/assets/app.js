@@ -206,7 +206,7 @@ class Page {
     this.relayout();
   }
 
-  // Run an operation, `{ words }`, or clear a fault, `{ undo }`. Returns whether it succeeded.
+  // Send `{ operation }` to run an operation, or `{ undo }` to clear a fault. Returns whether it succeeded.
   async run(request, { canUndo = true } = {}) {
     this.toEnd();
     const response = await this.source.post("do", request).catch((error) => ({ error: error.message }));
@@ -217,19 +217,19 @@ class Page {
   }
 
   undoLast() {
-    const words = this.undo.pop();
-    if (words) this.run({ words }, { canUndo: false });
+    const operation = this.undo.pop();
+    if (operation) this.run({ operation }, { canUndo: false });
   }
 
-  edit(words) {
+  edit(operation) {
     const input = document.querySelector("#player input");
     if (!input) return;
-    input.value = words;
+    input.value = operation;
     input.focus();
   }
 
   async submit(input) {
-    if (input.value.trim() && (await this.run({ words: input.value }))) input.value = "";
+    if (input.value.trim() && (await this.run({ operation: input.value }))) input.value = "";
   }
 
   async saveScenario() {

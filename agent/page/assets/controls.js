@@ -10,15 +10,15 @@ export function underlined(label, key) {
 }
 
 // A button that runs an operation. Alt-click copies the operation to the input line instead.
-export function operation(page, { label, words, key = "", enabled = true, main = false }) {
-  const title = `moot chaos ${words}${key && `   (${key})`}`;
-  const click = (event) => (event.altKey ? page.edit(words) : page.run({ words }));
+export function operationButton(page, { label, operation, key = "", enabled = true, main = false }) {
+  const title = `moot chaos ${operation}${key && `   (${key})`}`;
+  const click = (event) => (event.altKey ? page.edit(operation) : page.run({ operation }));
   return html`<button
     class="button ${main ? "main" : ""}"
     title=${title}
     ?disabled=${!enabled}
     @click=${click}
-    @contextmenu=${(event) => (event.preventDefault(), page.edit(words))}
+    @contextmenu=${(event) => (event.preventDefault(), page.edit(operation))}
   >
     ${underlined(label, key)}
   </button>`;

@@ -18,7 +18,7 @@ export function listenToDrags(page) {
     const { x, y } = pointOf(event);
     if (!start || (!page.drag && Math.hypot(x - start.x, y - start.y) < DRAG_THRESHOLD)) return;
     const operation = partitionAfter(page, start.agents, x, y);
-    page.drag = { agents: start.agents, x, y, operation, words: shorten(page.model, operation) };
+    page.drag = { agents: start.agents, x, y, operation, label: shorten(page.model, operation) };
     page.change();
   });
   canvas.addEventListener("pointerup", () => {
@@ -26,7 +26,7 @@ export function listenToDrags(page) {
     if (!page.drag) return;
     const signal = AbortSignal.timeout(50); // ignore the click that ends the drag
     canvas.addEventListener("click", (event) => event.stopImmediatePropagation(), { capture: true, signal });
-    if (page.drag.operation) page.run({ words: page.drag.operation });
+    if (page.drag.operation) page.run({ operation: page.drag.operation });
     page.drag = null;
     page.change();
   });

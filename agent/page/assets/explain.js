@@ -14,9 +14,9 @@ export function explainPool(model, state, now) {
   if (!running.length) {
     return {
       mark: "bad",
-      words: "No agent is running",
+      summary: "No agent is running",
       details: "",
-      offer: { label: "Start all", words: "start all" },
+      offer: { label: "Start all", operation: "start all" },
     };
   }
   if (groups.length === 1) return explainAgreement(model, state, now, running);
@@ -27,7 +27,11 @@ export function explainPool(model, state, now) {
   if (sides.length > 1 && groups.every(isSide)) return explainSplit(model, state, groups);
   const newcomer = running.find((agent) => !state.views[agent] && now - model.lifeAt(agent, now).at < FRESH);
   if (newcomer !== undefined) {
-    return { mark: "open", words: `${model.label(newcomer)} has just started`, details: "and knows no members yet" };
+    return {
+      mark: "open",
+      summary: `${model.label(newcomer)} has just started`,
+      details: "and knows no members yet",
+    };
   }
   const knowing = (item) => item.receipts.filter((receipt) => receipt.at <= now).length;
   const isSpreading = (item) => item.kind === "status" && now - item.at < FRESH && knowing(item) < item.of;
@@ -36,7 +40,7 @@ export function explainPool(model, state, now) {
     const change = describeChange(news.code, 1, news.joined);
     return {
       mark: "open",
-      words: "News is spreading",
+      summary: "News is spreading",
       details: `${model.label(news.subject)} ${change}: ${knowing(news)} of ${news.of} know`,
     };
   }
@@ -50,7 +54,7 @@ export function explainPool(model, state, now) {
     const byKnowledge = running.toSorted((a, b) => unknown(a) - unknown(b));
     return explainAgreement(model, state, now, byKnowledge);
   }
-  return { mark: "bad", words: `${groups.length} groups disagree`, details: listed };
+  return { mark: "bad", summary: `${groups.length} groups disagree`, details: listed };
 }
 
 function explainSplit(model, state, groups) {
@@ -58,7 +62,7 @@ function explainSplit(model, state, groups) {
   const other = groups.length === 2 ? "the other" : "the others";
   const isSure = model.members.every((member) => !state.countsOf(member)[SUSPECT]);
   const seen = isSure ? `each sees ${other} as failed` : `each suspects ${other}`;
-  return { mark: "bad", words: `Split into ${groups.length} pools`, details: `${sides.join(" | ")}: ${seen}` };
+  return { mark: "bad", summary: `Split into ${groups.length} pools`, details: `${sides.join(" | ")}: ${seen}` };
 }
 
 function explainAgreement(model, state, now, running) {
@@ -67,16 +71,20 @@ function explainAgreement(model, state, now, running) {
   const seen = (code) => members.filter((member) => state.status(observer, member) === code);
   const rest = [FAILED, SUSPECT, LEAVING, LEFT].filter((code) => seen(code).length);
   const late = seen(ALIVE).filter((member) => [DOWN, STOPPED].includes(state.processes[member]));
-  const words =
+  const summary =
     ["One agent is responding", "Both agents agree"][running.length - 1] || `All ${running.length} agents agree`;
   const details = [
     `${seen(ALIVE).length} alive`,
     ...rest.map((code) => `${allNames(model, seen(code))} ${STATUSES[code]}`),
   ].join(", ");
-  if (!late.length) return { mark: "good", words, details };
+  if (!late.length) return { mark: "good", summary, details };
   const life = model.lifeAt(late[0], now);
   const change = life.what === "stopped" ? "stopped" : life.what === "left" ? "leaving" : "killed";
-  return { mark: "open", words, details: `${details} (${model.label(late[0])} was ${change} ${ago(now - life.at)})` };
+  return {
+    mark: "open",
+    summary,
+    details: `${details} (${model.label(late[0])} was ${change} ${ago(now - life.at)})`,
+  };
 }
 
 // Explain one member in sentences. `offers` are buttons that run an operation or select another member.
@@ -87,7 +95,7 @@ export function explainMember(model, state, member, now) {
   const others = sum(counts);
   const life = model.lifeAt(member, now);
   const about = { model, state, member, name, now, counts, others, life };
-  const faults = state.faults.filter((words) => !words.startsWith("partition") && model.namedIn(words).has(member));
+  const faults = state.faults.filter((fault) => !fault.startsWith("partition") && model.namedIn(fault).has(member));
   let found;
   if (!life)
     found = {
@@ -98,12 +106,12 @@ export function explainMember(model, state, member, now) {
   else if (process === STOPPED) found = explainStopped(about);
   else if (counts[FAILED] || counts[SUSPECT]) found = explainAccused(about, faults);
   else found = explainRunning(about);
-  for (const words of faults) found.sentences.push(`Active fault: \`${printable(words)}\`.`);
+  for (const fault of faults) found.sentences.push(`Active fault: \`${printable(fault)}\`.`);
   return found;
 }
 
 function explainEnded({ model, member, name, now, counts, life }) {
-  const start = { label: "Start again", words: `start ${name}` };
+  const start = { label: "Start again", operation: `start ${name}` };
   const when = ago(now - life.at);
   const sentences = [`Its process was killed ${when}, without leaving the pool.`];
   if (model.isRemote) sentences[0] = `This page cannot reach it. It last responded ${when}.`;
@@ -122,14 +130,14 @@ function explainEnded({ model, member, name, now, counts, life }) {
   const unaware = counts[ALIVE] + counts[SUSPECT];
   if (counts[LEFT] || counts[LEAVING]) {
     sentences.push("The others remember it for a while, so that late news cannot revive it.");
-    return { sentences, offers: [start, { label: "Prune", words: `prune ${name}` }] };
+    return { sentences, offers: [start, { label: "Prune", operation: `prune ${name}` }] };
   }
   if (unaware) {
     const members = unaware === 1 ? "One member does" : `${unaware} members do`;
     sentences.push(`${members} not know yet. Each member pings the others one at a time.`);
   } else if (counts[FAILED]) {
     sentences.push(SITUATIONS.failed.why);
-    return { sentences, offers: [start, { label: "Force-leave", words: `force-leave ${name}` }] };
+    return { sentences, offers: [start, { label: "Force-leave", operation: `force-leave ${name}` }] };
   } else sentences.push("The others do not list it.");
   return { sentences, offers: [start] };
 }
@@ -141,7 +149,7 @@ function explainStopped({ name, now, counts, life }) {
   } else if (counts[SUSPECT]) {
     sentences.push("It does not answer pings, so the others suspect it.");
   } else sentences.push("The others have not noticed yet. They soon will, because it does not answer pings.");
-  return { sentences, offers: [{ label: "Resume", words: `cont ${name}` }] };
+  return { sentences, offers: [{ label: "Resume", operation: `cont ${name}` }] };
 }
 
 function explainAccused({ model, state, member, name, now, counts, others }, faults) {
@@ -157,16 +165,16 @@ function explainAccused({ model, state, member, name, now, counts, others }, fau
   if (accusing.every((agent) => !side.includes(agent))) {
     sentences.push("A partition separates them: neither pings nor refutations get through.");
     sentences.push("Once it is healed, the sides reconnect.");
-    return { sentences, offers: [{ label: "Heal the partition", words: "heal partition" }] };
+    return { sentences, offers: [{ label: "Heal the partition", operation: "heal partition" }] };
   }
 
-  const healed = model.faults.findLast((fault) => fault.words.startsWith("partition") && fault.ended <= now);
+  const healed = model.faults.findLast((fault) => fault.operation.startsWith("partition") && fault.ended <= now);
   if (counts[FAILED] && healed && now - healed.ended < RECENT) {
     sentences.push(
       `The partition was healed ${ago(now - healed.ended)}. The others retry failed members periodically.`,
     );
     const join = `join ${name} ${model.selector(accusing.slice(0, 1))}`;
-    return { sentences, offers: [{ label: "Join now", words: join }] };
+    return { sentences, offers: [{ label: "Join now", operation: join }] };
   }
 
   const suspicion = model.news.last(now, (item) => item.subject === member && item.code === SUSPECT);
@@ -184,7 +192,7 @@ function explainAccused({ model, state, member, name, now, counts, others }, fau
     sentences.push(`It refuted this ${refuted.length} times within a minute.`);
     sentences.push(SITUATIONS.refuting.why);
   } else sentences.push("It will refute this as soon as it receives the news.");
-  return { sentences, offers: faults.slice(0, 1).map((words) => ({ label: "Clear the fault", clear: words })) };
+  return { sentences, offers: faults.slice(0, 1).map((fault) => ({ label: "Clear the fault", clear: fault })) };
 }
 
 function explainRunning({ model, state, member, name, now, counts, others, life }) {
@@ -199,7 +207,7 @@ function explainRunning({ model, state, member, name, now, counts, others, life 
     const other = model.agents.filter(seesLeft).slice(0, 1);
     if (other.length && now - news?.last > FRESH) {
       sentences.push(SITUATIONS.split.why);
-      offers.push({ label: "Join now", words: `join ${name} ${model.selector(other)}` });
+      offers.push({ label: "Join now", operation: `join ${name} ${model.selector(other)}` });
     } else sentences.push("It will refute this as soon as it receives the news.");
   } else if (!others) sentences.push("No other member is running.");
   else if (counts[ALIVE] < others)
@@ -209,7 +217,8 @@ function explainRunning({ model, state, member, name, now, counts, others, life 
 
   const refuted = refutations(model, member, now).at(-1);
   if (!refuted) return { sentences, offers };
-  const isForced = ({ at, words }) => at <= now && now - at < RECENT && words.startsWith(`force-leave ${name}`);
+  const isForced = ({ at, operation }) =>
+    at <= now && now - at < RECENT && operation.startsWith(`force-leave ${name}`);
   if (model.commands.some(isForced)) {
     sentences.push(`It ${explain("forced")}`);
   } else sentences.push(`It refuted a suspicion ${ago(now - refuted.at)}.`);

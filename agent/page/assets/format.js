@@ -40,8 +40,8 @@ export function describeChange(code, members, joined) {
   return [`${is} forgotten`, `${is} alive again`, `${is} suspected`, `${is} leaving`, "left", "failed"][code];
 }
 
-function join(words) {
-  return words.length < 2 ? words.join("") : `${words.slice(0, -1).join(", ")} and ${words.at(-1)}`;
+function join(names) {
+  return names.length < 2 ? names.join("") : `${names.slice(0, -1).join(", ")} and ${names.at(-1)}`;
 }
 
 // List up to three members by name. Longer lists become "a, b and 5 more".
@@ -69,8 +69,8 @@ export function ranges(model, members) {
 }
 
 // An operation, with long lists of names as ranges.
-export function shorten(model, words) {
-  const shorter = words.replace(/[^\s<>]+/g, (list) => {
+export function shorten(model, operation) {
+  const shorter = operation.replace(/[^\s<>]+/g, (list) => {
     const members = list.split(",").map((name) => model.numbers.get(name));
     return members.length > 2 && !members.includes(undefined) ? ranges(model, members) : list;
   });

@@ -66,13 +66,13 @@ function press(page, { key, target, shiftKey }) {
 function act(page, key) {
   if (key === "/") page.edit("");
   else if (key === "u") page.undoLast();
-  else if (key === "a") page.run({ words: "add 1" });
-  else if (key === "c") page.run({ words: "clear" });
+  else if (key === "a") page.run({ operation: "add 1" });
+  else if (key === "c") page.run({ operation: "clear" });
   else {
     const actions = page.selected.length ? actionsFor(page.model, page.selected) : [];
     const action = actions.find((candidate) => candidate.key === key);
     if (!action?.enabled) return false;
-    page.run({ words: action.words });
+    page.run({ operation: action.operation });
   }
   return true;
 }

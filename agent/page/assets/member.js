@@ -1,6 +1,6 @@
 // The panel for the selected member, or suggestions if none is selected.
 import { QUESTIONS } from "./actions.js";
-import { badge, operation } from "./controls.js";
+import { badge, operationButton } from "./controls.js";
 import { explainMember } from "./explain.js";
 import { html, nothing } from "./lit.js";
 import { count, duration, printable } from "./format.js";
@@ -42,7 +42,7 @@ function offerButton(page, offer, main) {
   const { label, member, clear } = offer;
   if (member !== undefined) return html`<button class="button" @click=${() => page.select(member)}>${label}</button>`;
   if (!page.can("process") || !page.player.isAtEnd) return null;
-  if (!clear) return operation(page, { ...offer, main });
+  if (!clear) return operationButton(page, { ...offer, main });
   return html`<button class="button main" @click=${() => page.run({ undo: clear })}>${label}</button>`;
 }
 
@@ -78,13 +78,13 @@ function durations(seconds) {
 }
 
 function questions(page) {
-  const ask = ([question, words]) =>
+  const ask = ([question, operation]) =>
     html`<li>
-      <button class="button" title="moot chaos ${words}" @click=${() => page.run({ words })}>
-        … ${question}? <code>${words}</code>
+      <button class="button" title="moot chaos ${operation}" @click=${() => page.run({ operation })}>
+        … ${question}? <code>${operation}</code>
       </button>
     </li>`;
-  const possible = QUESTIONS.filter(([, words]) => Number(/\d$/.exec(words)) <= page.model.agents.length);
+  const possible = QUESTIONS.filter(([, operation]) => Number(/\d$/.exec(operation)) <= page.model.agents.length);
   return html`<h1>What happens if …</h1>
     <ul class="questions">
       ${possible.map(ask)}

@@ -82,7 +82,7 @@ export class Model {
       if (record.t === "seen") this.noteView(record, view);
       else if (record.t === "life") this.noteLife(record);
       else if (record.t === "fault-began")
-        this.faults.push({ words: record.words, began: record.at, ended: Infinity });
+        this.faults.push({ operation: record.operation, began: record.at, ended: Infinity });
       else if (record.t === "fault-ended") this.endFault(record);
       else if (record.t === "command") this.commands.push(record);
       if (this.records.length % Math.max(COPY_EVERY, (this.names.length ** 2) >> 3) === 0) {
@@ -91,7 +91,7 @@ export class Model {
     }
   }
 
-  // The record with numbers in place of names.
+  // Convert a line of the history to a record, with numbers in place of names.
   resolve(line) {
     const at = Math.max(line.at, this.end); // agents can report some milliseconds late
     if (line.t === "seen") {
@@ -108,13 +108,14 @@ export class Model {
         incarnation: line.incarnation || 0,
       };
     }
-    if (!line.agent) return { ...line, at };
+    const record = { ...line, at, operation: line.words };
+    if (!line.agent) return record;
     const agent = this.number(line.agent);
     if (line.t === "life") {
       if (line.member && !this.numbers.has(line.member)) this.numbers.set(line.member, agent);
       this.memberOf[agent] = line.member ? this.number(line.member) : agent;
     }
-    return { ...line, at, agent };
+    return { ...record, agent };
   }
 
   noteSample(agent, sample) {
@@ -159,8 +160,8 @@ export class Model {
     else this.viewCounts.push({ at, count });
   }
 
-  endFault({ at, words }) {
-    const fault = this.faults.findLast((other) => other.words === words && other.ended === Infinity);
+  endFault({ at, operation }) {
+    const fault = this.faults.findLast((other) => other.operation === operation && other.ended === Infinity);
     if (fault) fault.ended = at;
   }
 
@@ -190,7 +191,7 @@ export class Model {
 
   // The sides of the active partition, or all agents as the only side.
   sides(state) {
-    const partition = state.faults.findLast((words) => words.startsWith("partition "));
+    const partition = state.faults.findLast((fault) => fault.startsWith("partition "));
     if (!partition) return [this.agents];
     const sides = partition
       .split(" ")
@@ -201,8 +202,8 @@ export class Model {
   }
 
   // The agents that an operation mentions by name.
-  namedIn(words) {
-    const names = words.split(/[\s<>,]+/);
+  namedIn(operation) {
+    const names = operation.split(/[\s<>,]+/);
     return new Set(this.agents.filter((agent) => names.includes(this.names[agent])));
   }
 

@@ -126,7 +126,7 @@ export class News {
 function isEffect(item, section, commands) {
   if (isCommand(item)) return isSameCommand(section.cause, item);
   if (!section.cause && item.kind === "life" && item.what === "started") return true;
-  const causes = commands.filter(({ words }) => item.kind !== "life" || CHANGES_PROCESSES.test(words));
+  const causes = commands.filter(({ operation }) => item.kind !== "life" || CHANGES_PROCESSES.test(operation));
   return causes.some(({ began, at }) => began - EFFECT_WINDOW < item.began && item.began < at + EFFECT_WINDOW);
 }
 
@@ -142,8 +142,12 @@ function hasContent(section) {
 
 // Whether two records describe the same command, as reported by the driver and by the agent.
 function isSameCommand(cause, command) {
-  const verb = (words) => words.split(" ")[0];
-  return cause?.kind === "command" && command.began - cause.began < 0.05 && verb(cause.words) === verb(command.words);
+  const verb = (operation) => operation.split(" ")[0];
+  return (
+    cause?.kind === "command" &&
+    command.began - cause.began < 0.05 &&
+    verb(cause.operation) === verb(command.operation)
+  );
 }
 
 // Add news to a section. Members that undergo the same change share a row.

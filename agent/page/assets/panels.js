@@ -1,6 +1,6 @@
 // Panels: the text and buttons around the canvases. `page` is the Page from app.js.
 import { KEYS, VERBS, actionsFor } from "./actions.js";
-import { operation, underlined } from "./controls.js";
+import { operationButton, underlined } from "./controls.js";
 import { explainPool } from "./explain.js";
 import { html, nothing } from "./lit.js";
 import { DOWN, NONE, STATUSES } from "./state.js";
@@ -10,20 +10,21 @@ const MARKS = { good: "✓", bad: "✗", open: "…" };
 
 export function statusLine(page) {
   const { header, model, state, now } = page;
-  const { mark, words, details, offer } = explainPool(model, state, now);
+  const { mark, summary, details, offer } = explainPool(model, state, now);
   const title = header.scenario === "moot" ? "" : printable(header.scenario); // the default name of a cluster
   const name = header.runs?.length > 1 ? runChoice(page) : html`<span>${title}</span>`;
-  const clearAll = operation(page, { label: "Clear all", words: "clear", key: "c" });
+  const clearAll = operationButton(page, { label: "Clear all", operation: "clear", key: "c" });
   const ended = html`<span class="fault error">The cluster has ended. This is its last state.</span>`;
   return html`<p class="name">moot ${name}</p>
     <p class="verdict">
-      <i class="mark ${mark}" aria-hidden="true">${MARKS[mark]}</i><b>${words}</b
-      ><span title=${details}>${details}</span> ${offer && page.can("process") ? operation(page, offer) : nothing}
+      <i class="mark ${mark}" aria-hidden="true">${MARKS[mark]}</i><b>${summary}</b
+      ><span title=${details}>${details}</span>
+      ${offer && page.can("process") ? operationButton(page, offer) : nothing}
     </p>
     <div class="faults">
       ${page.connected ? nothing : ended} ${state.faults.map((fault) => activeFault(page, fault))}
       ${state.faults.length > 1 && page.can("faults") ? clearAll : nothing}
-      ${page.can("agents") ? operation(page, { label: "Add a member", words: "add 1", key: "a" }) : nothing}
+      ${page.can("agents") ? operationButton(page, { label: "Add a member", operation: "add 1", key: "a" }) : nothing}
       <button class="button" aria-label="Keys" title="Keys   (?)" @click=${() => page.showKeys()}>?</button>
     </div>`;
 }
@@ -47,7 +48,7 @@ export function actionBar(page) {
   if (!page.can("process"))
     return html`<p class="hint">${selected.length ? nothing : "Click a member for an explanation."}</p>`;
   if (!selected.length) return html`<p class="hint">Click a member to act on it, or drag it out of the pool.</p>`;
-  return actionsFor(model, selected).map((action) => operation(page, action));
+  return actionsFor(model, selected).map((action) => operationButton(page, action));
 }
 
 export function viewsBar(page) {
@@ -102,13 +103,13 @@ export function playerBar(page) {
 function inputLine(page) {
   const submit = (event) => {
     event.preventDefault();
-    page.submit(event.target.elements.words);
+    page.submit(event.target.elements.operation);
   };
   const undo = page.undo.at(-1);
   return html`<form @submit=${submit}>
       <span aria-hidden="true">›</span>
       <input
-        name="words"
+        name="operation"
         list="verbs"
         maxlength="4096"
         autocomplete="off"

@@ -52,7 +52,7 @@ export class PoolView {
     for (const [agent, spot] of this.spots) {
       this.drawName(c, spot, model.label(agent), { selected: selected.includes(agent), hovered: agent === hovered });
     }
-    for (const words of state.faults) this.drawFault(c, model, words);
+    for (const fault of state.faults) this.drawFault(c, model, fault);
     if (speed && !this.reducedMotion.matches) this.drawRings(c, model.news, now, speed);
     if (drag) drawOperation(c, drag, width);
   }
@@ -128,10 +128,10 @@ export class PoolView {
   }
 
   // A warning badge on each member that a fault names.
-  drawFault(c, model, words) {
-    if (/^(partition|cut) /.test(words)) return;
+  drawFault(c, model, fault) {
+    if (/^(partition|cut) /.test(fault)) return;
     const { card, fill, ink, font } = colours();
-    for (const agent of model.namedIn(words)) {
+    for (const agent of model.namedIn(fault)) {
       const spot = this.spots.get(agent);
       if (!spot || spot.radius < 8) continue;
       const x = spot.x + spot.radius * 0.78;
@@ -169,8 +169,8 @@ export class PoolView {
 
 function cutLinks(model, state) {
   const links = [];
-  for (const words of state.faults) {
-    const [, sources, arrow, targets] = /^cut ([^\s<>]+)(<?>)([^\s<>]+)$/.exec(words) || [];
+  for (const fault of state.faults) {
+    const [, sources, arrow, targets] = /^cut ([^\s<>]+)(<?>)([^\s<>]+)$/.exec(fault) || [];
     if (!sources) continue;
     for (const from of model.select(sources)) {
       for (const to of model.select(targets)) if (from !== to) links.push({ from, to, bothWays: arrow === "<>" });
@@ -186,10 +186,10 @@ function drawArea(c, { x, y, radius }) {
 }
 
 // Preview the operation that a drop would run.
-function drawOperation(c, { x, y, words }, width) {
+function drawOperation(c, { x, y, label }, width) {
   const { accent, mono } = colours();
   c.font = mono(12);
-  const half = c.measureText(words).width / 2 + 4;
+  const half = c.measureText(label).width / 2 + 4;
   const middle = Math.max(half, Math.min(width - half, x));
-  drawText(c, words, middle, y - 34, accent, { baseline: "bottom", halo: true });
+  drawText(c, label, middle, y - 34, accent, { baseline: "bottom", halo: true });
 }

@@ -78,8 +78,8 @@ export class PoolState {
     this.at = record.at;
     if (record.t === "seen") this.applySeen(record);
     else if (record.t === "life") this.applyLife(record);
-    else if (record.t === "fault-began") this.faults = [...this.faults, record.words];
-    else if (record.t === "fault-ended") this.faults = this.faults.filter((words) => words !== record.words);
+    else if (record.t === "fault-began") this.faults = [...this.faults, record.operation];
+    else if (record.t === "fault-ended") this.faults = this.faults.filter((fault) => fault !== record.operation);
   }
 
   applySeen({ observer, subject, code, incarnation }) {

@@ -111,7 +111,7 @@ export class TimelineView {
   drawFaults(c, model, end) {
     const { fault: hatch, faint, text, card, font } = colours();
     const busyUntil = [];
-    for (const { words, began, ended } of model.faults) {
+    for (const { operation, began, ended } of model.faults) {
       if (ended < this.from || began > end) continue;
       let row = busyUntil.findIndex((until) => until <= began);
       if (row < 0) row = busyUntil.length;
@@ -127,7 +127,7 @@ export class TimelineView {
       c.strokeRect(x + 0.5, y + 0.5, width - 1, 15);
       if (width < 30) continue;
       c.font = font(11, 600);
-      const label = fitText(c, shorten(model, words), width - 12);
+      const label = fitText(c, shorten(model, operation), width - 12);
       c.fillStyle = card;
       c.fillRect(x + 1, y + 1, c.measureText(label).width + 10, 14);
       drawText(c, label, x + 6, y + 8.5, text, { align: "left" });
