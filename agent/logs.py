@@ -3,8 +3,8 @@
 Lines have Nomad's form: `2026-11-23T14:58:41.524Z [INFO]  serf: text: key=value`. As JSON, a line is an object with
 `@level`, `@message`, `@module`, `@timestamp` and the fields.
 
-Because peers can trigger warnings, each distinct warning or error is logged at most 64 times a minute. The next time
-it is logged, the line says how many repeats were suppressed.
+Because peers can trigger warnings, each distinct warning or error is limited to 64 lines a minute on average. The
+next line that is logged says how many repeats were suppressed.
 """
 
 import contextlib
@@ -13,7 +13,6 @@ import sys
 import time
 from collections import Counter
 from collections.abc import Callable, Mapping
-from math import inf
 from types import MappingProxyType
 from typing import Final, TextIO
 
@@ -21,6 +20,7 @@ import trio
 
 from moot.gossip.counters import Counters
 from moot.gossip.net.event_feed import EventsLost, SnapshotNote, StreamRefused
+from moot.gossip.rate_limit import per_subject
 from moot.gossip.serf.events import (
     CommandDone,
     MemberChange,
@@ -54,9 +54,7 @@ MODULES: Final = frozenset({"agent", "agent.ipc", "http", "nomad", "nomad.client
 """Modules that can have their own log level. A submodule such as `agent.ipc` inherits its parent's level."""
 REPEATS_MAX: Final = 64
 REPEAT_AFTER: Final = 60.0
-"""Length of the rate-limiting window for warnings, in seconds. Refused messages are reported at this interval."""
-SUBJECTS_MAX: Final = 256
-"""Maximum number of distinct warnings that a rate limiter tracks, since peers can trigger any number of them."""
+"""Seconds before a warning about the same subject is repeated. Refused messages are reported at this interval."""
 CHANGES: Final = {
     MemberChange.JOIN: "member joined",
     MemberChange.LEAVE: "member left",
@@ -86,27 +84,6 @@ class Log:
         self._logs.add("error", self._module, text, fields)
 
 
-class RepeatLimiter:
-    """Allows `limit` log lines per minute for each subject, and counts the lines it suppresses."""
-
-    def __init__(self, limit: int) -> None:
-        self._limit = limit
-        self.windows: dict[tuple[str, str], tuple[float, int]] = {}
-        """The start time and line count of each subject's current window, oldest first."""
-
-    def count(self, now: float, subject: tuple[str, str]) -> int | None:
-        """Count a line. Returns None to suppress it, otherwise the number of lines suppressed just before it."""
-        start, count = self.windows.get(subject, (-inf, 0))
-        if now - start < REPEAT_AFTER:
-            self.windows[subject] = start, count + 1
-            return 0 if count < self._limit else None
-        self.windows.pop(subject, None)
-        if len(self.windows) >= SUBJECTS_MAX:
-            del self.windows[next(iter(self.windows))]
-        self.windows[subject] = now, 1
-        return max(0, count - self._limit)
-
-
 class Logs:
     """The log of one agent. `levels` overrides the level for individual modules."""
 
@@ -125,7 +102,7 @@ class Logs:
         """The number of lines written at each level."""
         self._stream = stream or sys.stdout
         self._clock = clock
-        self._repeats = RepeatLimiter(REPEATS_MAX)
+        self._limiter_for = per_subject(REPEATS_MAX / REPEAT_AFTER, REPEATS_MAX)
         self._followers: list[tuple[Callable[[str], None], int, bool]] = []
 
     def set_level(self, level: str, levels: Mapping[str, str] = MappingProxyType({})) -> None:
@@ -164,8 +141,9 @@ class Logs:
         if rank < self._ranks.get(module, self._ranks.get(module.partition(".")[0], self._rank)):
             return
         if level in ("warn", "error"):
-            suppressed = self._repeats.count(self._clock(), (module, text))
-            if suppressed is None:
+            limiter = self._limiter_for((module, text))
+            suppressed = limiter.refused
+            if not limiter.allow(self._clock()):
                 return
             if suppressed:
                 fields = {**fields, "suppressed": suppressed}
@@ -197,7 +175,7 @@ class EventLog:
     def __init__(self, log: Log, *, own_name: str) -> None:
         self._log = log
         self._own_name = own_name
-        self._repeats = RepeatLimiter(1)
+        self._limiter_for = per_subject(1 / REPEAT_AFTER, 1)
         self._names: dict[str, str] = {}
         """Maps node ids to the names of live members. Only nomad pools have node ids."""
 
@@ -274,7 +252,7 @@ class EventLog:
 
     def _is_new(self, kind: str, subject: str) -> bool:
         """Count a warning, and return True if it has not been logged for this subject in the last minute."""
-        return self._repeats.count(trio.current_time(), (kind, subject)) is not None
+        return self._limiter_for((kind, subject)).allow(trio.current_time())
 
     def _write_change(self, event: MemberEvent) -> None:
         name, address, node_id = event.member.name, event.member.address, event.member.tags.get("id", "")

@@ -114,7 +114,7 @@ class Metrics(Collector):
         statuses = dict.fromkeys([status.value for status in MemberStatus if status is not MemberStatus.NONE], 0)
         members = Counter(member.status.value for member in node.members())
         queues = {name: float(stats[f"{name}_queue"]) for name in ("intent", "event", "query")}
-        queues["claim"] = len(node.serf.swim.gossip.queue)
+        queues["swim"] = len(node.serf.swim.gossip.queue)
         clocks = {name: float(stats[f"{name}_time"]) for name in ("member", "event", "query")}
         yield _counter("events", "Events observed in the pool.", "kind", self._agent.pool.events.counts)
         yield _gauge("members", "Known members.", "status", statuses | members)

@@ -14,7 +14,7 @@ import trio
 
 from moot.gossip.config import WireConfig
 from moot.gossip.record import Address
-from moot.gossip.sim.flood import FLOOD_INTERVAL, forged_claim
+from moot.gossip.sim.flood import FLOOD_INTERVAL, forged_message
 from moot.gossip.wire.limits import PACKET_MAX
 from moot.gossip.wire.packet import PacketCodec, compressed
 
@@ -46,7 +46,7 @@ async def flood(host: str, members: Sequence[str], victims: Callable[[], Sequenc
                 sent += 1
                 draw = rng.random()
                 if draw < 0.8:
-                    packet = codec.encode([forged_claim(rng, members, source)], rng.random() < 0.5)
+                    packet = codec.encode([forged_message(rng, members, source)], rng.random() < 0.5)
                 elif draw < 0.9:
                     packet = rng.randbytes(rng.randrange(GARBAGE_MAX))
                 else:

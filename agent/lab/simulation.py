@@ -19,7 +19,7 @@ from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.events import CommandDone, KeysDone, NameInUse, QueryAnswered
 from moot.gossip.serf.messages import QueryParams
 from moot.gossip.sim.cluster import SimCluster
-from moot.gossip.sim.flood import FLOOD_INTERVAL, forged_claim
+from moot.gossip.sim.flood import FLOOD_INTERVAL, forged_message
 from moot.gossip.sim.host import Done, Host
 from moot.gossip.sim.network import Traffic
 from moot.gossip.swim.events import JoinDone
@@ -320,12 +320,12 @@ class Simulation:
         while self._next_forged <= self.now:
             self._next_forged += FLOOD_INTERVAL
             for name in self._flooded:
-                claim = forged_claim(self._flood_rng, self.names, ATTACKER)
+                message = forged_message(self._flood_rng, self.names, ATTACKER)
                 host = self.cluster.hosts.get(name)
                 if host is None or host.keyring is not None or host.label:
                     continue
                 for _ in self.cluster.faults.packet(str(ATTACKER), name, self._flood_rng):
-                    host.receive(host.core.on_packet, ATTACKER, [claim])
+                    host.receive(host.core.on_packet, ATTACKER, [message])
 
     # records
 

@@ -1,6 +1,6 @@
 """Distributes events to any number of readers without waiting for them."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Hashable, Iterator
 from contextlib import contextmanager
 from typing import TypeAlias
 
@@ -8,6 +8,7 @@ import trio
 from msgspec import Struct
 
 from moot.gossip.counters import Counters
+from moot.gossip.rate_limit import RateLimiter, per_subject
 from moot.gossip.record import Address
 from moot.gossip.serf.events import QueryAcked, QueryAnswered, QueryDone
 from moot.gossip.serf.messages import Query
@@ -51,20 +52,18 @@ NodeEvent: TypeAlias = ProtocolEvent | EventsLost | SnapshotNote | PeerUnreadabl
 
 
 class ErrorReports:
-    """Publishes errors caused by peers, at most `REPORTS_MAX` per minute."""
+    """Publishes errors caused by peers, at most `REPORTS_MAX` per minute on average."""
 
     def __init__(self, publish: Callable[[NodeEvent], None]) -> None:
         self._publish = publish
-        self._reported_at: dict[object, float] = {}
-        """When each error was last reported, oldest first."""
+        self._total = RateLimiter(REPORTS_MAX / REPORT_INTERVAL, REPORTS_MAX)
+        self._limiter_for = per_subject(1 / REPORT_INTERVAL, 1)
 
-    def add(self, event: PeerUnreadable | StreamRefused, key: object) -> None:
+    def add(self, event: PeerUnreadable | StreamRefused, key: Hashable) -> None:
         """Publish an error, unless another one with the same `key` was published in the last minute."""
-        reported_at, now = self._reported_at, trio.current_time()
-        while reported_at and now - reported_at[oldest := next(iter(reported_at))] >= REPORT_INTERVAL:
-            del reported_at[oldest]
-        if key not in reported_at and len(reported_at) < REPORTS_MAX:
-            reported_at[key] = now
+        now = trio.current_time()
+        if self._total.due(now) <= now and self._limiter_for(key).allow(now):
+            self._total.use(now)
             self._publish(event)
 
 

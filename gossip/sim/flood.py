@@ -17,7 +17,7 @@ INCARNATIONS: Final = 20
 GHOSTS: Final = 5
 
 
-def forged_claim(rng: Random, names: Sequence[str], source: Address) -> PacketMessage:
+def forged_message(rng: Random, names: Sequence[str], source: Address) -> PacketMessage:
     """Forge a random message about one of the named members, or about a fake member at the address `source`."""
     name, sender = rng.choice(names), rng.choice(names)
     incarnation = rng.randrange(INCARNATIONS)

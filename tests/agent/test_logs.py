@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from moot.agent.logs import MODULES, REPEAT_AFTER, REPEATS_MAX, SUBJECTS_MAX, EventLog, Logs
+from moot.agent.logs import MODULES, REPEAT_AFTER, REPEATS_MAX, EventLog, Logs
 from moot.gossip.counters import Counters
 from moot.gossip.net.event_feed import EventsLost, StreamRefused
 from moot.gossip.record import Address, Ticket
@@ -103,9 +103,6 @@ def test_many_warnings_with_one_text_are_suppressed_and_counted_later() -> None:
         log.warn("TLS handshake failed", client=client)
     assert [line.partition("client=")[2] for line in stream.getvalue().splitlines()[-2:]] == ["x suppressed=500", "y"]
     assert logs.written["warn"] == REPEATS_MAX + 2
-    for number in range(2 * SUBJECTS_MAX):
-        log.warn(f"text {number}")
-    assert len(logs._repeats.windows) == SUBJECTS_MAX
 
 
 @pytest.mark.parametrize(
@@ -219,7 +216,6 @@ async def test_a_warning_about_a_member_is_repeated_after_a_while(autojump_clock
     for number in range(3000):  # names come from the network
         event_log(MergeRefused(HERE, f"member '{number}' is not a server"))
     assert stream.getvalue().count("refused to merge") == REPEATS_MAX
-    assert len(event_log._repeats.windows) == SUBJECTS_MAX
 
 
 async def test_refused_messages_are_reported_once_a_minute_by_kind(autojump_clock: trio.testing.MockClock) -> None:

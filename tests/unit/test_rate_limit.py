@@ -1,6 +1,6 @@
 """RateLimiter."""
 
-from moot.gossip.rate_limit import RateLimiter
+from moot.gossip.rate_limit import SUBJECTS_MAX, RateLimiter, per_subject
 
 
 def test_a_burst_is_allowed_and_further_actions_follow_at_the_average_rate() -> None:
@@ -19,3 +19,10 @@ def test_an_action_may_cost_as_much_as_several() -> None:
     assert not limiter.allow(50.0, 21)
     assert limiter.allow(50.0, 20)
     assert limiter.allow(55.0, 50)
+
+
+def test_each_subject_has_its_own_limit_and_only_recent_subjects_are_remembered() -> None:
+    limiter_for = per_subject(1, 1)
+    assert all(limiter_for(subject).allow(50.0) for subject in range(SUBJECTS_MAX + 1))
+    assert not limiter_for(1).allow(50.0)
+    assert limiter_for(0).allow(50.0)
