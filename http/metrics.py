@@ -32,7 +32,7 @@ COUNTERS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
         "messages_in": ("gossip_received_messages", "Messages received.", "type"),
         "messages_out": ("gossip_sent_messages", "Messages sent.", "type"),
         "dropped_out": ("gossip_dropped_packets", "Packets not sent because the kernel's buffer was full."),
-        "unsent": ("gossip_unsent_packets", "Packets that the kernel did not deliver.", "errno"),
+        "unsent": ("gossip_unsent_packets", "Outgoing packets with a socket error.", "errno"),
         "refused": ("gossip_refused_messages", "Invalid messages ignored.", "kind"),
         "streams_in": ("gossip_accepted_streams", "TCP connections that other members opened."),
         "streams_out": ("gossip_opened_streams", "TCP exchanges that this agent started."),

@@ -15,9 +15,7 @@ ROOT = Path(__file__).parents[1]
 CODE = [path for folder in ("agent", "gossip", "http") for path in sorted((ROOT / folder).rglob("*.py"))]
 PYTHON = [*CODE, *sorted((ROOT / "tests").rglob("*.py")), *sorted((ROOT / "bench").rglob("*.py"))]
 
-LEAVES = {
-    f"gossip.{name}" for name in ("errors", "record", "pack", "config", "counters", "expressions", "rate_limit")
-}
+LEAVES = {f"gossip.{path.stem}" for path in (ROOT / "gossip").glob("[!_]*.py")}
 MESSAGES = {
     "gossip.swim.messages",
     "gossip.swim.members",

@@ -37,7 +37,7 @@ VERBS = {
     "prune": "Remove a failed member from all member lists.",
     "event": "Send a user event.",
     "query": "Send a query.",
-    "key": "Install, use or remove a key, given as base64 or as a name of your choice.",
+    "key": "List keys, or install, use or remove one. Give a key in base64, or any name to derive a key from.",
     "heal": "Repair all links, or one kind of fault such as loss.",
     "clear": "End all faults, and resume paused agents. Killed agents stay dead.",
 }

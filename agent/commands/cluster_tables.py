@@ -17,7 +17,7 @@ LEGEND = "+ alive   s suspect   < leaving   - left   x failed   . unknown"
 SPACED_MAX = 30
 """Above this many members, the matrix omits the spaces between columns to fit the terminal."""
 NAMES_MAX = 5
-"""Groups larger than this list their agents by number instead of by name."""
+"""If a group has more agents than this, they are listed by number instead of by name."""
 
 
 def status_json(status: ClusterStatus) -> dict[str, Any]:

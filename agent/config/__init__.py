@@ -66,7 +66,7 @@ class Advertise(Struct):
 
 class ServerBlock(Struct):
     enabled: Annotated[bool, "run as a server, which joins the pool; off by default for clients"] = True
-    bootstrap_expect: Annotated[int, Meta(ge=0, le=255), "expected number of servers; only sets tags"] = 0
+    bootstrap_expect: Annotated[int, Meta(ge=0, le=255), "expected number of servers; published as a tag"] = 0
     encrypt: Annotated[GossipKey, "gossip encryption key; use MOOT_ENCRYPT to hide it from `ps`"] = GossipKey()
     start_join: Annotated[list[str], "addresses to join at startup; the agent exits if all of them fail"] = []
     retry_join: Annotated[list[str], "addresses to join whenever the agent has no live peer"] = []
@@ -121,7 +121,7 @@ class Timing(Struct, omit_defaults=True):
 
 class Moot(Struct):
     pool: Annotated[Pool, "a nomad pool uses Nomad's names and tags; serf agents can join a serf pool"] = "nomad"
-    profile: Annotated[Profile, "timing preset; nomad pools default to wan"] = "lan"
+    profile: Annotated[Profile, "timing preset; the default is lan in serf pools, otherwise wan"] = "lan"
     label: Annotated[str, Meta(max_length=255), "label of the pool; packets with another label are refused"] = ""
     label_verify_incoming: Annotated[bool, "set to false while changing the pool's label"] = True
     tags: Annotated[dict[str, str], "tags of the member, by name"] = {}
@@ -134,11 +134,11 @@ class Moot(Struct):
     keyring_file: Annotated[str, "the pool's keyring file; defaults to serf/local.keyring in data_dir"] = ""
     snapshot: Annotated[str, "file of known members; defaults to serf/local.snapshot in data_dir"] = ""
     replay: Annotated[bool, "deliver the pool's past user events on the first join"] = False
-    conflict: Annotated[Conflict, "how to handle a name conflict; nomad pools default to warn"] = "exit"
+    conflict: Annotated[Conflict, "on a name conflict; by default exit in serf pools, otherwise warn"] = "exit"
     crash_evidence: Annotated[CrashEvidence, "how to treat a member whose ports are closed"] = "fail"
-    reclaim_after: Annotated[Duration, "wait before a failed member may change address; 0s means never"] = Duration(
-        "0"
-    )
+    reclaim_after: Annotated[
+        Duration, "time until a failed member's new address is accepted unchecked; 0s means never"
+    ] = Duration("0")
     reconnect_timeout: Annotated[Interval, "how long to keep failed members; 72h in nomad pools"] = Interval("24h")
     tombstone_timeout: Annotated[Interval, "how long members stay listed after leaving"] = Interval("24h")
     ipc_addr: Annotated[Endpoint, "where to serve Serf's client RPC; the default port is 7373"] = Endpoint()

@@ -103,7 +103,7 @@ class ScenarioRunner:
         return reached
 
     def _do(self, operation: Operation, *, strict: bool = True) -> bool:
-        """Run an operation and return whether it may have had an effect. Records a failure if `strict` is true."""
+        """Run an operation and return whether it may have had an effect. Errors are recorded only if `strict`."""
         self._progress(operation)
         try:
             self._driver.do(operation)

@@ -136,7 +136,7 @@ def members(plan: Plan) -> Iterator[Row]:
             ["serf", "members", f"-rpc-addr={serf.agents[0].host}:{SERF_RPC_PORT}"],
         ]
         times = [[_command_ms(command, size) for command in commands] for _ in range(6 * plan.repeats)]
-    yield Row(f"the command, {size}, ms", times, BenchGoal(60.0))
+    yield Row(f"run time of the CLI, {size}, ms", times, BenchGoal(60.0))
 
 
 def _command_ms(command: Sequence[str], count: int) -> float:

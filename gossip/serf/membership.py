@@ -288,11 +288,10 @@ class Membership:
         A push/pull does not contain the leave intents themselves. As in Serf, for each member that the peer lists as
         left, we apply a leave intent whose Lamport time is one above the time that the peer reports for that member.
 
-        Deviation: this rule applies only to failed and unknown members, and to the local member, which refutes the
-        intent. Serf applies it to all members, so every push/pull raises a left member's Lamport time. If the member
-        has rejoined and the peer does not know yet, the member is marked as leaving, and stays so unless its join
-        intent is newer. Skipping live members loses nothing: if one really left, Swim's part of the push/pull has
-        already marked it as failed.
+        Deviation: we do this only for failed and unknown members, and for the local member, which refutes the
+        intent. Serf does it for all members, so a peer's outdated list can make Serf mark a member that has rejoined
+        as leaving. Skipping live members is safe: if one really left, Swim's part of the push/pull has already
+        marked it as failed.
         """
         if remote.ltime > 0:
             self._witness(remote.ltime - 1)

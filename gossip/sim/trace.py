@@ -8,6 +8,7 @@ from msgspec import Struct
 from moot.gossip.faults.amounts import seconds_text
 from moot.gossip.serf.messages import SerfPushPull
 from moot.gossip.swim.messages import Ack, Alive, Dead, Message, PushPull, Suspect, User
+from moot.gossip.text import count
 
 _HIDDEN: Final = ("source", "source_node", "filters", "flags", "relay_factor", "timeout_ns", "coalesce", "inner")
 """Message fields that are omitted from traces."""
@@ -46,7 +47,7 @@ def describe(message: Message) -> str:
             return f"Ack {seq}"  # omit the payload, which is only a coordinate
         case PushPull(join=join, members=members, state=state):
             clock = f", clock {state.ltime}" if isinstance(state, SerfPushPull) else ""
-            return f"PushPull {len(members)} members{' to join' if join else ''}{clock}"
+            return f"PushPull{' (join)' if join else ''} {count(len(members), 'member')}{clock}"
     content = message.body if isinstance(message, User) else message
     parts = [type(content).__name__]
     for key in getattr(content, "__struct_fields__", ()):

@@ -28,7 +28,7 @@ STREAM_FRAMING_MAX: Final = 1024
 NODES_MAX: Final = 1 << 20
 """Maximum number of members in a push/pull, as in memberlist."""
 MEMBER_SIZE_MIN: Final = 20
-"""Minimum size of an encoded member, used to reject impossible member counts. The field names alone take 42 bytes."""
+"""A lower bound on an encoded member's size in bytes, used to reject impossible member counts."""
 MEMBER_OVERHEAD: Final = 400
 """Estimated memory use of a decoded member beyond its encoded size."""
 ENTRY_OVERHEAD: Final = 200
