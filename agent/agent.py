@@ -44,7 +44,7 @@ CLUSTER_TIMEOUT: Final = 10.0
 """How long to wait at startup for the other agents of a local cluster, in seconds."""
 RPC_BACKLOG: Final = 256
 DESCRIPTORS: Final = 4 * max(Limits().connections_max, RpcLimits().connections_max)
-"""The file descriptor limit the agent needs, given that HTTP and RPC may each use a quarter of it."""
+"""How many file descriptors the agent needs. HTTP and RPC may each use a quarter of them."""
 SIGNALS: Final = {signal.SIGINT: "interrupt", signal.SIGTERM: "terminated", signal.SIGHUP: "hangup"}
 
 
@@ -52,7 +52,7 @@ class Agent:
     """A running agent. Implements `moot.http.agent.ApiAgent` for the HTTP and Nomad RPC handlers.
 
     `reread` loads the configuration again on SIGHUP, and may raise ConfigError. `gate` is a pipe that acts as a
-    startup barrier in a local cluster: each agent closes the write end once it is listening, and joins on EOF.
+    startup barrier in a local cluster: each agent closes its write end once it is listening, and waits for EOF.
     """
 
     def __init__(
@@ -113,7 +113,7 @@ class Agent:
         return ClientMode(servers, region=settings.region, node_id=self.node_id, rpc=self.rpc, log=log)
 
     async def run(self) -> int:
-        """Run until a signal, a leave or a failure. Returns the exit code. Raises GossipError if startup fails."""
+        """Run until the agent is stopped, leaves or fails. Returns the exit code. Raises GossipError at startup."""
         with contextlib.ExitStack() as lock, trio.open_signal_receiver(*SIGNALS) as signals:
             lock.enter_context(lock_directory(self._data_dir))
             async with trio.open_nursery() as nursery:
@@ -143,7 +143,7 @@ class Agent:
             self.end(0 if failure is None else 1)
 
     async def _stop(self) -> None:
-        """Stop gossip first, so that the last events still reach HTTP clients and the log."""
+        """Stop the services, gossip first, so that the last events still reach HTTP clients and the log."""
         if self.member is not None:
             self.member.stop()
         await self.server.stop()
@@ -226,7 +226,7 @@ class Agent:
             try:
                 await self.leave()
             except LeaveUnderWay:
-                await self._ended.wait()  # a client requested the leave, which will stop the agent
+                await self._ended.wait()  # an API request started the leave, and will stop the agent
             except CommandError as error:
                 self._log.error("could not leave gracefully", reason=error)
         self.end(1)
@@ -285,7 +285,7 @@ class Agent:
         else:
             log.error("internal error", request=context, traceback="".join(traceback.format_exception(error)))
 
-    # ---- for the handlers of the APIs (moot.http.agent.ApiAgent)
+    # ---- for the API handlers (moot.http.agent.ApiAgent)
 
     @property
     def pool(self) -> PoolMember:
@@ -366,7 +366,7 @@ def rpc_limits(limits: config.LimitsBlock) -> RpcLimits:
 
 
 def raise_file_limit() -> str | None:
-    """Raise the file descriptor limit only as far as needed, because event handlers inherit it.
+    """Increase the file descriptor limit, but no more than needed, because event handlers inherit it.
 
     Returns a warning if the system limit is too low.
     """

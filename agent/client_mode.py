@@ -21,7 +21,7 @@ TIMEOUT: Final = 5.0
 """Timeout in seconds for name lookups and pings."""
 REFRESH_MIN: Final = 1.0
 REFRESH_MAX: Final = 10.0
-"""Bounds of the refresh interval in seconds. The interval doubles while the list is unchanged."""
+"""Bounds of the refresh interval in seconds. The interval doubles while the server list is unchanged."""
 NEVER: Final = "2562047h47m16.854775807s"
 """Go's maximum duration. Nomad reports it as `last_heartbeat` until a server has responded."""
 
@@ -56,7 +56,7 @@ class ClientMode:
         return self._servers
 
     async def run(self) -> None:
-        """Refresh the list until cancelled."""
+        """Refresh the server list periodically until cancelled."""
         pause = REFRESH_MIN
         while True:
             await trio.sleep_until(self._next_refresh)
@@ -110,7 +110,7 @@ class ClientMode:
         return found
 
     def _replace(self, servers: Sequence[str]) -> None:
-        """Replace the list, unless only its order would change."""
+        """Replace the server list, unless `servers` is empty or differs only in order."""
         if servers and set(servers) != set(self._servers):
             self._servers = list(dict.fromkeys(servers))
             shuffle(self._servers)  # spread the clients across the servers

@@ -45,7 +45,7 @@ LATE_OUTPUT: Final = 0.2
 """How many seconds to keep reading after a script exits, in case its children still write output.
 Deviation: Serf waits until they all close the pipe, so a script that starts a daemon blocks every handler."""
 READ_DELAY: Final = 0.001
-"""Seconds between reads once the output exceeds OUTPUT_MAX, so that endless output cannot keep the agent busy."""
+"""Seconds to pause between reads once the output exceeds OUTPUT_MAX, so that a script cannot keep the agent busy."""
 SERF_VARIABLE_PREFIXES: Final = ("SERF_EVENT", "SERF_SELF_", "SERF_TAG_", "SERF_USER_", "SERF_QUERY_")
 """Prefixes of variables that scripts do not inherit. If another agent's handler started this agent,
 these variables still describe that agent and its event."""
@@ -245,7 +245,7 @@ def _encode(text: str) -> bytes:
 class ScriptResult(Struct, frozen=True):
     """The result of a script. `code` is its exit status, or -N if signal N killed it.
 
-    `output` is the tail of stdout and stderr, and `written_count` is their total size in bytes.
+    `output` is the tail of stdout and stderr combined. `written_count` is the size in bytes before truncation.
     """
 
     code: int
@@ -337,7 +337,7 @@ class _Worker:
         self.events = self._subscription.enter_context(delivery.subscribe(name, handler.wanted))
 
     def stop(self) -> None:
-        """Drop the queued events and accept no more. A running script may finish."""
+        """Drop the queued events and accept no more. A running script is allowed to finish."""
         self._subscription.close()
 
 
@@ -366,7 +366,7 @@ class Handlers:
                 self.stop()
 
     def stop(self) -> None:
-        """Drop the queued events. An event that was just passed to an idle handler is still handled."""
+        """Stop all handlers and drop their queued events. An event that a handler has already received still runs."""
         self._nursery = None
         for worker in self._workers:
             worker.stop()

@@ -64,7 +64,7 @@ class Life(Record, frozen=True, tag="life"):
     """An agent's process changed state.
 
     `what` is `started`, `stopped` (paused), `continued`, `leaving`, `left` (exited after leaving), `killed` or
-    `ended` (exited by itself). `member` is set only for a clone, and is the member name that the clone claims.
+    `ended` (exited by itself). For a clone, `member` is the name it claims in the pool; otherwise it is empty.
     """
 
     agent: str
@@ -141,8 +141,8 @@ class KeyState(Record, frozen=True, tag="keys"):
 class Sample(Record, frozen=True, tag="sample"):
     """Measurements of an agent; -1 means not measured.
 
-    `bytes` and `messages` are totals sent, `health` is its health score, and `ltime` its Lamport time. `http` is the
-    response time of its API in seconds, or UNANSWERED.
+    `bytes` and `messages` count what the agent has sent so far. `health` is its health score, `ltime` is its Lamport
+    time, and `http` is the response time of its API in seconds, or UNANSWERED.
     """
 
     agent: str
@@ -250,7 +250,7 @@ def _read(line: str, kind: type[R]) -> R:
 
 
 class Recorder:
-    """Creates records from the events of agents and from changes to the faults, and passes them to `add`."""
+    """Turns agent events and fault changes into records, and passes each record to `add`."""
 
     def __init__(self, add: Callable[[Record], None]) -> None:
         self._add = add

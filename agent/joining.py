@@ -15,7 +15,7 @@ from moot.gossip.text import join_hint, printable
 RETRY_FIRST = 1.0
 """Delay in seconds before the first retry. It doubles with each retry, up to the retry interval."""
 MERGE_INTERVAL = 60.0
-"""Seconds between attempts to join configured addresses that no live member uses. This merges split pools."""
+"""Seconds between attempts to join targets that are not live members. These attempts merge a split pool."""
 
 
 class Joiner:
@@ -37,9 +37,8 @@ class Joiner:
     async def retry_join(self, targets: Sequence[str], retry_max: int, retry_interval: float) -> None:
         """Join `targets` whenever the agent has no live peer. Once a minute, join any that are not live members.
 
-        Returns only on giving up, after `retry_max` consecutive failed retries. It never gives up if `retry_max`
-        is 0, or if the agent itself is a target, since others can then find it. Raises CommandError when the agent
-        leaves or stops.
+        Gives up and returns after `retry_max` consecutive failed retries; 0 means no limit. An agent that is one of
+        its own targets never gives up, since the others can find it. Raises CommandError if it leaves or stops.
         """
         attempts, pause, merge_at = 0, min(RETRY_FIRST, retry_interval), 0.0
         join = partial(self._node.join, targets, skip_live=True)

@@ -72,7 +72,7 @@ class KeyHolder(msgspec.Struct, kw_only=True):
 
 
 class Key(msgspec.Struct, omit_defaults=True):
-    """A key's id, and the names of the members that have it, lack it, use it, or did not answer."""
+    """A key's id, and the members that have it, lack it, use it as their primary key, or did not answer."""
 
     id: str
     holders: list[str]
@@ -130,7 +130,7 @@ class PoolKeys:
         return found
 
     async def change(self, operation: KeyOperation, given: str, *, force: bool) -> KeyChange:
-        """Install, use or remove a key (base64 or id). Raises ConfigError, or UnsafeKeyChange if not forced."""
+        """Install, use or remove a key (base64 or id). Raises ConfigError or (without `force`) UnsafeKeyChange."""
         key = b"" if re.fullmatch("[0-9a-f]{8}", given) else _decode(given)
         must_check = operation != "install" and not force
         async with self._lock:
@@ -160,7 +160,7 @@ class PoolKeys:
         texts: dict[str, str] = {}
         holders = []
         for name in sorted(required.union(report.answers)):
-            # a member that answers although it is unknown or listed as left must have just joined
+            # if a member answers but is unknown or listed as left, it must have just joined
             status = known[name] if name in required else MemberStatus.ALIVE
             if name in report.answers:
                 holders.append(_holder(name, status.value, report.answers[name], texts))

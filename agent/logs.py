@@ -115,7 +115,7 @@ class Logs:
     def follow(self, sink: Callable[[str], None], *, level: str, as_json: bool) -> Callable[[], None]:
         """Call `sink` with all lines at `level` or above, until the returned function is called.
 
-        The log's own level is ignored. The level `off` selects no lines.
+        The configured log level does not apply. The level `off` selects no lines.
         """
         follower = (sink, (*LEVELS, "off").index(level), as_json)
         self._followers.append(follower)
@@ -231,7 +231,7 @@ class EventLog:
             case QueueBacklog(queue, depth, dropped) if is_new("queue", queue):
                 log.warn("gossip queue is long", queue=queue, depth=depth, dropped=dropped)
             case EventsLost(count):
-                log.warn("too many events at once, some are not in this log", count=count)
+                log.warn("too many events at once; some were not logged", count=count)
             case SnapshotNote(text):
                 log.warn(text)
             case RejoinAbandoned(name):
@@ -251,7 +251,7 @@ class EventLog:
             before = now
 
     def _is_new(self, kind: str, subject: str) -> bool:
-        """Count a warning, and return True if it has not been logged for this subject in the last minute."""
+        """Whether to log this warning. Returns True at most once a minute for each kind and subject."""
         return self._limiter_for((kind, subject)).allow(trio.current_time())
 
     def _write_change(self, event: MemberEvent) -> None:

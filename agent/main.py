@@ -46,7 +46,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
 
 
 class LazyGroup(click.Group):
-    """A Click group that imports a command only to run it. Help and completion use placeholders."""
+    """A Click group that imports a command only when it is run. Help and completion use placeholders."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         return list(self.commands)  # unsorted

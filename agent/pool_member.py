@@ -1,4 +1,4 @@
-"""The part of an agent that is a member of the pool: its node, keys, event handlers and Serf's RPC."""
+"""An agent's pool membership: its gossip node, keys, event handlers and Serf RPC server."""
 
 import secrets
 import time
@@ -176,7 +176,7 @@ class PoolMember:
         self._handlers.replace([parse_handler(spec) for spec in self._settings.moot.event_handlers])
 
     def stop(self) -> None:
-        """Stop without leaving the pool. Running event handlers may finish."""
+        """Stop without leaving the pool. Event handlers that are already running are allowed to finish."""
         self._node_scope.cancel()
         self._delivery.close()
         self._handlers.stop()

@@ -9,7 +9,7 @@ source = ["hashicorp/memberlist#222"]
 size = 5
 
 [[step]]
-at = "2s"                      # counts from when the members first agree; `after` counts from the previous step
+at = "2s"                      # time since the members first agreed; use `after` for time since the previous step
 do = "partition 1,2 3-5"       # an operation, or a list of operations
 for = "20s"                    # the operation is undone after this time
 
@@ -61,10 +61,10 @@ _LISTS: Final = ("source", "keys", "islands", "labels", "do", "random")
 class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The `[cluster]` table of a scenario.
 
-    Gossip keys are derived from the names in `keys`, primary key first. `serf` is the number of real serf agents; the
-    simulator ignores it. Each entry in `islands` selects members that start as a separate pool, and `labels` gives
-    each of those pools a gossip label. If `snapshots` is true, snapshots survive restarts. `settings` overrides
-    SwimConfig and SerfConfig fields.
+    `keys` lists names from which gossip keys are derived, primary first. `serf` is the number of real serf agents;
+    the simulator ignores it. Each entry in `islands` selects members that start as a separate pool, and `labels`
+    gives each of those pools a gossip label. If `snapshots` is true, members restart from their snapshots. `settings`
+    overrides SwimConfig and SerfConfig fields.
     """
 
     size: Annotated[int, Meta(ge=1, le=10_000)] = 5
@@ -123,7 +123,7 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
 class Goal(str):
     """A condition that a step can wait for. Raises ConfigError for invalid text.
 
-    - `agreed`: every running agent sees exactly the running agents as alive.
+    - `agreed`: every running agent sees all running agents, and no others, as alive.
     - `MEMBERS alive|failed|left`: every running agent sees these members with that status.
     - `MEMBERS gone`: no running agent lists these members.
     - `groups 2`: the agents form two pools.
@@ -205,7 +205,7 @@ class Wait(_AnyStep, frozen=True, kw_only=True, tag=True):
 
 
 class RandomFaults(_AnyStep, frozen=True, kw_only=True, tag=True):
-    """Inject random faults, one at a time. `every` is the duration of each fault, and `lasts` is the total."""
+    """Inject random faults, one at a time. A new one starts every `every` seconds, for `lasts` seconds in all."""
 
     faults: Annotated[tuple[str, ...], Meta(min_length=1)] = field(name="random")
     lasts: Seconds = field(name="for")
@@ -251,7 +251,7 @@ class Scenario(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
     def __post_init__(self) -> None:
         if not self.name or self.name.strip() != self.name or "\n" in self.name:
-            raise ConfigError("name: must be a line of text")
+            raise ConfigError("name: must be one non-empty line without surrounding spaces")
 
 
 # reading files
@@ -308,7 +308,7 @@ class _File:
         return {key: self.read(types[key], value, *path, key) for key, value in table.items()}
 
     def error(self, text: str, *path: str | int) -> ConfigError:
-        """Build an error for a path of keys and zero-based list indexes."""
+        """Build an error for the value at `path`, which consists of keys and zero-based list indexes."""
         key = ".".join(str(part + 1 if isinstance(part, int) else part) for part in path)
         return ConfigError(f"{self._name}:{self._line_of(path)}: {key}{': ' * bool(key)}{text}")
 

@@ -25,12 +25,12 @@ from moot.gossip.faults.selectors import select
 from moot.http.client import ApiClient
 
 TIMEOUT: Final = 60.0
-"""The default timeout of waits, in seconds."""
+"""Default time limit for startup and for `until`, in seconds."""
 RECONNECT_INTERVAL: Final = 2.0
 """Seconds between attempts to reach a failed member. Serf waits 30 s, which would slow down tests."""
 POLL_INTERVAL: Final = 0.05
 Condition: TypeAlias = str | Callable[[Views], bool]
-"""A goal as in scenarios, such as `agreed`, `3 failed` or `groups 2`, or a function of the views."""
+"""A lab scenario goal such as `agreed`, `3 failed` or `groups 2`, or a predicate on the agents' views."""
 
 
 class NotReached(AssertionError):
@@ -40,8 +40,8 @@ class NotReached(AssertionError):
 class BlockingCluster:
     """A cluster of real agents named `moot-1`, `moot-2` and so on. Entering it waits until they all see each other.
 
-    The last `real_serf` agents run the real serf binary. `timing` sets the `moot.timing` configuration block, and
-    `engine` overrides SwimConfig and SerfConfig fields. Raises GossipError if the cluster fails to start.
+    `real_serf` is the number of agents, counted from the end, that run the serf binary. `timing` sets `moot.timing`,
+    and `engine` overrides SwimConfig and SerfConfig fields. Raises GossipError if the cluster fails to start.
     """
 
     def __init__(
@@ -94,7 +94,7 @@ class BlockingCluster:
         return self.cluster.status().agents
 
     def agent(self, member: str | int) -> ClusterAgent:
-        """Look up an agent by name, or by number starting from 1."""
+        """Look up an agent by name or by its 1-based number."""
         agents = {agent.name: agent for agent in self.agents}
         (name,) = select(str(member), list(agents))
         return agents[name]

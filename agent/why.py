@@ -45,7 +45,7 @@ class Facts(Struct, frozen=True, kw_only=True):
 
 
 class Problem(Struct, frozen=True):
-    """A diagnosis. `members` have the problem, `others` are affected by it, and `situation` is its kind."""
+    """A diagnosis. `situation` is the kind of problem, `members` have it, and `others` are affected by it."""
 
     situation: str
     members: Sequence[str]
@@ -83,7 +83,7 @@ def _failed_joins(facts: Facts) -> Iterator[Problem]:
 
 
 def _wrong_addresses(facts: Facts) -> Iterator[Problem]:
-    """Find members that advertise addresses that others cannot reach."""
+    """Find members that advertise an unreachable address."""
     hosts = {name: row["Addr"] for name, row in facts.members.items() if row["Status"] != "left"}
     local = [name for name, host in hosts.items() if host.startswith("127.") or host == "::1"]
     heard = {event["member"]["name"] for event in facts.events if event["kind"] in ("refuted", "flapped")}
@@ -93,7 +93,7 @@ def _wrong_addresses(facts: Facts) -> Iterator[Problem]:
         elif name in heard and name in facts.view:
             contacts = [facts.view[name][protocol] for protocol in ("udp", "tcp")]
             if all(contact["state"] == "silent" and not contact["answered"] for contact in contacts):
-                yield Problem("address", [name], f"it sends messages, but never answered at {host}")
+                yield Problem("address", [name], f"it sends messages, but has never answered at {host}")
 
 
 def _refused(facts: Facts) -> Iterator[Problem]:
@@ -171,10 +171,10 @@ def _accusations(facts: Facts) -> Iterator[Problem]:
         times = kinds[name].count("refuted")
         if times >= REFUTATION_THRESHOLD and name not in explained:
             by = abridge(sorted(accusers[name])) or "others"
-            yield Problem("refuting", [name], f"refuted {times} times, accused by {by}")
+            yield Problem("refuting", [name], f"it refuted {times} suspicions raised by {by}")
     for name in alive:
         if "staying" in kinds[name]:
-            yield Problem("forced", [name], "it was leaving, and is alive again")
+            yield Problem("forced", [name], "it was marked as leaving, but is alive again")
 
 
 def abridge(items: Sequence[str]) -> str:

@@ -1,4 +1,4 @@
-"""The experiment from the Lifeguard paper, in which the messages of some members are repeatedly blocked.
+"""The Lifeguard paper's experiment, which repeatedly blocks the messages of some members.
 
 Dadgar, Phillips, Currey: Lifeguard: Local Health Awareness for More Accurate Failure Detection (2018). Blocked
 members are called slow, and all others healthy. No member crashes.
@@ -51,7 +51,7 @@ class BlockedHost(Host):
         self.blocked, self._loops = True, LOOPS if loops else ()
 
     def unblock(self) -> None:
-        """Send the blocked messages, resume the loops, then handle the messages that have arrived."""
+        """Send the blocked messages, resume the loops, then handle the messages that arrived in the meantime."""
         self.blocked = False
         pending = [*self._sent, *self._timers, *self._received]
         for calls in (self._sent, self._timers, self._received):
@@ -85,7 +85,6 @@ class BlockedCluster(SimCluster):
     host_type = BlockedHost
 
     def blocked(self, name: str) -> BlockedHost:
-        """The host of a running member."""
         host = self.hosts[name]
         assert isinstance(host, BlockedHost)
         return host
@@ -102,8 +101,8 @@ def config_of(configuration: str) -> SwimConfig:
 class Anomalies(Struct, frozen=True, kw_only=True):
     """A fault schedule: `count` of the `nodes` members repeatedly stop for `duration`, then run for `interval`.
 
-    Times are in seconds, and `seconds` is the minimum length of the run. The `stop` mode "block" stalls messages and
-    the loops that send them, as in the paper; "hold" stalls only messages; "pause" stops everything, like SIGSTOP.
+    Times are in seconds, and `seconds` is the minimum length of the run. `stop` is "block" (stall messages and the
+    loops that send them, as in the paper), "hold" (stall only messages) or "pause" (stop everything, like SIGSTOP).
     """
 
     count: int
@@ -116,7 +115,7 @@ class Anomalies(Struct, frozen=True, kw_only=True):
 
 class AnomalyResult(Struct, frozen=True, kw_only=True):
     false_at_healthy: int
-    """How often a healthy member declared a healthy one dead: the paper's FP-."""
+    """How often a healthy member declared a healthy one dead. The paper calls this count "FP-" (FP minus)."""
     false_at_slow: int
     """How often a slow member declared a healthy one dead. The paper's FP is this plus `false_at_healthy`."""
     true_positives: int

@@ -28,7 +28,7 @@ PAPER = {
     "Buddy System": (94.08, 44.57, 100.07, 99.01),
     "Lifeguard": (1.53, 1.89, 110.59, 97.97),
 }
-"""False positives (FP, FP-), messages and bytes over all experiments, as percentages of plain SWIM."""
+"""The paper's totals of false positives (FP, FP-), messages and bytes, as percentages of those for plain SWIM."""
 
 
 def run(task: tuple[str, Anomalies, int]) -> AnomalyResult:

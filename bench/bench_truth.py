@@ -2,8 +2,8 @@
 
     python -m bench.bench_truth [--runs 20] [--sim-runs 200] [--only NAME…] [--jobs 2]
 
-Prints medians with the 5th and 95th percentiles. This takes about fifteen minutes. Starts and leaves are timed
-from when they reach the engine, because process startup and HTTP are not simulated. The scenarios add 40 ms of
+Prints medians with the 5th and 95th percentiles. This takes about fifteen minutes. The timing of a start or leave
+begins when it reaches the engine, because process startup and HTTP are not simulated. The scenarios add 40 ms of
 latency, so that scheduling delays on a busy machine have little effect.
 """
 
@@ -64,7 +64,7 @@ def any_sees(status: str, member: str) -> Callable[[Views], bool]:
 
 
 def agreed(views: Views) -> bool:
-    """Whether every view contains exactly the running members."""
+    """Whether every view shows all running members, and no others, as live."""
     return all({name for name, status in view.items() if status in LIVE} == views.keys() for view in views.values())
 
 

@@ -1,4 +1,4 @@
-"""Settings of the engine. They are validated on creation and are immutable.
+"""Settings for the gossip protocols. They are validated on creation and are immutable.
 
 The defaults and the three profiles match config.go in memberlist and Serf. Durations are in seconds.
 """
@@ -14,7 +14,7 @@ USER_EVENT_SIZE_MAX = 9216
 EVENT_SLOTS_MAX = 1 << 16
 """Maximum number of slots in Serf's event buffer; Serf uses 512, and Nomad 2,048."""
 META_MAX = 512
-"""Maximum size of a member's meta in bytes, as in memberlist. Serf stores the encoded tags there."""
+"""Maximum size of a member's metadata in bytes, as in memberlist. Serf stores the encoded tags there."""
 
 
 def _require(condition: bool, text: str) -> None:
@@ -44,11 +44,11 @@ class SwimConfig:
     suspicion_mult: int = 4
     suspicion_max_timeout_mult: int = 6
     awareness_max: int = 8
-    """The health score stays below this value."""
+    """Exclusive upper bound of Lifeguard's health score; a score of 0 is healthy."""
     lha_probe: bool = True
-    """Lifeguard's LHA-Probe: the health score lengthens probes, and relays are asked for nacks. If disabled, the
-    score stays 0. Each part of Lifeguard has its own switch, so that its effect can be measured. The members of a
-    pool need not agree on these switches."""
+    """Lifeguard's LHA-Probe: a poor health score extends the probe deadline, and relays are asked for nacks. If
+    disabled, the score stays 0. Each part of Lifeguard has its own switch, so that its effect can be measured. The
+    members of a pool need not agree on these switches."""
     lha_suspicion: bool = True
     """Lifeguard's LHA-Suspicion: a suspicion starts with a long timeout. Each confirmation shortens the timeout and
     is gossiped. If disabled, all suspicions have the minimum timeout, as in SWIM."""
@@ -62,12 +62,12 @@ class SwimConfig:
     gossip_to_the_dead_time: float = 30.0
     push_pull_interval: float = 30.0
     extra_push_pulls_max: int = 6
-    """Maximum number of extra push/pulls per minute while many members join; 0 disables them."""
+    """Maximum number of extra push/pulls per minute while many members are joining; 0 disables them."""
     stream_timeout: float = 10.0
     dead_node_reclaim_time: float = 0.0
     """Time after which a dead member's name may be reused at another address; 0 means never."""
     packet_size_max: int = 1400
-    """Maximum size of a packet in bytes, before label, encryption and checksum (memberlist's UDPBufferSize)."""
+    """Maximum size of a packet in bytes, with label and encryption but no checksum (memberlist's UDPBufferSize)."""
     packet_overhead: int = 0
     """Number of bytes added to each packet by the label and encryption. Set it to `PacketCodec.overhead`."""
     join_parallel_max: int = 8
@@ -133,7 +133,7 @@ class SerfConfig:
     """How long a member that left stays listed."""
     recent_intent_timeout: float = 300.0
     prune_memory: float = 24 * 3600.0
-    """How long a prune is remembered. During this time the member is listed again only if it answers directly."""
+    """How long a pruned member is remembered. Meanwhile, outdated alive messages count only if it answers a ping."""
     relist_timeout: float = 120.0
     """A pruned member that is still alive after this time is listed again."""
     queue_check_interval: float = 30.0
@@ -150,8 +150,8 @@ class SerfConfig:
     query_size_max: int = 1024
     query_response_size_max: int = 1024
     conflict: str = "exit"
-    """Reaction to a name conflict: "off" ignores it, "warn" reports an event, and "exit" also stops an
-    agent that joins a pool in which its name is taken."""
+    """What to do about a name conflict: "off" ignores it, and "warn" emits an event. "exit" also stops the agent if
+    its name is already taken in the pool that it is joining."""
     replay: bool = False
     """Whether a new member receives the past user events of its pool."""
     reply_rate: float = 256.0

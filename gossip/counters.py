@@ -1,4 +1,4 @@
-"""The engine's counters. They are plain numbers, so that the engine needs no metrics library."""
+"""Protocol counters. They are plain numbers, so that the gossip package needs no metrics library."""
 
 from bisect import bisect_left
 from collections import Counter
@@ -60,7 +60,7 @@ class Counters:
     suspicions: int = 0
     refutations: int = 0
     refusals: int = 0
-    """Port-unreachable errors that triggered a check of whether a member had crashed."""
+    """Refused packets and connections that triggered a check for a crashed member."""
     crashes_proven: int = 0
     """Members declared crashed because their host refused both UDP and TCP."""
     pauses: int = 0

@@ -1,6 +1,6 @@
 """The exceptions of the gossip package.
 
-An AssertionError is a bug and stops the node. Input from a peer can never cause one.
+An AssertionError indicates a bug and stops the node. Input from a peer must never cause one.
 """
 
 

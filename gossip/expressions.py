@@ -2,7 +2,7 @@
 
 Serf uses Go's regexp package, which has RE2's syntax and runs in linear time. Python's `re` has a different syntax
 and can take exponential time, so this module uses RE2 itself (google-re2). RE2 blocks the event loop while it runs,
-so its work is limited: `cost` estimates the cost of compiling an expression, and `MEMORY_MAX` bounds the compiled
+so we limit its work: `cost` estimates the cost of compiling an expression, and `MEMORY_MAX` bounds the compiled
 size and thus the duration of a search. `serf.received_queries` limits the total work for all queries.
 
 RE2 and Go's package differ in a few ways:
@@ -11,7 +11,7 @@ RE2 and Go's package differ in a few ways:
 - An invalid UTF-8 byte matches `.` in Go, but nothing in RE2. To get Go's behaviour, this module replaces such bytes
   in the searched text with U+FFFD. Both libraries refuse invalid UTF-8 in expressions.
 - Both accept `(?P<name>x)`, although Go requires an ASCII name. RE2 also accepts `(?<name>x)`, as Go does since 1.22.
-- Expressions that are expensive to compile, or larger than `MEMORY_MAX` when compiled, are refused, for example
+- This module refuses expressions that are expensive to compile or whose compiled size exceeds `MEMORY_MAX`, such as
   `\\pL{100}`. Go accepts them.
 - Go refuses more than 1000 nested groups, and repetition counts of nine digits or more. RE2 accepts the former, and
   reads the latter as plain text. `\\x{D800}` and other surrogates match U+FFFD in Go and nothing in RE2.

@@ -8,9 +8,9 @@ type and width, structures as maps or as arrays in declaration order, and nil or
 and strings are bytes on the wire. Strings are decoded as UTF-8 with surrogateescape, so that they encode to the same
 bytes again.
 
-Decoding any input returns a value or raises WireError, in time proportional to its size. The C decoder blocks all
-threads, and allocates an array as soon as it reads its header, at every level of nesting. Therefore arrays are
-limited to `ARRAY_MAX`, and the decoder receives at most 64 KiB per call: use `unpack` for the contents of a packet,
+For any input, decoding returns a value or raises WireError in linear time. The C decoder blocks all threads, and
+allocates each array, however deeply nested, as soon as it has read the header. Arrays are therefore limited to
+`ARRAY_MAX` elements, and the decoder must receive at most 64 KiB per call: use `unpack` for the contents of a packet,
 and `Cursor` to split larger input into small objects.
 """
 
@@ -28,7 +28,7 @@ Slices: TypeAlias = Generator[None, None, T]
 """A long computation. It yields every few milliseconds, so that other tasks can run, and returns the result."""
 
 ARRAY_MAX: Final = 64
-"""Maximum length of an array within one object. Otherwise a few bytes could cause a large allocation."""
+"""Maximum length of an array within one object. Without a limit, a few bytes could cause a large allocation."""
 FIELDS_MAX: Final = 64
 """Maximum number of fields in a structure that a cursor reads. Real structures have up to 11."""
 OBJECT_MAX: Final = 16 * 1024
@@ -61,7 +61,7 @@ def unpack(data: bytes) -> object:
 
 
 def unpack_small(data: bytes) -> object:
-    """Like `unpack`, but raises LimitExceeded for more than `OBJECT_MAX` bytes."""
+    """Like `unpack`, but raises LimitExceeded if `data` is longer than `OBJECT_MAX` bytes."""
     if len(data) > OBJECT_MAX:
         raise LimitExceeded("size", f"an object above {OBJECT_MAX} bytes")
     return unpack(data)
@@ -289,7 +289,7 @@ class Cursor:
     def structure(self, readers: Mapping[bytes, Callable[[], Slices[object]]]) -> Slices[dict[bytes, Any]]:
         """Decode a structure with large fields. `readers` maps each field name to its reader, in declaration order.
 
-        Unknown and duplicate fields are skipped. A sender could otherwise evade a size limit by repeating a field.
+        Unknown fields are skipped. So are duplicates, which a sender could otherwise use to evade a size limit.
         """
         count, is_map = yield from self._header(FIELDS_MAX)
         fields: dict[bytes, object] = {}
@@ -323,7 +323,7 @@ class Cursor:
         window, start = self._peek(self._fed - self._start), 0
         for number in range(1, count * width + 1):
             try:
-                skip()  # try without `_scan` first, because a generator per object would double the time
+                skip()  # try without `_scan` first, because a generator per object would be twice as slow
             except msgpack.OutOfData:
                 self._advance(start)
                 yield from self._scan(skip)

@@ -4,7 +4,7 @@ from collections.abc import Callable, Hashable
 from functools import lru_cache
 
 SUBJECTS_MAX = 256
-"""Maximum number of subjects that `per_subject` remembers. Peers can make up any number of them."""
+"""Maximum number of subjects that `per_subject` remembers. Without a limit, peers could create any number of them."""
 
 
 class RateLimiter:

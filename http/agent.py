@@ -1,4 +1,4 @@
-"""The interface between the handlers and the agent. `moot.agent.agent.Agent` implements and documents it."""
+"""The interface between the handlers and the agent. See its implementation, `moot.agent.agent.Agent`."""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -236,7 +236,7 @@ class AgentApi:
         return Response()
 
     async def servers(self, request: Request) -> object:
-        """List a client agent's servers. PUT replaces them with the given addresses that respond to a ping."""
+        """List a client agent's servers. PUT replaces them, keeping only the new addresses that respond to a ping."""
         client = self._agent.client
         assert client is not None, "the route requires the client role"
         if request.method == "GET":

@@ -41,7 +41,7 @@ TLS_HINTS = {
 """Advice after a failed handshake, keyed by a regular expression for OpenSSL's reason code."""
 
 Query = Mapping[str, object] | Sequence[tuple[str, str]]
-"""The parameters of a URL. In a mapping, a list stands for several values."""
+"""Query parameters. In a mapping, a list value repeats the parameter once for each item."""
 
 
 class ApiError(Exception):
@@ -57,7 +57,7 @@ class Unreachable(ApiError):
     """No agent responded; the message gives the reason and advice."""
 
     def __init__(self, url: str, reason: str) -> None:
-        advice = "Start one with `moot agent`, or name a running one with --address URL or MOOT_ADDR."
+        advice = "Start one with `moot agent`, or connect to a running one with --address URL or MOOT_ADDR."
         if reason in (NO_RESPONSE, NOT_HTTP):
             advice = "Is that the agent's HTTP port? By default it is 4646; gossip and RPC use other ports."
         super().__init__(0, "", f"no agent answers at {url} ({reason}). {advice}")
@@ -105,7 +105,7 @@ class ApiClient:
             tls = create_default_context()
         self._tls = tls if parts.scheme == "https" else None
         self._server_name = server_name or host
-        self._address = (host.encode(), DEFAULT_PORT if port is None else port)  # a str host would load `idna`
+        self._address = (host.encode(), DEFAULT_PORT if port is None else port)  # bytes avoid importing `idna`
         self._prefix = quote(parts.path.rstrip("/"), safe="/%")
         authority = f"{f'[{host}]' if ':' in host else host}:{self._address[1]}"
         self.url = f"{parts.scheme}://{authority}{self._prefix}"
@@ -244,7 +244,7 @@ class ApiClient:
         if status == 400 and body.startswith("Client sent an HTTP request to an HTTPS server"):
             text = f"the agent at {self.url} speaks TLS: use https://"
         if status == 404 and not body and path.startswith("/v1/moot/"):
-            text = f"the server at {self.url} has no {path}; it is either an older moot or another program"
+            text = f"the server at {self.url} has no {path}; it is an older version of moot, or not moot at all"
         return ApiError(status, body, text)
 
     def _parse(self, raw: bytes) -> dict[str, Any]:
@@ -317,7 +317,7 @@ class ClientResponse:
 class EventFollower:
     """Iterates over an agent's events: dicts with `id`, `kind` and `time`. The kind `gap` marks lost events.
 
-    Each iteration opens a connection, and raises Unreachable if the connection breaks. Iterating again resumes after
+    Each `for` loop opens a connection, and raises Unreachable if the connection breaks. A new loop resumes after
     the last event. `query` holds the parameters of /v1/moot/events; see docs/events.md.
     """
 
@@ -327,7 +327,7 @@ class EventFollower:
         self.last = ""
         """The id of the last event."""
         self.is_connected = False
-        """Whether the agent responded in the last iteration."""
+        """Whether the agent responded to the most recent connection attempt."""
 
     def __iter__(self) -> Iterator[dict[str, Any]]:
         self.is_connected = False

@@ -60,8 +60,8 @@ class StoredEvent(NamedTuple):
 class EventRing:
     """A ring buffer of the latest events, limited to 4,096 entries and 4 MiB.
 
-    The id of an event is `RUN.NUMBER`. `run` is chosen at random on each start, so that a client can detect that its
-    position predates a restart.
+    The id of an event is `RUN.NUMBER`. RUN is chosen at random when the agent starts, so an id from before a restart
+    can be recognized.
     """
 
     def __init__(self, run: str, *, events_max: int = 4096, bytes_max: int = 4 * 1024 * 1024) -> None:
@@ -237,7 +237,7 @@ def _encode_event(ring: EventRing, number: int, data: bytes) -> bytes:
 
 
 def _gap(ring: EventRing, number: int, reason: str, lost: int | None) -> bytes:
-    """Encode a `gap` event for the events lost up to the given sequence number."""
+    """Encode a `gap` event, which reports that events up to the given sequence number were lost."""
     head = {"id": f"{ring.run}.{number}", "kind": "gap", "time": timestamp(time.time())}
     return _encode_event(ring, number, encode({**head, "reason": reason, "lost": lost}))
 

@@ -30,7 +30,7 @@ class HttpError(Exception):
 
 
 class Parameters:
-    """The parameters of a URL. As in Go, parameters that cannot be decoded are ignored."""
+    """The query parameters of a URL. As in Go, parameters that cannot be decoded are ignored."""
 
     def __init__(self, text: str = "") -> None:
         self.text = text
@@ -48,7 +48,7 @@ class Parameters:
         return self._values.get(name, [])
 
     def flag(self, name: str) -> bool:
-        """Whether a parameter such as `pretty` is given, with any value but 0."""
+        """Whether a parameter such as `pretty` is present and not set to 0."""
         return name in self and self.first(name) != "0"
 
 
@@ -129,7 +129,7 @@ def accepts_gzip(accept_encoding: str) -> bool:
 
 @lru_cache(maxsize=64)
 def parse_target(target: bytes) -> tuple[str, Parameters]:
-    """The path and the parameters of a request target, which proxies may send as a whole URL.
+    """Split a request target into its path and query parameters. Proxies may send an absolute URL as the target.
 
     Bytes that are not UTF-8 become surrogate escapes. Raises ValueError for an invalid percent escape in the path.
     """

@@ -41,8 +41,8 @@ PAGE: Final = """<!doctype html>
 <meta charset="utf-8">
 <title>{name}</title>
 <h1>{name}</h1>
-<p>This is a moot agent. See its list of <a href="/v1/agent/members?pretty">members</a>.
-<a href="/v1/agent/self?pretty">Configuration and statistics</a>, <a href="/v1/moot/agent?pretty">summary</a>.</p>
+<p>This is a moot agent. See its <a href="/v1/agent/members?pretty">members</a>, its
+<a href="/v1/agent/self?pretty">configuration and statistics</a> or a <a href="/v1/moot/agent?pretty">summary</a>.</p>
 </html>
 """
 
@@ -59,7 +59,7 @@ class EventBody(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class QueryBody(msgspec.Struct, forbid_unknown_fields=True):
-    """A query. `tags` maps names of tags to regular expressions (RE2); `timeout` is in seconds."""
+    """A query. `tags` maps tag names to regular expressions (RE2); `timeout` is in seconds."""
 
     name: Name
     payload: str = ""

@@ -60,7 +60,7 @@ def build_app(agent: ApiAgent, log: Callable[..., None] | None = None, leader_ti
 
 async def metrics(agent: ApiAgent, request: Request) -> Response:
     """Show the metrics, as JSON or for Prometheus."""
-    from moot.http.metrics import respond  # Prometheus' library takes 40 ms to load, and few agents need it
+    from moot.http.metrics import respond  # prometheus_client takes 40 ms to load, and few agents need it
 
     return respond(agent, request)
 

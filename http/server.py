@@ -186,7 +186,7 @@ class HttpServer:
     def _has_room(self) -> bool:
         """Whether there is room for another connection, after closing idle or slow ones if necessary.
 
-        Clients with the most connections are affected first, and lose their longest-waiting connections.
+        Clients with the most connections lose theirs first, starting with the one that has waited longest.
         """
         descriptors, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
         if len(self.connections) < min(self.limits.connections_max, max(1, descriptors // 4)):
@@ -283,7 +283,7 @@ class HttpConnection:
     # ---- receiving
 
     def _enter(self, phase: Phase, timeout: float = math.inf) -> None:
-        """Start a phase and its timeout. The cancel scope is reused, which saves a fifth of the CPU time."""
+        """Enter a phase and set its deadline. Reusing one cancel scope saves a fifth of the CPU time."""
         self.phase, self.since = phase, trio.current_time()
         self.scope.deadline = self.since + timeout
 
@@ -331,7 +331,7 @@ class HttpConnection:
         except httptools.HttpParserError as error:
             self._fail(400, str(error))
         if self._header_bytes > self._limits.header_bytes_max:
-            self._fail(431, "the headers of the request are too large")
+            self._fail(431, "the request headers are too large")
 
     def _fail(self, status: int, text: str) -> None:
         self._error = self._error or HttpError(status, text)
@@ -478,7 +478,7 @@ class HttpConnection:
         await self._linger()
 
     async def _linger(self) -> None:
-        """Send EOF and keep reading briefly: unread bytes would reset the connection and lose the response."""
+        """Send EOF and drain the input briefly. Unread input would cause a reset that could lose the response."""
         with trio.move_on_after(self._limits.linger_timeout):
             await self._stream.send_eof()
             size = 0

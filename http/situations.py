@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Final
 
 FILE: Final = Path(__file__).parents[1] / "agent" / "page" / "assets" / "situations.js"
-"""The JSON is embedded in a JavaScript module, because a page opened from disk cannot fetch JSON files."""
+"""The descriptions, as JSON inside a JavaScript module: a page opened from disk cannot fetch JSON files."""
 
 
 @cache
@@ -17,5 +17,5 @@ def situations() -> dict[str, dict[str, str]]:
 
 
 def explain(situation: str) -> str:
-    """Describe a problem and its remedy, worded to follow a member's name."""
+    """Describe a problem and its remedy. The text is meant to be appended to a member's name."""
     return "{is}. {why}".format_map(situations()[situation])

@@ -18,7 +18,7 @@ SERVER: Final = (sys.executable, "-P", "-m", "moot.agent.cluster.server")
 
 
 class Cluster:
-    """A running cluster. If it came from `start` and was not detached, leaving the `with` block shuts it down."""
+    """A running cluster. A cluster created by `start` shuts down at the end of the `with` block, unless detached."""
 
     def __init__(self, name: str, supervisor: "subprocess.Popen[bytes] | None" = None) -> None:
         self.name = name
@@ -26,7 +26,7 @@ class Cluster:
 
     @classmethod
     def start(cls, config: ClusterConfig) -> "Cluster":
-        """Start a new cluster's supervisor, which exits when this process does. Raises ClusterError.
+        """Start a new cluster's supervisor, which exits when the calling process exits. Raises ClusterError.
 
         Call `start_agents` next.
         """

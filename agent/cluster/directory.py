@@ -54,7 +54,7 @@ def running_clusters() -> list[str]:
 def claim(name: str, *, numbered: bool) -> tuple[Path, socket.socket]:
     """Create the directory of a new cluster, and its listening socket.
 
-    If the name is taken, this raises ConfigError or, if `numbered` is true, tries `NAME-2`, `NAME-3` and so on.
+    If the name is taken, tries `NAME-2`, `NAME-3` and so on if `numbered` is true, and otherwise raises ConfigError.
     """
     check_name(name)
     with _locked() as directory:
@@ -62,7 +62,7 @@ def claim(name: str, *, numbered: bool) -> tuple[Path, socket.socket]:
         numbers = itertools.count(2)
         while path.exists() and _is_running(path):
             if not numbered:
-                end = f"`moot cluster down --name {name}` ends it"
+                end = f"shut it down with `moot cluster down --name {name}`"
                 raise ConfigError(f"cluster {name} is running; {end}, or choose another --name")
             path = directory / f"{name[:35]}-{next(numbers)}"
         path.mkdir(mode=0o700)
@@ -104,7 +104,7 @@ def _is_running(directory: Path) -> bool:
 
 @contextmanager
 def socket_path(directory: Path) -> Iterator[str]:
-    """Yield a short path to the supervisor's socket, as Linux limits socket paths to 107 bytes. Raises OSError."""
+    """Yield a path to the supervisor's socket that fits within Linux's limit of 107 bytes. Raises OSError."""
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         yield f"/proc/self/fd/{descriptor}/{SOCKET}"

@@ -138,7 +138,7 @@ class ForkServer:
         self._report(ProcessChange(request.name, "started", pid))
 
     def _run_child(self, request: ForkRequest, fds: list[int], server: int) -> NoReturn:
-        """Run an agent in the forked process, and exit with its code."""
+        """Run an agent in the forked process, and exit with the agent's exit code."""
         code = 1
         try:
             die_with(server)
@@ -164,7 +164,7 @@ class ForkServer:
 
 
 class Processes:
-    """The supervisor's client of the fork server. It starts and signals processes, and records their state."""
+    """The supervisor's interface to the fork server. It starts and signals processes, and records their state."""
 
     def __init__(self, control: socket.socket, agents: dict[str, ClusterAgent], records: Records) -> None:
         self._control = trio.socket.from_stdlib_socket(control)
@@ -233,7 +233,7 @@ class Processes:
         agents = [agent for agent in agents if agent.state in ("running", "stopped")]
         self.expect(agents, "killed")
         await self._send(agents, signal.SIGTERM)
-        await self._send(agents, signal.SIGCONT)  # a stopped process handles SIGTERM when it continues
+        await self._send(agents, signal.SIGCONT)  # a paused process handles SIGTERM only after it resumes
         with trio.move_on_after(END_TIMEOUT):
             await self.until(lambda: all(agent.state == "ended" for agent in agents))
         if remaining := [agent for agent in agents if agent.state != "ended"]:

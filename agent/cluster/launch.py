@@ -88,7 +88,7 @@ def serf_program() -> str:
     """The path of the real `serf`. Raises ConfigError if it is not installed."""
     path = shutil.which("serf")
     if path is None:
-        raise ConfigError("`serf` is not installed; Debian's package is called serf")
+        raise ConfigError("`serf` is not installed; on Debian, install the serf package")
     return path
 
 

@@ -41,7 +41,7 @@ class FaultUpdate(Struct):
     addresses: dict[str, list[tuple[str, int]]]
     """The gossip addresses of each agent, as host and port."""
     serf_pids: dict[str, int] = {}
-    """The pids of real serf agents. They cannot inject faults, so their peers do it for them."""
+    """The pids of real serf agents. These agents cannot inject faults, so their peers do it for them."""
 
 
 def apply_faults(injector: FaultInjector, update: FaultUpdate) -> None:

@@ -9,7 +9,7 @@ from moot.gossip.errors import ConfigError, GossipError
 AGENTS_MAX = 200
 CLIENTS_MAX = 50
 Kind = Literal["moot", "serf", "client"]
-"""A moot agent, a real serf agent, or a moot agent that is only a client."""
+"""A moot agent, a real serf agent, or a client-only moot agent."""
 State = Literal["new", "running", "stopped", "ended"]
 Views = dict[str, dict[str, str]]
 """`views[observer][member]` is the member's status as the observer sees it. See `history.Seen` for the values."""
@@ -53,7 +53,7 @@ class ClusterConfig(Struct, kw_only=True, omit_defaults=True):
 
     def __post_init__(self) -> None:
         if self.size > AGENTS_MAX:
-            raise ConfigError(f"a cluster has at most {AGENTS_MAX} members; use the simulator for larger pools")
+            raise ConfigError(f"a cluster can have at most {AGENTS_MAX} members; use the simulator for larger pools")
         if self.serf and (self.pool != "serf" or self.label or self.labels):
             raise ConfigError("real serf agents need a serf pool without labels")
         if self.clients and self.pool != "nomad":
@@ -86,7 +86,7 @@ class ClusterAgent(Struct):
 
     @property
     def rpc(self) -> str:
-        """The address of Nomad's RPC in a nomad pool, or of Serf's client RPC for a real serf agent."""
+        """The address of the agent's RPC port: Nomad's RPC in a nomad pool, or Serf's RPC for a real serf agent."""
         return f"{self.host}:{self.rpc_port}"
 
     @property

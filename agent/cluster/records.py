@@ -108,7 +108,7 @@ def scenario_of(status: ClusterStatus, records: Sequence[Record]) -> str:
         if isinstance(record, Command) and not record.error
     )
     if not done:
-        raise ConfigError("nothing has been done to this cluster yet; try `moot chaos kill 1`")
+        raise ConfigError("no operations have been run on this cluster yet; try `moot chaos kill 1`")
     prefix = status.members[0].name.removesuffix("1")
     names = [agent.name.replace(prefix, "moot-") for agent in status.members]
     steps, story = [], "Recorded from a cluster."

@@ -21,7 +21,7 @@ TIMEOUT: Final = 120.0
 HTTP_INTERVAL: Final = 1.0
 HTTP_TIMEOUT: Final = 10.0
 HTTP_GRACE_PERIOD: Final = 15.0
-"""The grace period for a starting agent, in seconds. Unanswered requests are not recorded during this time."""
+"""How long a new agent has to start responding, in seconds. Until then, unanswered requests are not recorded."""
 
 
 def run_command(agent: ClusterAgent, operation: Operation) -> str:

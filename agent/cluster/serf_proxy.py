@@ -105,7 +105,7 @@ Report = Callable[[Record], None]
 def observe_members(agent: ClusterAgent, keyring: Path, report: Report) -> None:
     """Report what a real serf agent sees. Blocks until the agent exits.
 
-    Serf reports neither incarnations nor suspicions. Its keys are read from its keyring file, if there is one.
+    Serf reports neither incarnations nor suspicions. The agent's keys are read from its keyring file, if it has one.
     Times are seconds on the machine's monotonic clock.
     """
     known: dict[str, Seen] = {}

@@ -6,8 +6,8 @@ The first line of standard input describes the cluster (`ClusterConfig`). The fi
 `{"name": ...}` when the socket is ready, or `{"error": ...}`. The cluster shuts down when standard input closes,
 unless a client has sent `detach`.
 
-On the socket, a request is a line of JSON such as `{"call": "do", "operation": "kill 3"}`, and so is the response:
-`{"result": ...}` or `{"error": ...}`.
+On the socket, each request is a line of JSON, such as `{"call": "do", "operation": "kill 3"}`. The response is a
+line with either `{"result": ...}` or `{"error": ...}`.
 """
 
 import os
@@ -40,7 +40,7 @@ SETTINGS_PREFIX: Final = "MOOT_"
 
 
 class ControlServer:
-    """Serves the clients of a supervisor until the cluster ends."""
+    """Handles requests on the supervisor's control socket until the cluster shuts down."""
 
     def __init__(self, supervisor: Supervisor, nursery: trio.Nursery) -> None:
         self._supervisor = supervisor
@@ -99,7 +99,7 @@ class ControlServer:
         return self._page
 
     def _history(self) -> str:
-        """The text of a history file. It omits clients, because checkers would mistake them for missing members."""
+        """The text of a history file. It omits client agents, which checkers would mistake for missing members."""
         history = self._supervisor.records.history([agent.name for agent in self._supervisor.members])
         history.records = [
             record for record in history.records if not isinstance(record, Life) or record.agent in history.names

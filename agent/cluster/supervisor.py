@@ -158,7 +158,7 @@ class Supervisor:
         return trio.current_time() - began
 
     def _is_reached(self, goal: Goal) -> bool:
-        """Whether a goal is reached in the views of all running members."""
+        """Whether the views of all running members satisfy a goal."""
         if any(agent.state == "new" for agent in self.agents.values()):
             return False
         running = [agent.name for agent in self.members if agent.state == "running"]
@@ -268,7 +268,7 @@ class Supervisor:
     # exchanging records and faults with agents
 
     async def _follow(self, agent: ClusterAgent, stream: trio.SocketStream) -> None:
-        """Exchange faults and records with an agent until it exits."""
+        """Send faults to an agent and receive its records, until it exits."""
         async with stream, trio.open_nursery() as nursery:
             nursery.start_soon(self._send_faults, stream)
             async for lines in read_lines(stream):
@@ -285,7 +285,7 @@ class Supervisor:
         sent = 0
         with suppress(trio.BrokenResourceError):  # the agent has exited
             while True:
-                await self.processes.until(lambda: self._faults_version > sent)  # noqa: B023  # awaited right here
+                await self.processes.until(lambda: self._faults_version > sent)  # noqa: B023  # awaited immediately
                 sent = self._faults_version
                 await stream.send_all(encode(self._current_faults()) + b"\n")
 
@@ -328,7 +328,7 @@ class Supervisor:
                 asked = select(parts["BY"] or "all", self._member_names)
                 by = next((name for name in asked if self.agents[name].state == "running"), None)
                 if by is None:
-                    raise CommandError("no such agent is running")
+                    raise CommandError("none of the selected agents is running")
                 if "MEMBER" in parts:
                     name = select_one(parts["MEMBER"], self._names)
                     operation = operation.having(MEMBER=self.agents[name].member if name in self.agents else name)
@@ -401,7 +401,7 @@ class Supervisor:
                     async with trio.open_nursery() as nursery:
                         for agent in agents:
                             nursery.start_soon(self._leave, agent)
-                except ExceptionGroup as group:  # the client gets the first error
+                except ExceptionGroup as group:  # report only the first error
                     raise group.exceptions[0] from None
             case _:
                 return await self._restart(operation, agents)

@@ -1,4 +1,4 @@
-"""`moot agent`, and `moot config` for its configuration."""
+"""`moot agent` runs an agent, and `moot config` checks and shows its configuration."""
 
 import os
 import re
@@ -57,7 +57,7 @@ def option_of(name: str, key: str) -> click.Option:
 )
 @click.option("--dev", is_flag=True, help="Development mode: run as both server and client, with debug logging.")
 def agent(paths: tuple[Path, ...], dev: bool, **values: Any) -> int:
-    """Run an agent, which is a member or a client of a gossip pool and serves Nomad's agent API over HTTP.
+    """Run an agent. It acts as a member or a client of a gossip pool, and serves Nomad's agent API over HTTP.
 
     Options override environment variables such as MOOT_DATA_DIR, which in turn override files. Later files override
     earlier ones. SIGHUP reloads the files. Options may start with a single dash, as in Nomad.

@@ -22,23 +22,23 @@ VERBS = {
     "move": "Restart agents at new addresses.",
     "clone": "Start a second agent with the same name at another address.",
     "leave": "Make agents leave the pool and exit.",
-    "partition": "Split the pool into groups such as 1,2 3-5. Any remaining members form another group.",
-    "cut": "Block links: 'a>b' one way, 'a<>b' both ways, or all links of a.",
+    "partition": "Split the pool into groups, such as `1,2 3-5`. Any remaining members form another group.",
+    "cut": "Block traffic: 'a>b' one way, 'a<>b' both ways, or 'a' for all traffic to and from that member.",
     "loss": "Drop a fraction of packets, such as 10%. TCP retransmits lost packets, so it only gets slower.",
     "delay": "Delay all messages, for example by 50ms±20ms.",
     "duplicate": "Deliver a fraction of packets twice.",
-    "reorder": "Delay some packets so that later ones overtake them; 10% 50ms delays one in ten by 50ms.",
+    "reorder": "Delay some packets so that later ones overtake them; `10% 50ms` delays one in ten by 50ms.",
     "slow": "Make agents handle each message late, for example by 300ms; `off` removes the delay.",
-    "clock": "Make clocks jump (+5s), or run too fast or too slow (drift 1%); `right` resets them.",
+    "clock": "Make clocks jump (`+5s`) or run at the wrong speed (`drift 1%`); `right` resets them.",
     "disk-full": "Make snapshot writes fail as on a full disk.",
-    "flood": "Send agents unencrypted garbage, decompression bombs and forged messages.",
+    "flood": "Flood agents with garbage, decompression bombs and forged messages, all unencrypted.",
     "join": "Make agents join TARGETS, which are members or addresses.",
     "force-leave": "Mark a failed member as left.",
     "prune": "Remove a failed member from all member lists.",
     "event": "Send a user event.",
     "query": "Send a query.",
     "key": "List keys, or install, use or remove one. Give a key in base64, or any name to derive a key from.",
-    "heal": "Repair all links, or one kind of fault such as loss.",
+    "heal": "Remove all network faults, or only one kind, such as loss.",
     "clear": "End all faults, and resume paused agents. Killed agents stay dead.",
 }
 DONE = {
@@ -58,16 +58,16 @@ DONE = {
 def chaos() -> None:
     """Inject faults into a running cluster, and repair them: `moot cluster up 5`, then `moot chaos kill 3`.
 
-    MEMBERS is a name, a number, a range such as 1-3, a pattern, `all`, or a comma-separated list; ! excludes members.
-    WAY selects links: 'a>b', 'a<>b' or MEMBERS (quote the arrows). Add `udp` or `tcp` to limit a fault to that
-    protocol. Faults last until you run `heal` or `clear`.
+    MEMBERS is a name, a number, a range such as 1-3, a pattern, `all`, or a comma-separated list. A ! prefix
+    excludes an item. WAY selects links: 'a>b', 'a<>b' or MEMBERS (quote the arrows). Add `udp` or `tcp` to limit
+    a fault to that protocol. Faults last until you run `heal` or `clear`.
     """
 
 
 def _add_verb(verb: str, help_text: str) -> None:
     settings: dict[str, Any] = {"ignore_unknown_options": True}
     if verb == "clock":
-        settings["help_option_names"] = ["--help"]  # `clock 3 -1h` sets a clock back
+        settings["help_option_names"] = ["--help"]  # no -h, which would clash with `clock 3 -1h`
 
     @chaos.command(verb, help=help_text, short_help=help_text, context_settings=settings)
     @click.argument("arguments", nargs=-1, metavar=FORMS[verb], type=click.UNPROCESSED, shell_complete=complete_agent)

@@ -79,7 +79,7 @@ def cluster() -> None:
 @click.option(
     "--pool",
     type=click.Choice(["nomad", "serf"]),
-    help="`nomad` uses Nomad's naming; `serf` lets serf agents join.  [default: nomad, unless --with-serf]",
+    help="`nomad` uses Nomad's naming; `serf` lets serf agents join.  [default: nomad; serf with --with-serf]",
 )
 @click.option("--with-serf", type=click.IntRange(min=0), default=0, metavar="K", help="Add K real serf agents.")
 @click.option("--clients", type=click.IntRange(0, CLIENTS_MAX), default=0, metavar="K", help="Add K client agents.")
@@ -100,7 +100,7 @@ def cluster() -> None:
 def up(timeout: float | None, in_browser: bool, detach: bool, as_json: bool, **options: Any) -> None:
     """Start N agents, and report membership changes. Ctrl-C shuts the cluster down.
 
-    The exit code is 1 if the cluster does not become ready, or 128 + the signal number if the start is interrupted.
+    The exit code is 1 if the cluster does not become ready, or 128 + the signal number if startup is interrupted.
     """
     with exit_on_signal("the cluster has ended"), Cluster.start(_config(**options)) as cluster:
         elapsed = _await_ready(cluster, timeout, quiet=as_json)
@@ -130,7 +130,7 @@ def up(timeout: float | None, in_browser: bool, detach: bool, as_json: bool, **o
 def run(timeout: float | None, command: tuple[str, ...], **options: Any) -> int:
     """Start a cluster, run COMMAND, shut the cluster down, and exit with COMMAND's exit code.
 
-    COMMAND finds the address of the first agent in NOMAD_ADDR and MOOT_ADDR. Messages about the cluster go to
+    NOMAD_ADDR and MOOT_ADDR are set to the address of the first agent. Messages about the cluster go to
     stderr. SIGINT, SIGTERM and SIGHUP are passed on to COMMAND.
 
     The exit code is 128 + the signal number when a signal ended COMMAND, 127 when COMMAND does not exist, 126 when it
@@ -147,7 +147,7 @@ def run(timeout: float | None, command: tuple[str, ...], **options: Any) -> int:
 def exit_code_of(command: tuple[str, ...], variables: Mapping[str, str]) -> int:
     """Run a command, forward signals to it, and return its exit code as a shell would.
 
-    No other thread may be running, because it could receive the signals. The signals stay blocked afterwards, so
+    No other thread may be running, or it could receive the signals. The signals stay blocked afterwards, so
     that they cannot interrupt the cluster's shutdown.
     """
     watched = {*STOP_SIGNALS, signal.SIGCHLD}
@@ -166,7 +166,7 @@ def exit_code_of(command: tuple[str, ...], variables: Mapping[str, str]) -> int:
             if ended:
                 code = os.waitstatus_to_exitcode(status)
                 return code if code >= 0 else 128 - code
-        elif received.si_code <= 0:  # skip Ctrl-C, which the terminal also sends to the command
+        elif received.si_code <= 0:  # do not forward Ctrl-C, which the terminal also sends to the command
             os.kill(pid, received.si_signo)
 
 
@@ -241,7 +241,7 @@ def _print_faults(status: ClusterStatus) -> None:
 def views(name: str | None) -> None:
     """Show each agent's view of each member. Rows are agents, and columns are members.
 
-    Agents with the same view form a group. If there is more than one group, the pool disagrees.
+    Agents with the same view form a group. More than one group means that the agents disagree.
     """
     status = find(name).status()
     click.echo("\n".join(matrix(status)))
@@ -302,7 +302,7 @@ def save(file: Path, name: str | None) -> None:
 
 
 def _variables(agent: ClusterAgent) -> dict[str, str]:
-    """The environment variables in which clients look for an agent."""
+    """The environment variables that point API clients to this agent."""
     return {"NOMAD_ADDR": agent.url, "MOOT_ADDR": agent.url}
 
 

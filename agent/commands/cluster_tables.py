@@ -75,7 +75,7 @@ def _process_cells(agent: ClusterAgent | None) -> list[str]:
 
 
 def _subjects(status: ClusterStatus) -> list[str]:
-    """The names of the cluster's own members, excluding clones, followed by any external members in their views."""
+    """The names of the cluster's own members (without clones), followed by any external members that they see."""
     own = [agent.name for agent in status.members if CLONE not in agent.name]
     others = {name for view in status.views.values() for name in view} - set(own)
     return own + sorted(others, key=natural)
@@ -107,9 +107,9 @@ def _cell(status: str) -> str:
 
 
 def groups(status: ClusterStatus) -> list[list[str]]:
-    """Group the agents that have equal views, the largest group first.
+    """Group the agents whose views match, with the largest group first.
 
-    Views still match if one omits a failed or left member, which may have departed before that agent joined.
+    A view can omit a failed or left member and still match: the agent may have joined after that member was gone.
     """
     result: list[list[str]] = []
     for name, view in status.views.items():

@@ -73,7 +73,7 @@ def parsed_by(parse: Callable[[str], object]) -> Callable[[str], object]:
 def connected(address: str | None, *, changes: bool = False) -> Iterator[ApiClient]:
     """Create a client for an agent. API errors abort the command with a message.
 
-    Set `changes` if the command modifies the pool. The address is then printed if it was chosen automatically.
+    Set `changes` if the command modifies the pool, so that an automatically chosen address is printed.
     """
     if address is None:
         address, source = find_agent()
@@ -189,12 +189,12 @@ def full_name(observer: str, members: Collection[Mapping[str, Any]], name: str) 
     known = {alias: member["Name"] for member in members for alias in names_of(member)}
     at_address = [member["Name"] for member in members if member["Addr"] in (name, name.rpartition(":")[0])]
     close = matches or at_address or [known[alias] for alias in get_close_matches(name, known, n=1)]
-    hint = f"did you mean {' or '.join(close)}?" if close else "`moot members` lists them"
+    hint = f"did you mean {' or '.join(close)}?" if close else "`moot members` lists all members"
     raise click.ClickException(printable(f"{observer} knows no member {name}; {hint}"))
 
 
 def complete_member(ctx: click.Context, _param: click.Parameter, incomplete: str) -> "list[CompletionItem]":
-    """Complete a member's name, if an agent responds within a second."""
+    """Offer member names for shell completion, if the agent responds within a second."""
     from click.shell_completion import CompletionItem
 
     with contextlib.suppress(ApiError, ConfigError, ValueError):

@@ -61,7 +61,7 @@ def _run_steps(cluster: Cluster) -> None:
 
 
 def _expect(cluster: Cluster, names: list[str], status: str) -> None:
-    """Wait until all running agents report this status for the named members, over HTTP or Serf's RPC."""
+    """Poll all running agents, over HTTP or Serf's RPC, until they report this status for the named members."""
     agents = [agent for agent in cluster.status().agents if agent.state == "running"]
     began, expected = time.monotonic(), dict.fromkeys(names, status)
     goal = f"all {len(agents)} agents see {names[0] if len(names) == 1 else 'each other'} as {status}"
@@ -78,7 +78,7 @@ def _wait_until(goal: str, check: Callable[[], bool]) -> None:
     deadline = time.monotonic() + TIMEOUT
     while not check():
         if time.monotonic() >= deadline:
-            raise ClusterError(f"timed out after {TIMEOUT:g} s of waiting until {goal}")
+            raise ClusterError(f"timed out after {TIMEOUT:g} s while waiting until {goal}")
         time.sleep(0.02)
 
 

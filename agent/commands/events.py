@@ -79,7 +79,7 @@ def events(
     known = members_of(client)[1] if members else []
     full = {name: member["Name"] for member in known for name in names_of(member)}
     query = [("kind", kind) for kind in kinds]
-    query += [("member", full.get(name, name)) for name in members]  # unknown members may join later
+    query += [("member", full.get(name, name)) for name in members]  # allow unknown names, which may join later
     query += [("since" if is_duration else "after", since)] if since else []
     query += [("follow", "false")] if no_follow else []
     for number, event in enumerate(_reconnecting(EventFollower(client, query)), 1):
@@ -177,7 +177,7 @@ def query(
 
 
 def reply_text(reply: Mapping[str, Any]) -> str:
-    """Format a reply to a query. Multi-line text begins below the member's name."""
+    """Format a reply to a query. Multi-line text starts on the line after the member's name."""
     sender = printable(reply.get("from", ""))
     match reply["type"]:
         case "asked":

@@ -21,7 +21,7 @@ DONE = {"install": "installed", "use": "used", "remove": "removed"}
 
 
 class KeyChangeFailed(click.ClickException):
-    """Some members have not changed their keys. `hints` describe how to continue."""
+    """A key change did not succeed on all members. `hints` describe how to continue."""
 
     def __init__(self, reason: str, hints: Sequence[str]) -> None:
         super().__init__(reason)
@@ -54,8 +54,8 @@ def keygen() -> None:
 def keys() -> None:
     """List and change the encryption keys of the pool.
 
-    KEY is the id of a key as `moot keys list` prints it, a key in base64, or - to read it from standard input, which
-    hides it from other users of the machine. Members encrypt with the primary key, and decrypt with all keys.
+    KEY is a key id from `moot keys list`, or a key in base64. To hide the key from other users of the machine, pass -
+    and supply it on standard input. Members encrypt with the primary key, and decrypt with any installed key.
     """
 
 
@@ -112,7 +112,7 @@ def install_command(key: str, client: ApiClient, as_json: bool) -> None:
 @force_option
 @client_options(changes=True)
 def use_command(key: str, force: bool, client: ApiClient, as_json: bool) -> None:
-    """Make all members encrypt with an installed key. Refuses if any member, even a failed one, may lack it."""
+    """Make all members encrypt with an installed key. Refuses if any member, even a failed one, might lack it."""
     _change("use", key, force, client, as_json)
 
 
@@ -121,7 +121,7 @@ def use_command(key: str, force: bool, client: ApiClient, as_json: bool) -> None
 @force_option
 @client_options(changes=True)
 def remove_command(key: str, force: bool, client: ApiClient, as_json: bool) -> None:
-    """Remove a key from all members. Refuses if a member encrypts with it or may lack the primary key."""
+    """Remove a key from all members. Refuses if a member encrypts with it or might lack the primary key."""
     _change("remove", key, force, client, as_json)
 
 
@@ -142,7 +142,7 @@ def _change(operation: str, key: str, force: bool, client: ApiClient, as_json: b
     failed = [f"{name}: {reason}" for name, reason in change["failed"].items()]
     failed += [f"{name}: no answer" for name in change["silent"]]
     if failed:
-        again = f"repeat it: moot keys {operation} {key_id}{' --force' * force}"
+        again = f"try again: moot keys {operation} {key_id}{' --force' * force}"
         raise KeyChangeFailed(f"key {key_id} not {done} on {len(failed)} of {members}: {'; '.join(failed)}", [again])
 
 
@@ -152,7 +152,7 @@ def _change(operation: str, key: str, force: bool, client: ApiClient, as_json: b
 @click.option("--force", is_flag=True, help="Skip failed members. They will lack the new key if they return.")
 @client_options(changes=True)
 def rotate_command(new: str | None, keep_old: bool, force: bool, client: ApiClient, as_json: bool) -> None:
-    """Install a new key, make it primary, and remove the old keys. All members finish each step before the next.
+    """Install a new key, make it primary, and remove the old keys. Each step waits for all members.
 
     If a step fails, the old keys stay installed, and the command prints how to continue. Agents without a keyring
     file lose the new key when they restart, so add it to their configuration (docs/security.md).

@@ -70,7 +70,7 @@ def lab() -> None:
 @seed_option
 @click.option("--repeat", type=click.IntRange(min=1), default=1, metavar="N", help="Run each scenario with N seeds.")
 @click.option("--sim", "simulated", is_flag=True, help="Simulate the agents, in virtual time.")
-@click.option("--serf", type=click.IntRange(0, AGENTS_MAX), metavar="K", help="Run real serf for K of the agents.")
+@click.option("--serf", type=click.IntRange(0, AGENTS_MAX), metavar="K", help="Replace K agents with real serf ones.")
 @click.option("--quick", is_flag=True, help="Limit random faults to 24 s and the final wait to 5 s.")
 @click.option(
     "--jobs",
@@ -101,13 +101,13 @@ def run(
 ) -> int:
     """Run scenarios, and judge what happened. Progress goes to stderr, verdicts to stdout.
 
-    Each run has its own agents and addresses. The agents exit with the run, even after Ctrl-C (exit code 130).
+    Each run has its own agents and addresses. The agents exit when the run ends, even after Ctrl-C (exit code 130).
     """
     scenarios = scenarios_of(names, everything)
     if simulated and (serf or keep):
         raise click.UsageError("--serf and --keep need real agents; leave out --sim")
     if keep and len(scenarios) * repeat > 1:
-        raise click.UsageError("this works only with a single run")
+        raise click.UsageError("--keep works only with a single run")
     seeds = range(seed, seed + repeat)
     trials = [Trial(_adapt(scenario, serf, quick=quick), seed) for scenario in scenarios.values() for seed in seeds]
     if simulated:
@@ -137,7 +137,7 @@ def _adapt(scenario: Scenario, serf: int | None, *, quick: bool) -> Scenario:
 
 
 def _print_result(result: Result) -> None:
-    """Print a line for each verdict, and evidence for those that are not as expected."""
+    """Print a line for each verdict, and the evidence for unexpected verdicts."""
     if result.error:
         label, severity = ("crash", Outcome.VIOLATED) if result.crashed else ("could not be run", Outcome.UNKNOWN)
         _print_line(label, severity, f"{result}: {result.error.splitlines()[0]}")
@@ -240,7 +240,7 @@ def list_(as_json: bool) -> None:
 @lab.command("show")
 @scenario_argument
 def show(name: str) -> None:
-    """Show a scenario file: its description, its source and its steps."""
+    """Show a scenario file: its description, references and steps."""
     click.echo(library.text(name).removesuffix("\n"))
 
 

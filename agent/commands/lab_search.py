@@ -1,4 +1,4 @@
-"""`moot lab explore`, `shrink` and `sweep`, which simulate many runs, and the options that all lab commands share."""
+"""Commands that simulate many runs (`moot lab explore`, `shrink` and `sweep`), and options shared by lab commands."""
 
 import os
 import shlex

@@ -76,7 +76,7 @@ def members(
         return
     statuses = Counter(member["Status"] for member in matches)
     summary = ", ".join(f"{statuses[key]} {key}" for key in sorted(statuses))
-    echo(f"{observer['name']} ({observer['address']}) sees {summary or 'no such member'}")
+    echo(f"{observer['name']} ({observer['address']}) sees {summary or 'no matching members'}")
     as_servers = not detailed and all((member["Tags"] or {}).get("role") == "nomad" for member in known)
     rows = []
     for member in matches:
@@ -185,7 +185,7 @@ def rtt(start: str, end: str | None, client: ApiClient, as_json: bool) -> None:
 def tags(changed: Mapping[str, str], deleted: Sequence[str], address: str | None, as_json: bool) -> None:
     """Show or change an agent's tags. Changes last until the agent restarts.
 
-    All tags together are limited to 512 bytes. Tags that a Nomad server sets itself, such as role and region, cannot
+    All tags together are limited to 512 bytes. A Nomad server's built-in tags, such as role and region, cannot
     be changed.
     """
     with connected(address, changes=bool(changed or deleted)) as client:
@@ -206,7 +206,7 @@ def tags(changed: Mapping[str, str], deleted: Sequence[str], address: str | None
 def join(targets: Sequence[str], client: ApiClient, as_json: bool) -> None:
     """Make an agent join the pool of the agent at ADDR, which is HOST[:PORT].
 
-    PORT is a gossip port, and defaults to that of the joining agent. The exit code is 1 if every address fails.
+    PORT is a gossip port, and defaults to the joining agent's own. The exit code is 1 if every address fails.
     """
     response = client.call("PUT", "/v1/moot/join", {"address": targets})
     if as_json:

@@ -29,10 +29,10 @@ def ui(
     """Show a pool in the browser: a running cluster, recorded runs from a file or folder, or remote agents.
 
     On the page you can inject and repair faults, replay events at any speed, and see why a member has its status.
-    For remote agents, the page only shows their views; their access token is taken from MOOT_TOKEN.
+    For remote agents, the page is read-only and shows only their views. MOOT_TOKEN supplies the access token.
     """
     if sum(map(bool, (path, name, addresses))) > 1:
-        raise click.UsageError("give only one of a path, --name and --address")
+        raise click.UsageError("FILE|FOLDER, --name and --address are mutually exclusive")
     if path is not None:
         trio.run(_serve, RecordedRuns(find_histories(path)), port or 0, in_browser, as_json)
     elif addresses:

@@ -94,7 +94,7 @@ def _print(facts: Facts, problems: Sequence[Problem], unchecked: Sequence[str]) 
 
 
 def _gather(client: ApiClient, address: str) -> tuple[Facts, list[str]]:
-    """Ask an agent about its pool. Also returns a line for each check that was not possible."""
+    """Ask an agent about its pool. Also returns a line for each check that could not be run."""
     details: dict[str, Any]
     try:
         agent, members = members_of(client)

@@ -40,7 +40,7 @@ CrashEvidence: TypeAlias = Literal["off", "suspect", "fail"]
 NOMAD_TAGS: Final = frozenset(
     {"role", "region", "dc", "vsn", "mvn", "build", "port", "id", "rpc_addr", "raft_vsn", "bootstrap", "expect"}
 )
-"""Tags that an agent in a nomad pool sets itself."""
+"""Reserved tags, which the agent sets automatically in a nomad pool."""
 
 
 # Only fields with a description can be set in configuration files.
@@ -48,7 +48,7 @@ NOMAD_TAGS: Final = frozenset(
 
 class Ports(Struct):
     http: Annotated[Port, "port of the HTTP API; 0 picks a free port"] = 4646
-    rpc: Annotated[Port, "port of the RPC between agents; 0 picks a free port"] = 4647
+    rpc: Annotated[Port, "port for RPC between agents; 0 picks a free port"] = 4647
     serf: Annotated[Port, "gossip port, UDP and TCP; 0 picks a free port"] = 4648
 
 
@@ -65,7 +65,7 @@ class Advertise(Struct):
 
 
 class ServerBlock(Struct):
-    enabled: Annotated[bool, "run as a server, which joins the pool; off by default for clients"] = True
+    enabled: Annotated[bool, "run as a server (a pool member); off by default if client.enabled is set"] = True
     bootstrap_expect: Annotated[int, Meta(ge=0, le=255), "expected number of servers; published as a tag"] = 0
     encrypt: Annotated[GossipKey, "gossip encryption key; use MOOT_ENCRYPT to hide it from `ps`"] = GossipKey()
     start_join: Annotated[list[str], "addresses to join at startup; the agent exits if all of them fail"] = []
@@ -120,7 +120,7 @@ class Timing(Struct, omit_defaults=True):
 
 
 class Moot(Struct):
-    pool: Annotated[Pool, "a nomad pool uses Nomad's names and tags; serf agents can join a serf pool"] = "nomad"
+    pool: Annotated[Pool, "pool type: nomad uses Nomad's names and tags; serf lets serf agents join"] = "nomad"
     profile: Annotated[Profile, "timing preset; the default is lan in serf pools, otherwise wan"] = "lan"
     label: Annotated[str, Meta(max_length=255), "label of the pool; packets with another label are refused"] = ""
     label_verify_incoming: Annotated[bool, "set to false while changing the pool's label"] = True
@@ -134,10 +134,10 @@ class Moot(Struct):
     keyring_file: Annotated[str, "the pool's keyring file; defaults to serf/local.keyring in data_dir"] = ""
     snapshot: Annotated[str, "file of known members; defaults to serf/local.snapshot in data_dir"] = ""
     replay: Annotated[bool, "deliver the pool's past user events on the first join"] = False
-    conflict: Annotated[Conflict, "on a name conflict; by default exit in serf pools, otherwise warn"] = "exit"
+    conflict: Annotated[Conflict, "action on a name conflict; default: exit in serf pools, otherwise warn"] = "exit"
     crash_evidence: Annotated[CrashEvidence, "how to treat a member whose ports are closed"] = "fail"
     reclaim_after: Annotated[
-        Duration, "time until a failed member's new address is accepted unchecked; 0s means never"
+        Duration, "time after which another address can take a failed member's name; 0s means never"
     ] = Duration("0")
     reconnect_timeout: Annotated[Interval, "how long to keep failed members; 72h in nomad pools"] = Interval("24h")
     tombstone_timeout: Annotated[Interval, "how long members stay listed after leaving"] = Interval("24h")
@@ -150,7 +150,7 @@ class Moot(Struct):
 
 
 class Config(Struct, kw_only=True):
-    """All settings of an agent. The fields without a description cannot be set in files."""
+    """All settings of an agent. Fields without a description cannot be set in files."""
 
     name: Annotated[Name, "name of the node; the default is the host name"] = Name()
     region: Annotated[Name, "region; nomad pools append it to the member's name"] = Name("global")
@@ -361,18 +361,18 @@ def warnings(config: Config) -> list[str]:
             ),
             (
                 not (is_loopback(gossip) or server.encrypt),
-                f"gossip on {gossip.host} is not encrypted, so every host that reaches it can join; make a key with"
+                f"gossip on {gossip.host} is not encrypted, so any host that can reach it can join; create a key with"
                 " `moot keygen`, and give it to all agents with MOOT_ENCRYPT or moot.encrypt_file",
             ),
             (
                 not moot.encrypt_verify_incoming,
                 "moot.encrypt_verify_incoming is false: the agent accepts plaintext, and keys cannot be changed;"
-                " remove the setting when all agents encrypt (docs/security.md)",
+                " remove the setting once all agents use encryption (docs/security.md)",
             ),
             (
                 not moot.label_verify_incoming,
                 "moot.label_verify_incoming is false: the agent accepts packets from other pools; remove the setting"
-                " when all agents have the label (docs/security.md)",
+                " once all agents have the label (docs/security.md)",
             ),
             (
                 moot.ipc_addr and not (moot.ipc_auth or is_loopback(moot.ipc_addr.address(0))),

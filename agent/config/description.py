@@ -1,7 +1,7 @@
 """Describes an agent for /v1/agent/self, /v1/moot/agent and the startup banner.
 
-`nomad_config` returns every key of the sample response in Nomad's documentation, so some durations are nanoseconds
-and others are strings. Features that moot lacks appear as disabled. Secrets are never included.
+`nomad_config` follows the sample response in Nomad's documentation key for key. As in that sample, some durations
+are nanoseconds and others are strings. Features that moot lacks appear as disabled. Secrets are never included.
 """
 
 import functools

@@ -114,7 +114,7 @@ def _validate(config: Config) -> None:
 
 
 def _bind_all_interfaces(config: Config) -> None:
-    """Default gossip and RPC to all interfaces if the advertised address is not loopback, as Nomad does."""
+    """Make gossip and RPC listen on all interfaces by default, as in Nomad, if a non-loopback IP is advertised."""
     advertised = config.advertised("serf") or config.advertised("rpc")
     if advertised and not is_loopback(advertised):
         everywhere = Ip("::" if len(advertised.ip) == 16 else "0.0.0.0")
@@ -230,7 +230,7 @@ def _read_text(path: Path) -> str:
 
 
 def _read_secret(key: str, path: str) -> str:
-    """Read a secret from a file. Raises ConfigError, with `key` as the name of the setting."""
+    """Read a secret from a file. Raises ConfigError, whose message names the setting `key`."""
     try:
         secret = _read_text(Path(path)).strip()
     except ConfigError as error:

@@ -28,7 +28,7 @@ RAFT_PROTOCOL = "3"
 
 
 def node_id(data_dir: Path | None) -> str:
-    """Read the node's UUID from the data directory, creating it on first start. Raises ConfigError."""
+    """Read the node's UUID from the data directory, or generate one on first start. Raises ConfigError."""
     if data_dir is None:
         return str(uuid.uuid4())
     path = data_dir / "node-id"
@@ -122,7 +122,7 @@ def advertised_address(settings: Config, service: Service, port: int) -> Address
 
 
 def listen_error(service: str, address: object, error: OSError, options: str) -> ConfigError:
-    """Build the error for a port that cannot be bound. `options` names the options that change the port."""
+    """Build the error for an address that cannot be bound. `options` lists the flags that change the address."""
     reason = os.strerror(error.errno) if error.errno else str(error)
     return ConfigError(f"{service} cannot listen on {address}: {reason}; use a different {options}")
 

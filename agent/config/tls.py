@@ -124,7 +124,7 @@ def _check_files(settings: Tls) -> Iterator[str]:
 
 
 def _check_certificates(key: str, path: str) -> Iterator[str]:
-    """Yield a warning for each certificate in a file that is invalid or about to expire. Raises ConfigError."""
+    """Yield a warning for each certificate that is not yet valid, expired or about to expire. Raises ConfigError."""
     from cryptography import x509  # imported on demand, because it costs 9 MB and 10% of the startup time
 
     content, now = _read(key, path), datetime.now(UTC)
@@ -145,7 +145,7 @@ def _check_certificates(key: str, path: str) -> Iterator[str]:
 
 
 def _read(key: str, path: str) -> bytes:
-    """Read a PEM file. Raises ConfigError, with `tls.KEY` as the name of the setting."""
+    """Read a PEM file. Raises ConfigError, whose message names the setting `tls.KEY`."""
     try:
         with open_regular(Path(path)) as file:
             return file.read(PEM_MAX)

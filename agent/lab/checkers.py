@@ -1,7 +1,7 @@
 """Each checker tests one property of a simulated or real run, and returns a verdict.
 
-A checker is a function that takes a Timeline. Its keyword arguments, called bounds, are durations in seconds, counts
-or flags; scenario files spell their names with hyphens. Reports show the first line of each checker's docstring.
+A checker is a function that takes a Timeline. Its keyword arguments, called bounds, are counts, flags or durations in
+seconds. Scenario files spell their names with hyphens. Reports show the first line of each checker's docstring.
 """
 
 import inspect
@@ -26,7 +26,7 @@ def detections(run: Timeline, gone: Lifetime, window: float) -> Iterator[tuple[s
     """Yield (observer, detection latency, end of observation) for each agent that could detect a member's exit.
 
     These are the agents that listed the member when it exited, and then stayed running and connected. The latency is
-    `inf` if the observer did not detect the exit in `window` seconds.
+    `inf` if the observer did not detect the exit within `window` seconds.
     """
     last = min(gone.ended + window, run.absent_until(gone.member, gone.ended))
     for observer in run.lives:
@@ -42,7 +42,7 @@ def detections(run: Timeline, gone: Lifetime, window: float) -> Iterator[tuple[s
 
 
 def completeness(run: Timeline, *, within: float = 30.0) -> Verdict:
-    """At most `within` seconds after a crash, every view has marked the member as failed or left, or dropped it.
+    """Every observer marks a crashed member as failed or left, or removes it, in at most `within` seconds.
 
     Until then, agents keep sending requests to the dead member. Paused and isolated observers are ignored.
     """
@@ -106,11 +106,11 @@ def quantile(ordered: Sequence[float], part: float) -> float:
 def accuracy(
     run: Timeline, *, most: float = 0.0, suspicions: float = inf, healthy_only: bool = False, grace: float = 30.0
 ) -> Verdict:
-    """Wrongful accusations are rare. `most` limits false failures, and `suspicions` limits false suspicions.
+    """False accusations are rare: up to `most` false failures and `suspicions` false suspicions are allowed.
 
     An accusation is justified if, in the last `grace` seconds, the member was down, paused, leaving, or cut off from
-    the observer or from half of the agents. The same applies if an accuser was paused, or cut off from the member in
-    both directions. If `healthy-only` is set, accusing a slow member or one with a clock fault is also justified.
+    the observer or from half of the agents. It is also justified if an accuser was paused, or cut off from the member
+    in both directions. If `healthy-only` is set, so is accusing a member that is slow or has a clock fault.
     """
     false: dict[str, list[Evidence]] = {"failed": [], "suspect": []}
     longest = 0.0
@@ -216,11 +216,11 @@ def _accusation(run: Timeline, seen: Seen, lasted: float) -> Evidence:
 
 
 def convergence(run: Timeline, *, within: float = 60.0, listed: bool = False) -> Verdict:
-    """Views agree on the running members at most `within` seconds after a disturbance, and then stay in agreement.
+    """After a disturbance, views agree on the running members in at most `within` seconds, and stay in agreement.
 
-    A disturbance is a change of faults, an agent starting, pausing or exiting, a join, a force-leave or a prune. If
-    `listed` is set, views must also agree about members that are gone. Paused agents and an isolated minority are
-    ignored, and so are periods with other network faults, floods or slow members.
+    Disturbances are joins, force-leaves, prunes, changes to the faults, and agents starting, pausing or exiting. If
+    `listed` is set, views must also agree about members that are gone. The check ignores paused agents and any
+    isolated minority. It skips periods with floods, slow members or other network faults.
     """
     late = []
     settled = []
@@ -251,9 +251,9 @@ def convergence(run: Timeline, *, within: float = 60.0, listed: bool = False) ->
 
 
 def zombie(run: Timeline, *, within: float = 60.0) -> Verdict:
-    """At most `within` seconds after a dead member is pruned, it disappears from all views until it restarts.
+    """A pruned dead member disappears from all views in at most `within` seconds, and stays out until it restarts.
 
-    If the member stays in one view, it can spread to all the others again.
+    If even one view keeps the member, the stale entry can spread to all the others again.
     """
     evidence = []
     judged = undecided = 0
@@ -289,7 +289,7 @@ def zombie(run: Timeline, *, within: float = 60.0) -> Verdict:
 
 
 def resurrection(run: Timeline) -> Verdict:
-    """A dead member that a view has marked as failed or left never reappears there as running, unless it restarts.
+    """Once a view shows a dead member as failed or left, it never shows it as running unless the member restarts.
 
     A violation means that a stale message overrode newer state.
     """
@@ -317,10 +317,10 @@ def resurrection(run: Timeline) -> Verdict:
 
 
 def left_stays_left(run: Timeline, *, within: float = 30.0) -> Verdict:
-    """At most `within` seconds after a member leaves, every view marks it as left or drops it, until it restarts.
+    """A member that leaves is marked as left, or removed, in every view in at most `within` seconds.
 
-    The status matters because agents keep trying to reconnect to failed members. Observers that were cut off from the
-    member are ignored.
+    It must stay that way until it restarts, because agents keep trying to reconnect to members that they see as
+    failed. Observers that were cut off from the member are ignored.
     """
     evidence = []
     judged = undecided = 0
@@ -392,7 +392,7 @@ def never_falls(run: Timeline) -> Verdict:
 
 
 def _predates_restart(run: Timeline, old: Seen, at: float) -> bool:
-    """Whether `old` predates a restart: its incarnation is higher than any that the current process has used."""
+    """Whether `old` predates a restart, meaning that the member's current process never reached its incarnation."""
     lives = run.lives_by_member.get(old.subject, [])
     current = [life for life in lives if life.began <= at < life.ended]
     claims = [

@@ -78,7 +78,7 @@ def run_names(runs: Iterable[tuple[str, str, int]]) -> list[str]:
 
 
 def history_of(file: Path, lines_max: int | None = None) -> History:
-    """Load a history file, or only its first lines. Raises ConfigError."""
+    """Load a history file, or only its first `lines_max` lines. Raises ConfigError."""
     try:
         with file.open(errors="replace") as lines:
             return history.load(islice(lines, lines_max))
@@ -89,14 +89,15 @@ def history_of(file: Path, lines_max: int | None = None) -> History:
 
 
 def logs_beside(file: Path) -> dict[str, Path]:
-    """The log files stored next to a history in a report, by agent."""
+    """The log files that a report stores next to a history file, keyed by agent name."""
     return {path.stem: path for path in sorted((file.parent / "logs" / file.stem).glob("*.log"))}
 
 
 def judge_file(file: Path, by: str | None = None) -> Result:
     """Load a history file and judge the run. Raises ConfigError.
 
-    `by` is the scenario to check. It defaults to a scenario file next to the history, or the one named in its header.
+    `by` names the scenario whose expectations apply. The default is a scenario file next to the history file, or
+    else the scenario named in the history's header.
     """
     recorded = history_of(file)
     beside = [file.with_suffix(SUFFIX), file.with_name(f"{file_name(recorded.scenario)}{SUFFIX}")]

@@ -26,7 +26,7 @@ DRAIN_TIME: Final = 0.5
 
 
 def config_of(spec: ClusterSpec) -> ClusterConfig:
-    """Convert a scenario's cluster to a ClusterConfig. Raises ConfigError if it can only be simulated."""
+    """Convert a scenario's cluster to a ClusterConfig. Raises ConfigError if real agents cannot run it."""
     return ClusterConfig(
         size=spec.size,
         serf=spec.serf,

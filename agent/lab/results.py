@@ -27,7 +27,7 @@ class Result(Struct, frozen=True):
     error: str = ""
     """Why the run did not finish. The first line is a summary."""
     crashed: bool = False
-    """Whether the error is an exception in the engine, which counts as a violation."""
+    """Whether the engine raised an exception. This counts as a violation."""
     logs: Mapping[str, Path] = field(default_factory=dict)
     """The log file of each real agent."""
 
@@ -51,7 +51,7 @@ class Result(Struct, frozen=True):
 
     @property
     def exit_code(self) -> int:
-        """The exit code of `moot lab run`: 0 for an expected result, 1 for an unexpected one, 2 if it is unknown."""
+        """The exit code of `moot lab run`: 0 if the result is as expected, 1 if not, 2 if it is inconclusive."""
         unexpected = {verdict.outcome for expect, verdict in self.verdicts if not self.is_expected(expect, verdict)}
         if self.crashed or unexpected - {Outcome.UNKNOWN}:
             return 1

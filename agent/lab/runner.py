@@ -45,7 +45,7 @@ class Driver(Protocol):
         """Run an operation. Slow operations continue in the background. Raises GossipError."""
 
     def is_reached(self, goal: Goal) -> bool:
-        """Whether all running members see that a goal is reached."""
+        """Whether the goal holds in the view of every running member."""
 
 
 class ScenarioRunner:
@@ -87,14 +87,14 @@ class ScenarioRunner:
     def _run_step(self, step: Step, due: float) -> None:
         for operation in step.do:
             if self._do(operation, strict=not step.lenient) and step.lasts is not None and operation.undoing:
-                # count from the scheduled time, because a late undo could cancel the next fault of the same kind
+                # count from `due`, not from now, because a late undo could cancel the next fault of the same kind
                 end = round(due + step.lasts, TIME_DIGITS)
                 heapq.heappush(self._undo_queue, (end, next(self._order), operation.undoing))
 
     def _wait(self, goal: Goal, within: float, text: str) -> bool:
         driver = self._driver
         began = driver.now
-        deadline = round(began + within, TIME_DIGITS)  # otherwise the simulated clock may never quite reach it
+        deadline = round(began + within, TIME_DIGITS)  # rounded so that the simulated clock can reach it exactly
         self._progress(f"waiting until {text}, {seconds_text(within)} at most")
         while not (reached := driver.is_reached(goal)) and driver.now < deadline:
             self._advance(min(driver.now + POLL_INTERVAL, deadline))
@@ -103,7 +103,7 @@ class ScenarioRunner:
         return reached
 
     def _do(self, operation: Operation, *, strict: bool = True) -> bool:
-        """Run an operation and return whether it may have had an effect. Errors are recorded only if `strict`."""
+        """Run an operation and return whether it may have had an effect. Record errors if `strict` is true."""
         self._progress(operation)
         try:
             self._driver.do(operation)
@@ -111,7 +111,7 @@ class ScenarioRunner:
             self._progress(f"{operation}: {error}")
             if strict:
                 self._driver.history.add(Command(self._driver.now, str(operation), error=str(error)))
-            return not isinstance(error, CommandError | ConfigError)  # these two mean that nothing changed
+            return not isinstance(error, CommandError | ConfigError)  # these errors mean that nothing changed
         return True
 
     def _undo(self, undoing: Operation) -> None:

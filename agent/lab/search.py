@@ -34,7 +34,7 @@ TYPES: Final = {"size": int, "loss": str, **SETTING_TYPES}
 
 @contextmanager
 def workers(jobs: int, dask: str | None = None) -> Iterator[Executor]:
-    """An executor with `jobs` processes, or with the workers of the Dask scheduler at the address `dask`.
+    """Yield an executor that uses `jobs` processes, or a Dask cluster if `dask` is its scheduler's address.
 
     With one job, calls run in this process. Raises GossipError when workers die.
     """
@@ -49,7 +49,7 @@ def workers(jobs: int, dask: str | None = None) -> Iterator[Executor]:
         pool = ProcessPoolExecutor(jobs, mp_context=context, initializer=die_with, initargs=(os.getpid(),))
         with _quiet_threads(), pool as executor:
             try:
-                # worker processes start now and inherit the mask, so that Ctrl-C interrupts this process alone
+                # start the workers with SIGINT blocked, so that Ctrl-C interrupts only this process
                 mask = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
                 for _ in range(jobs):
                     executor.submit(os.getpid)
@@ -65,7 +65,7 @@ def workers(jobs: int, dask: str | None = None) -> Iterator[Executor]:
 
 
 def map_with_progress(executor: Executor, call: Callable[[T], R], items: Sequence[T], title: str = "") -> Iterator[R]:
-    """Yield `call(item)` for each item in order. A `title` enables a progress bar.
+    """Yield `call(item)` for each item in order. Show a progress bar if `title` is given.
 
     Closing the iterator cancels the calls that have not started.
     """
@@ -132,7 +132,7 @@ def axis(text: str) -> tuple[str, list[Setting]]:
 
 
 def with_settings(scenario: Scenario, settings: Mapping[str, Any]) -> Scenario:
-    """Copy a scenario with a different `size`, constant packet `loss`, or different engine settings.
+    """Copy a scenario with `settings` applied: `size`, `loss` (constant packet loss) or engine settings.
 
     Raises ConfigError.
     """
@@ -149,7 +149,7 @@ def with_settings(scenario: Scenario, settings: Mapping[str, Any]) -> Scenario:
 
 
 def measure(trial: Trial) -> Measurement:
-    """Simulate a trial and return its figures, which are cheaper to send between processes than its history."""
+    """Simulate a trial and return only its measurements, because histories are costly to send between processes."""
     result = run(trial.scenario, trial.seed)
     figures = {
         f"{expect.check}.{name}": value
@@ -160,7 +160,7 @@ def measure(trial: Trial) -> Measurement:
 
 
 def summarize(runs: Sequence[Measurement]) -> dict[str, dict[str, float | None]]:
-    """The minimum, median and maximum of each figure. Infinite values become None."""
+    """The minimum, median and maximum of each measurement. Infinite values become None."""
     summaries = {}
     for name in dict.fromkeys(name for measurement in runs for name in measurement.figures):
         values = [measurement.figures[name] for measurement in runs if name in measurement.figures]

@@ -1,4 +1,4 @@
-"""Checkers for what agents provide (events, keys, HTTP, commands) and for scenario goals."""
+"""Checkers for user events, keys, the HTTP API, commands and scenario goals."""
 
 from bisect import bisect_right
 from collections import Counter
@@ -12,7 +12,7 @@ from moot.gossip.text import count
 
 
 def delivery(run: Timeline, *, within: float = 30.0) -> Verdict:
-    """Each user event is delivered once to every agent that keeps running, in at most `within` seconds.
+    """Every agent that keeps running receives each user event exactly once, in at most `within` seconds.
 
     Events trigger handler scripts, so a lost or repeated event means a lost or repeated action.
     """
@@ -124,7 +124,7 @@ def commands(run: Timeline, *, failed: float = 0.0, within: float = inf) -> Verd
 
 
 def reached(run: Timeline) -> Verdict:
-    """Each goal that a step of the scenario waits for is reached in time."""
+    """Every step that waits for a goal reaches it in time."""
     waits = run.history.of(Waited)
     missed = [
         Evidence(wait.at, f"{wait.goal}: not within {took(wait.seconds)}") for wait in waits if not wait.reached

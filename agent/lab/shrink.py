@@ -31,9 +31,9 @@ class Finding(Struct, frozen=True):
     evidence: str
     expect: Expect | None = None
     faults: frozenset[str] = frozenset()
-    """The kinds of faults active at the violation. `down` and `stop` stand for exited and paused agents."""
+    """The kinds of faults active when the violation occurred. `down` means an exited agent, `stop` a paused one."""
     cause: tuple[str, ...] = ()
-    """The operations that a failed wait depends on, such as the `kill` before `3 failed`. Shrinking keeps them."""
+    """The operations that a failed wait depends on, such as `kill` for the goal `3 failed`. Shrinking keeps them."""
 
     def is_like(self, other: "Finding") -> bool:
         """Whether another run went wrong in the same way, and not just because more faults were active."""
@@ -95,7 +95,7 @@ def _overlap(first: str, second: str, names: list[str]) -> bool:
 
 
 def smaller_trials(trial: Trial, first_failing: Callable[[Sequence[Trial]], Trial | None]) -> Iterator[Trial]:
-    """Yield ever smaller failing trials. `first_failing` runs candidates and returns the first that fails."""
+    """Yield successively smaller failing trials. `first_failing` runs candidates and returns the first that fails."""
     changed = True
     while changed:
         changed = False
@@ -112,7 +112,7 @@ def _trials(scenarios: Iterator[Scenario], seed: int) -> list[Trial]:
     return [Trial(scenario, candidate) for candidate in seeds for scenario in candidates]
 
 
-# reductions: each yields simpler scenarios than the given one, the smallest first
+# reductions: each yields simpler versions of a scenario, smallest first
 
 
 def fewer_steps(scenario: Scenario) -> Iterator[Scenario]:
@@ -157,7 +157,7 @@ def shorter(scenario: Scenario) -> Iterator[Scenario]:
 
 
 def _chunks(count: int) -> Iterator[tuple[int, int]]:
-    """Yield index ranges for a list's halves, then its quarters, down to single items. Each pass runs backwards."""
+    """Yield index ranges for a list's halves, quarters and so on, down to single items. Each pass runs backwards."""
     size = (count + 1) // 2
     while size >= 1:
         for last in range(count, 0, -size):

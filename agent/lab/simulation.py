@@ -212,7 +212,7 @@ class Simulation:
             self._start(name, self._peers(name, operation.parts["VIA"]))
 
     def _peers(self, name: str, via: str) -> list[str]:
-        """The peers to join at startup: `via` if given, none if the member has a snapshot, or a few running ones."""
+        """The peers to join at startup: `via` if given, none if there is a snapshot, else a few running members."""
         cluster = self.cluster
         if via:
             return [other for other in select(via, list(cluster.addresses)) if other != name]

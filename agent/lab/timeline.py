@@ -52,12 +52,12 @@ class Period:
         self.affects_all = bool(floods or self.faults.slow) or any(
             fault.loss < 1.0 or fault.transport is not None for fault in links
         )
-        """Whether the faults can distort even the views of agents that can reach each other."""
+        """Whether the faults can make agents misjudge each other even when no link between them is cut."""
         self._agents = agents
         self._cuts: dict[str, tuple[frozenset[str], frozenset[str]]] = {}
 
     def cuts(self, agent: str) -> tuple[frozenset[str], frozenset[str]]:
-        """The agents that `agent` cannot reach, and those that cannot reach it. Both UDP and TCP must be cut."""
+        """The agents that `agent` cannot reach, and those that cannot reach it, because both UDP and TCP are cut."""
 
         def is_cut(source: str, to: str) -> bool:
             return self.faults.is_cut(source, to, "packet") and self.faults.is_cut(source, to, "stream")
@@ -77,7 +77,7 @@ class Timeline:
         self.end = max((record.at for record in history.records), default=0.0)
         self.changes = history.of(Seen)
         self.views: dict[tuple[str, str], list[Seen]] = {}
-        """The changes of each view, by observer and subject, over all lifetimes of the observer."""
+        """The view changes for each (observer, subject) pair, including those from before the observer restarted."""
         self.lives: dict[str, list[Lifetime]] = {}
         self.stops: dict[str, list[Span]] = {}
         """The intervals during which each agent was paused."""
@@ -87,7 +87,7 @@ class Timeline:
         """The times of faults and operations that change views. The initial starts are not included."""
         self.refutations: dict[str, list[Refuted]] = {}
         self.accusations: dict[tuple[str, str], list[float]] = {}
-        """The times at which an agent saw a member as suspect or failed, or was named as its accuser."""
+        """For each (agent, member), when the agent saw the member as suspect or failed, or was named as accuser."""
         self._subjects: dict[str, set[str]] = {}
         self._read(history)
         self._find_disturbances(history)
@@ -157,7 +157,7 @@ class Timeline:
         return next((life for life in self.lives.get(agent, ()) if life.began <= at < life.ended), None)
 
     def crashes(self) -> list[Lifetime]:
-        """The lifetimes that ended without a leave."""
+        """The lifetimes that ended without a graceful leave."""
         return [life for life in self.lifetimes if life.exit_reason in ("killed", "ended") and life.leaving_at == inf]
 
     def running(self, at: float) -> set[str]:
@@ -210,7 +210,7 @@ class Timeline:
     # agreement
 
     def quiet_periods(self) -> Iterator[tuple[float, float]]:
-        """The intervals between disturbances, in which views must converge. The last may be empty."""
+        """The intervals between disturbances, during which views must converge. The last may have zero length."""
         for at, following in pairwise([*self.disturbances, inf]):
             if self._comparable(at):
                 yield at, min(following, self.end)

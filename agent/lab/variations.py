@@ -89,7 +89,7 @@ def _renumber_step(step: AnyStep, names: Sequence[str], mapping: Renumbering) ->
 
 
 def _renumber_operation(operation: Operation, names: Sequence[str], mapping: Renumbering) -> Operation | None:
-    """Renumber an operation's members. Returns None if that empties a selector other than `via` or `by`."""
+    """Renumber an operation's members. Returns None if a selector other than `via` or `by` becomes empty."""
     parts = {}
     for part in SELECTORS:
         if selector := operation.parts.get(part):

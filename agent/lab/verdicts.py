@@ -34,7 +34,7 @@ class Verdict(Struct, frozen=True):
     evidence: tuple[Evidence, ...] = ()
     figures: dict[str, float] = {}
     evidence_count: int = 0
-    """The number of observations before `evidence` was truncated."""
+    """The total number of observations, including those omitted from `evidence`."""
 
 
 def holds(summary: str, **figures: float) -> Verdict:

@@ -23,7 +23,7 @@ CONTAINERS_MAX: Final = 1 << 17
 TRIES_MAX: Final = 3
 """Maximum number of servers to try per call."""
 TIMEOUT: Final = 10.0
-CONNECTION_HINT: Final = "Check that this is an RPC port (4647 by default), and that both sides use TLS or neither"
+CONNECTION_HINT: Final = "Check that this is an RPC port (4647 by default), and that the TLS settings match"
 
 T = TypeVar("T")
 

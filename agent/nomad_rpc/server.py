@@ -122,10 +122,10 @@ class NomadRpcServer:
             elif self.tls is not None and not self.tls_optional:
                 raise WireError("mode", "this server requires TLS")
         if mode != bytes([Mode.RPC]):
-            raise WireError("mode", f"mode {mode.hex()} is not served")
+            raise WireError("mode", f"mode {mode.hex()} is not supported")
         reader = MessageReader(stream, REQUEST_MAX)
         while await self._serve_request(stream, reader):
-            pass  # each request's memory is freed when the call returns, so it is not held while the client is idle
+            pass  # returning from each call frees the request's memory, so an idle client holds none
 
     async def _serve_request(self, stream: trio.abc.Stream, reader: MessageReader) -> bool:
         """Serve one request. Returns False if the client has disconnected."""

@@ -26,7 +26,7 @@ LOG_MAX: Final = 20_000
 
 
 class OperationRequest(Struct, forbid_unknown_fields=True):
-    """The body of a request to `do`: an operation to run, or a fault to undo."""
+    """The body of a request to the `do` endpoint: an operation to run, or a fault to undo."""
 
     operation: str = ""
     undo: str = ""
@@ -59,7 +59,7 @@ class LivePage:
         try:
             operation = body.operation or str(Operation(body.undo).undoing)
             if len(operation) > OPERATION_MAX:
-                raise ConfigError(f"an operation has at most {OPERATION_MAX} characters")
+                raise ConfigError(f"an operation can have at most {OPERATION_MAX} characters")
             return Response(encode(await self._supervisor.do(" ".join(operation.split()))), JSON)
         except GossipError as error:
             return Response(encode({"error": str(error)}), JSON)

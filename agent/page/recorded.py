@@ -40,7 +40,7 @@ class RecordedRuns:
 
 
 def find_histories(path: Path) -> list[Path]:
-    """The history at a path, or all histories in a folder. Raises ConfigError when there is none."""
+    """The given history file, or all history files in the given folder. Raises ConfigError if there are none."""
     files = sorted(path.glob("*.jsonl")) if path.is_dir() else [path]
     for file in files:
         history_of(file, lines_max=1)  # checks the header

@@ -124,7 +124,7 @@ def _text(text: str) -> str:
 
 
 def _junit(runs: Sequence[Result], replays: Sequence[str]) -> bytes:
-    """A document with a suite per run and a case per checker. An unknown outcome counts as an error."""
+    """JUnit XML with a test suite per run and a test case per checker. An unknown outcome counts as an error."""
     root = Xml.Element("testsuites", name="moot")
     for result, replay in zip(runs, replays, strict=True):
         title = f"{result.scenario.name} ({result.history.source}, seed {result.history.seed})"

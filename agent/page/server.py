@@ -47,7 +47,7 @@ NO_STORE_HEADERS: Final = (*HEADERS, ("Cache-Control", "no-store"))
 
 Handler = Callable[[Request], Awaitable[Response]]
 BATCH_TIME: Final = 0.02
-"""How long to collect records before sending, in seconds, so that records that arrive out of order can be sorted."""
+"""How long to collect records before sending them, in seconds. This allows out-of-order records to be sorted."""
 CLOCK_INTERVAL: Final = 1.0
 
 
@@ -118,7 +118,7 @@ def records_handlers(records: Records, header: Callable[[], dict[str, object]]) 
         return Response("\n".join([encode(decode(first) | header() | live).decode(), *lines]).encode(), LINES)
 
     async def stream(request: Request) -> Response:
-        """Stream arrays of new records as Server-Sent Events, and the current time once a second."""
+        """Stream arrays of new records as Server-Sent Events. Also send the current time once a second."""
         position = int_parameter(request.query, "after")
 
         async def write(send: Send) -> None:

@@ -17,7 +17,7 @@ RECEIVE_BYTES: Final = 16 * 1024
 SEND_BYTES: Final = 16 * 1024
 DRAIN_BYTES_MAX: Final = 1024 * 1024
 REQUEST_TIMEOUT: Final = 30.0
-"""Seconds allowed for a header to arrive once it has begun. The arguments then get the same amount of time."""
+"""Seconds allowed from a header's first byte to its last. The arguments then get the same amount of time."""
 SEND_TIMEOUT: Final = 600.0
 """Timeout in seconds for a client that stops reading. It is long because users pipe `monitor` into a pager."""
 CLOSE_TIMEOUT: Final = 1.0
@@ -55,7 +55,7 @@ class RpcConnection:
         self._objects.feed(data)
 
     async def send(self, parts: Iterable[bytes]) -> None:
-        """Queue the parts to be written contiguously. Returns before they are written.
+        """Queue the parts for writing, with no other data in between. Returns before they are written.
 
         A sender that is cancelled while it waits has sent nothing.
         """
@@ -66,7 +66,7 @@ class RpcConnection:
         await self._outgoing.send(())
 
     async def write(self) -> None:
-        """Write until cancelled. Raises BrokenResourceError, and TooSlowError if the client does not read."""
+        """Write until cancelled. Raises BrokenResourceError, or TooSlowError if the client stops reading."""
         async for parts in self._to_write:
             data = bytearray()
             for part in parts:

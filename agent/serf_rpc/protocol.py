@@ -16,7 +16,7 @@ VERSION: Final = 1
 WITHOUT_ARGUMENTS: Final = frozenset({"leave", "list-keys", "members", "stats"})
 KEY_COMMANDS: Final = frozenset({"install-key", "list-keys", "remove-key", "use-key"})
 WITH_BODY: Final = KEY_COMMANDS | {"get-coordinate", "join", "members", "members-filtered", "stats"}
-"""Commands whose response has a body, even if it reports an error."""
+"""Commands whose response has a body, even on error."""
 COMMANDS: Final = (
     WITHOUT_ARGUMENTS
     | WITH_BODY

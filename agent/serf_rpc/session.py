@@ -1,6 +1,6 @@
 """Serves one client of Serf's RPC, from the handshake until the connection closes.
 
-The order of the checks, the error messages and the errors that close the connection are the same as in Serf.
+It matches Serf in the order of its checks, in its error messages, and in which errors close the connection.
 """
 
 import hmac
@@ -160,7 +160,7 @@ class Session:
             except* trio.TooSlowError:
                 log.warn("client stopped reading, connection closed", client=client)
         if self._handshake_scope.cancelled_caught:
-            log.warn("no handshake or authentication in time, connection closed", client=client)
+            log.warn("handshake or authentication timed out, connection closed", client=client)
 
     async def _serve_request(self) -> None:
         if self._has_handshake and self._is_authenticated:
@@ -403,7 +403,7 @@ def _encode_record(kind: str, sender: str = "", payload: bytes = b"") -> bytes:
 
 
 def encode_members(members: Sequence[SerfMember], **before: str) -> Iterator[bytes]:
-    """Encode `{"Members": [...]}` in parts, since pools can be large. Keyword arguments add fields in front."""
+    """Encode `{"Members": [...]}` in parts, since pools can be large. Keyword arguments become leading fields."""
     fields = b"".join(pack_typed(key) + pack_typed(value) for key, value in before.items())
     yield _packer.pack_map_header(len(before) + 1) + fields + pack_typed("Members")
     yield _packer.pack_array_header(len(members))

@@ -31,7 +31,7 @@ IDLE_SECONDS = 10.0
 
 
 def start(plan: Plan) -> Iterator[Row]:
-    """Measure the time until a new agent's client RPC responds, and its memory a second later."""
+    """Measure how long a new agent takes to answer its first RPC request, and its memory use a second later."""
 
     def measure(program: str) -> tuple[float, float, float]:
         with MeasuredPool(plan.poller, [program], fork=False) as pool:

@@ -24,7 +24,7 @@ rng = random.Random(1)
 def join(plan: Plan) -> Iterator[Row]:
     """Measure convergence when all agents join at once.
 
-    A pool of 99 is a worst case, because the number of retransmissions goes up at 100 members.
+    A pool of 99 is a worst case, because it is the largest pool before the retransmit limit goes up.
     """
     for profile, sizes in (("lan", [30, 60, 99, 100]), ("local", [30, 60, 100])):
         for size in [plan.size] if plan.size else sizes:
@@ -95,7 +95,7 @@ def undelivered(plan: Plan) -> Iterator[Row]:
 
 
 def kill(plan: Plan) -> Iterator[Row]:
-    """Time the detection of a killed agent, whose host reports that its ports are closed."""
+    """Measure how long it takes to detect a killed agent whose host reports its ports as closed."""
     for size in [plan.size] if plan.size else [30, 100]:
         with plan.pools(size + plan.repeats) as pools:
             first, last = _detection_times(plan, pools)
@@ -104,7 +104,7 @@ def kill(plan: Plan) -> Iterator[Row]:
 
 
 def vanish(plan: Plan) -> Iterator[Row]:
-    """Time the detection of an agent whose host silently drops all packets."""
+    """Measure how long it takes to detect an agent whose host silently drops all packets."""
     size = plan.size or 100
     with plan.pools(size + plan.repeats) as pools:
         first, last = _detection_times(plan, pools, silent=True)
@@ -120,7 +120,7 @@ def time_between(starts: Sequence[float], ends: Sequence[float]) -> list[float]:
 def _detection_times(
     plan: Plan, pools: Sequence[MeasuredPool], silent: bool = False
 ) -> tuple[list[list[float]], list[list[float]]]:
-    """Repeatedly kill an agent in each pool. Returns the seconds until the first and the last agent notice."""
+    """Repeatedly kill an agent in each pool. Returns the earliest and latest detection time for each kill."""
     first, last = [], []
     for pool in pools:
         pool.follow_logs()

@@ -21,7 +21,7 @@ CPUCLOCK_SCHED = 2
 CLONE_NEWUSER, CLONE_NEWNET = 0x10000000, 0x40000000
 SIOCGIFFLAGS, SIOCSIFFLAGS, IFF_UP = 0x8913, 0x8914, 1
 PIDFD_GETFD = 438
-"""The number of the system call, the same on every architecture."""
+"""The system call number of pidfd_getfd, which is the same on every architecture."""
 SO_ATTACH_FILTER = 26
 DROP_ALL = struct.pack("HBBI", 0x06, 0, 0, 0)
 """A classic BPF program whose only instruction drops the packet."""
@@ -57,8 +57,8 @@ def pss_mib(pid: int) -> float:
 def isolate() -> bool:
     """Move this process, and its future children, into a network namespace that has only loopback.
 
-    Other agents on this machine cannot interfere there, and counting packets needs no root. Returns False if the
-    system does not allow it. The process must be single-threaded.
+    There, other agents on this machine cannot interfere, and counting packets does not require root. Returns False
+    if the system does not allow a new namespace. The process must be single-threaded.
     """
     user, group = os.getuid(), os.getgid()
     flags = CLONE_NEWNET | (CLONE_NEWUSER if user else 0)

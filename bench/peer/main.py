@@ -1,7 +1,7 @@
 """Compare `moot agent --pool serf` with serf in one run.
 
-Prints a table in Markdown. All agents run on loopback, in a network namespace if the system allows that. The exit
-code says whether everything could be measured, not whether the goals were met.
+Prints a table in Markdown. All agents run on loopback, in a network namespace if the system allows it. The exit
+code says whether all benchmarks ran, not whether the goals were met.
 """
 
 import os

@@ -50,7 +50,7 @@ class MeasuredPool(ExitStack):
         super().__init__()
         self.poller = poller
         self.arrivals: dict[str, dict[str, float]] = defaultdict(dict)
-        """When each agent reported each event. Keys are payloads, or status changes such as "n3 failed"."""
+        """Arrival times by event, then by agent. An event is a payload or a status change such as "n3 failed"."""
         self._folder = Path(self.enter_context(tempfile.TemporaryDirectory(prefix="moot-bench-")))
         self._net = Net()
         began = time.monotonic()
@@ -111,7 +111,7 @@ class MeasuredPool(ExitStack):
         return [agent.rpc.call("join", request) for agent in agents]
 
     def join(self) -> None:
-        """Form one pool. Raises OSError if the agents do not agree."""
+        """Join the agents into one pool. Raises TimeoutError if their views do not converge."""
         for _ in range(2):  # the second join tells each agent about any members that gossip failed to announce
             for first in range(1, len(self.agents), CONCURRENT_JOINS):
                 self.poller.wait_for(self.request_joins(self.agents[first : first + CONCURRENT_JOINS]))
@@ -146,7 +146,7 @@ class MeasuredPool(ExitStack):
         return [times.get(agent.name, math.inf) - began for agent in self.agents]
 
     def count_logged(self, pattern: re.Pattern[bytes], subjects: Sequence[MeasuredAgent]) -> int:
-        """Count the matching lines about these agents in all logs."""
+        """Count the lines in all agents' logs that match `pattern` and name one of `subjects`."""
         names = {agent.name.encode() for agent in subjects}
         return sum(name in names for agent in self.agents for name in pattern.findall(agent.log.read_bytes()))
 
@@ -171,7 +171,7 @@ class Plan:
     def pools(
         self, size: int, profile: str = "lan", *options: str, fork: bool = True, mixed: bool = False
     ) -> Iterator[list[MeasuredPool]]:
-        """Yield two converged pools: a moot pool (half serf agents if `mixed` is true) and a serf pool."""
+        """Yield two converged pools: one of moot agents (half moot, half serf if `mixed`) and one of serf agents."""
         with ExitStack() as stack:
             pools = []
             for programs in pool_programs(size, mixed):

@@ -94,7 +94,7 @@ class PolledConnection:
 
 
 class Poller:
-    """Reads from all connections."""
+    """Reads from all RPC connections in one thread."""
 
     def __init__(self) -> None:
         self._selector = selectors.DefaultSelector()

@@ -12,7 +12,7 @@ HEADER = "|  | moot | serf | ratio | goal |\n| --- | ---: | ---: | ---: | --- |\
 class BenchGoal:
     """An upper limit for moot's median.
 
-    If `worst` is true, the limit applies to the maximum. If `ratio` is true, it is a multiple of serf's median.
+    If `worst` is true, it limits moot's maximum instead. If `ratio` is true, `limit` is multiplied by serf's median.
     """
 
     limit: float

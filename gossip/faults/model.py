@@ -20,7 +20,7 @@ Share: TypeAlias = Annotated[float, Meta(ge=0.0, le=1.0)]
 RESEND_FIRST = 0.2
 """Seconds until TCP retransmits a lost segment. The delay doubles with each attempt."""
 RESENDS_MAX = 6
-"""A stream fails after this many losses in a row. That takes 12.6 s, longer than any stream timeout in a LAN."""
+"""A stream fails after this many losses in a row. The retries take 12.6 s, longer than any LAN stream timeout."""
 RETRY_FIRST, RETRY_MAX = 0.2, 1.0
 """The initial and the maximum delay in seconds before a blocked stream is retried."""
 
@@ -29,8 +29,8 @@ class LinkFault(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_un
     """A fault on the links from the members in `source` to those in `to`. In both fields, None means all members.
 
     `loss`, `duplicate` and `reorder` are probabilities per packet; a loss of 1 cuts the link. A reordered packet is
-    delayed by `reorder_delay`, so that later ones overtake it. Streams are never duplicated or reordered, and they
-    resend lost data, which takes time. Every message is delayed by `delay` plus a random time of up to `jitter`. If
+    delayed by `reorder_delay`, so that later ones overtake it. Streams are never duplicated or reordered; lost data
+    is retransmitted after a delay. Every message is delayed by `delay` plus a random time of up to `jitter`. If
     `transport` is None, the fault affects both packets and streams.
     """
 

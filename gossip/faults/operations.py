@@ -1,8 +1,8 @@
 """Operations on a cluster, such as `loss 10% 1>2 udp`, `partition 1,2 3-5` and `kill 3`.
 
-The command line, scenarios, histories and the API share this grammar, which `FORMS` lists. MEMBERS are selectors. A
-WAY is `a>b` for one direction, `a<>b` for both, or `a` for all links to and from that member. A trailing `udp` or
-`tcp` limits a fault to that transport.
+The command line, scenarios, histories and the API share the grammar in `FORMS`. There, MEMBERS is a selector, and
+WAY names links: `a>b` for one direction, `a<>b` for both, or `a` for all links to and from that member. A trailing
+`udp` or `tcp` limits a fault to that transport.
 """
 
 import re
@@ -272,7 +272,7 @@ def _slowness(text: str) -> float:
 
 
 def _clock(text: str) -> Clock:
-    """Parse `+5s drift -1%` or `right`."""
+    """Parse a clock fault such as `+5s drift -1%`, or `right` for a correct clock."""
     if text == "right":
         return TRUE_CLOCK
     offset, _, drift = text.partition("drift ")

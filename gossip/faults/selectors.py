@@ -1,4 +1,4 @@
-"""Selectors name members: `3`, `1-5`, `moot-3`, `moot-*`, `all`, or a list such as `1-5,!3`, where `!` excludes."""
+"""A selector picks members: `3`, `1-5`, `moot-3`, `moot-*`, `all`, or a list such as `1-5,!3` (`!` excludes)."""
 
 import re
 from collections.abc import Sequence
@@ -50,7 +50,7 @@ def _members_of(part: str, names: Sequence[str]) -> Sequence[str]:
 
 
 def select_one(selector: str, names: Sequence[str]) -> str:
-    """Resolve a selector to one name, or return it as is if nothing matches. Raises ConfigError if several match."""
+    """Return the one name that matches, or the selector itself if none does. Raises ConfigError if several do."""
     try:
         selected = select(selector, names)
     except ConfigError:

@@ -15,11 +15,11 @@ from moot.gossip.serf.messages import Query
 from moot.gossip.swim.events import ProtocolEvent
 
 BUFFER = 1024
-"""Default size of a reader's event buffer. It is big enough for the burst of events on joining a large pool."""
+"""Default size of a reader's event buffer. It is big enough for the burst caused by joining a large pool."""
 REPORT_INTERVAL = 60.0
 """Minimum number of seconds between reports of the same error from the same address."""
 REPORTS_MAX = 16
-"""Maximum number of errors reported per REPORT_INTERVAL. Otherwise forged source addresses could flood the log."""
+"""Maximum number of errors reported per REPORT_INTERVAL, so that forged source addresses cannot flood the log."""
 
 
 class PeerUnreadable(Struct, frozen=True):
@@ -36,7 +36,7 @@ class StreamRefused(Struct, frozen=True):
 
 
 class EventsLost(Struct, frozen=True):
-    """The reader was too slow and missed `count` events at this point."""
+    """The reader was too slow and missed `count` events. This event takes their place."""
 
     count: int
 
@@ -60,7 +60,7 @@ class ErrorReports:
         self._limiter_for = per_subject(1 / REPORT_INTERVAL, 1)
 
     def add(self, event: PeerUnreadable | StreamRefused, key: Hashable) -> None:
-        """Publish an error, unless another one with the same `key` was published in the last minute."""
+        """Publish an error if the rate limit allows, but at most once a minute for the same `key`."""
         now = trio.current_time()
         if self._total.due(now) <= now and self._limiter_for(key).allow(now):
             self._total.use(now)

@@ -1,9 +1,8 @@
 """A transport with fault injection, for clusters and chaos tests.
 
-The sender applies the faults to packets, and the client applies them to both directions of a connection. *Passive*
-members, such as Serf agents, cannot apply faults. For their packets and the connections that they open, the receiver
-applies the faults instead. Each message is therefore affected exactly once, provided that all members have the same
-faults.
+For a packet, the sender applies the faults. For a connection, the client applies them in both directions. *Passive*
+members, such as Serf agents, cannot apply faults, so the receiver does it for the packets and connections that come
+from them. Each message is therefore affected exactly once, provided that all members have the same faults.
 """
 
 import functools
@@ -149,7 +148,7 @@ class FaultyTransport(Transport):
         super().drain(functools.partial(self._receive, handle), count_max, within)
 
     def report_refusals(self, handle: Callable[[Address], None]) -> None:
-        """Report ICMP errors, which faults on the return path can drop or delay like any other packet."""
+        """Report ICMP errors. Faults on the return path can drop or delay them like any other packet."""
         injector = self.injector
 
         def receive(to: Address) -> None:

@@ -38,7 +38,7 @@ def replace_file(path: Path, content: bytes, mode: int = 0o600) -> None:
         with suppress(OSError):
             temporary.unlink()
         raise
-    with suppress(OSError):  # syncing the directory is optional, because it may not be readable
+    with suppress(OSError):  # best effort: a directory without read permission cannot be synced
         handle = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
             os.fsync(handle)

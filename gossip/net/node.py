@@ -54,7 +54,7 @@ from moot.gossip.wire.packet import PacketCodec
 T = TypeVar("T")
 
 End: TypeAlias = JoinDone | CommandDone | KeysDone
-"""The events that end a command."""
+"""The events that signal the end of a command."""
 
 
 class _Effects:
@@ -168,7 +168,7 @@ class Node:
         return self.serf.coordinate(name)
 
     def flaps(self, name: str) -> int:
-        """How often a member came back soon after it had failed."""
+        """How many times a member has come back soon after failing."""
         return self.serf.membership.flaps[name]
 
     def subscribe(self, buffer: int = BUFFER) -> AbstractContextManager[trio.MemoryReceiveChannel[NodeEvent]]:
@@ -187,7 +187,7 @@ class Node:
     async def join(
         self, targets: Sequence[str], *, replay: bool = False, skip_live: bool = False
     ) -> list[JoinOutcome]:
-        """Join through all addresses of the targets (`[name/]host[:port]`). Returns an outcome per address, in order.
+        """Join through every address of each target (`[name/]host[:port]`). Returns an outcome per address, in order.
 
         If `replay` is true, a new member also delivers the pool's past user events. If `skip_live` is true, the
         addresses of live members, including the local one, count as joined without being contacted. Raises
@@ -209,9 +209,9 @@ class Node:
         return outcomes
 
     async def leave(self) -> None:
-        """Leave the pool. The node continues to answer until `run` is cancelled."""
+        """Leave the pool. The node keeps responding to its peers until `run` is cancelled."""
         if self._snapshotter is not None and self.serf.state is SerfState.ALIVE:
-            # Cancellation at this point could leave the snapshot with a record of a leave that never happened.
+            # If this were cancelled, the snapshot could record a leave that never happened.
             with trio.CancelScope(shield=True):
                 await self._snapshotter.leave()
         await self._finish(self.serf.leave)
@@ -239,7 +239,7 @@ class Node:
 
     @contextmanager
     def query(self, params: QueryParams) -> Iterator[Answers]:
-        """Send a query; iterate over the result for the replies. Raises CommandError when the query is invalid."""
+        """Send a query and yield an iterator over the replies. Raises CommandError when the query is invalid."""
         replies, receive = trio.open_memory_channel[Any](math.inf)  # at most two replies per member
 
         def begin(now: float) -> tuple[Ticket, Query]:

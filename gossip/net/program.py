@@ -87,19 +87,19 @@ async def member(
 ) -> AsyncIterator[RunningMember]:
     """Join a pool for the duration of the block, then leave it. Works under trio and asyncio.
 
-    `join` lists addresses `host[:port]` of other members; the port defaults to 7946, or to 4648 in a Nomad pool. The
-    block starts after the first attempt to join. As long as the member has no live peers, it keeps retrying at
-    intervals of up to 30 seconds.
+    `join` lists the addresses of other members as `host[:port]`; the port defaults to 7946, or to 4648 in a Nomad
+    pool. The block starts after the first attempt to join. As long as the member has no live peers, it keeps retrying
+    at intervals of up to 30 seconds.
 
     `bind` is the IP address to listen on. It defaults to 127.0.0.1 if all addresses in `join` begin with 127, and
     otherwise to all interfaces. `port` is used for both UDP and TCP; 0 selects a free one. `keys` are the pool's
     encryption keys of 16, 24 or 32 bytes, the primary one first.
 
     Pools of Nomad servers admit only servers. With `pool="nomad"` the member therefore announces itself as a server
-    of the region `programs`: its tags `role`, `region`, `build` and `port` are replaced.
+    in the region `programs`, which overrides any `role`, `region`, `build` and `port` in `tags`.
 
     Raises TypeError, ConfigError or KeyringError for a bad argument, JoinRefused when the pool does not admit the
-    member, and NameTaken when the pool already has a member of this name. JoinRefused and NameTaken can also be
+    member, and NameTaken when the pool already has a member with this name. JoinRefused and NameTaken can also be
     raised while the block is running.
     """
     tags = {} if tags is None else tags

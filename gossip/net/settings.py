@@ -38,7 +38,7 @@ def interface_addresses() -> Iterator[ipaddress.IPv4Address]:
 
 
 def advertised(advertise: tuple[str, int] | None, bound: Address) -> Address:
-    """The address that other members use. This is `advertise` if it is set, and otherwise the bound address.
+    """The address at which other members reach this node: `advertise` if it is set, otherwise the bound address.
 
     Port 0 stands for the bound port. A wildcard bind address is replaced by the host's first private address, as in
     Nomad. Raises ConfigError if the host has no private address, or if `advertise` is not an IP address.

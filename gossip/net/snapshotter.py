@@ -2,14 +2,14 @@
 
 Lines are collected for 500 ms and then appended. Appended lines survive a crash of the process. After a crash of the
 machine, the lines of the last 30 s or so may be missing: as in Serf, the file is synced to disk only when the agent
-leaves or the file is compacted. This avoids waiting for the disk. After a restart, the first member that answers
-provides the missing information.
+leaves or the file is compacted. This avoids waiting for the disk. After a restart, the agent gets the missing
+information from the first member that answers.
 
 After a failed append the file may end with an incomplete line, so nothing more is appended. Instead the file is
 compacted, that is, rewritten from the current state. A failed compaction is retried every 30 s.
 
-Deviation: Serf does not start if it cannot read its snapshot. Here the agent reports the problem and starts without
-the snapshot, and does not change the file.
+Deviation: Serf does not start if it cannot read its snapshot. Here the agent reports the problem, starts without
+the snapshot, and leaves the file unchanged.
 """
 
 import errno
@@ -140,7 +140,7 @@ class Snapshotter:
                 await self._save()
 
     async def leave(self) -> None:
-        """Record that the agent is leaving, and sync the file. Afterwards only clocks are recorded."""
+        """Record that the agent is leaving, and sync the file. After that, only the member clock is recorded."""
         async with self._lock:
             if not self._is_open:
                 return

@@ -28,8 +28,8 @@ STREAMS_MAX = 256
 PUSH_PULLS_MAX = 128
 """Maximum number of push/pulls and other large requests served concurrently, as in memberlist."""
 MEMORY_MAX = 128 * 1024 * 1024
-"""Maximum total size in bytes of all incomplete requests and unsent replies. The same limit applies to each received
-reply. A push/pull of 100,000 members needs about 96 MiB."""
+"""Maximum total size in bytes of all incomplete requests and unsent replies. The same limit applies separately to
+each reply that this node receives. A push/pull of 100,000 members needs about 96 MiB."""
 READ_SIZE = 65_536
 RPC: Final = "an RPC port"
 GOSSIP: Final = "a gossip port"
@@ -216,7 +216,7 @@ class Streams:
         """Close connections until the sum of their weights is at most `maximum`.
 
         The host with the highest total weight loses its heaviest connection, so that no host can block others by
-        keeping connections open. In a tie the oldest connection is closed, because it is most likely stalled.
+        keeping connections open. In a tie the oldest connection is closed, because it is the most likely to be stuck.
         """
         while sum(map(weight, self._served)) > maximum:
             shares: Counter[bytes] = Counter()
@@ -254,11 +254,11 @@ async def refuse_protocol(stream: ByteStream, service: str) -> None:
     await stream.send_all(f"HTTP/1.0 400 Bad Request\r\n\r\n{text}".encode())
     stream.socket.shutdown(trio.socket.SHUT_WR)
     while await stream.receive_some(READ_SIZE):
-        pass  # closing with unread bytes would discard the response
+        pass  # closing with unread data would reset the connection, and the client could lose the response
 
 
 def wrong_port(response: bytes, address: object, remedy: str) -> str:
-    """Build an error message that names the service that sent `response`. Returns "" if the service is unknown."""
+    """Build an error message saying which service sent `response`. Returns "" if the service is unknown."""
     service = next((service for service, mark in _SERVICES.items() if mark in response), "")
     return service and f"{address} is {service}; {remedy}"
 

@@ -47,7 +47,7 @@ class JoinOutcome(Struct, frozen=True):
 def parse_target(text: str, default_port: int) -> tuple[str, int]:
     """Parse a join target into host and port. An IPv6 address without a port needs no brackets.
 
-    Raises ResolveError. The name before a slash is ignored.
+    A `name/` prefix is ignored. Raises ResolveError.
     """
     name, slash, rest = text.rpartition("/")
     if slash and not name:

@@ -13,7 +13,7 @@ from moot.gossip.swim.effects import Timer
 LATENESS_MAX = 0.05
 """If a timer is more than this many seconds late, the process was probably paused or the machine overloaded."""
 SUSPEND_MIN = 0.5
-"""Minimum duration in seconds for a system suspend to be reported to the core."""
+"""A system suspend is reported to the core only if it lasts at least this many seconds."""
 
 
 def time_suspended() -> float:
@@ -85,8 +85,8 @@ class Timers:
         """Fire timers until cancelled. Timers that are set by other timers fire in the next round.
 
         If the process was paused or the machine overloaded, `catch_up` is called first to read the waiting packets.
-        Otherwise a probe could time out although the ack has already arrived. After a system suspend, `on_resume` is
-        called with the duration in seconds before any timer fires.
+        Without that, a probe could time out even though its ack has arrived. After a system suspend, `on_resume` is
+        called before any timer fires. Its argument is the length of the suspend in seconds.
         """
         before = time_suspended()
         while True:

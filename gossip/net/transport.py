@@ -104,7 +104,7 @@ class Transport:
                     raise ConfigError(f"cannot listen on {where}: {(error.strerror or '').lower()}") from error
 
     def report_refusals(self, handle: Callable[[Address], None]) -> None:
-        """Call `handle` with the destination of each packet whose port was unreachable, if the system reports it."""
+        """Call `handle` with the destination of each packet that causes a "port unreachable" error (Linux only)."""
         if _ERROR_QUEUE:
             # even an IPv6 socket needs this IPv4 option, to receive errors for IPv4-mapped addresses
             self._udp.setsockopt(socket.IPPROTO_IP, _IP_RECVERR, 1)
@@ -206,7 +206,7 @@ class Transport:
         return trio.SocketStream(sock)
 
     def close(self) -> None:
-        """Close both sockets. Tasks that wait for them receive an error."""
+        """Close both sockets. Any task that is waiting on them gets an exception."""
         trio.lowlevel.notify_closing(self._udp)
         self._udp.close()
         self._listener.socket.close()

@@ -27,9 +27,9 @@ class BroadcastQueues:
         self._context = context
 
     def put(self, now: float, user: User, done: Action | None = None, name: str | None = None) -> None:
-        """Queue a message. Calls `done(now)` when it reaches its retransmit limit, or is replaced or dropped.
+        """Queue a message. Calls `done(now)` when the message hits its retransmit limit, or is replaced or dropped.
 
-        A message replaces an older one with the same `name`, if given.
+        If `name` is given, the message replaces any queued message with the same name.
 
         Deviation: a message that does not fit into any packet is not queued; Serf keeps it without sending it. A
         queue never exceeds twice its limit; Serf checks the limit only every 30 s, so a flood can fill its memory.
@@ -56,7 +56,7 @@ class BroadcastQueues:
         return messages
 
     def check(self, now: float) -> None:
-        """Drop messages above the queue limit, and report long queues. Called periodically."""
+        """Trim each queue to its limit, and report long queues. Called periodically."""
         config = self._context.config
         for name, queue in self._by_name.items():
             depth = len(queue)

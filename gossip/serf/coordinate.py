@@ -5,10 +5,10 @@ the local coordinate then moves so that their distance better matches the measur
 estimate even for members that have never probed each other. All values are in seconds. The arithmetic matches Serf's
 coordinate package to the last bit, so that mixed pools agree on their coordinates.
 
-Deviation: Serf accepts every finite coordinate. One member that sends 1e308 makes the distance overflow and moves the
-prober to an extreme position, and the adjustment window repeats the effect for 20 probes. A negative error or height
-reverses the forces. Here such coordinates are rejected. If the local coordinate exceeds the same bounds it is reset,
-and so is the window. Within the bounds a malicious member can still distort coordinates, as in every Vivaldi
+Deviation: Serf accepts any finite coordinate. If a member sends 1e308, the distance overflows and the prober moves to
+an extreme position. The bad sample then stays in the adjustment window for 20 probes. A negative error or height
+reverses the forces. Here, out-of-bounds coordinates are rejected. If the local coordinate goes out of bounds, it is
+reset along with the window. Within the bounds, a malicious member can still distort coordinates, as in every Vivaldi
 implementation. Use `distance` as an estimate, not to decide whether to trust a member.
 """
 
@@ -65,7 +65,7 @@ def _adjust(raw: float, a_adjustment: float, b_adjustment: float) -> float:
 
 
 def _norm(vec: Vector) -> float:
-    # add from the left as Go does; `sum` in newer versions of Python and `hypot` round differently
+    # add from left to right, as Go does; `hypot` rounds differently, and so does `sum` since Python 3.12
     a, b, c, d, e, f, g, h = vec
     return sqrt(a * a + b * b + c * c + d * d + e * e + f * f + g * g + h * h)
 
@@ -109,7 +109,7 @@ class CoordinateClient:
         return decode_coordinate(self._probed[name][0]) if name in self._probed else None
 
     def forget(self, name: str) -> None:
-        """Drop the data of a member. Must be called when it is reaped, because nothing else removes it."""
+        """Drop a member's data. Must be called when the member is reaped, because nothing else removes the data."""
         self._probed.pop(name, None)
 
     def update(self, name: str, other: Coordinate, rtt: float) -> bool:
@@ -154,7 +154,7 @@ class CoordinateClient:
     def _apply_force(
         self, vec: Vector, height: float, force: float, offset: Vector, length: float, other_height: float
     ) -> tuple[Vector, float]:
-        """Move a point `force` seconds away from another. `offset` is their difference, and `length` its norm."""
+        """Push a point away from another by `force` seconds. `offset` is their difference, and `length` its norm."""
         if length > ZERO:
             height = max(HEIGHT_MIN, (height + other_height) * force / length + height)
         else:

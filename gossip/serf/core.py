@@ -47,9 +47,9 @@ from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.serf_codec import decode_coordinate, encode_coordinate
 
 PRUNE_LEAD = 8
-"""Lamport ticks to skip before pruning a member that has left.
+"""How far to advance the Lamport clock before pruning a member that has left.
 
-Deviation: Serf agents raise such a member's Lamport time with every push/pull, and would ignore the prune as old.
+Deviation: Serf agents raise such a member's Lamport time with every push/pull, and would otherwise ignore the prune.
 """
 
 
@@ -192,7 +192,7 @@ class Serf(Delegate):
             recent.ignore_before(ltime + 1)
 
     def rejoin(self, now: float, alive: Mapping[str, Address], failed: Mapping[str, Address]) -> None:
-        """Join the pool again through the members saved in a snapshot, and retry until they have been found."""
+        """Join the pool again through the members saved in a snapshot, and keep looking for the missing ones."""
         if (alive.keys() | failed.keys()) - {self.name}:
             self.user_events.ignore_old = False  # deliver the events that the pool sent during the downtime
         self._rejoin.begin(now, alive, failed)
@@ -201,7 +201,7 @@ class Serf(Delegate):
 
     @property
     def clocks(self) -> tuple[int, int, int]:
-        """The Lamport clocks of members, events and queries."""
+        """The current Lamport times of the member, event and query clocks."""
         return self.membership.clock.time, self.user_events.recent.clock.time, self.received_queries.recent.clock.time
 
     def coordinate(self, name: str | None = None) -> Coordinate | None:
@@ -343,7 +343,7 @@ class Serf(Delegate):
         return encode_coordinate(self._context.coordinates.coordinate)
 
     def on_rtt(self, now: float, member: Member, rtt: float, payload: bytes, /) -> None:
-        """Update the coordinate with the round-trip time of a probe in seconds, and the coordinate in its ack."""
+        """Update the local coordinate from a probe's round-trip time (in seconds) and the coordinate in the ack."""
         other = decode_coordinate(payload)
         if payload and (other is None or not self._context.coordinates.update(member.name, other, rtt)):
             self.counters.refused["coordinate"] += 1
@@ -363,8 +363,8 @@ class Serf(Delegate):
         stop = joined or self.state is not SerfState.ALIVE
         is_rejoin = self._rejoin.on_join_finished(now, event.ticket, stop=stop)
         if joined and (is_requested or is_rejoin):
-            # Deviation: Serf sends no join intent after a rejoin, so an old leave intent can make the member appear
-            # to leave
+            # Deviation: Serf sends no join intent after a rejoin, so an old leave intent can still mark the member as
+            # leaving
             self.membership.broadcast_join(now)
         if is_requested:
             self._effects.notify(event)
@@ -392,7 +392,7 @@ class Serf(Delegate):
         self._context.queues.put(now, User(intent), on_sent)
 
     def _reconnect(self, now: float) -> None:
-        """Try to reach a failed member, and a member from the snapshot that has not appeared yet."""
+        """Try to reach one failed member, and one member that is in the snapshot but has not appeared yet."""
         if self.state is SerfState.ALIVE:
             member = self.membership.choose_failed()
             if member is not None:

@@ -25,8 +25,8 @@ class MemberChange(enum.Enum):
 class MemberEvent(ProtocolEvent, frozen=True):
     """A member has changed. `member` is its new state, or its last state if it was reaped.
 
-    `source` names the peer that declared the member dead. It is empty if the change follows from an intent, which has
-    no sender.
+    `source` names the peer that declared the member dead. It is empty if an intent caused the change, because intents
+    do not name their sender.
     """
 
     change: MemberChange
@@ -71,7 +71,7 @@ class QueryReceived(ProtocolEvent, frozen=True):
 
 
 class QueryAcked(ProtocolEvent, frozen=True):
-    """A member has confirmed the receipt of a query."""
+    """A member has acknowledged a query."""
 
     ticket: Ticket
     sender: str
@@ -94,7 +94,7 @@ class QueryDone(ProtocolEvent, frozen=True):
 class KeyReport(Struct, frozen=True):
     """The result of a key operation in the whole pool.
 
-    `asked` is the number of members that were alive, `answers` has their responses by name, and `silent` names the
+    `asked` is the number of members that were alive, `answers` maps names to responses, and `silent` names the
     members that did not respond. `error` is empty or Serf's summary, such as `1/3 nodes reported failure`.
     """
 
@@ -177,7 +177,7 @@ class _Window:
 class Coalescer:
     """Collects events and returns them when they are due. Member events are always returned as MemberEvents.
 
-    Only the user events with the highest Lamport time for each name are returned.
+    If user events with `coalesce` set share a name, only those with the highest Lamport time are returned.
 
     Deviation: Serf compares only the kinds of member events. It therefore misses a join that is quickly followed by a
     tag update, and misses the new tags of a member that failed and came back.

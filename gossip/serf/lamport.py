@@ -6,7 +6,7 @@ from typing import Generic, TypeVar
 
 LTIME_MAX = 2**64 - 1
 JUMP_MAX = 2**24
-"""Above 2**63, one message can advance a clock by at most this much, so that forged times cannot exhaust it."""
+"""The most that one message can advance a clock once it is past 2**63, so that forged times cannot exhaust it."""
 
 
 class LamportClock:
@@ -49,8 +49,8 @@ class Slot(Generic[K]):
 class RecentMessages(Generic[K]):
     """Detects duplicate messages by remembering their keys for the last `size` ticks of a Lamport clock.
 
-    Deviation: Serf limits the number of slots but not their size, so a peer can fill the memory and every
-    push/pull with messages of one Lamport time. Here `budget` limits the whole buffer in bytes. When it is exceeded,
+    Deviation: Serf limits the number of slots but not their size, so a flood of messages with the same Lamport time
+    can exhaust memory and bloat every push/pull. Here `budget` limits the whole buffer in bytes. When it is exceeded,
     the oldest slots are dropped and their Lamport times rejected, because missing a late message is better than
     delivering one twice. A slot accepts at most `slot_keys` keys and `slot_budget` bytes, because peers may
     reject a push/pull with larger slots.
@@ -78,7 +78,7 @@ class RecentMessages(Generic[K]):
             self.minimum = max(self.minimum, ltime)
 
     def add(self, ltime: int, key: K, cost: int) -> bool:
-        """Witness the time and add the key. Returns False if the key is too old, a duplicate or too large."""
+        """Witness the time and add the key. Returns False if the message is too old, too large or a duplicate."""
         if not self.clock.witness(ltime) or ltime < self.minimum or ltime < self.clock.time - self._size:
             return False
         index = ltime % self._size

@@ -86,12 +86,12 @@ class SerfMember(Struct, frozen=True):
 
     @property
     def versions(self) -> tuple[int, ...]:
-        """Protocol minimum, maximum and current, then the same for the delegate protocol; missing ones are 0."""
+        """The minimum, maximum and current protocol version, then the same for the delegate; missing ones are 0."""
         return tuple(self.record.versions[:6].ljust(6, b"\0"))
 
 
 ENTRY_BYTES = 16
-"""Size of a member's push/pull entry in bytes, without the name itself: the length prefix and the Lamport time."""
+"""Bytes that a member's push/pull entry needs besides the name: the length prefix and the Lamport time."""
 
 
 def entry_size(name: str) -> int:
@@ -151,8 +151,8 @@ class SerfTable(PagedTable[SerfMember]):
         self.alive_count = 0
         """Number of members with the status ALIVE, not counting LEAVING ones."""
         self.size = 0
-        """Bytes that the current members take up in a push/pull, estimated on the high side. Members that left are
-        listed twice, so they count twice. Failed members count twice too, as a force-leave can mark them as left."""
+        """An upper bound on the bytes that the members take up in a push/pull. Members that have left count twice,
+        because they are listed twice. So do failed members, because a force-leave can mark them as left."""
         self.live_size = 0
         """The part of `size` for ALIVE and LEAVING members."""
         self.version = 0

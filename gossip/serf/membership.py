@@ -21,8 +21,8 @@ from moot.gossip.swim.members import MEMBERS_MAX, Member
 from moot.gossip.swim.messages import Ack, Alive, StreamMessage, User
 
 TABLE_BYTES_MAX = 3328 * 1024
-"""Maximum size of the members in Serf's part of a push/pull: 80,000 names of 26 bytes. Together with the event buffer
-(4.6 MiB) and Swim's part (12 MiB) it stays below the 20 MiB that a peer accepts.
+"""Maximum size of the members in Serf's part of a push/pull: 80,000 names of 26 bytes. With the event buffer
+(4.6 MiB) and Swim's part (12 MiB) added, a push/pull stays below the 20 MiB that a peer accepts.
 """
 RECENT_MAX = 8192
 """Maximum number of stored intents about unknown members. Their names take up at most 4 MiB."""
@@ -33,7 +33,7 @@ REMINDERS = 50
 PRUNED_MAX = 8192
 """Maximum number of pruned names; the oldest are dropped first."""
 CHECKS_MAX = 128
-"""Maximum number of concurrent TCP checks of pruned members. Skipped members reappear in later push/pulls."""
+"""Maximum number of concurrent TCP checks of pruned members. Any others are checked after a later push/pull."""
 CHECKS_PER_SECOND = 1000
 """Approximate limit on the pings per second that the whole pool sends to one pruned member."""
 
@@ -185,9 +185,9 @@ class Membership:
             return self._store_intent(now, intent)
         is_me = intent.node == self._name
         if is_me and self._context.state is SerfState.ALIVE and intent.ltime >= known.ltime:
-            # Deviation: Serf ignores an intent with the Lamport time that the local member already has. But a
-            # push/pull does not distinguish between the times of join and leave intents, so we may learn that time
-            # before the leave intent arrives. If we ignored it, other members would keep listing us as leaving.
+            # Deviation: Serf ignores the intent if its Lamport time equals ours. But a push/pull does not distinguish
+            # between the times of join and leave intents, so we may have adopted that time before the leave intent
+            # arrives. If we then ignored the intent, other members would keep listing us as leaving.
             self._refute()
             return False
         if intent.ltime <= known.ltime:
@@ -234,7 +234,7 @@ class Membership:
     def _refute(self) -> None:
         """Refute a leave intent about the local member after one gossip interval.
 
-        Deviation: Serf sends a join intent for each leave intent immediately, so a flood of leave intents causes a
+        Deviation: Serf immediately answers each leave intent with a join intent, so a flood of leave intents causes a
         flood of join intents. Here one join intent with a higher Lamport time refutes all the leave intents that
         arrived during the interval.
         """
@@ -320,12 +320,12 @@ class Membership:
     def _repeat_prunes(self, now: float, missed: Sequence[LeaveIntent], members: Collection[Member]) -> None:
         """Repeat the prunes that a peer has missed. `members` is that peer's table.
 
-        Deviation: Serf does not gossip after a push/pull, so peers that missed the prune keep the member, and spread
-        it, until they reap it.
+        Deviation: Serf does not gossip after a push/pull, so a peer that missed the prune keeps the member and passes
+        it on to others until the member is reaped.
         """
         living = {member.name for member in members if member.is_live}
         for intent in missed:
-            # skip members that may have restarted, because Serf agents would remove them although they are alive
+            # skip members that may have restarted, because Serf agents would prune them even if they are alive
             is_back = intent.node in living and self._context.live_record(intent.node) is None
             if not is_back and intent.node not in self.pruned.checking:
                 self._context.queues.put(now, User(intent), name=intent.node)
@@ -333,7 +333,7 @@ class Membership:
     # timers
 
     def reap(self, now: float) -> None:
-        """Remove members that failed or left too long ago, and expired intents and prunes."""
+        """Remove expired intents, expired prunes, and members that failed or left too long ago."""
         for names, timeout in (
             (self._table.failed, self._config.reconnect_timeout),
             (self._table.left, self._config.tombstone_timeout),
@@ -379,7 +379,7 @@ class Membership:
     # the size limit
 
     def has_room(self, name: str) -> bool:
-        """Whether the table has room for that member once failed and left members are evicted.
+        """Whether the table would have room for this member if all failed and left members were evicted.
 
         Deviation: Serf's table has no limit; see `_make_room`.
         """
@@ -389,10 +389,10 @@ class Membership:
         return self._table.live_size + entry_size(name) <= TABLE_BYTES_MAX
 
     def _make_room(self) -> None:
-        """Evict members that left, then failed ones, oldest first, until the table is within its limits.
+        """Evict members until the table is within its limits: left members before failed ones, oldest first.
 
-        Deviation: Serf lists all members that failed within a day. Forged names can fill its memory, and make its
-        push/pulls larger than peers accept. `has_room` limits the members that are alive.
+        Deviation: Serf keeps every failed member for a day, so forged names can fill its memory and make its
+        push/pulls too large for peers to accept. The number of live members is limited by `has_room`.
         """
         table = self._table
         while len(table) > MEMBERS_MAX or table.size > TABLE_BYTES_MAX:
@@ -404,10 +404,9 @@ class Membership:
     # prunes
 
     def _prune(self, now: float, member: SerfMember) -> None:
-        """Remove a member that left. A leaving member first gets time to refute.
+        """Remove a member that has left. A member that is still leaving is first given time to refute.
 
-        Deviation: Serf sleeps in the meantime with its member lock held, and removes the member even if it has
-        refuted.
+        Deviation: Serf holds its member lock while it waits, and removes the member even after a refutation.
         """
         name = member.name
 

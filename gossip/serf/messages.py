@@ -11,7 +11,7 @@ from moot.gossip.record import Address
 class LeaveIntent(Struct, frozen=True):
     """Announces that a member is about to leave, or that an operator has marked it as left (force-leave).
 
-    If `prune` is set, receivers also remove it from their member list.
+    If `prune` is set, receivers also remove the member from their lists.
     """
 
     ltime: int
@@ -65,7 +65,7 @@ class NodeFilter(Struct, frozen=True):
 
 
 class TagFilter(Struct, frozen=True):
-    """Restricts a query to members whose tag contains a match of an RE2 expression."""
+    """Restricts a query to members whose value for `tag` matches an RE2 expression (unanchored)."""
 
     tag: str
     expr: str
@@ -81,7 +81,7 @@ RESPONSE_ACK = 1
 class Query(Struct, frozen=True):
     """A query to all members that match the filters. They respond over UDP to `source`.
 
-    `filters` stay encoded, because a filter that cannot be decoded excludes the receiver but does not make the
+    `filters` are kept encoded, because an undecodable filter only excludes the receiver; it does not make the whole
     message invalid. `timeout_ns` is in nanoseconds.
     """
 

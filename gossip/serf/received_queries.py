@@ -67,7 +67,7 @@ TRUNCATED_MAX = 40
 CONFLICT_DELAY = 1.0
 """Delay in seconds before answering a conflict query about the sender's own name. The sender may have restarted at a
 new address, and the delay lets gossip deliver that address first. A Serf agent waits at least 1.6 s for the
-responses, and exits if they contain the old address or no member.
+responses, and exits if they report its old address or do not know its name.
 """
 KEY_CHANGES_RATE = 4.0
 """Average number of keyring changes per second that other members may request.
@@ -204,7 +204,7 @@ class ReceivedQueries:
         return True
 
     def _tag_matches(self, now: float, condition: TagFilter, value: str) -> bool:
-        """Whether a tag value contains a match. False if the rate limit for evaluating filters is exceeded."""
+        """Whether the expression matches within `value`. False if the rate limit for filters is exceeded."""
         if self._effort.allow(now, cost(condition.expr)):
             expression = compile_expression(condition.expr)
             if self._effort.allow(now, expression.effort(value)):
@@ -239,7 +239,7 @@ class ReceivedQueries:
         return True
 
     def _relay(self, now: float, query: Query, response: QueryResponse) -> bool:
-        """Relay a response through other members if the query requests it. Returns False if it is too large."""
+        """Relay a response through other members if the query asks for relays. Returns False if it does not fit."""
         factor = query.relay_factor
         if not factor or len(self._context.table) < factor + 1:
             return True
@@ -304,7 +304,7 @@ class ReceivedQueries:
             response = KeyResponse(response.result, text, keys[:count], response.primary)
 
     def _answer(self, now: float, query: Query, answer: ConflictResponse | KeyResponse) -> bool:
-        """Send the agent's response to a query, unless it is too large. Returns whether it fits."""
+        """Respond to an internal query. Returns False, and sends nothing, if the response is too large."""
         response = QueryResponse(query.ltime, query.id, self._context.name, 0, encode_serf(answer))
         if not self._fits(response):
             return False

@@ -77,7 +77,7 @@ class Rejoin:
                     self._context.effects.notify(RejoinAbandoned(name))
 
     def _addresses(self, names: Iterable[str]) -> list[Address]:
-        """The addresses of these members, except our own address, which we may have used under another name."""
+        """The addresses of these members, except our own, which the snapshot may list under our previous name."""
         local = self._context.swim.me.address
         addresses = (self._missing[name] for name in names if name in self._missing)
         return [address for address in addresses if address != local]
@@ -110,7 +110,7 @@ class NameCheck:
             self._accepted = len(members) > len(same)  # joining our own address does not count
 
     def _on_ping_end(self, other: Member, now: float, reply: StreamMessage | None, reason: str) -> None:
-        """Report the conflict if the other member answered, or else replace its old entry in the pool."""
+        """Report a conflict if the other member answered. Otherwise announce this member, replacing the old entry."""
         if self._context.swim.leaving:
             return
         if not isinstance(reply, Ack):

@@ -47,12 +47,12 @@ TOO_MANY = "{} queries are already open; wait until some have finished"
 
 @dataclass(slots=True)
 class OpenQuery:
-    """A query that waits for replies. A reply is represented as `(sender, is_ack)`."""
+    """A query that is waiting for replies. A reply is represented as `(sender, is_ack)`."""
 
     ticket: Ticket
     timer: int
     expected: set[tuple[str, bool]] | None
-    """Replies that must arrive to end the query before its deadline; None if they are not known."""
+    """The replies still outstanding, or None if unknown. The query ends early once all of them have arrived."""
     received: set[tuple[str, bool]] = field(default_factory=set)
     unknown_count: int = 0
     key_operation: str = ""

@@ -1,4 +1,4 @@
-"""The snapshot of an agent: the members to join after a restart, and the events that it has already received.
+"""An agent's snapshot: the members to join after a restart, and the Lamport times that the agent has already seen.
 
 It consists of text lines, which the agent appends as events occur and reads at startup. The format is that of Serf's
 snapshot.go, and both programs can read each other's files:
@@ -10,15 +10,14 @@ snapshot.go, and both programs can read each other's files:
     # moot failed: NAME IP:PORT     failed, with its last address
     # …                     a comment
 
-The line about failed members is an extension. Serf ignores it as a comment, and drops it when it compacts the file.
-With this line, an agent can look for the failed members even after a restart. Any later line about the same name
-replaces it.
+The `# moot failed` line is an extension that lets an agent keep looking for a failed member after a restart. Any
+later line about the same name overrides it. Serf treats the line as a comment, and drops it during compaction.
 
-Names are written as the bytes that are on the wire. Members whose names contain a line break or a NUL byte are not
+Names are written exactly as they are on the wire. Members whose names contain a line break or a NUL byte are not
 written, because they could inject lines, and Serf would not understand escapes.
 
-After a crash of the machine, a file may contain NUL bytes instead of the last data written. Text after them is read
-as a separate line.
+After a crash of the machine, a file may contain NUL bytes instead of the last data written. Text after the NULs is
+read as a separate line.
 
 This module does not access files: `replay` parses their contents, and `SnapshotRecorder` returns the lines to append.
 """
@@ -83,8 +82,8 @@ class Restored:
     torn_size: int = 0
     """Size in bytes of an incomplete last line, which was ignored. It must be removed before lines are appended."""
     ignored_leave: bool = False
-    """Whether a `leave` line was ignored because of `rejoin_after_leave`. The line must be removed so that a later
-    start cannot apply it."""
+    """Whether a `leave` line was ignored because of `rejoin_after_leave`. The line must be removed, or it could
+    take effect at a later startup."""
 
 
 class _AddressBook:
@@ -93,7 +92,7 @@ class _AddressBook:
     def __init__(self) -> None:
         self._by_name: dict[str, tuple[bytes, Address]] = {}
         self.size = 0
-        """Bytes that the current members take up in a snapshot, estimated on the high side."""
+        """An upper bound on the bytes that the members take up in a snapshot."""
 
     def __len__(self) -> int:
         return len(self._by_name)
@@ -148,7 +147,7 @@ def replay(chunks: Iterable[bytes], *, rejoin_after_leave: bool) -> Restored:
 
 
 def _lines(chunks: Iterable[bytes], restored: Restored) -> Iterator[bytes]:
-    """Yield each complete line, dropping any NUL bytes and the text before them. Sets `restored.torn_size`."""
+    """Yield each complete line, or only the text after its last NUL byte if it has any. Sets `restored.torn_size`."""
     rest = b""
     for chunk in chunks:
         *lines, rest = (rest + chunk).split(b"\n")

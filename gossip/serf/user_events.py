@@ -13,14 +13,14 @@ from moot.gossip.wire.serf_codec import encode_serf
 
 BUDGET_BYTES = 4736 * 1024
 """Maximum size of the event buffer. It can hold an event of the largest legal size (9216 bytes) in each of 512 slots.
-Push/pulls contain the buffer and must stay below 20 MiB together with the members of Swim and Serf.
+A push/pull, which contains this buffer as well as Swim's and Serf's member lists, must stay below 20 MiB.
 """
 SLOT_EVENTS_MAX = 1000
-"""Maximum number of events with one Lamport time. The push/pull decoder accepts up to 1,024."""
+"""Maximum number of events with the same Lamport time. The push/pull decoder accepts up to 1,024."""
 SLOT_BUDGET_BYTES = 400 * 1024
-"""Maximum size of the events with one Lamport time. The push/pull decoder accepts slots of up to 512 KiB."""
+"""Maximum total size of the events with the same Lamport time. The push/pull decoder accepts up to 512 KiB."""
 COST_BYTES = 64
-"""Size of an event in memory without its name and payload; push/pulls need less than half of that."""
+"""Memory overhead of an event, excluding its name and payload. The overhead in a push/pull is less than half this."""
 EVENTS_MAX = BUDGET_BYTES // COST_BYTES
 """Maximum number of events in the buffer, and of events accepted from one push/pull (about 50 ms of work).
 
@@ -47,7 +47,7 @@ class UserEvents:
         """Whether to ignore the events in the next push/pull."""
         self._joining = False
         self._merged = False
-        """Whether a push/pull with another member was merged."""
+        """Whether a push/pull from another member has been merged yet."""
         self._waiting: list[tuple[User, UserEvent]] = []
         self._slots: Sequence[EventSlot] | None = None
         self._context = context
@@ -55,7 +55,7 @@ class UserEvents:
     def send(self, now: float, name: str, payload: bytes = b"", coalesce: bool = False) -> None:
         """Send an event to all members, including this one.
 
-        Raises CommandError if it is too large or its name is invalid.
+        Raises CommandError if the event is too large or its name is invalid.
         """
         check_text(name)
         event = UserEvent(self.recent.clock.time, name, payload, coalesce)
@@ -92,9 +92,9 @@ class UserEvents:
         return self._slots
 
     def merge(self, now: float, state: SerfPushPull, *, alone: bool) -> None:
-        """Deliver the new events of a push/pull, and the events that were held back until it arrived.
+        """Deliver the new events in a push/pull, and the events that were held back until it arrived.
 
-        `alone` is true if the peer lists only the local member, which means that the agent has joined itself.
+        `alone` is true if the peer lists only the local member, as when the agent joins its own address.
         """
         recent = self.recent
         recent.clock.witness(state.event_ltime - 1)

@@ -33,8 +33,8 @@ class SimCluster:
     """A pool of `n` simulated members, which are called `n0`, `n1` and so on unless `names` is given.
 
     If `serf` is None, the members run only memberlist's protocol. If `wire` is true, messages are really encoded and
-    decoded; the outcome is the same either way. Members with different labels ignore each other. Keyrings and
-    snapshots survive a restart.
+    decoded; the outcome is the same either way. Members with different labels ignore each other. Keyrings survive a
+    restart, and so do snapshots if `snapshots` is true.
     """
 
     host_type = Host
@@ -94,7 +94,7 @@ class SimCluster:
     # members
 
     def boot_cold(self, *, spread: float = 1.0) -> None:
-        """Start the first member now. The others start and join it at random times within `spread` seconds."""
+        """Start the first member now. Each other member starts and joins at a random time within `spread` seconds."""
         stagger = self.random("boot")
         first, *others = self.names
         self.queue.after(0.0, self.start, first)
@@ -123,7 +123,7 @@ class SimCluster:
         self.addresses[name] = Address(bytes((10, number >> 16, number >> 8 & 255, number & 255)), PORT)
 
     def start(self, name: str, join: Sequence[str] = ()) -> None:
-        """Start a member from its snapshot, if it has one, and make it join the given members."""
+        """Start a member and make it join the given members. If it has a snapshot, restore that first."""
         assert name not in self.hosts, f"{name} is running"
         self.starts[name] = self.starts.get(name, 0) + 1
         if self._keys and name not in self.keyrings:
@@ -175,7 +175,7 @@ class SimCluster:
         self.network.detach(self.hosts.pop(name), host_down=host_down)
 
     def restart(self, name: str, join: Sequence[str]) -> None:
-        """Start a member, after killing it if it is running."""
+        """Kill a member if it is running, then start it again."""
         if name in self.hosts:
             self.crash(name)
         self.start(name, join)
@@ -276,7 +276,7 @@ class SimCluster:
         )
 
     def converged(self) -> bool:
-        """Whether all members have started, and each running member lists exactly the running members as alive."""
+        """Whether all members have started, and every view shows just the running members as alive."""
         return self.starts.keys() >= set(self.names) and all(
             {other for other, status in self.view(name).items() if status == "alive"} == self.hosts.keys()
             for name in self.hosts

@@ -31,7 +31,7 @@ class EventQueue:
         """Schedule a call. A call scheduled in the past runs after the calls that are already due."""
         tick = ceil(when * TICKS_PER_SECOND)
         if tick / TICKS_PER_SECOND < when:
-            tick += 1  # the product was rounded down to the tick below
+            tick += 1  # floating-point rounding made the tick too early
         if tick < self._tick:
             tick = self._tick
         slot = self._slots.get(tick)

@@ -35,7 +35,7 @@ class Disk:
         return restored
 
     def append(self, lines: bytes, *, is_full: bool) -> None:
-        """Append lines from `recorder`. If a full disk lost earlier lines, rewrite the whole snapshot instead."""
+        """Append lines from `recorder`. If earlier writes failed on a full disk, rewrite the whole snapshot."""
         if is_full:
             self._is_incomplete = self._is_incomplete or bool(lines)
         elif self._is_incomplete:
@@ -86,7 +86,7 @@ class Host:
         self._dialled: set[Ticket] = set()
         self._reply: StreamMessage | None = None
         self._clock: SkewedClock | None = None
-        """The member's own clock, which is created at its first clock fault."""
+        """The member's own clock, or None until a clock fault is first injected."""
 
     @property
     def now(self) -> float:

@@ -26,7 +26,7 @@ WIRE: Final = WireConfig(compress=True)
 
 @dataclass(slots=True)
 class Traffic:
-    """The packets and stream messages that a member has sent, and their size in bytes without headers."""
+    """How many packets and stream messages a member has sent, and their total size in bytes without headers."""
 
     messages: int = 0
     bytes: int = 0
@@ -42,7 +42,7 @@ class RequestStream(NamedTuple):
 
 
 class Network:
-    """Delivers messages by address, unless a fault in `faults` stops them.
+    """Delivers each message to the host at its destination address, unless a fault blocks it.
 
     If `wire` is true, messages are really encoded and decoded; the outcome is the same either way. `overhead` is the
     number of bytes that encryption adds to a packet.

@@ -17,9 +17,9 @@ _HIDDEN: Final = ("source", "source_node", "filters", "flags", "relay_factor", "
 class Sent(Struct, frozen=True):
     """A packet or stream message, with the time at which it was sent.
 
-    `to` is the name of the receiver, or its address if no member ever used that address. `delays` contains the
-    travel time, or several if a fault duplicated the packet. If the message does not arrive, `failure` is `lost`,
-    `refused`, `unreadable` or `host down`.
+    `to` is the name of the receiver, or its address if no member ever used that address. `delays` contains one
+    travel time for each copy, since a fault can duplicate a packet. If the message does not arrive, `failure` is
+    `lost`, `refused`, `unreadable` or `host down`.
     """
 
     at: float

@@ -103,7 +103,7 @@ class Swim(SwimState):
         return token in self.timers.pending
 
     def on_stream(self, now: float, source: Address, ticket: Ticket, message: StreamMessage) -> None:
-        """Handle the first message of a stream that a peer opened. Without a reply the driver closes the stream."""
+        """Handle the first message of an incoming stream. If we do not reply, the driver closes the stream."""
         self._detect_pause(now)
         if isinstance(message, PushPull):
             self.push_pulls.on_request(now, source, ticket, message)
@@ -128,7 +128,7 @@ class Swim(SwimState):
         self._unreachable_ports.on_refused(now, to, transport)
 
     def on_slept(self, now: float, seconds: float) -> None:
-        """Discard the probes and extend the suspicions after the machine slept or this process was paused.
+        """Discard running probes and extend suspicions after the machine has slept or this process was paused.
 
         The driver's clock may or may not have advanced during the sleep.
         """
@@ -202,7 +202,7 @@ class Swim(SwimState):
     def _await_broadcast(self, timeout: float, done: OnBroadcastEnd, wait: bool = True) -> Action:
         """Start a timeout and return a completion callback for a broadcast. Whichever fires first calls `done`.
 
-        Without live peers, a zero-delay timer calls `done`, so that the command returns before `done` runs.
+        If there are no live peers, the timeout is zero. `done` still runs only after the command has returned.
         """
         wait = wait and self.has_live_peers()
         timer = self.timers.set(timeout if wait else 0.0, lambda now: done(now, wait), Timer.BROADCAST_TIMEOUT)

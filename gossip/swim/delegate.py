@@ -30,11 +30,11 @@ class Delegate:
         return []
 
     def local_state(self) -> object | None:
-        """Our state for a push/pull, or None."""
+        """The delegate's own state to include in a push/pull, or None."""
         return None
 
     def merge_remote_state(self, now: float, remote: PushPull, join: Ticket | None, /) -> None:
-        """Merge `remote.state`, after Swim has merged the members. `join` is set for the reply to `Swim.join`."""
+        """Merge `remote.state`, after Swim has merged the members. `join` is set if `remote` answers our join."""
 
     def on_push_pull_reply(self, now: float, peer: Member, reply: PushPull, /) -> None:
         """Called when a peer replies to a push/pull that was not a join."""

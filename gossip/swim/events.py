@@ -31,7 +31,7 @@ class MemberGone(ProtocolEvent, frozen=True):
 
 
 class MemberSuspected(ProtocolEvent, frozen=True):
-    """A member is now suspect. It may still refute."""
+    """A member is now suspect. It may still refute the suspicion."""
 
     member: Member
     source: str
@@ -72,7 +72,7 @@ class ProbeFailed(ProtocolEvent, frozen=True):
 
 
 class CrashProven(ProtocolEvent, frozen=True):
-    """The member's host reported twice, over UDP and TCP, that nothing listens at its address."""
+    """Nothing listens at the member's address: its host refused both UDP and TCP, in two attempts each."""
 
     member: Member
 

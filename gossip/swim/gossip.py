@@ -141,12 +141,12 @@ class Gossip:
 
     Rounds run only while something is queued, so an idle member does not wake up for them. The first round starts
     immediately. Later rounds are paced to stay within memberlist's maximum byte rate and, on average, its packet
-    rate. A few short messages therefore spread faster than in memberlist, but a whole table does not.
+    rate. A few short messages therefore spread faster than in memberlist, but a large backlog does not.
 
     Deviation: memberlist sends at fixed intervals and only to random peers, so a message may miss some members. Here
     the members form a ring, and each round includes one of our nearest successors on it. If a broadcast lasts k
-    rounds, we cycle through the first k successors. Without packet loss, a message that reaches one member thus
-    reaches all.
+    rounds, we cycle through the first k successors. Unless packets are lost, a message that reaches one member
+    therefore reaches all of them.
     """
 
     def __init__(self, state: SwimState) -> None:
@@ -232,9 +232,9 @@ class Gossip:
             self.schedule(now)
 
     def _peers(self, now: float) -> list[Member]:
-        """The peers of a round: one from the ring, the others at random.
+        """Choose the peers for a round: one successor on the ring, and the others at random.
 
-        Dead members receive gossip for a while, too, so that they can refute.
+        Members that were declared dead still receive gossip for a while, so that they can refute the claim.
         """
         state, config = self._state, self._state.config
         members, fanout, successor = state.members, config.gossip_nodes, None

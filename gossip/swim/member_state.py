@@ -1,8 +1,8 @@
 """Applies alive, suspect and dead messages to the member table.
 
-The `decide_*` functions decide what a message does, and `MemberStates` carries out the decision. At equal
-incarnations dead overrides suspect, and suspect overrides alive. Only a higher incarnation revives a member, and only
-the member itself raises its incarnation, when it refutes.
+The `decide_*` functions decide what a message does, and `MemberStates` carries out the decision. If the incarnations
+are equal, "dead" overrides "suspect", which overrides "alive". Only a higher incarnation revives a member, and only
+the member itself can raise its incarnation, for example to refute a suspicion.
 """
 
 import enum
@@ -53,9 +53,8 @@ def confirmations_needed(mult: int, n: int) -> int:
 def suspicion_remaining(confirmed: int, wanted: int, elapsed: float, shortest: float, longest: float) -> float:
     """Seconds left until a suspect is declared dead; may be negative (memberlist suspicion.go).
 
-    Each confirmation shortens the timeout by less than the one before: `longest - ln(c+1)/ln(k+1) *
-    (longest-shortest)`, in whole milliseconds, never below `shortest`. Here c is `confirmed`, and k is `wanted`,
-    which must be at least 1.
+    The timeout is `longest - ln(confirmed + 1) / ln(wanted + 1) * (longest - shortest)`, in whole milliseconds and
+    never below `shortest`. Each confirmation thus has less effect than the one before. `wanted` must be at least 1.
     """
     share = math.log(confirmed + 1) / math.log(wanted + 1)
     raw = longest - share * (longest - shortest)
@@ -140,7 +139,7 @@ def decide_suspect(known: Member | None, received: Suspect, me: str) -> Decision
 def decide_dead(known: Member | None, received: Dead, me: str, leaving: bool) -> Decision:
     """Classify a dead message (memberlist deadNode).
 
-    A dead member stays dead, even if the message says that it left.
+    A member that is recorded as DEAD keeps that status, even if the message says that it left.
     """
     if known is None or received.incarnation < known.incarnation or not known.is_live:
         return Decision.STALE
@@ -188,8 +187,8 @@ class MemberStates:
         """Apply a suspect or dead message from a peer.
 
         Deviation: messages with the highest possible incarnation are ignored, as they cannot be refuted. memberlist
-        accepts them, so an attacker can remove a member with two forged messages. If a member with that incarnation
-        really fails, each peer detects the failure with its own probes.
+        accepts them, so an attacker can remove a member with two forged messages. If a member with the highest
+        incarnation really fails, each peer detects the failure with its own probes.
         """
         if message.incarnation < UINT32_MAX:
             if isinstance(message, Suspect):
@@ -294,7 +293,7 @@ class MemberStates:
         if state.config.validate_addresses and text_size(received.name) > NAME_MAX:
             return False
         if not versions_compatible(received.versions, state.me.versions):
-            # Deviation: memberlist gossips such a member, which makes every push/pull of the pool fail
+            # Deviation: memberlist gossips about such a member, which makes every push/pull in the pool fail
             return False
         if state.delegate.guard_alive(received) is not None:
             state.counters.guard_refusals += 1
@@ -326,14 +325,14 @@ class MemberStates:
 
 
 def versions_valid(versions: bytes) -> bool:
-    """Whether the protocol range of an alive message is valid. Vectors shorter than three bytes are accepted."""
+    """Whether the protocol range of an alive message is valid. Version lists under three bytes are accepted."""
     return len(versions) < 3 or 0 < versions[0] <= versions[1]
 
 
 def versions_compatible(remote: bytes, local: bytes) -> bool:
     """Whether two members can communicate: each understands the current version of the other, in both protocols.
 
-    Incomplete vectors are accepted.
+    Incomplete version lists are accepted.
     """
     if remote == local or len(remote) < 6 or len(local) < 6:
         return True

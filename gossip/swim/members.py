@@ -37,8 +37,8 @@ class Member(Struct, frozen=True):
     """A member as one node sees it. Immutable, so that tables can share it.
 
     `name` is decoded as UTF-8 with surrogateescape, so that any name encodes to the same bytes again. `meta` is at
-    most 512 bytes (Serf stores its tags there). `versions` normally has the six bytes of `VERSIONS`; received vectors
-    of other lengths are kept as they are.
+    most 512 bytes (Serf stores its tags there). `versions` is normally six bytes, laid out like `VERSIONS`; a
+    received value of any other length is kept as is.
     """
 
     name: str
@@ -113,9 +113,9 @@ class Pages(Generic[T]):
 
 
 MEMBERS_MAX = 1 << 20
-"""Maximum number of members in a table or in a push/pull."""
+"""Maximum number of members in Serf's table."""
 TABLE_BYTES_MAX = 12 * 1024 * 1024
-"""Maximum size of a table in a push/pull, in bytes. Members beyond that are not accepted.
+"""Maximum size of a table in bytes, as encoded in a push/pull. A full table rejects further members.
 
 Deviation: memberlist has no limit, so forged members can fill its memory and grow its push/pulls beyond the 20 MiB
 that newer releases accept. This limit allows 80,000 typical members and leaves 8 MiB for the layer above."""
@@ -132,7 +132,7 @@ def entry_bytes(member: Member) -> int:
 
 
 class NameIndex:
-    """Assigns a table row to each name. The tables of a simulation share one index (`shared`).
+    """Assigns a table row to each name. Set `shared` if several tables use the index, as in a simulation.
 
     A row is free again when no table contains its name. The lowest free rows are used first.
     """
@@ -191,8 +191,8 @@ def _ring_position(name: str) -> tuple[int, str]:
 def is_versioned(member: Member) -> bool:
     """Whether the member has all six protocol version numbers. Only such members take part in push/pulls.
 
-    Deviation: memberlist sends all members and reads a missing version as 0, which makes the merge fail. One
-    datagram that announces a member without versions thus stops all push/pulls of a pool.
+    Deviation: memberlist sends all members and reads a missing version as 0, which makes the merge fail. A single
+    datagram that announces a member without versions can thus break every push/pull in the pool.
     """
     return len(member.versions) >= len(VERSIONS)
 

@@ -22,12 +22,12 @@ class Ping(Struct, frozen=True):
 
 
 def short_ping(seq: int, node: str) -> Ping:
-    """Build a ping without our address. A dummy port adds padding, since agents ignore pings shorter than the ack."""
+    """Build a ping without our address. The dummy port is padding: moot drops a ping that is shorter than its ack."""
     return Ping(seq, node, Address(b"", 1))
 
 
 class IndirectPing(Struct, frozen=True):
-    """Asks a member to ping `target` for the sender. If `nack` is set, the member also reports a timeout."""
+    """Asks a member to ping `target` for the sender. If `nack` is set, the member sends a Nack on timeout."""
 
     seq: int
     target: Address

@@ -1,11 +1,11 @@
 """Port-unreachable detection: a member has crashed if its host reports that nothing listens at its address.
 
-A host answers a UDP packet to a closed port with ICMP "port unreachable", and refuses TCP connections. One such
-report may be late, forged, or true of only one transport, so it merely starts a check: we probe the member
-immediately and try the other transport. If both UDP and TCP are refused, we ask other members to ping it, and we try
-both again after a pause that allows for a quick restart. If both are refused again, the crash is proven. Any ack ends
-the check, even a relayed one. A member therefore cannot be removed by a firewall that rejects only our traffic, or by
-an attacker who can send forged packets only to us.
+A host answers a UDP packet to a closed port with ICMP "port unreachable", and refuses TCP connections. A single
+report may be late or forged, or apply to only one transport, so it merely starts a check: we probe the member
+immediately and try the other transport. If both UDP and TCP are refused, we ask others to ping the member, wait
+briefly in case it is restarting, and try again. If both are refused again, the crash is proven. Any ack ends the
+check, even a relayed one. A member therefore cannot be removed by a firewall that rejects only our traffic, or by an
+attacker who can send forged packets only to us.
 
 An alive message that moves a name to another address starts a check, too. The move is accepted if nothing listens at
 the old address, or if the member left and does not answer there. If the member is recorded as dead or left, an ack
@@ -13,9 +13,9 @@ alone does not block the move, since an agent that changed its address may still
 move, the member must also refute its recorded status.
 
 Deviation: memberlist ignores these reports and waits for a failed probe and the suspicion timeout, about 10 s with
-100 members. We announce the crash sooner, with a normal dead message. memberlist also keeps a crashed member from
-changing its address for 30 s, but lets a member that left do so unchecked. In memberlist, an attacker can
-therefore remove a live member with two forged messages.
+100 members. We announce the crash sooner, with a normal dead message. Also, memberlist makes a crashed member wait
+30 s before it can change its address, but lets a member that left move without any check. An attacker can therefore
+remove a live member from a memberlist pool by forging a leave and then a move.
 """
 
 import enum
@@ -37,9 +37,9 @@ PAUSE = 0.2
 PAUSE_FRACTION = 0.4
 """The pause lasts at least this fraction of the probe timeout, so that relayed acks arrive in time on a WAN."""
 CHECKS_MAX = 32
-"""Maximum number of addresses that are checked at a time. Ordinary probes detect further crashes."""
+"""Maximum number of addresses that are checked at a time. Any other crashes are left to ordinary probes."""
 MOVES_MAX = 256
-"""Address changes are ignored while this many checks are running. Later push/pulls announce them again."""
+"""Address changes are ignored while this many checks are running. Later push/pulls repeat the ignored changes."""
 REPORTS_MAX = 32
 """Maximum number of reports examined per second. Reports can be forged, and each requires a table search."""
 IGNORE_AFTER_RELAY = 60.0
@@ -142,7 +142,7 @@ class UnreachablePorts:
         moved = check.member.status is Status.LEFT
         if check.stage is Stage.ANSWERED:
             known = self._state.members.get(check.member.name)
-            moved = known is None or not known.is_live  # the member did not refute
+            moved = known is None or not known.is_live  # the member did not refute its recorded status
         if moved:
             self._accept_move(now, check)
         else:
@@ -182,7 +182,7 @@ class UnreachablePorts:
         return member
 
     def _on_answer(self, now: float, check: PortCheck, ignore: float) -> None:
-        """End the check after an answer, unless the member is recorded as dead or left and may refute."""
+        """End the check after an answer. If the member is recorded as dead or left, wait for a refutation instead."""
         if check.moved is None or check.member.is_live:
             self._end(now, check, ignore)
         elif check.stage is not Stage.ANSWERED:

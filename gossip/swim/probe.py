@@ -3,7 +3,7 @@
 A probe starts with a ping. If that times out, we ping the target over TCP and ask other members (relays) to ping it
 too. If no ack arrives by the deadline, the target becomes suspect. As in Lifeguard, relays answer with a nack if the
 target is silent. Missing nacks suggest that our own network is at fault, so they worsen our health score, which
-lengthens the following probes.
+extends the deadlines of later probes.
 """
 
 from dataclasses import dataclass
@@ -90,7 +90,7 @@ class Prober:
             self._end()
 
     def discard(self) -> None:
-        """Discard all probes after a pause, since answers may be waiting unread, and requesters have given up."""
+        """Discard our probe and all relayed pings after a pause: acks may be unread, and requesters have given up."""
         self._end()
         self._relays.clear()
         self.overdue_at = inf
@@ -108,7 +108,7 @@ class Prober:
 
         Deviation: memberlist sends the ack to any address that the ping names, and adds gossip and a coordinate. An
         attacker can exploit this to drain the broadcast queue, or flood a third party. Here the ack goes to the
-        sender of the packet, without gossip, and only acks to validated members are longer than the ping.
+        sender of the packet, without gossip, and is no longer than the ping unless the sender is a validated member.
         """
         state = self._state
         if ping.node and ping.node != state.name:
@@ -241,7 +241,7 @@ class Prober:
         me = state.me
         ping = Ping(seq, target.name, me.address, me.name)
         if config.buddy and target.status is Status.SUSPECT:
-            # Lifeguard's buddy system: the suspect learns of the suspicion first, so that it can refute in time
+            # Lifeguard's buddy system: send the suspicion with the ping, so that the suspect can refute it in time
             suspicion = Suspect(target.incarnation, target.name, me.name)
             state.send(target.address, ping, suspicion, crc=target.protocol_max >= CRC_PROTOCOL_MIN)
         else:
@@ -258,7 +258,7 @@ class Prober:
             self._probe = None
 
     def _next_target(self, now: float) -> Member | None:
-        """The next alive or suspect member, urgent ones first. None if a whole pass finds none."""
+        """The next alive or suspect member to probe, urgent ones first. Returns None if there is no such member."""
         state, table = self._state, self._state.members
         while self._urgent:
             name = next(iter(self._urgent))

@@ -1,4 +1,4 @@
-"""Push/pull: the exchange of whole member tables over TCP, for joins and at intervals with a random member.
+"""Push/pull: exchanging whole member tables over TCP, both when joining and periodically with a random member.
 
 Push/pull repairs what gossip missed. If the peer lists a member as dead, we only suspect that member, so that it can
 refute the claim if the peer is wrong.
@@ -62,9 +62,9 @@ class ExtraPushPulls:
         self._new_count = 0
         """Number of members that have joined since the last push/pull began."""
         self._streak = 0
-        """Number of consecutive push/pulls that showed one side to be missing members."""
+        """Number of consecutive push/pulls in which one side lacked some members."""
         self._busy = False
-        """Whether the timer or a push/pull is running."""
+        """Whether an extra push/pull is scheduled or running."""
 
     def on_new_member(self, now: float) -> None:
         """Schedule a push/pull if enough of the live members are new."""
@@ -79,7 +79,7 @@ class ExtraPushPulls:
             self._limiter.use(now)
 
     def on_end(self, now: float, reply: StreamMessage | None) -> None:
-        """Schedule another push/pull if we learned of new members, or if the peer knew fewer than we do."""
+        """Schedule another push/pull if we learned of new members, or if the peer knew fewer members than we do."""
         self._busy = False
         peer_count = sum(member.is_live for member in reply.members) if isinstance(reply, PushPull) else math.inf
         if self._new_count or peer_count < self._state.members.live_count:
@@ -110,7 +110,7 @@ class PushPullSync:
         member_states.on_new_member = self._extra.on_new_member
 
     def start(self) -> None:
-        """Start the timer: the first push/pull follows after one to two intervals."""
+        """Start the timer. The first push/pull runs after one to two intervals."""
         state = self._state
         stagger = state.rng.random() * state.config.push_pull_interval
         state.timers.set(stagger + self._interval(), self.on_tick, Timer.PUSH_PULL)
@@ -213,8 +213,8 @@ class PushPullSync:
         """The members of a remote table that differ from our records.
 
         If the merge needs several batches, known members come first: the delegate merges its own state after the
-        first batch, and must know by then which members are gone. Unknown members that are not alive are left out,
-        since older agents send every member that ever left.
+        first batch, and must know by then which members are gone. Such a merge also skips unknown members that are
+        not alive, since older agents send every member that ever left.
         """
         members = self._state.members
         found = members.differing(remote)
@@ -253,7 +253,7 @@ def _version_pairs(members: Collection[Member]) -> Collection[tuple[bytes, bool]
 
 
 def versions_conflict(remote: Collection[Member], local: Collection[Member]) -> str | None:
-    """Why two tables cannot be merged, or None (memberlist verifyProtocol).
+    """Return the reason why two tables cannot be merged, or None if they can (memberlist verifyProtocol).
 
     The current versions of **every** entry, even of dead members, must lie within the range that all alive members
     understand.

@@ -73,7 +73,7 @@ class SwimState:
     delegate: Delegate
     rng: Random
     name_index: NameIndex | None = None
-    """An index that simulated members share."""
+    """The index shared by all members of a simulation; None gives the table its own index."""
     counters: Counters = field(default_factory=Counters)
     contacts: Contacts | None = None
     """Records which members answer; None to disable."""
@@ -85,7 +85,7 @@ class SwimState:
         self.health_score = 0
         """Lifeguard's score; 0 is healthy. Its only effect is to scale the probe deadline by `health_score + 1`."""
         self.leaving = False
-        """Set by `leave` and never reset. A leaving member does not refute."""
+        """Set by `leave` and never reset. A leaving member does not refute messages about itself."""
         self.incarnation = 0
         """The highest incarnation that we have used."""
         self._seq = 0

@@ -18,7 +18,7 @@ RETRY_INTERVAL = 5.0
 HOSTS_MAX = 65_536
 """Maximum number of hosts to remember. A forgotten host is pinged again."""
 WAITING_MAX = 256
-"""Maximum number of user messages that wait for their hosts to answer."""
+"""Maximum number of user messages held back until their destination hosts have answered."""
 
 
 class Validation:

@@ -57,7 +57,7 @@ def _source(fields: Fields, key: bytes) -> Address | None:
 def _member(name: str, at: Address, meta: bytes, incarnation: int, state: int, versions: bytes) -> Member:
     """Validate the member in an alive message or a push/pull.
 
-    Deviation: a member needs a name, and its meta is limited to 512 bytes, as in newer releases of memberlist.
+    Deviation: a member needs a name, and its metadata is limited to 512 bytes, as in newer memberlist releases.
     """
     if not name:
         raise WireError("name", "a member without a name")

@@ -9,7 +9,7 @@ DEPTH_MAX: Final = 4
 COMPOUND_MAX: Final = 255
 """Maximum number of parts in a compound message. The count is stored in one byte."""
 PARTS_MAX: Final = COMPOUND_MAX
-"""Maximum number of messages in a packet, including those in nested compounds, which legitimate senders never use."""
+"""Maximum number of messages in a packet, counting those in nested compounds (which real peers never send)."""
 REQUESTS_MAX: Final = 8
 """Maximum number of pings in a packet. Legitimate senders send one; answering many would amplify an attack."""
 PACKET_ERRORS_MAX: Final = 8
@@ -39,7 +39,7 @@ MEMBER_CACHE_MAX: Final = 16 * 1024 * 1024
 """Size of the cache of decoded members, which rarely change between push/pulls. It holds about 18,000 members."""
 
 USER_MAX: Final = PACKET_MAX
-"""Maximum size of a user message on a stream. Neither memberlist nor Serf sends such messages."""
+"""Maximum size of a user message on a stream. Neither memberlist nor Serf sends user messages over TCP."""
 
 NAME_MAX: Final = 1024
 """Maximum size of a member's name. The protocol has no limit, but a longer name would not fit into a packet."""
@@ -62,5 +62,5 @@ KEY_SIZES: Final = (16, 24, 32)
 KEYS_MAX: Final = 256
 """Maximum number of keys in a keyring, since each may have to be tried on a packet. memberlist has no limit."""
 TRIED_BYTES_MAX: Final = 4 * STREAM_MAX
-"""Maximum number of bytes to decrypt while searching for a message's key. Four keys are tried on the largest
-push/pull, and all keys on messages under 320 KiB. memberlist has no limit, so attackers can stall it for seconds."""
+"""Maximum number of bytes to decrypt while searching for a message's key. This allows four keys for the largest
+push/pull, and all keys for messages under 320 KiB. memberlist has no limit and can be stalled for seconds."""

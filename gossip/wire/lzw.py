@@ -37,7 +37,7 @@ _LITERALS: Final = [bytes((value,)) for value in range(256)] + [b"", b""]
 
 
 def decompress(data: bytes, limit: int) -> bytes:
-    """Decompress LZW data. Raises LimitExceeded above `limit` bytes of output, and WireError for invalid data.
+    """Decompress LZW data. Raises LimitExceeded if the output exceeds `limit` bytes, WireError for invalid data.
 
     Bytes after the end code are ignored. Peak memory use is twice the size of the output, plus at most
     `TABLE_SIZE_MAX` for the code table.
@@ -93,8 +93,8 @@ def decompress_chunks(data: bytes, limit: int) -> Iterator[bytes]:
 def _codes(data: bytes, at: int, count: int, width: int) -> Sequence[int]:
     """Unpack `count` codes of `width` bits each, starting at bit `at`.
 
-    A large batch is treated as one integer, in which each code is padded to 16 bits with a few shifts: first the
-    upper half of the codes is shifted left, then the upper half of each half, and so on.
+    A large batch is read as one integer, and a few shifts spread the codes out to 16 bits each: first the upper half
+    of the codes is shifted left, then the upper half of each half, and so on.
     """
     stop = at + count * width
     bits = int.from_bytes(data[at >> 3 : (stop + 7) >> 3], "little") >> (at & 7)
@@ -157,7 +157,7 @@ def _compress_to_codes(data: bytes) -> Iterator[int]:
     table: dict[tuple[int, int], int] = {}
     if data:
         code = data[0]
-        for byte in chain(data[1:], [END]):  # END extends no string, so it flushes the last code
+        for byte in chain(data[1:], [END]):  # END is never found in the table, so it flushes the last code
             if longer := table.get((code, byte)):
                 code = longer
                 continue

@@ -66,7 +66,7 @@ class DecodedPacket:
         self._add(data, 0)
 
     def _add(self, data: bytes, depth: int) -> None:
-        """Decode one message, which may contain others. Raises WireError, but keeps the earlier messages."""
+        """Decode one message, which may contain others. If this raises WireError, earlier messages are kept."""
         kind = data[0] if data else None
         if kind != COMPOUND and kind != COMPRESS:
             if kind in (codec.PING, codec.INDIRECT_PING):
@@ -101,7 +101,7 @@ class DecodedPacket:
                 return
             size = data[index] << 8 | data[index + 1]
             if size > len(data) - offset:
-                self.errors.append(WireError("truncated", "a compound without all its parts"))
+                self.errors.append(WireError("truncated", "a compound message with missing parts"))
                 return
             if self._parts >= limits.PARTS_MAX:
                 self.errors.append(LimitExceeded("parts", f"more than {limits.PARTS_MAX} parts in a packet"))
@@ -145,7 +145,7 @@ class PacketCodec:
         return self._header + plain
 
     def encode_all(self, messages: Sequence[PacketMessage], crc: bool) -> list[bytes]:
-        """Encode as many datagrams as necessary, with up to 255 messages each."""
+        """Encode the messages into as many datagrams as necessary, with up to 255 in each."""
         step = limits.COMPOUND_MAX
         return [self.encode(messages[start : start + step], crc) for start in range(0, len(messages), step)]
 

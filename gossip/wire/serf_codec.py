@@ -157,7 +157,7 @@ def _kind_and_fields(message: object) -> tuple[int, Fields | None]:
         case ConflictResponse():
             return CONFLICT_RESPONSE, None
         case KeyRequest():
-            return KEY_REQUEST, {b"Key": message.key}  # Serf does not write an empty key as nil
+            return KEY_REQUEST, {b"Key": message.key}  # Serf writes an empty key as empty bytes, not as nil
         case Relay((ip, port), name):
             return RELAY, {b"DestAddr": {b"IP": ip or None, b"Port": port, b"Zone": ""}, b"DestName": name}
         case SerfPushPull():
@@ -222,7 +222,7 @@ def decode_coordinate(payload: bytes) -> Coordinate | None:
 def read_state(cursor: Cursor, on_error: Callable[[WireError], None]) -> Slices[SerfPushPull]:
     """Decode Serf's part of a push/pull: a type byte and up to 20 MiB of state. Raises WireError.
 
-    Invalid event slots and overlong names, which Serf accepts, are left out and reported to `on_error`.
+    Unlike Serf, this function skips invalid event slots and overlong names, and reports them to `on_error`.
     """
     if (yield from cursor.take(1))[0] != STATE:
         raise WireError("state", "the user state is not in Serf's format")

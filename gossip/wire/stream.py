@@ -44,7 +44,7 @@ class StreamReader:
         self.kind: int | None = None
         """The type byte of the message, once label, encryption and compression have been removed."""
         self.errors: list[WireError] = []
-        """Errors in parts of the message that were skipped, such as a member, an event or Serf's state."""
+        """Errors for the invalid parts that were skipped, such as a member, an event or Serf's state."""
 
     @property
     def memory_used(self) -> int:
@@ -172,7 +172,7 @@ class StreamReader:
     def _user(self) -> Slices[User]:
         header = as_fields((yield from self._cursor.value()), (b"UserMsgLen",))
         size = i64(header, b"UserMsgLen")
-        # Deviation: memberlist accepts up to 20 MiB, but neither it nor Serf sends such messages.
+        # Deviation: memberlist accepts up to 20 MiB, but neither it nor Serf sends user messages over TCP.
         if not 0 <= size <= limits.USER_MAX:
             raise LimitExceeded("user", f"a user message of {size} bytes")
         raw = yield from self._cursor.take(size)
@@ -211,5 +211,5 @@ _TEXTS: Final = {
 
 
 def error_text(error: WireError) -> str:
-    """The text for an ErrorReply, in memberlist 0.2's wording where it has an equivalent error."""
+    """The text for an ErrorReply. Uses the wording of memberlist 0.2 if that release has an equivalent error."""
     return _TEXTS.get(error.kind, str(error))

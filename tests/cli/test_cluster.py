@@ -173,7 +173,10 @@ def test_a_detached_cluster_serves_the_documented_endpoints_at_every_address() -
     moot("chaos", "kill", "moot-client-1")
     moot("chaos", "start", "moot-client-1")
     until(partial(knows_servers, client), "the list of servers after a restart")
-    assert "cluster moot is running; `moot cluster down --name moot`" in moot("cluster", "up", "1").stderr
+    assert (
+        "cluster moot is running; shut it down with `moot cluster down --name moot`"
+        in moot("cluster", "up", "1").stderr
+    )
     assert moot("cluster", "down").stdout == "cluster moot: 3 agents ended\n"
     assert not any(is_running(agent["pid"]) for agent in agents)
 

@@ -95,7 +95,7 @@ def test_tags_change_for_the_whole_pool(three: list[Agent]) -> None:
     ("arguments", "message"),
     [
         (["force-leave", "n22.global"], "n1 knows no member n22.global; did you mean n2.global?"),
-        (["rtt", "zzz"], "n1 knows no member zzz; `moot members` lists them"),
+        (["rtt", "zzz"], "n1 knows no member zzz; `moot members` lists all members"),
         (["force-leave", "n1"], "n1.global: that is the agent you asked"),
         (["force-leave", "n3"], "n3.global: running, so it refuted a force-leave. Stop that agent first"),
         (["event", "big", "x" * 600], "user event exceeds configured limit of 512 bytes before encoding; send less"),
