@@ -66,7 +66,7 @@ class Agent:
         self._reread = reread
         self._gate = gate
         self._tls = self._read_tls(settings)
-        self._descriptors_warning = raise_file_limit()
+        self._descriptors_warning = increase_file_limit()
         self._data_dir = Path(settings.data_dir) if settings.data_dir else None
         self.node_id = node_id(self._data_dir)
         self.identity = Identity(
@@ -365,7 +365,7 @@ def rpc_limits(limits: config.LimitsBlock) -> RpcLimits:
     )
 
 
-def raise_file_limit() -> str | None:
+def increase_file_limit() -> str | None:
     """Increase the file descriptor limit, but no more than needed, because event handlers inherit it.
 
     Returns a warning if the system limit is too low.

@@ -67,13 +67,13 @@ class Problem(Struct, frozen=True):
         return f"{command} --address {quote(facts.address)}" if needs_address else command
 
 
-def findings(facts: Facts) -> list[Problem]:
+def find_problems(facts: Facts) -> list[Problem]:
     """Find all problems, listing causes before their effects."""
     # a failed join already explains any refused messages
     causes = [*(list(_failed_joins(facts)) or _refused(facts)), *_wrong_addresses(facts)]
-    explained = {name for finding in causes for name in finding.members}
+    explained = {name for problem in causes for name in problem.members}
     effects = [*_silent(facts, explained), *_gone(facts, explained)]
-    return [*causes, *(finding for finding in effects if finding.members), *_duplicates(facts), *_accusations(facts)]
+    return [*causes, *(problem for problem in effects if problem.members), *_duplicates(facts), *_accusations(facts)]
 
 
 def _failed_joins(facts: Facts) -> Iterator[Problem]:

@@ -43,7 +43,7 @@ from moot.gossip.record import Address
 T = TypeVar("T")
 ADD: Final = re.compile(r"add(?: (?P<count>\d{1,3}))?(?: (?P<kind>serf))?(?: (?P<alone>alone))?")
 """`add 2` starts two more agents, which join the others. With `alone` they do not join."""
-FAULTS_TIMEOUT: Final = 30.0
+AGENT_TIMEOUT: Final = 30.0
 """How long to wait for the agents to apply new faults or to start listening, in seconds."""
 PEERS_MAX: Final = 3
 """How many members a restarted agent tries to join."""
@@ -122,7 +122,7 @@ class Supervisor:
         else:
             operation = Operation(text)
             agents, result = await self._run_operation(operation)
-            undo = str(operation.undoing or "")
+            undo = str(operation.inverse or "")
         now = self.records.now()
         self.records.add(Command(now, text, "", now - began, "", result))
         return OperationResult(did=text, agents=agents, faults=self.faults(), result=result, undo=undo)
@@ -208,7 +208,7 @@ class Supervisor:
                 await self._start_moot(agent, joins[agent.name], [listening, write_end])
         os.close(write_end)
         await self._distribute_faults()
-        with trio.move_on_after(FAULTS_TIMEOUT):
+        with trio.move_on_after(AGENT_TIMEOUT):
             await trio.lowlevel.wait_readable(listening)
         os.close(listening)
         for agent in agents:
@@ -232,7 +232,7 @@ class Supervisor:
     async def _start_serf(self, agent: ClusterAgent, join: Sequence[str]) -> None:
         command = launch.serf_command(self.directory, agent, self.config, join)
         await self.processes.until(lambda: agent.name not in self._proxies)  # the old proxy must release the port
-        injector = FaultInjector(agent.name, relays=True)
+        injector = FaultInjector(agent.name, is_proxy=True)
         transport = FaultyTransport.bind(agent.host, agent.gossip_port, Counters(), injector)
         self._proxies[agent.name] = injector
         self._record_start(agent)
@@ -304,14 +304,14 @@ class Supervisor:
         for injector in self._proxies.values():
             apply_faults(injector, self._current_faults())
         running = [agent for agent in self.agents.values() if agent.kind != "serf" and agent.state == "running"]
-        with trio.move_on_after(FAULTS_TIMEOUT) as scope:
+        with trio.move_on_after(AGENT_TIMEOUT) as scope:
             await self.processes.until(
                 lambda: all(
                     agent.state != "running" or self._applied.get(agent.name, 0) >= version for agent in running
                 )
             )
         if scope.cancelled_caught:
-            raise ClusterError(f"some agents have not applied the faults after {FAULTS_TIMEOUT:g} s")
+            raise ClusterError(f"some agents have not applied the faults after {AGENT_TIMEOUT:g} s")
 
     # operations
 
@@ -331,7 +331,7 @@ class Supervisor:
                     raise CommandError("none of the selected agents is running")
                 if "MEMBER" in parts:
                     name = select_one(parts["MEMBER"], self._names)
-                    operation = operation.having(MEMBER=self.agents[name].member if name in self.agents else name)
+                    operation = operation.with_parts(MEMBER=self.agents[name].member if name in self.agents else name)
                 if operation.verb == "event":
                     self.records.add(EventSent(self.records.now(), by, parts["NAME"], parts["PAYLOAD"]))
                 return [], await self._run_in_thread(run_command, self.agents[by], operation)
@@ -350,7 +350,7 @@ class Supervisor:
                 ]
             except ConfigError:  # the target is an address outside this cluster
                 targets = [operation.parts["TARGETS"]]
-            single = operation.having(MEMBERS=name, TARGETS=",".join(targets))
+            single = operation.with_parts(MEMBERS=name, TARGETS=",".join(targets))
             results.append(await self._run_in_thread(run_command, self.agents[name], single))
         return "; ".join(results)
 

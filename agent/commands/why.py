@@ -21,7 +21,7 @@ from moot.agent.commands.console import (
     print_json,
     print_wrapped,
 )
-from moot.agent.why import PORT_ANSWERS, Facts, Problem, abridge, findings
+from moot.agent.why import PORT_ANSWERS, Facts, Problem, abridge, find_problems
 from moot.gossip.errors import GossipError
 from moot.gossip.text import count, printable
 from moot.http.client import ApiClient, ApiError, EventFollower, Unreachable
@@ -58,7 +58,9 @@ def why(member: str | None, address: str | None, as_json: bool) -> int:
             name = full_name(facts.observer, facts.members.values(), member) if member else ""
     except (click.ClickException, GossipError) as error:
         raise AgentUnavailable(str(error)) from None
-    problems = [problem for problem in findings(facts) if not name or name in (*problem.members, *problem.others)]
+    problems = [
+        problem for problem in find_problems(facts) if not name or name in (*problem.members, *problem.others)
+    ]
     if as_json:
         listing = [
             {

@@ -86,10 +86,10 @@ class ScenarioRunner:
 
     def _run_step(self, step: Step, due: float) -> None:
         for operation in step.do:
-            if self._do(operation, strict=not step.lenient) and step.lasts is not None and operation.undoing:
+            if self._do(operation, strict=not step.lenient) and step.lasts is not None and operation.inverse:
                 # count from `due`, not from now, because a late undo could cancel the next fault of the same kind
                 end = round(due + step.lasts, TIME_DIGITS)
-                heapq.heappush(self._undo_queue, (end, next(self._order), operation.undoing))
+                heapq.heappush(self._undo_queue, (end, next(self._order), operation.inverse))
 
     def _wait(self, goal: Goal, within: float, text: str) -> bool:
         driver = self._driver
@@ -114,14 +114,14 @@ class ScenarioRunner:
             return not isinstance(error, CommandError | ConfigError)  # these errors mean that nothing changed
         return True
 
-    def _undo(self, undoing: Operation) -> None:
+    def _undo(self, inverse: Operation) -> None:
         """Undo a fault. If that fails, retry member by member, because some may have started or exited since."""
-        if self._do(undoing, strict=False) or undoing.verb not in PROCESS_VERBS:
+        if self._do(inverse, strict=False) or inverse.verb not in PROCESS_VERBS:
             return
         with suppress(ConfigError):  # raised for a clone, which is one member and needs no retry
-            names = select(undoing.parts["MEMBERS"], self._driver.names)
+            names = select(inverse.parts["MEMBERS"], self._driver.names)
             for name in names if len(names) > 1 else ():
-                self._do(undoing.having(MEMBERS=name), strict=False)
+                self._do(inverse.with_parts(MEMBERS=name), strict=False)
 
     def _advance(self, until: float) -> None:
         """Let time pass, and end the faults that expire meanwhile."""

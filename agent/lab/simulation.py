@@ -264,7 +264,7 @@ class Simulation:
             case "force-leave" | "prune":
                 gone = select_one(parts["MEMBER"], members)
                 ticket = serf.force_leave(now, gone, operation.verb == "prune")
-                self._begin(by, ticket, operation.having(MEMBER=gone, BY=by))
+                self._begin(by, ticket, operation.with_parts(MEMBER=gone, BY=by))
             case "event":
                 self.history.add(EventSent(self.now, by, parts["NAME"], parts["PAYLOAD"]))
                 serf.user_events.send(now, parts["NAME"], parts["PAYLOAD"].encode())

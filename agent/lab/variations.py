@@ -104,7 +104,7 @@ def _renumber_operation(operation: Operation, names: Sequence[str], mapping: Ren
                 parts[part] = "".join(ends) if all(ends) else ""
             if not parts[part] and part not in ("VIA", "BY"):
                 return None
-    return operation.having(**parts)
+    return operation.with_parts(**parts)
 
 
 def renumber_selector(selector: str, names: Sequence[str], mapping: Renumbering) -> str:

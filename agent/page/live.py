@@ -57,7 +57,7 @@ class LivePage:
         except MsgspecError as error:
             raise HttpError(400, str(error)) from None
         try:
-            operation = body.operation or str(Operation(body.undo).undoing)
+            operation = body.operation or str(Operation(body.undo).inverse)
             if len(operation) > OPERATION_MAX:
                 raise ConfigError(f"an operation can have at most {OPERATION_MAX} characters")
             return Response(encode(await self._supervisor.do(" ".join(operation.split()))), JSON)

@@ -112,14 +112,14 @@ class Operation(str):
                 _CHECKS[part](value)
         return self
 
-    def having(self, **parts: str) -> "Operation":
+    def with_parts(self, **parts: str) -> "Operation":
         """Copy the operation with some parts replaced. Empty parts are omitted."""
         values = {**self.parts, **parts}
         form = _PARTS[self.verb].items()
         return Operation(" ".join([self.verb, *(before + values[part] for part, before in form if values[part])]))
 
     @property
-    def undoing(self) -> "Operation | None":
+    def inverse(self) -> "Operation | None":
         """The inverse operation, or None if there is none."""
         template = INVERSES.get(self.verb)
         parts = {**self.parts, "WAY": self.parts.get("WAY") or "all"}  # `heal loss` alone would heal every link

@@ -31,7 +31,7 @@ arrived together is delayed only once."""
 class FaultInjector:
     """Holds one member's copy of the injected faults, and the addresses of all members. `me` is that member's name.
 
-    If `relays` is true, this process is a proxy for a passive member. The proxy applies faults to that member's
+    If `is_proxy` is true, this process is a proxy for a passive member. The proxy applies faults to that member's
     packets only if the receiver is also passive, because other receivers apply the faults themselves. The `owner`
     callback takes a connection's two addresses and returns the name of the passive member that opened it, or None.
     """
@@ -40,12 +40,12 @@ class FaultInjector:
         self,
         me: str,
         *,
-        relays: bool = False,
+        is_proxy: bool = False,
         owner: Callable[[Address, Address], str | None] = lambda source, to: None,
         seed: int | None = None,
     ) -> None:
         self.me = me
-        self.relays = relays
+        self.is_proxy = is_proxy
         self.faults = Faults()
         self.rng = Random(seed)
         self.owner = owner
@@ -132,7 +132,7 @@ class FaultyTransport(Transport):
         """Send a datagram, unless a fault drops it. Faults can also delay or duplicate it."""
         injector = self.injector
         target = injector.name_of(to)
-        if injector.relays and not injector.is_passive(target):
+        if injector.is_proxy and not injector.is_passive(target):
             super().send_packet(data, to)
         else:
             self._apply_faults(injector.me, target, 0.0, data, super().send_packet, to)

@@ -323,7 +323,7 @@ class Node:
         self._transport, snapshotter, timers = transport, self._snapshotter, self._timers
         try:
             serf = self._serf = self._make_core(transport)
-            timers.is_needed = serf.swim.awaits
+            timers.is_needed = serf.swim.is_pending
             if snapshotter is not None:
                 await snapshotter.open()
                 snapshotter.clocks = lambda: serf.clocks

@@ -81,11 +81,11 @@ class Timers:
             heapq.heappop(self._heap)
         return self.to_trio_time(self._heap[0][0]) if self._heap else inf
 
-    async def run(self, catch_up: Callable[[], None], on_resume: Callable[[float], None]) -> None:
+    async def run(self, catch_up: Callable[[], None], on_slept: Callable[[float], None]) -> None:
         """Fire timers until cancelled. Timers that are set by other timers fire in the next round.
 
         If the process was paused or the machine overloaded, `catch_up` is called first to read the waiting packets.
-        Without that, a probe could time out even though its ack has arrived. After a system suspend, `on_resume` is
+        Without that, a probe could time out even though its ack has arrived. After a system suspend, `on_slept` is
         called before any timer fires. Its argument is the length of the suspend in seconds.
         """
         before = time_suspended()
@@ -96,7 +96,7 @@ class Timers:
             duration = time_suspended() - before
             if duration >= SUSPEND_MIN:
                 before += duration
-                on_resume(duration)
+                on_slept(duration)
             now = self.now()
             if self._heap and now - self._heap[0][0] > LATENESS_MAX:
                 catch_up()

@@ -52,17 +52,17 @@ class RecentMessages(Generic[K]):
     Deviation: Serf limits the number of slots but not their size, so a flood of messages with the same Lamport time
     can exhaust memory and bloat every push/pull. Here `budget` limits the whole buffer in bytes. When it is exceeded,
     the oldest slots are dropped and their Lamport times rejected, because missing a late message is better than
-    delivering one twice. A slot accepts at most `slot_keys` keys and `slot_budget` bytes, because peers may
+    delivering one twice. A slot accepts at most `slot_keys_max` keys and `slot_budget` bytes, because peers may
     reject a push/pull with larger slots.
     """
 
-    def __init__(self, size: int, budget: int, slot_keys: int, slot_budget: int) -> None:
+    def __init__(self, size: int, budget: int, slot_keys_max: int, slot_budget: int) -> None:
         self.clock = LamportClock()
         self.minimum = 0
         """Messages with a Lamport time below this value are rejected."""
         self._size = size
         self._budget = budget
-        self._slot_keys = slot_keys
+        self._slot_keys_max = slot_keys_max
         self._slot_budget = min(slot_budget, budget)
         self._cost = 0
         self._slots: dict[int, Slot[K]] = {}
@@ -88,7 +88,7 @@ class RecentMessages(Generic[K]):
                 return False
             self._drop(index)
             slot = self._slots[index] = Slot(ltime)
-        elif key in slot.keys or len(slot.keys) >= self._slot_keys or slot.cost + cost > self._slot_budget:
+        elif key in slot.keys or len(slot.keys) >= self._slot_keys_max or slot.cost + cost > self._slot_budget:
             return False
         slot.keys[key] = None
         slot.cost += cost

@@ -26,7 +26,7 @@ TABLE_BYTES_MAX = 3328 * 1024
 """
 RECENT_MAX = 8192
 """Maximum number of stored intents about unknown members. Their names take up at most 4 MiB."""
-NAME_MAX = 512
+UNKNOWN_NAME_MAX = 512
 """Intents about unknown members are dropped if the name is longer than this. Serf allows 128 characters."""
 REMINDERS = 50
 """Target number of reminders (see `_remind`) that the whole pool sends to a leaving member per reap interval."""
@@ -275,7 +275,7 @@ class Membership:
         if name in self._recent:
             if ltime <= self._recent[name][0].ltime:
                 return False
-        elif len(self._recent) >= RECENT_MAX or len(name) > NAME_MAX:
+        elif len(self._recent) >= RECENT_MAX or len(name) > UNKNOWN_NAME_MAX:
             return False
         self._recent[name] = intent, now
         return True

@@ -98,7 +98,7 @@ class Swim(SwimState):
         if action := self.timers.pending.pop(token, None):
             action(now)
 
-    def awaits(self, kind: Timer, token: int) -> bool:
+    def is_pending(self, kind: Timer, token: int) -> bool:
         """Whether the timer is still pending. A driver may drop cancelled timers."""
         return token in self.timers.pending
 

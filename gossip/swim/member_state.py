@@ -31,7 +31,7 @@ from moot.gossip.swim.members import Member, Status, is_versioned
 from moot.gossip.swim.messages import Alive, Dead, Suspect
 from moot.gossip.swim.state import UINT32_MAX, SwimState
 
-NAME_MAX = 256
+UNENCRYPTED_NAME_MAX = 256
 """Maximum name size in bytes in unencrypted pools, where long names could inflate pings. Serf allows 128."""
 
 
@@ -290,7 +290,7 @@ class MemberStates:
         state = self._state
         if not state.members.has_room_for(received):
             return False
-        if state.config.validate_addresses and text_size(received.name) > NAME_MAX:
+        if state.config.validate_addresses and text_size(received.name) > UNENCRYPTED_NAME_MAX:
             return False
         if not versions_compatible(received.versions, state.me.versions):
             # Deviation: memberlist gossips about such a member, which makes every push/pull in the pool fail

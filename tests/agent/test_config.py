@@ -14,7 +14,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from moot.agent.agent import http_limits, raise_file_limit, rpc_limits
+from moot.agent.agent import http_limits, increase_file_limit, rpc_limits
 from moot.agent.config import KEYS, SECRETS, VARIABLES, Config, warnings
 from moot.agent.config.files import BYTES_MAX, config_files, load
 from moot.agent.main import run
@@ -364,7 +364,7 @@ def test_an_agent_may_open_as_many_files_as_its_limits_need_if_the_system_allows
     limits = [before]
     monkeypatch.setattr(resource, "getrlimit", lambda _: limits[-1])
     monkeypatch.setattr(resource, "setrlimit", lambda _, pair: limits.append(pair))
-    assert bool(raise_file_limit()) is is_warned
+    assert bool(increase_file_limit()) is is_warned
     assert limits[-1] == after
 
 

@@ -8,7 +8,7 @@ import pytest
 from moot.agent.history import Command, FaultBegan, Life, Record, Refuted, Seen
 from moot.agent.lab import library, simulation
 from moot.agent.page.report import write_report
-from moot.agent.why import PORT_ANSWERS, Facts, findings
+from moot.agent.why import PORT_ANSWERS, Facts, find_problems
 from moot.http.situations import situations
 from tests.browser.chromium import Chromium
 from tests.browser.pages import ERROR_EVENTS, recorded, shows, text, until
@@ -147,7 +147,7 @@ async def test_each_situation_has_its_explanation(browser: Chromium, tmp_path: P
 
 @pytest.mark.parametrize("name", sorted(SITUATIONS.keys() & situations().keys()))
 def test_the_command_finds_the_same_situations(name: str) -> None:
-    assert [finding.situation for finding in findings(facts_of(SITUATIONS[name][0]))] == [name]
+    assert [finding.situation for finding in find_problems(facts_of(SITUATIONS[name][0]))] == [name]
 
 
 @pytest.mark.parametrize("dark", [False, True])

@@ -145,7 +145,7 @@ async def test_the_receiver_applies_the_faults_of_passive_and_unknown_members() 
 
 
 async def test_a_relay_applies_faults_only_to_packets_for_passive_members() -> None:
-    relay, one, passive = Member("front", relays=True), Member("one"), Member("passive")
+    relay, one, passive = Member("front", is_proxy=True), Member("one"), Member("passive")
     async with running(relay, one, passive, passive=["front", "passive"]) as update:
         update(fault(loss=1.0))
         relay.send(b"x", passive)
@@ -238,7 +238,7 @@ def set_faults(proxy: Member, members: Sequence[Member], *operations: str) -> No
 @asynccontextmanager
 async def proxied(*, gone: bool = False) -> AsyncIterator[list[Member]]:
     """A proxy, its agent and two other members. With `gone`, no agent listens at the address that the proxy uses."""
-    proxy = Member("serf", relays=True, owner=lambda source, here: "one")
+    proxy = Member("serf", is_proxy=True, owner=lambda source, here: "one")
     members = [Member(name) for name in ("serf", "one", "two")]
     set_faults(proxy, members)
     address = Address.parse("127.41.4.2", members[0].address.port) if gone else members[0].address

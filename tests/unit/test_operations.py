@@ -36,7 +36,7 @@ NAMES = [f"moot-{number}" for number in range(1, 13)]
 def test_an_operation_has_the_parts_of_its_form(text: str, parts: dict[str, str]) -> None:
     operation = Operation(text)
     assert operation.parts == parts
-    assert operation.having() == operation == pickle.loads(pickle.dumps(operation))
+    assert operation.with_parts() == operation == pickle.loads(pickle.dumps(operation))
 
 
 @pytest.mark.parametrize(
@@ -91,7 +91,7 @@ def test_any_text_is_an_operation_or_a_config_error(text: str, verb: str) -> Non
         operation = Operation(f"{verb} {text}")
     except ConfigError:
         return
-    assert operation.having() == operation
+    assert operation.with_parts() == operation
 
 
 @given(st.floats(1e-6, 1e6), st.floats(0, 1))
@@ -167,12 +167,12 @@ def test_active_faults_are_listed_as_the_operations_that_cause_them() -> None:
     assert msgspec.json.decode(msgspec.json.encode(faults), type=Faults) == faults
     assert applied(*operations, "clear") == Faults()
     for text in operations:
-        end = Operation(text).undoing
+        end = Operation(text).inverse
         assert end is not None
         assert active(applied(text, end)) == []
 
 
 def test_operations_on_processes_do_not_change_faults() -> None:
     assert not apply(Faults(), Operation("kill a"), ["a"])
-    assert Operation("prune a").undoing is None
-    assert Operation("kill a").undoing == "start a"
+    assert Operation("prune a").inverse is None
+    assert Operation("kill a").inverse == "start a"

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from moot.agent.why import PORT_ANSWERS, Facts, Problem, findings
+from moot.agent.why import PORT_ANSWERS, Facts, Problem, find_problems
 from moot.http.situations import situations
 
 HOSTS = {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3", "d": "10.0.0.4"}
@@ -110,7 +110,9 @@ CASES: dict[str, tuple[Facts, list[tuple[str, str, str]]]] = {
 @pytest.mark.parametrize("name", CASES)
 def test_facts_lead_to_the_right_problem(name: str) -> None:
     known, expected = CASES[name]
-    found = [(problem.situation, " ".join(problem.members), problem.command(known)) for problem in findings(known)]
+    found = [
+        (problem.situation, " ".join(problem.members), problem.command(known)) for problem in find_problems(known)
+    ]
     assert found == expected
 
 

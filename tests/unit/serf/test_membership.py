@@ -9,7 +9,7 @@ from moot.gossip.serf import membership
 from moot.gossip.serf.events import MemberChange, MemberEvent
 from moot.gossip.serf.lamport import LTIME_MAX
 from moot.gossip.serf.members import MemberStatus, encode_tags
-from moot.gossip.serf.membership import NAME_MAX, RECENT_MAX
+from moot.gossip.serf.membership import RECENT_MAX, UNKNOWN_NAME_MAX
 from moot.gossip.serf.messages import Coordinate, EventSlot, JoinIntent, LeaveIntent
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.messages import PushPull, User
@@ -104,7 +104,7 @@ def test_an_intent_about_an_unknown_name_is_gossiped_once_and_stored_for_five_mi
 
 
 def test_when_too_many_intents_are_stored_only_those_about_new_names_are_dropped(node: SerfDriver) -> None:
-    node.leave_intent("x" * (NAME_MAX + 1), 1)
+    node.leave_intent("x" * (UNKNOWN_NAME_MAX + 1), 1)
     assert node.gossip() == []
     for number in range(RECENT_MAX):
         node.leave_intent(f"n{number}", 1)

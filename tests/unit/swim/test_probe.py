@@ -35,7 +35,7 @@ def test_a_direct_ack_improves_health_and_yields_a_round_trip_time() -> None:
     ((rtt, payload),) = node.take(tuple)
     assert (rtt, payload, node.swim.health_score) == (pytest.approx(0.1), b"remote", 0)
     assert node.contacts.get("b", "packet") == Contact(node.now, True, node.now, rtt)
-    cancelled = [timer.kind for timer in node.timers if not node.swim.awaits(timer.kind, timer.token)]
+    cancelled = [timer.kind for timer in node.timers if not node.swim.is_pending(timer.kind, timer.token)]
     assert cancelled == [Timer.PROBE_TIMEOUT, Timer.PROBE_DEADLINE]
     node.run(0.8)
     assert node.streams == []

@@ -4,7 +4,7 @@ import pytest
 
 from moot.gossip.record import Address
 from moot.gossip.swim.effects import Timer
-from moot.gossip.swim.member_state import NAME_MAX
+from moot.gossip.swim.member_state import UNENCRYPTED_NAME_MAX
 from moot.gossip.swim.messages import Ack, Alive, Dead, Ping, PushPull, User
 from moot.gossip.wire.codec import size_of
 from tests.support.swim import SwimDriver, alive, member
@@ -51,8 +51,8 @@ def test_the_ack_of_a_probe_counts_until_indirect_pings_reveal_its_number(after:
 
 def test_long_names_are_ignored() -> None:
     node = SwimDriver(validate_addresses=True)
-    node.receive(alive("x" * NAME_MAX), alive("x" * (NAME_MAX + 1)))
-    assert [len(known.name) for known in node.swim.members] == [2, NAME_MAX]
+    node.receive(alive("x" * UNENCRYPTED_NAME_MAX), alive("x" * (UNENCRYPTED_NAME_MAX + 1)))
+    assert [len(known.name) for known in node.swim.members] == [2, UNENCRYPTED_NAME_MAX]
 
 
 def test_a_ping_in_the_name_of_a_forged_member_gets_only_a_short_ack() -> None:
