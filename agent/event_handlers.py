@@ -71,7 +71,7 @@ def parse_filter(text: str) -> EventFilter:
     for term in (text or "*").split(","):
         kind, colon, name = term.partition(":")
         if term != "*" and (kind not in KINDS or (colon and kind not in ("user", "query"))):
-            raise ValueError(f"{term!r} is not an event filter")
+            raise ValueError(f"{term!r} is not an event filter ({', '.join(sorted(KINDS))})")
         terms.add((kind, name))
     return EventFilter(frozenset(terms))
 

@@ -30,10 +30,7 @@ from moot.http.messages import HttpError
 
 ATTEMPTS: Final = 3
 """How many times to send an operation if some live member does not answer."""
-UNENCRYPTED: Final = (
-    "this agent accepts messages without encryption, so it cannot list or change keys; to encrypt a running"
-    " pool, see docs/security.md"
-)
+UNENCRYPTED: Final = "this pool is not fully encrypted, so keys cannot be listed or changed; see docs/security.md"
 
 
 def decode_key(text: str) -> bytes:
@@ -231,14 +228,15 @@ def check_change(listing: KeyListing, operation: KeyOperation, key: str) -> None
     if operation == "remove":
         if users := ", ".join(member.name for member in listing.members if member.primary == key):
             hint = "switch to another key first: moot keys use ID (`moot keys list` shows the ids)"
-            raise UnsafeKeyChange(f"key {key} not removed: it is the primary key of {users}", [hint])
+            raise UnsafeKeyChange(f"cannot remove key {key}: it is the primary key of {users}", [hint])
         needed = sorted({member.primary for member in listing.members if member.primary})
     at_risk = [member for member in listing.members if not set(needed) <= set(member.keys)]
+    installed = {key for member in listing.members for key in member.keys}  # only these can be given by id
     reasons, hints = [], []
     for member in at_risk:
         if lacking := [key for key in needed if member.lacks(key)]:
             reason = f"lacks {', '.join(lacking)}"
-            hints += [f"install it there first: moot keys install {key}" for key in lacking]
+            hints += [f"install it first: moot keys install {key if key in installed else 'KEY'}" for key in lacking]
         elif member.state == "silent":
             reason = "did not answer"
             hints.append("try again in a moment; `moot members` shows whether they are still alive")
@@ -250,5 +248,5 @@ def check_change(listing: KeyListing, operation: KeyOperation, key: str) -> None
         reasons.append(f"{member.name} {reason}")
     if at_risk:
         hints.append("or use --force to continue without them; members that lack the key will be cut off")
-        text = f"key {key} not {operation}d, as it could cut off {len(at_risk)} of {len(listing.members)} members"
+        text = f"cannot {operation} key {key}, as it could cut off {len(at_risk)} of {len(listing.members)} members"
         raise UnsafeKeyChange(f"{text}: {'; '.join(reasons)}", list(dict.fromkeys(hints)))

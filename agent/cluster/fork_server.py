@@ -219,7 +219,7 @@ class Processes:
     ) -> None:
         """Send a signal, and wait until the processes reach the given state. Raises ClusterError."""
         if ended := [agent.name for agent in agents if agent.state == "ended"]:
-            raise ClusterError(f"{', '.join(ended)} is not running")
+            raise ClusterError(f"{ended[0]} is not running")
         agents = [agent for agent in agents if agent.state != state]
         self.expect(agents, event)
         await self._send(agents, number)

@@ -55,7 +55,7 @@ class ClusterConfig(Struct, kw_only=True, omit_defaults=True):
         if self.size > AGENTS_MAX:
             raise ConfigError(f"a cluster can have at most {AGENTS_MAX} members; use the simulator for larger pools")
         if self.serf and (self.pool != "serf" or self.label or self.labels):
-            raise ConfigError("real serf agents need a serf pool without labels")
+            raise ConfigError("real serf agents need a serf pool without labels (--pool serf)")
         if self.clients and self.pool != "nomad":
             raise ConfigError("only nomad pools have clients")
 

@@ -119,6 +119,8 @@ def scenario_of(status: ClusterStatus, records: Sequence[Record]) -> str:
         except ConfigError:
             story += f" Omitted: {text}."
         else:
+            if operation.verb in ("start", "restart", "move") and not operation.parts["VIA"]:
+                operation = operation.with_parts(VIA="all")  # otherwise a scenario would rely on the snapshot alone
             steps.append(Step(do=(operation,), at=round(at - done[0][0], 1)))
     kinds = [agent.kind for agent in status.members if CLONE not in agent.name]
     scenario = Scenario(

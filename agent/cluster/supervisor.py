@@ -96,7 +96,9 @@ class Supervisor:
 
     @property
     def members(self) -> list[ClusterAgent]:
-        return [agent for agent in self.agents.values() if agent.kind != "client"]
+        """All agents except clients. Clones come last, so that `moot-4` is always number 4."""
+        members = [agent for agent in self.agents.values() if agent.kind != "client"]
+        return sorted(members, key=lambda agent: CLONE in agent.name)
 
     @property
     def _member_names(self) -> list[str]:
@@ -105,7 +107,7 @@ class Supervisor:
     @property
     def _names(self) -> list[str]:
         """All agent names. Clients come last, so members have the same numbers here as in `_member_names`."""
-        return sorted(self.agents, key=lambda name: self.agents[name].kind == "client")
+        return [*self._member_names, *(name for name, agent in self.agents.items() if agent.kind == "client")]
 
     def faults(self) -> list[str]:
         """The active faults, written as operations."""

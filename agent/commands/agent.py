@@ -95,7 +95,7 @@ def check_command(paths: tuple[Path, ...], dev: bool) -> None:
     for warning in (*warnings(settings), *certificates.warnings, overruled_key(settings)):
         if warning:
             echo(f"warning: {warning}")
-    echo(f"{settings.name} would start as a {settings.roles}")
+    echo(f"the configuration is valid: node {settings.name} would start as a {settings.roles}")
 
 
 @config.command("show")

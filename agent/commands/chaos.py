@@ -11,13 +11,13 @@ from moot.agent.cluster.client import Cluster, find
 from moot.agent.commands.cluster import complete_agent, name_option
 from moot.agent.commands.console import echo, exit_on_signal, json_option, parsed_by, print_json, usage_errors
 from moot.gossip.faults.amounts import seconds
-from moot.gossip.faults.operations import FORMS, Operation
+from moot.gossip.faults.operations import Operation, syntax
 
 VERBS = {
     "kill": "Kill agents (SIGKILL).",
     "stop": "Pause agents (SIGSTOP).",
     "cont": "Resume paused agents (SIGCONT).",
-    "start": "Start agents that have exited; `fresh` discards their saved state.",
+    "start": "Start agents that have exited. `via` names members to join; `fresh` discards the saved state.",
     "restart": "Restart agents. They do not leave the pool first.",
     "move": "Restart agents at new addresses.",
     "clone": "Start a second agent with the same name at another address.",
@@ -37,7 +37,7 @@ VERBS = {
     "prune": "Remove a failed member from all member lists.",
     "event": "Send a user event.",
     "query": "Send a query.",
-    "key": "List keys, or install, use or remove one. Give a key in base64, or any name to derive a key from.",
+    "key": "Send a key request to all members. KEY is a key in base64, or any name to derive a key from.",
     "heal": "Remove all network faults, or only one kind, such as loss.",
     "clear": "End all faults, and resume paused agents. Killed agents stay dead.",
 }
@@ -58,7 +58,7 @@ DONE = {
 def chaos() -> None:
     """Inject faults into a running cluster, and repair them: `moot cluster up 5`, then `moot chaos kill 3`.
 
-    MEMBERS is a name, a number, a range such as 1-3, a pattern, `all`, or a comma-separated list. A ! prefix
+    MEMBERS is a name, a number, a range such as 1-3, a pattern, `all`, or a list such as 1,3. A ! prefix
     excludes an item. WAY selects links: 'a>b', 'a<>b' or MEMBERS (quote the arrows). Add `udp` or `tcp` to limit
     a fault to that protocol. Faults last until you run `heal` or `clear`.
     """
@@ -70,7 +70,9 @@ def _add_verb(verb: str, help_text: str) -> None:
         settings["help_option_names"] = ["--help"]  # no -h, which would clash with `clock 3 -1h`
 
     @chaos.command(verb, help=help_text, short_help=help_text, context_settings=settings)
-    @click.argument("arguments", nargs=-1, metavar=FORMS[verb], type=click.UNPROCESSED, shell_complete=complete_agent)
+    @click.argument(
+        "arguments", nargs=-1, metavar=syntax(verb), type=click.UNPROCESSED, shell_complete=complete_agent
+    )
     @name_option
     @json_option
     def run(arguments: tuple[str, ...], name: str | None, as_json: bool) -> None:

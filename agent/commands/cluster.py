@@ -128,7 +128,7 @@ def up(timeout: float | None, in_browser: bool, detach: bool, as_json: bool, **o
 )
 @click.argument("command", metavar="-- COMMAND...", nargs=-1, required=True)
 def run(timeout: float | None, command: tuple[str, ...], **options: Any) -> int:
-    """Start a cluster, run COMMAND, shut the cluster down, and exit with COMMAND's exit code.
+    """Run COMMAND with a temporary cluster, and exit with its code.
 
     NOMAD_ADDR and MOOT_ADDR are set to the address of the first agent. Messages about the cluster go to
     stderr. SIGINT, SIGTERM and SIGHUP are passed on to COMMAND.
@@ -297,7 +297,7 @@ def save(file: Path, name: str | None) -> None:
     elif file.suffix == ".jsonl":
         file.write_text(cluster.history())
     else:
-        raise click.BadParameter("must end with .toml for a scenario, or with .jsonl for a history")
+        raise click.UsageError("FILE must end with .toml for a scenario, or with .jsonl for a history")
     click.echo(f"cluster {cluster.name}: saved {file}")
 
 

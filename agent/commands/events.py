@@ -19,8 +19,10 @@ from moot.agent.commands.console import (
     members_of,
     names_of,
     pairs_of,
+    parsed_by,
     print_json,
 )
+from moot.gossip.faults.amounts import seconds
 from moot.gossip.text import count, printable
 from moot.http.client import ApiClient, EventFollower, Unreachable
 
@@ -35,8 +37,8 @@ RECONNECT_INTERVAL = 1.0
 def event(name: str, payload: str, coalesce: bool, client: ApiClient, as_json: bool) -> None:
     """Send a user event to every member of the pool.
 
-    PAYLOAD is text, or - for standard input. Name and payload are limited to 512 bytes. The command does not wait
-    for delivery.
+    PAYLOAD is text, or - for standard input. Name and payload are limited to about 470 bytes (512 once encoded).
+    The command does not wait for delivery.
     """
     content = input_of(payload)
     client.event(name, content, coalesce=coalesce)
@@ -76,6 +78,8 @@ def events(
     """
     since = since or ("start" if no_follow else "")
     is_duration = since[-1:] in ("s", "m", "h")
+    if since.isdigit():
+        raise click.UsageError(f"--since needs a unit, as in {since}s or {since}m")
     known = members_of(client)[1] if members else []
     full = {name: member["Name"] for member in known for name in names_of(member)}
     query = [("kind", kind) for kind in kinds]
@@ -146,7 +150,7 @@ def event_line(event: Mapping[str, Any]) -> str:
     callback=pairs_of,
     help="Ask only members whose tag matches; repeatable. RE may match any part of the value.",
 )
-@click.option("--timeout", type=click.FloatRange(0.01), metavar="SECONDS", help="[default: depends on pool size]")
+@click.option("--timeout", type=parsed_by(seconds), metavar="TIME", help="[default: depends on pool size]")
 @click.option(
     "--relay-factor",
     type=click.IntRange(0, 255),

@@ -46,7 +46,7 @@ force_option = click.option("--force", is_flag=True, help="Proceed even if membe
 
 @click.command("keygen")
 def keygen() -> None:
-    """Generate a key for `moot agent --encrypt`, and print it as base64. All agents of a pool need the same key."""
+    """Print a new encryption key in base64. Give it to all agents of a pool, in MOOT_ENCRYPT or a key file."""
     click.echo(new_key())
 
 
@@ -142,7 +142,7 @@ def _change(operation: str, key: str, force: bool, client: ApiClient, as_json: b
     failed = [f"{name}: {reason}" for name, reason in change["failed"].items()]
     failed += [f"{name}: no answer" for name in change["silent"]]
     if failed:
-        again = f"try again: moot keys {operation} {key_id}{' --force' * force}"
+        again = f"fix the cause and try again: moot keys {operation} {key_id}{' --force' * force}"
         raise KeyChangeFailed(f"key {key_id} not {done} on {len(failed)} of {members}: {'; '.join(failed)}", [again])
 
 

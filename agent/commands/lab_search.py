@@ -144,9 +144,12 @@ def shrink(name: str, seed: int, check: str | None, out: Path | None, jobs: int,
     same way. Each smaller run is written to the file immediately, so that Ctrl-C keeps the smallest one so far.
     """
     scenario = expand_random_steps(scenario_of(name), seed)
-    finding = next((candidate for candidate in findings(scenario, seed) if check in (None, candidate.check)), None)
+    found = findings(scenario, seed)
+    finding = next((candidate for candidate in found if check in (None, candidate.check)), None)
     if finding is None:
-        raise click.ClickException(f"{name} with seed {seed} does not violate {check or 'any expectation'}")
+        violated = ", ".join(candidate.check for candidate in found)
+        outcome = f"violates {violated}, but not {check}" if found else "meets all expectations"
+        raise click.ClickException(f"{name} with seed {seed} {outcome}")
     story = f"The smallest run of {scenario.name} that violates {finding.check}: {finding.summary}."
     expects = (finding.expect,) if finding.expect else ()
     start = Trial(replace(scenario, story=story, expects=expects), seed)
@@ -199,7 +202,7 @@ def sweep(
     dask: str | None,
     as_json: bool,
 ) -> None:
-    """Simulate a scenario with different settings, and compare the results.
+    """Compare settings by simulating a scenario with each.
 
     The table shows the checkers' measurements for each combination of settings, as medians over all seeds. `--json`
     adds the minimum and the maximum.
@@ -223,7 +226,10 @@ def sweep(
     if as_json:
         print_json({"seeds": seeds, "points": reports})
         return
-    columns = figures.split(",") if figures else list(dict.fromkeys(name for run in runs for name in run.figures))
+    measured = list(dict.fromkeys(name for run in runs for name in run.figures))
+    columns = figures.split(",") if figures else measured
+    if unknown := set(columns).difference(measured):
+        raise click.UsageError(f"no run measured {min(unknown)}; choose --figures from {', '.join(measured)}")
     table = [[*axes, "as expected", *columns]]
     table += [
         [

@@ -44,7 +44,7 @@ def _expressions(ctx: click.Context, param: click.Parameter, values: Sequence[st
 
 
 @click.command("members")
-@click.option("--status", metavar="RE", default=".*", type=_expression, help="Filter by status.")
+@click.option("--status", metavar="RE", default=".*", type=_expression, help="alive, leaving, left or failed.")
 @click.option("--name", metavar="RE", default=".*", type=_expression, help="Filter by name.")
 @click.option(
     "--tag", "tags", metavar="KEY=RE", multiple=True, callback=_expressions, help="Filter by tag; repeatable."
@@ -104,7 +104,7 @@ def view(names: Sequence[str], client: ApiClient, as_json: bool) -> None:
         return
     name, score, now = printable(response["name"]), response["health_score"], _seconds(response["time"])
     health = f"slow (health score {score}), so it waits longer for answers" if score else "healthy"
-    click.echo(f"{name} sees {count(len(rows), 'member')}, and is {health}")
+    click.echo(f"{name} sees {count(len(rows), 'member')}; the agent itself is {health}")
     print_table(VIEW_HEAD, [_view_row(row, now) for row in rows])
     for row in rows:
         if suspicion := row["suspicion"]:

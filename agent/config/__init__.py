@@ -124,7 +124,7 @@ class Moot(Struct):
     profile: Annotated[Profile, "timing preset; the default is lan in serf pools, otherwise wan"] = "lan"
     label: Annotated[str, Meta(max_length=255), "label of the pool; packets with another label are refused"] = ""
     label_verify_incoming: Annotated[bool, "set to false while changing the pool's label"] = True
-    tags: Annotated[dict[str, str], "tags of the member, by name"] = {}
+    tags: Annotated[dict[str, str], "tags of this member"] = {}
     http_hosts: Annotated[list[HostPattern], "additional host names that the HTTP API accepts in requests"] = []
     token: Annotated[Secret, "access token for HTTP and RPC; without one, access is open"] = Secret()
     token_file: Annotated[str, "file containing the access token"] = ""
@@ -156,7 +156,7 @@ class Config(Struct, kw_only=True):
     region: Annotated[Name, "region; nomad pools append it to the member's name"] = Name("global")
     datacenter: Annotated[Name, "datacenter"] = Name("dc1")
     data_dir: Annotated[Directory, "directory for the node id, the snapshot and the keyring"] = Directory()
-    bind_addr: Annotated[Ip, "address to listen on; Nomad's default is 0.0.0.0"] = Ip("127.0.0.1")
+    bind_addr: Annotated[Ip, "address to listen on; default: 127.0.0.1 (Nomad: 0.0.0.0)"] = Ip("127.0.0.1")
     log_level: Annotated[Levels, "log level, optionally per module, as in info,serf=debug"] = Levels("info")
     log_json: Annotated[bool, "write the log as JSON objects"] = False
     leave_on_interrupt: Annotated[bool, "leave the pool on SIGINT"] = False

@@ -48,6 +48,8 @@ def load(
     def add(source: str, given: Tree) -> None:
         nonlocal tree
         known = _drop_unknown(given, unknown)
+        if typo := next((key for key in unknown if key.startswith("moot.")), ""):  # Nomad has no such block
+            raise ConfigError(f"{source}: unknown setting {typo}")
         _convert(known, f"{source}: ")  # validate each source separately, so that errors can name it
         tree = _merge(tree, known)
 
@@ -282,9 +284,8 @@ def _read_hcl(text: str) -> object:
     try:
         return _unquote(loads(text, serialization_options=options))
     except UnexpectedInput as error:  # its message quotes the input, which may be secret
-        raise ValueError(
-            f"line {error.line}, column {error.column}: write KEY = VALUE or BLOCK {{ … }}, without commas in between"
-        ) from None
+        advice = "write KEY = VALUE or BLOCK { … }, with matching braces and no commas in between"
+        raise ValueError(f"line {error.line}, column {error.column}: {advice}") from None
 
 
 def _unquote(value: object, key: str = "") -> object:

@@ -93,7 +93,7 @@ def detection(run: Timeline, *, last: float = inf, window: float = 120.0) -> Ver
     if late:
         return violated("a crash was detected late", late, **figures)
     if undecided or not judged:
-        why = "the run ended too early after a crash" if undecided else "no crash was observed"
+        why = "the end or a restart came too soon after a crash" if undecided else "no crash was observed"
         return unknown(why, **figures)
     return holds(f"detected after {took(figures['first'])}, by all after {took(figures['last'])}", **figures)
 
@@ -283,7 +283,9 @@ def zombie(run: Timeline, *, within: float = 60.0) -> Verdict:
         return violated(f"{count(len(evidence), 'view')} listed a pruned member", evidence, zombies=len(evidence))
     if undecided or not judged:
         return unknown(
-            "the run ended too early after a prune" if undecided else "no member was pruned while it was down"
+            "the end or a restart came too soon after a prune"
+            if undecided
+            else "no member was pruned while it was down"
         )
     return holds(f"{count(judged, 'view')} removed a pruned member for good", judged=judged)
 
@@ -348,7 +350,7 @@ def left_stays_left(run: Timeline, *, within: float = 30.0) -> Verdict:
             f"{count(len(evidence), 'view')} did not show that a member left", evidence, views=len(evidence)
         )
     if undecided or not judged:
-        return unknown("the run ended too early after a leave" if undecided else "no member left")
+        return unknown("the end or a restart came too soon after a leave" if undecided else "no member left")
     return holds(f"{count(judged, 'view')} showed that a member left", judged=judged)
 
 

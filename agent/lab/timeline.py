@@ -219,7 +219,7 @@ class Timeline:
         """The agents whose views of each other must converge after a disturbance."""
         after = nextafter(at, inf)
         period = next(self.periods(after, after))
-        awake = frozenset(agent for agent in self.lives if self.runs(agent, after, after))
+        awake = frozenset(agent for agent in self.running(at) if self.runs(agent, after, after))
         if period.affects_all:
             return frozenset()
         if not period.has_cuts:

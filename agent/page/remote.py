@@ -10,7 +10,7 @@ import trio
 from moot.agent.cluster.records import Records
 from moot.agent.history import Life, Record, Seen
 from moot.agent.page.server import records_handlers
-from moot.http.client import ApiClient, EventFollower, Unreachable
+from moot.http.client import ApiClient, ApiError, EventFollower
 
 RECONNECT_AFTER: Final = 1.0
 OVERLAP: Final = "5s"
@@ -50,7 +50,7 @@ class RemotePool:
                     if "member" in event:
                         status = STATUSES.get(event["kind"], event["member"]["status"])
                         self._add(self._seen(name, event["member"], status, event.get("accuser", "")))
-            except Unreachable:
+            except ApiError:  # not only Unreachable: a restarted agent may refuse our token
                 if responds:
                     self._add(Life(self._records.now(), name, "ended"))
                 responds = False

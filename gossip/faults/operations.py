@@ -81,6 +81,18 @@ _PATTERNS: Final = {
     "fresh": "fresh",
 }
 """Regular expressions for placeholders. A placeholder that is not listed matches any single word."""
+_EXPLAINED: Final = {
+    "VIA": "MEMBERS",
+    "BY": "MEMBER",
+    "LATE": "DELAY|off",
+    "CLOCK": "[OFFSET] [drift PERCENT]|right",
+    "KEY": "list|install KEY|use KEY|remove KEY",
+}
+
+
+def syntax(verb: str) -> str:
+    """The form of a verb's arguments, as help texts and error messages show it."""
+    return re.sub("[A-Z]+", lambda match: _EXPLAINED.get(match[0], match[0]), FORMS[verb])
 
 
 def _pattern(verb: str) -> re.Pattern[str]:
@@ -105,7 +117,7 @@ class Operation(str):
             raise ConfigError(f"there is no operation {self.verb!r}; choose from {', '.join(sorted(FORMS))}")
         match = _GRAMMAR[self.verb].fullmatch(self)
         if match is None:
-            raise ConfigError(f"write it as: {self.verb} {FORMS[self.verb]}".strip())
+            raise ConfigError(f"write it as: {self.verb} {syntax(self.verb)}".strip())
         self.parts = dict(zip(_PARTS[self.verb], match.groups(default=""), strict=True))
         for part, value in self.parts.items():
             if value and part in _CHECKS:

@@ -80,9 +80,9 @@ class EventFeed:
 
     @contextmanager
     def subscribe(self, buffer: int = BUFFER) -> Iterator[trio.MemoryReceiveChannel[NodeEvent]]:
-        """Open a channel of all future events. The channel closes when the `with` block ends or the feed closes."""
+        """Open a channel of all future events. The channel ends when the `with` block ends or the feed closes."""
         send, receive = trio.open_memory_channel[NodeEvent](buffer)
-        with send, receive:
+        with send:  # closing `receive` would raise an exception in a task that is still reading
             if self._closed:
                 send.close()
             else:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 from moot.gossip.config import WireConfig
 from moot.gossip.faults.model import RETRY_FIRST, RETRY_MAX, Faults
-from moot.gossip.record import Address, Ticket
+from moot.gossip.record import Address, Ticket, Transport
 from moot.gossip.sim.event_queue import EventQueue
 from moot.gossip.sim.trace import Sent
 from moot.gossip.swim.messages import Message, PacketMessage, StreamMessage
@@ -73,7 +73,7 @@ class Network:
         self._count(source, messages, self._overhead + (2 + 2 * len(messages) if len(messages) > 1 else 0))
         target = self.hosts.get(to)
         if target is None or not target.alive:
-            self._report(source, to, "udp", messages, (), self._unreachable_reason(to))
+            self._report(source, to, "udp", messages, (), self._unreachable_reason(source, to, "packet"))
             if not self._is_host_down(to):
                 self._transmit(source.name, self._name_at(to), self._refuse_packet, source, to)
             return
@@ -120,7 +120,7 @@ class Network:
             self._count(client, [request])
             self._send(stream, request, RETRY_FIRST, False)
             return
-        self._report(client, to, "tcp", [request], (), self._unreachable_reason(to))
+        self._report(client, to, "tcp", [request], (), self._unreachable_reason(client, to, "stream"))
         delay = None if self._is_host_down(to) else self._stream_delay(client.name, self._name_at(to), client.name)
         if delay is not None:
             self.queue.after(delay, client.process, client.core.on_refused, to, "stream")
@@ -194,8 +194,10 @@ class Network:
     def _is_host_down(self, to: Address) -> bool:
         return to in self.hosts and self.hosts[to].host_down
 
-    def _unreachable_reason(self, to: Address) -> str:
+    def _unreachable_reason(self, source: "Host", to: Address, transport: Transport) -> str:
         """The failure reason to show in the trace when no member is running at an address."""
+        if self.faults.is_cut(source.name, self._name_at(to), transport):
+            return "lost"
         return "host down" if self._is_host_down(to) else "refused"
 
     def _name_at(self, to: Address) -> str:

@@ -218,4 +218,4 @@ class Swim(SwimState):
         if len(me.meta) > META_MAX:
             raise ConfigError(f"meta of {len(me.meta)} bytes exceeds the limit of {META_MAX} bytes")
         if not (self.gossip.fits(Alive(me)) and self.gossip.fits(Dead(UINT32_MAX, me.name, me.name))):
-            raise ConfigError("the member's name is too long to fit into a packet")
+            raise ConfigError("the member's name and metadata are too long to fit into a packet")

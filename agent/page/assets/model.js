@@ -53,7 +53,9 @@ export class Model {
   // Format agents for an operation: by name, or by number if there are many or a name contains separators.
   selector(agents) {
     const names = agents.map((agent) => this.names[agent]);
-    return agents.length < 5 && names.every((name) => /^[\w.~-]+$/.test(name)) ? names.join() : ranges(this, agents);
+    const hasClones = this.members.length < this.agents.length; // the cluster numbers them differently
+    const byName = (agents.length < 5 || hasClones) && names.every((name) => /^[\w.~-]+$/.test(name));
+    return byName ? names.join() : ranges(this, agents);
   }
 
   // All agents except those that claim another agent's name.

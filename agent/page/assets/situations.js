@@ -22,7 +22,7 @@ export const SITUATIONS = {
   },
   "cut": {
     "is": "failed, but still running",
-    "why": "Messages are lost, or the key or label differs. Join it to find out.",
+    "why": "Messages are lost, or the key or label differs. Try to join it; the error names the cause.",
     "run": "moot join {address}"
   },
   "silent": {
@@ -41,7 +41,7 @@ export const SITUATIONS = {
     "run": ""
   },
   "forced": {
-    "is": "running, so it refuted a force-leave",
+    "is": "still running, so it refuted a force-leave",
     "why": "Stop that agent first, or ask it to leave.",
     "run": "moot leave --address {host}"
   },
