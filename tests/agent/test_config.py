@@ -252,6 +252,11 @@ def test_unknown_keys_and_variables_give_one_warning(tmp_path: Path) -> None:
     ]
 
 
+def test_an_unknown_key_in_the_moot_block_is_an_error(tmp_path: Path) -> None:
+    with pytest.raises(ConfigError, match=r"unknown setting moot.encrypt_fil \(did you mean encrypt_file\?\)"):
+        from_files(tmp_path, {"moot": {"encrypt_fil": "key"}})
+
+
 @given(st.dictionaries(st.sampled_from(sorted(VARIABLES)), st.text(max_size=20), max_size=3))
 def test_any_text_in_a_variable_is_a_setting_or_an_error(environment: dict[str, str]) -> None:
     try:

@@ -74,7 +74,7 @@ def test_a_handler_is_a_filter_and_a_script(spec: str, script: str, kind: str, n
 @pytest.mark.parametrize(
     ("spec", "fault"),
     [
-        ("A=1 ./run", r"'A' is not an event filter; write \*=A=1 ./run"),
+        ("A=1 ./run", r"'A' is not an event filter \(member-failed, .*\); write \*=A=1 ./run"),
         ("member-join, user=./run", "' user' is not an event filter"),
         ("user:deploy=", "names no script"),
     ],

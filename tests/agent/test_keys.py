@@ -126,11 +126,11 @@ async def test_a_key_is_not_used_while_a_member_may_lack_it() -> None:
     node.broken = {"d": "disk full"}
     refusal = await refused(node, "use", NEW)
     assert str(refusal) == (
-        f"key {NEW_ID} not used, as it could cut off 4 of 5 members: b lacks {NEW_ID}; c did not answer;"
+        f"cannot use key {NEW_ID}, as it could cut off 4 of 5 members: b lacks {NEW_ID}; c did not answer;"
         " d says: disk full; e has failed, so its keys are unknown"
     )
     assert refusal.hints == [
-        f"install it there first: moot keys install {NEW_ID}",
+        f"install it first: moot keys install {NEW_ID}",
         "try again in a moment; `moot members` shows whether they are still alive",
         "bring e back first, or mark it as left: moot force-leave e",
         "or use --force to continue without them; members that lack the key will be cut off",
@@ -141,10 +141,14 @@ async def test_a_key_is_not_used_while_a_member_may_lack_it() -> None:
     assert node.asked == ["use"]
 
 
+async def test_a_key_that_no_member_has_is_not_suggested_by_its_id() -> None:
+    assert (await refused(pool(OLD), "use", NEW)).hints[0] == "install it first: moot keys install KEY"
+
+
 async def test_a_key_is_not_removed_while_a_member_may_need_it() -> None:
     node = pool(NEW, OLD)
     node.rings["c"].use(OLD)
-    assert str(await refused(node, "remove", OLD)) == f"key {OLD_ID} not removed: it is the primary key of c"
+    assert str(await refused(node, "remove", OLD)) == f"cannot remove key {OLD_ID}: it is the primary key of c"
     node = pool(NEW, OLD, OTHER, statuses="aaaf")
     node.rings["b"].use(OTHER)
     node.rings["c"].remove(OTHER)
@@ -171,7 +175,7 @@ async def test_a_wrong_key_is_refused_without_repeating_it(given: str) -> None:
 async def test_a_pool_without_encryption_has_no_keys() -> None:
     node = pool(OLD)
     node.encrypted = False
-    with pytest.raises(ConfigError, match="accepts messages without encryption"):
+    with pytest.raises(ConfigError, match="is not fully encrypted"):
         await keys_of(node).listing()
     assert node.asked == []
 

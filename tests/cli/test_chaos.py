@@ -122,3 +122,10 @@ def test_agents_that_are_added_after_a_key_rotation_get_the_new_key() -> None:
         assert moot("keys", "rotate", "--address", cluster.status().members[0].url).returncode == 0
         cluster.do("add 1")
         reach(cluster, "agreed")
+
+
+def test_a_clone_does_not_take_the_number_of_an_agent_that_is_added_later() -> None:
+    with run_cluster(name="cloned", size=1) as cluster:
+        cluster.do("clone 1")
+        cluster.do("add 1 alone")
+        assert cluster.do("kill 2").agents == ["cloned-2"]

@@ -236,7 +236,7 @@ def test_a_saved_cluster_has_its_added_members_and_keys_but_no_clients() -> None
     assert (scenario.cluster.size, scenario.cluster.keys) == (3, ("first",))
     assert scenario.story.endswith("Omitted: add. Omitted: restart force-client-1.")
     operations = [step.do[0] for step in scenario.steps if isinstance(step, Step)]
-    assert operations == ["restart 3", "kill moot-2", "force-leave moot-2"]
+    assert operations == ["restart 3 via all", "kill moot-2", "force-leave moot-2"]
     assert '"agent":"force-client-1"' not in cluster.history()
 
 

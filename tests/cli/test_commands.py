@@ -61,6 +61,9 @@ def test_commands_that_ask_an_agent_load_neither_the_engine_nor_large_libraries(
         ("chaos loss", "write it as: loss PERCENT"),
         ("chaos loss 200%", "'200%' is not a fraction"),
         ("chaos clock 1", "write it as: clock MEMBERS"),
+        ("chaos key foo", "write it as: key list|install KEY|use KEY|remove KEY [by MEMBER]"),
+        ("events --since 10", "--since needs a unit, as in 10s or 10m"),
+        ("lab sweep dead-seed --vary size=5 --seeds 1 --jobs 1 --figures x", "no run measured x; choose --figures"),
         ("chaos smile", "No such command 'smile'"),
         ("chaos random --faults smile", "'smile' is not a random fault"),
     ],
@@ -214,7 +217,7 @@ def test_a_view_shows_suspicions(monkeypatch: pytest.MonkeyPatch) -> None:
     answer = {"name": "a", "time": TIME, "health_score": 3, "members": rows}
     monkeypatch.setattr(ApiClient, "view", lambda _: answer)
     caption, _, _, second, third, suspected = moot("view", "--address", "x").stdout.splitlines()
-    assert caption.startswith("a sees 3 members, and is slow (health score 3)")
+    assert caption.startswith("a sees 3 members; the agent itself is slow (health score 3)")
     assert second.split() == ["b", "alive", "4", "0", "silent", "?", "0.9", "ms", "joined", "20", "min", "ago"]
     assert third.split()[1] == "suspect"
     assert suspected == "c is suspected by a, c\\x1b, and has 3.9 s left to refute"

@@ -70,7 +70,7 @@ def test_a_view_shows_which_members_answer_and_how_fast(three: list[Agent]) -> N
         return ask(three[0], "view", "n2").splitlines()[2].split()
 
     until(lambda: row()[:2] == ["n2.global", "alive"] and "ms" in row(), "a round-trip time")
-    assert ask(three[0], "view").startswith("n1.global sees 3 members, and is ")
+    assert ask(three[0], "view").startswith("n1.global sees 3 members; the agent itself is ")
 
 
 def test_a_round_trip_time_is_estimated_after_the_first_probes(three: list[Agent]) -> None:
@@ -97,10 +97,10 @@ def test_tags_change_for_the_whole_pool(three: list[Agent]) -> None:
         (["force-leave", "n22.global"], "n1 knows no member n22.global; did you mean n2.global?"),
         (["rtt", "zzz"], "n1 knows no member zzz; `moot members` lists all members"),
         (["force-leave", "n1"], "n1.global: that is the agent you asked"),
-        (["force-leave", "n3"], "n3.global: running, so it refuted a force-leave. Stop that agent first"),
+        (["force-leave", "n3"], "n3.global: still running, so it refuted a force-leave. Stop that agent first"),
         (["event", "big", "x" * 600], "user event exceeds configured limit of 512 bytes before encoding; send less"),
         (["tags", "--set", "role=x"], "the agent itself sets the tag role in a nomad pool; use another name"),
-        (["keys", "list"], "this agent accepts messages without encryption"),
+        (["keys", "list"], "this pool is not fully encrypted"),
         (["events", "--since", "yesterday"], "`after` must be an event id or `start`"),
         (["events", "--kind", "x"], "unknown event kind x"),
     ],
@@ -242,12 +242,12 @@ def test_keys_are_listed_changed_and_rotated() -> None:
 def test_a_change_of_keys_that_could_cut_a_member_off_is_refused_by_name() -> None:
     with run_pool(3, "--encrypt", OLD, "--profile", "lan") as (first, second, third):
         refused = ask(first, "keys", "remove", OLD_ID, code=1)
-        assert refused.startswith(f"moot: key {OLD_ID} not removed: it is the primary key of n1.global, n2.global")
+        assert refused.startswith(f"moot: cannot remove key {OLD_ID}: it is the primary key of n1.global, n2.global")
         ask(first, "keys", "install", NEW)
         third.process.kill()
         until(lambda: first.statuses()["n3.global"] == second.statuses()["n3.global"] == "failed", "the failure")
         assert ask(first, "keys", "use", NEW_ID, code=1).splitlines() == [
-            f"moot: key {NEW_ID} not used, as it could cut off 1 of 3 members:"
+            f"moot: cannot use key {NEW_ID}, as it could cut off 1 of 3 members:"
             " n3.global has failed, so its keys are unknown",
             "  - bring n3.global back first, or mark it as left: moot force-leave n3.global",
             "  - or use --force to continue without them; members that lack the key will be cut off",

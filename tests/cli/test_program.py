@@ -34,6 +34,7 @@ def test_the_programs_of_the_page_join_follow_and_leave(own_runtime_dir: Path) -
             with start(example, pool) as program:
                 outputs.append(program.communicate(timeout=60))
         assert outputs[0] == ("the team is complete\n", "")
+        assert outputs[1][1] == ""
         assert sorted(outputs[1][0].splitlines()) == ["api-3 answers 0.7", "event deploy v7"]
         assert "member-leave api-3\n" in follower.stdout
         assert follower.finish(signal.SIGINT)[1].endswith("\nKeyboardInterrupt\n")

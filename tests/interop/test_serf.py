@@ -121,8 +121,8 @@ def test_keys_of_a_mixed_pool_are_rotated_when_no_member_lacks_the_new_one(pool:
     pool.wait_for_view(pool.all_alive)
     assert f"s1 lacks {NEW_ID}" in ask(moot_agent, "keys", "list")
     refused = ask(moot_agent, "keys", "use", NEW_ID, code=1)
-    assert f"key {NEW_ID} not used, as it could cut off 1 of 4 members: s1 lacks {NEW_ID}\n" in refused
-    assert f"install it there first: moot keys install {NEW_ID}" in refused
+    assert f"cannot use key {NEW_ID}, as it could cut off 1 of 4 members: s1 lacks {NEW_ID}\n" in refused
+    assert f"install it first: moot keys install {NEW_ID}" in refused
     assert ask(moot_agent, "keys", "rotate", "--new", "-", stdin=NEW).count("seen on 4 members") == 3
     keys = serf_agent.output("keys", "-list")
     assert NEW in keys

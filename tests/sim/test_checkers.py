@@ -1,5 +1,7 @@
 """Every checker: when it holds, when it is violated, and when its outcome is unknown."""
 
+from math import inf, nextafter
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -150,6 +152,11 @@ def test_a_slow_member_counts_unless_only_healthy_ones_are_wanted() -> None:
 
 
 # convergence
+
+
+def test_a_restart_may_follow_an_exit_within_a_rounding_error() -> None:
+    run = history(Life(10.0, "c", "killed"), Life(nextafter(10.0, inf), "c", "started"))
+    assert outcome(run, "convergence", within=10.0) is VIOLATED  # the new process never lists a member
 
 
 def healed(*more: Record, end: float = 100.0) -> History:

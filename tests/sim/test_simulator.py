@@ -122,6 +122,16 @@ def test_the_trace_has_each_message_and_its_fate() -> None:
     assert [str(sent) for sent in trace] == [str(sent) for sent in traced(wire=True)]
 
 
+def test_a_message_to_a_dead_member_behind_a_partition_is_lost_not_refused() -> None:
+    cluster, trace = SimCluster(2), list[Sent]()
+    cluster.boot_converged()
+    cluster.network.trace = trace.append
+    cluster.faults.partition(["n1"])
+    cluster.crash("n1")
+    cluster.run_for(5)
+    assert {(sent.protocol, sent.failure) for sent in trace} == {("udp", "lost"), ("tcp", "lost")}
+
+
 def test_messages_are_described_by_kind_and_fields() -> None:
     relay = IndirectPing(4, Address(b"\x0a\0\0\1", 7946), "b", True)
     assert describe(Ping(3, "b")) == "Ping 3 b"

@@ -74,8 +74,8 @@ def test_operations_on_links_are_faults(text: str, fault: LinkFault) -> None:
         ("heal thyself", "heal .KIND"),
         ("kill", "kill MEMBERS"),
         ("kill 3 via 1", "kill MEMBERS"),
-        ("key forge x", "key KEY"),
-        ("key list x", "key KEY"),
+        ("key forge x", "install KEY"),
+        ("key list x", "install KEY"),
     ],
 )
 def test_an_invalid_operation_is_refused_with_a_hint(text: str, hint: str) -> None:
