@@ -1,4 +1,4 @@
-# Each of these targets creates the virtual environment first.
+# Each of these targets creates the virtual environment first, and accepts the variables in parentheses.
 #   make demo       run a real pool and watch a member fail and leave
 #   make test       run the whole test suite (PYTEST_ARGS)
 #   make lab        run all scenarios on real agents (LAB_ARGS)
@@ -20,11 +20,11 @@ env: $(VENV)/.stamp
 $(VENV)/.stamp: pyproject.toml requirements.lock
 	@version=$$($(PYTHON) -c 'import sys; print("%d.%d" % sys.version_info[:2])'); case "$$version" in \
 	    3.11|3.12|3.13) ;; \
-	    *) echo "moot needs Python 3.11 to 3.13, and $(PYTHON) is $${version:-not one};" \
+	    *) echo "moot needs Python 3.11 to 3.13, but $(PYTHON) is $${version:-not a working Python};" \
 	        "try make PYTHON=python3.12 $(MAKECMDGOALS)" >&2; exit 1 ;; \
 	esac
 	@$(PYTHON) -c 'import ensurepip, venv' 2>/dev/null || \
-	    { echo "$(PYTHON) lacks venv; on Debian the package python3-venv has it" >&2; exit 1; }
+	    { echo "$(PYTHON) lacks venv; on Debian, install python3-venv" >&2; exit 1; }
 	@test -e $@ || { test ! -e $(VENV)/pyvenv.cfg || clear=--clear; set -x; $(PYTHON) -m venv $$clear $(VENV); }
 	@rm -f $@
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check -r requirements.lock
@@ -49,11 +49,11 @@ lab: env
 lab-quick: env
 	$(BIN)/moot lab run --all --quick --repeat 2 $(LAB_ARGS)
 
-# about 40 minutes on two idle cores; BENCH_ARGS=--quick takes 5
+# about 40 minutes on two idle cores; BENCH_ARGS=--quick takes 5 minutes
 bench: env
 	$(BIN)/python -m bench --write $(BENCH_ARGS)
 
-# for nightly runs: every scenario with many seeds, then a long hypothesis search
+# for nightly runs: every scenario with many seeds, then a long Hypothesis search
 explore: env
 	@status=0; \
 	$(BIN)/moot lab explore --all --seeds $(EXPLORE_SEEDS) --keep-going --out explored || status=1; \
@@ -66,7 +66,7 @@ lint: env
 	$(BIN)/mypy
 	$(BIN)/mypy tests bench
 
-# regenerate the tables of keys and metrics, and the output of simulated runs, in docs/
+# regenerate the tables of configuration keys and metrics, and the output of simulated runs, in docs/
 docs: env
 	$(BIN)/python -m pytest -q tests/test_docs.py tests/unit/test_deploy.py tests/cli/test_swim_page.py -k "table_of_metrics or is_generated or simulated" --rewrite
 

@@ -133,7 +133,7 @@ class SerfConfig:
     """How long a member that left stays listed."""
     recent_intent_timeout: float = 300.0
     prune_memory: float = 24 * 3600.0
-    """How long a pruned member is remembered. Meanwhile, outdated alive messages count only if it answers a ping."""
+    """How long a pruned member is remembered. To return with an old incarnation, it must answer a ping."""
     relist_timeout: float = 120.0
     """A pruned member that is still alive after this time is listed again."""
     queue_check_interval: float = 30.0

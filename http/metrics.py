@@ -50,7 +50,7 @@ COUNTERS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
         "gossip_rounds": ("gossip_rounds", "Gossip rounds in which there were messages to send."),
         "push_pulls": ("gossip_push_pulls", "Full exchanges of state with another member."),
         "guard_refusals": ("gossip_refused_merges", "Merges and new members that this agent refused."),
-        "replies_withheld": ("gossip_withheld_replies", "Query replies dropped by the rate limit."),
+        "replies_withheld": ("gossip_withheld_replies", "Query replies not sent because there were too many."),
         "unknown_messages": ("gossip_unknown_messages", "Messages of unknown types.", "type"),
         "events_lost": ("lost_events", "Events dropped because a subscriber in the agent was too slow."),
     },

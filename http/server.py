@@ -186,7 +186,7 @@ class HttpServer:
     def _has_room(self) -> bool:
         """Whether there is room for another connection, after closing idle or slow ones if necessary.
 
-        Clients with the most connections lose theirs first, starting with the one that has waited longest.
+        Clients with the most connections lose theirs first, starting with the connection that has waited longest.
         """
         descriptors, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
         if len(self.connections) < min(self.limits.connections_max, max(1, descriptors // 4)):

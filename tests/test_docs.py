@@ -18,7 +18,7 @@ from packaging.requirements import Requirement
 from moot.agent import scenario
 from moot.agent.cluster.model import AGENTS_MAX
 from moot.agent.commands.agent import AgentCommand
-from moot.agent.config import KEYS, OPTIONS, RELOADABLE
+from moot.agent.config import KEYS, NOMAD, OPTIONS, RELOADABLE
 from moot.agent.config.files import load
 from moot.agent.config.values import allowed
 from moot.agent.main import COMMANDS, cli, load_command
@@ -129,6 +129,7 @@ def test_the_table_of_keys_is_generated_from_their_types(request: pytest.Fixture
     options = {key: f"`{option}`" for option, key in OPTIONS.items()}
     for key, field in KEYS.items():
         value = str(field.default).lower() if isinstance(field.default, bool) else field.default
+        value = NOMAD.get(key.removeprefix("moot."), value)  # pools are nomad pools by default
         default = "" if value in ("", None, msgspec.NODEFAULT) else f"`{value}`"
         reload = "yes" if key.startswith(RELOADABLE) else ""
         about = get_args(field.type)[-1]

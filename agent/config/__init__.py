@@ -121,7 +121,7 @@ class Timing(Struct, omit_defaults=True):
 
 class Moot(Struct):
     pool: Annotated[Pool, "pool type: nomad uses Nomad's names and tags; serf lets serf agents join"] = "nomad"
-    profile: Annotated[Profile, "timing preset; the default is lan in serf pools, otherwise wan"] = "lan"
+    profile: Annotated[Profile, "timing preset; serf pools default to lan"] = "lan"
     label: Annotated[str, Meta(max_length=255), "label of the pool; packets with another label are refused"] = ""
     label_verify_incoming: Annotated[bool, "set to false while changing the pool's label"] = True
     tags: Annotated[dict[str, str], "tags of this member"] = {}
@@ -134,12 +134,14 @@ class Moot(Struct):
     keyring_file: Annotated[str, "the pool's keyring file; defaults to serf/local.keyring in data_dir"] = ""
     snapshot: Annotated[str, "file of known members; defaults to serf/local.snapshot in data_dir"] = ""
     replay: Annotated[bool, "deliver the pool's past user events on the first join"] = False
-    conflict: Annotated[Conflict, "action on a name conflict; default: exit in serf pools, otherwise warn"] = "exit"
+    conflict: Annotated[Conflict, "action on a name conflict; serf pools default to exit"] = "exit"
     crash_evidence: Annotated[CrashEvidence, "how to treat a member whose ports are closed"] = "fail"
     reclaim_after: Annotated[
-        Duration, "time after which another address can take a failed member's name; 0s means never"
+        Duration, "how long a failed member's name is reserved; 0s: until its ports are found closed"
     ] = Duration("0")
-    reconnect_timeout: Annotated[Interval, "how long to keep failed members; 72h in nomad pools"] = Interval("24h")
+    reconnect_timeout: Annotated[Interval, "how long to keep failed members; serf pools default to 24h"] = Interval(
+        "24h"
+    )
     tombstone_timeout: Annotated[Interval, "how long members stay listed after leaving"] = Interval("24h")
     ipc_addr: Annotated[Endpoint, "where to serve Serf's client RPC; the default port is 7373"] = Endpoint()
     ipc_auth: Annotated[Secret, "authentication key for Serf's client RPC"] = Secret()
@@ -156,7 +158,7 @@ class Config(Struct, kw_only=True):
     region: Annotated[Name, "region; nomad pools append it to the member's name"] = Name("global")
     datacenter: Annotated[Name, "datacenter"] = Name("dc1")
     data_dir: Annotated[Directory, "directory for the node id, the snapshot and the keyring"] = Directory()
-    bind_addr: Annotated[Ip, "address to listen on; default: 127.0.0.1 (Nomad: 0.0.0.0)"] = Ip("127.0.0.1")
+    bind_addr: Annotated[Ip, "IP address to listen on"] = Ip("127.0.0.1")
     log_level: Annotated[Levels, "log level, optionally per module, as in info,serf=debug"] = Levels("info")
     log_json: Annotated[bool, "write the log as JSON objects"] = False
     leave_on_interrupt: Annotated[bool, "leave the pool on SIGINT"] = False

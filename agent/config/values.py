@@ -183,7 +183,7 @@ def allowed(kind: inspect.Type) -> str:
         case inspect.ListType():
             return "a list of strings"
         case inspect.DictType():
-            return "a block of names and strings"
+            return "a block that maps names to strings"
         case inspect.UnionType(types):
             return allowed(types[0])
         case inspect.StrType(max_length=int(length)):

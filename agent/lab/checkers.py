@@ -394,7 +394,7 @@ def never_falls(run: Timeline) -> Verdict:
 
 
 def _predates_restart(run: Timeline, old: Seen, at: float) -> bool:
-    """Whether `old` predates a restart, meaning that the member's current process never reached its incarnation."""
+    """Whether `old` predates a restart: the member's current process never reached `old.incarnation`."""
     lives = run.lives_by_member.get(old.subject, [])
     current = [life for life in lives if life.began <= at < life.ended]
     claims = [

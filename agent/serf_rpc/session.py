@@ -296,7 +296,7 @@ class Session:
     async def _leave(self, seq: int) -> None:
         """Leave the pool, respond, and stop the agent. Unlike Serf, keep running if the leave fails."""
         self._agent.log.info("leaving at a client's request", client=self._client)
-        with trio.CancelScope(shield=True):  # a leave cannot be undone, even if the client disconnects
+        with trio.CancelScope(shield=True):  # a leave cannot be undone, so finish it even if the client disconnects
             await self._agent.node.leave()
         try:
             await self._respond(seq)

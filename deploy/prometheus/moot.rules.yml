@@ -1,4 +1,4 @@
-# Alerts about a pool of moot agents. Thresholds are for pools on one network; docs/monitoring.md explains the metrics.
+# Alerts about a pool of moot agents. The thresholds assume a LAN; docs/monitoring.md explains the metrics.
 groups:
   - name: moot-pool
     rules:
@@ -15,7 +15,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} members have failed"
+          summary: "Failed members: {{ $value }}"
           description: >-
             `moot members` lists them. Restart them, or mark them as left with `moot force-leave NAME`.
 
@@ -65,7 +65,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is discarding invalid messages: {{ $labels.kind }}"
-          description: no-key, decrypt and label mean that a sender uses a different key or label. The log has its address.
+          description: >-
+            If the kind is `no-key`, `decrypt` or `label`, the sender uses a different key or label.
+            The log has its address.
 
       - alert: MootMergeRefused
         expr: increase(moot_gossip_refused_merges_total[10m]) > 0

@@ -13,7 +13,7 @@ scrape_configs:
       format: [prometheus]
     static_configs:
       # List every agent, so that the alerts can compare their views.
-      # Agents accept their IP addresses, node name and host name. Add other names to `moot.http_hosts`.
+      # A target must be the agent's IP address, node name or host name, or a name listed in `moot.http_hosts`.
       - targets: ["127.0.0.1:4646"]
     # with tls { http = true }:
     # scheme: https

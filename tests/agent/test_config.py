@@ -176,7 +176,7 @@ def test_every_key_has_a_variable() -> None:
         ({"server": {"retry_join": "a"}}, "server.retry_join: must be a list of strings"),
         ({"server": {"retry_interval": 5}}, "server.retry_interval: must be a duration of at least 10ms"),
         ({"server": {"encrypt": "c2VjcmV0"}}, "server.encrypt: Invalid encryption key: it has 6 bytes"),
-        ({"moot": {"tags": {"a": [1]}}}, "moot.tags: must be a block of names and strings"),
+        ({"moot": {"tags": {"a": [1]}}}, "moot.tags: must be a block that maps names to strings"),
         ({"moot": {"label": "x" * 256}}, "moot.label: must be a string of at most 255 characters"),
         ({"advertise": {"rpc": ":1"}}, "advertise.rpc: must be an IP address or a host name"),
         ({"moot": {"pool": "x"}}, "moot.pool: must be nomad or serf"),

@@ -98,7 +98,7 @@ SITUATIONS: dict[str, tuple[list[Record], str]] = {
     ),
     "refuting": (
         [*(Refuted(at, "c", at, "b") for at in (60, 70, 80)), suspects("a", "c", 99)],
-        "refuted this 3 times",
+        "refuted 3 suspicions",
     ),
     "split": ([*LEFT], "3 of 3 others see it as left"),
     "fault": ([FaultBegan(80, "loss 30% c"), suspects("a", "c", 99)], "Active fault: loss 30% c"),

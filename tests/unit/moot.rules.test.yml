@@ -39,7 +39,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: moot}
             exp_annotations:
-              summary: 1 members have failed
+              summary: "Failed members: 1"
               description: "`moot members` lists them. Restart them, or mark them as left with `moot force-leave NAME`."
 
   - name: two halves of a pool

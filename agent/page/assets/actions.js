@@ -1,4 +1,4 @@
-// Actions: each button and key is an operation of `moot chaos`.
+// Actions: each button and shortcut key runs an operation of `moot chaos`.
 import { DOWN, RUNNING, STOPPED } from "./state.js";
 
 export const QUESTIONS = [
@@ -78,7 +78,7 @@ export function actionsFor(model, selected) {
 export const KEYS = [
   ["1 … 9, arrows", "select a member; with Shift, select several"],
   ["Esc", "clear the selection"],
-  ["k  s  p  o  w  l  f  r", "the actions under the pool"],
+  ["k  s  p  o  w  l  f  r", "act on the selected members, like the buttons below the pool"],
   ["a", "add a member"],
   ["c", "clear all faults"],
   ["u", "undo the last action"],

@@ -3,7 +3,7 @@ import { html } from "./lit.js";
 import { SYMBOLS } from "./paint.js";
 import { STATUSES } from "./state.js";
 
-// A label with its key underlined.
+// A label with its shortcut key underlined.
 export function underlined(label, key) {
   const index = label.toLowerCase().indexOf(key);
   return !key || index < 0 ? label : html`${label.slice(0, index)}<u>${label[index]}</u>${label.slice(index + 1)}`;

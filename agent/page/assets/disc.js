@@ -2,7 +2,7 @@
 import { circle, colours, drawText, fillPath, strokePath } from "./paint.js";
 import { ALIVE, DOWN, DRAW_ORDER, NONE, RUNNING, STOPPED, UNKNOWN, sum } from "./state.js";
 
-// The ring shows how the others see a member; the core shows the state of its process.
+// The ring shows how the others see a member; the centre shows the state of its process.
 export function drawMember(c, { x, y, radius }, counts, process, number) {
   const palette = colours();
   const fills = radius < 16 ? palette.fill : palette.pattern;

@@ -6,7 +6,7 @@ import { ago, allNames, describeChange, duration, printable, ranges } from "./fo
 const FRESH = 4; // seconds during which news may still be spreading
 const RECENT = 60; // seconds
 
-// The status line: a mark (good, open or bad), a summary, details, and an optional remedy.
+// The status line: a mark ("good", "bad", or "open" while unsettled), a summary, details, and an optional remedy.
 export function explainPool(model, state, now) {
   const groups = state.groups();
   const running = groups.flat();
@@ -79,11 +79,11 @@ function explainAgreement(model, state, now, running) {
   ].join(", ");
   if (!late.length) return { mark: "good", summary, details };
   const life = model.lifeAt(late[0], now);
-  const change = life.what === "stopped" ? "stopped" : life.what === "left" ? "leaving" : "killed";
+  const change = { stopped: "was stopped", killed: "was killed", left: "left" }[life.what] || "went down";
   return {
     mark: "open",
     summary,
-    details: `${details} (${model.label(late[0])} was ${change} ${ago(now - life.at)})`,
+    details: `${details} (${model.label(late[0])} ${change} ${ago(now - life.at)})`,
   };
 }
 
@@ -134,7 +134,7 @@ function explainEnded({ model, member, name, now, counts, life }) {
   }
   if (unaware) {
     const members = unaware === 1 ? "One member does" : `${unaware} members do`;
-    sentences.push(`${members} not know yet. Each member pings the others one at a time.`);
+    sentences.push(`${members} not know yet. Detection takes time: members ping their peers one at a time.`);
   } else if (counts[FAILED]) {
     sentences.push(SITUATIONS.failed.why);
     return { sentences, offers: [start, { label: "Force-leave", operation: `force-leave ${name}` }] };
@@ -189,7 +189,7 @@ function explainAccused({ model, state, member, name, now, counts, others }, fau
 
   const refuted = refutations(model, member, now);
   if (refuted.length > 1 && others > 1) {
-    sentences.push(`It refuted this ${refuted.length} times within a minute.`);
+    sentences.push(`It refuted ${refuted.length} suspicions in the last minute.`);
     sentences.push(SITUATIONS.refuting.why);
   } else sentences.push("It will refute this as soon as it receives the news.");
   return { sentences, offers: faults.slice(0, 1).map((fault) => ({ label: "Clear the fault", clear: fault })) };

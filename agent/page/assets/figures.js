@@ -9,7 +9,7 @@ const FIGURES = [
   { label: "Bytes/s", key: "bytes", isRate: true, text: amount },
   { label: "Packets/s", key: "messages", isRate: true, text: amount },
   { label: "Health score", key: "health", text: amount },
-  { label: "HTTP", key: "http", text: duration },
+  { label: "HTTP latency", key: "http", text: duration },
 ];
 
 // Draw the rows below `top`, and return their bottom edge.

@@ -37,7 +37,7 @@ export function count(number, thing) {
 export function describeChange(code, members, joined) {
   const is = members === 1 ? "is" : "are";
   if (joined) return "joined";
-  return [`${is} forgotten`, `${is} alive again`, `${is} suspected`, `${is} leaving`, "left", "failed"][code];
+  return [`${is} no longer listed`, `${is} alive again`, `${is} suspected`, `${is} leaving`, "left", "failed"][code];
 }
 
 function join(names) {

@@ -3,7 +3,7 @@ import { actionsFor } from "./actions.js";
 import { listenToDrags } from "./drag.js";
 import { pointOf, resetColours } from "./paint.js";
 
-const DIGITS_TIME = 700; // milliseconds; 1 and 2 within this time mean member 12
+const DIGITS_TIME = 700; // milliseconds; typing 1 and then 2 within this time selects member 12
 
 export function listen(page) {
   listenToDrags(page);

@@ -66,7 +66,7 @@ function facts({ model, state, now, details }, member) {
     "Incarnation",
     `${state.incarnations[member]}${flaps ? `, flapped ${flaps === 1 ? "once" : `${flaps} times`}` : ""}`,
   );
-  add("Round trip", trips.length && `${durations(trips)}, from ${count(trips.length, "member")}`);
+  add("Round trip", trips.length && `${durations(trips)}, measured by ${count(trips.length, "member")}`);
   add("Health score", health >= 0 && `${health}${health ? ": the agent itself is slow" : ", healthy"}`);
   add("Tags", visibleTags.map(([key, value]) => `${key}=${value}`).join("  "));
   return html`<dl>${rows}</dl>`;

@@ -9,10 +9,10 @@ const SAME_TIME = 0.0001; // seconds; closer changes are merged
 
 export class Model {
   constructor({ names, remote = false }) {
-    this.isRemote = remote; // the processes of remote agents are unknown
+    this.isRemote = remote; // the process states of remote agents are unknown
     this.names = [];
     this.numbers = new Map(); // by name
-    this.agents = []; // numbers, in command-line order
+    this.agents = []; // agent numbers, in the order that the command line uses
     this.memberOf = []; // by agent: its member number, which agents with the same name share
     this.records = [];
     this.now = new PoolState();
@@ -24,10 +24,10 @@ export class Model {
     this.lives = []; // by agent: process changes
     this.faults = [];
     this.commands = [];
-    this.viewCounts = [{ at: 0, count: 0 }]; // different views among running agents
+    this.viewCounts = [{ at: 0, count: 0 }]; // number of distinct views among running agents, over time
     this.viewers = new Map(); // by view: how many running agents have it
     this.addresses = []; // by agent
-    this.samples = []; // by agent: its figures over time
+    this.samples = []; // by agent: its metrics over time
     for (const name of names) this.number(name);
   }
 
@@ -53,7 +53,7 @@ export class Model {
   // Format agents for an operation: by name, or by number if there are many or a name contains separators.
   selector(agents) {
     const names = agents.map((agent) => this.names[agent]);
-    const hasClones = this.members.length < this.agents.length; // the cluster numbers them differently
+    const hasClones = this.members.length < this.agents.length; // the cluster's numbers may then differ from ours
     const byName = (agents.length < 5 || hasClones) && names.every((name) => /^[\w.~-]+$/.test(name));
     return byName ? names.join() : ranges(this, agents);
   }

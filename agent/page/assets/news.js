@@ -95,7 +95,7 @@ export class News {
     return this.items.findLast((item) => item.began <= time && test(item));
   }
 
-  // Sections of "What happened", the oldest first: an action, a fault or a changed process, and the news after it.
+  // Sections of "What happened", the oldest first: an action, a fault or a process change, and the news after it.
   sections() {
     if (this.cached?.count === this.receipts.length + this.items.length) return this.cached.sections;
     const items = this.items.toSorted((a, b) => a.began - b.began || isCommand(b) - isCommand(a));
@@ -140,7 +140,7 @@ function hasContent(section) {
   return section.cause || section.rows.length;
 }
 
-// Whether two records describe the same command, as reported by the driver and by the agent.
+// Whether two records describe the same command: they have the same verb and began at almost the same time.
 function isSameCommand(cause, command) {
   const verb = (operation) => operation.split(" ")[0];
   return (

@@ -11,7 +11,7 @@ const MARKS = { good: "✓", bad: "✗", open: "…" };
 export function statusLine(page) {
   const { header, model, state, now } = page;
   const { mark, summary, details, offer } = explainPool(model, state, now);
-  const title = header.scenario === "moot" ? "" : printable(header.scenario); // the default name of a cluster
+  const title = header.scenario === "moot" ? "" : printable(header.scenario); // omit the default cluster name
   const name = header.runs?.length > 1 ? runChoice(page) : html`<span>${title}</span>`;
   const clearAll = operationButton(page, { label: "Clear all", operation: "clear", key: "c" });
   const ended = html`<span class="fault error">The cluster has ended. This is its last state.</span>`;
@@ -25,7 +25,7 @@ export function statusLine(page) {
       ${page.connected ? nothing : ended} ${state.faults.map((fault) => activeFault(page, fault))}
       ${state.faults.length > 1 && page.can("faults") ? clearAll : nothing}
       ${page.can("agents") ? operationButton(page, { label: "Add a member", operation: "add 1", key: "a" }) : nothing}
-      <button class="button" aria-label="Keys" title="Keys   (?)" @click=${() => page.showKeys()}>?</button>
+      <button class="button" aria-label="Shortcuts" title="Shortcuts   (?)" @click=${() => page.showKeys()}>?</button>
     </div>`;
 }
 
@@ -62,7 +62,7 @@ export function viewsBar(page) {
 }
 
 export function cellSentence({ model, state, cell }) {
-  if (!cell) return "A row is what one agent sees.";
+  if (!cell) return "Each row shows what one agent sees.";
   const observer = model.label(cell.observer);
   const code = state.status(cell.observer, cell.subject);
   if (state.processes[cell.observer] === DOWN) return `${observer} is not running.`;
@@ -84,13 +84,13 @@ export function playerBar(page) {
   const decimals = Math.max(1, Math.min(4, Math.ceil(1.5 - Math.log10(to - from))));
   const title = player.isAtEnd ? "Timeline" : `At ${clock(now, decimals)}${describePace(player)}`;
   const figures = html`<button class="link" aria-pressed=${page.showsFigures} @click=${() => page.toggleFigures()}>
-    Figures
+    Metrics
   </button>`;
   const end = player.live ? (player.isAtEnd ? "Live" : "Back to live") : "To the end";
   return html`<div class="bar">
       <h2 id="time-title">${title}</h2>
       ${page.model.samples.length ? figures : nothing} ${page.can("process") ? inputLine(page) : nothing}
-      <button class="button" title="Space; + and - change the speed" @click=${() => page.play()}>
+      <button class="button" title="Space plays or pauses; + and - change the speed" @click=${() => page.play()}>
         ${player.isMoving ? "Pause" : "Play"}
       </button>
       <button class="button ${player.live ? "live" : ""}" aria-pressed=${player.isAtEnd} @click=${() => page.toEnd()}>
@@ -125,7 +125,7 @@ function inputLine(page) {
 }
 
 export function keysDialog(page) {
-  return html`<h1 id="keys-title">Keys</h1>
+  return html`<h1 id="keys-title">Keyboard shortcuts</h1>
     <dl>
       ${KEYS.map(
         ([key, description]) =>

@@ -18,7 +18,7 @@ export class Player {
     this.isPlaying = false;
     this.replay = null; // from, to: the period being replayed
     this.span = live ? LIVE_SPAN : Math.max(0.1, model.end);
-    this.right = Infinity; // end of the timeline
+    this.right = Infinity; // end of the visible range
     this.zoomed = null; // the previous range, and when the zoom began
   }
 

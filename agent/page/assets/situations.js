@@ -2,7 +2,7 @@
 export const SITUATIONS = {
   "alone": {
     "is": "alone, because it could not join a pool",
-    "why": "Check the gossip address of a running member, the key and the label.",
+    "why": "Check that the join address is a running member's gossip address, and that the key and label match.",
     "run": "moot join ADDRESS"
   },
   "unheard": {
@@ -47,7 +47,7 @@ export const SITUATIONS = {
   },
   "refuting": {
     "is": "repeatedly refuting suspicions",
-    "why": "It pauses at times, it is overloaded, or its link loses packets.",
+    "why": "It is overloaded, pauses occasionally, or has a lossy link.",
     "run": "moot events --since 5m --member {names}"
   },
   "accusing": {

@@ -50,14 +50,14 @@ function sectionItem(page, { began, cause, rows }) {
 
 function describeCause(model, { kind, operation, error, result, agent, what }) {
   if (kind === "life" && model.isRemote) {
-    return `${model.label(agent)} ${what === "started" ? "responds" : "has stopped responding"}`;
+    return `${model.label(agent)} ${what === "started" ? "is responding" : "has stopped responding"}`;
   }
   if (kind === "life") return `${model.label(agent)} ${CHANGES[what]}`;
   const code = html`<code>${shorten(model, operation)}</code>`;
   if (kind === "healed") return html`${code} is over`;
   if (error) return html`${code}<small class="error">${printable(error)}</small>`;
   const isSilent = operation.startsWith("query ") && result === "0 responses";
-  const why = isSilent ? ": no member handles that name, or the responses came too late" : "";
+  const why = isSilent ? ": no member handles this query, or the responses came too late" : "";
   return result ? html`${code}<small>${printable(result)}${why}</small>` : code;
 }
 

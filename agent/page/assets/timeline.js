@@ -148,7 +148,7 @@ export class TimelineView {
     }
   }
 
-  // Plot the number of different views. A flat line means that all agents agree.
+  // Plot the number of different views. The line is at the bottom when all agents agree.
   drawViews(c, model, end, bottom) {
     const { accent } = colours();
     const counts = model.viewCounts;
