@@ -121,7 +121,9 @@ class Metrics(Collector):
         yield _gauge("queue_length", "Messages waiting to be gossiped.", "queue", queues)
         yield _gauge("lamport_time", "Lamport clocks of the pool.", "clock", clocks)
         yield GaugeMetricFamily(
-            "moot_health_score", "0 if healthy; higher if this agent is slow.", float(stats["health_score"])
+            "moot_health_score",
+            "0 if healthy; higher if this agent is slow or loses packets.",
+            float(stats["health_score"]),
         )
         rtts = node.counters.probe_rtts
         buckets = list(zip((*map(str, BOUNDS), "+Inf"), accumulate(map(float, rtts.counts)), strict=True))

@@ -102,7 +102,7 @@ async def _run(agent: Agent, injector: FaultInjector, channel: socket.socket) ->
 async def read_lines(stream: trio.SocketStream) -> AsyncIterator[list[bytes]]:
     """Yield complete lines from a stream, in batches as they arrive."""
     partial = b""
-    with contextlib.suppress(trio.BrokenResourceError):  # the peer was killed before it had read everything
+    with contextlib.suppress(trio.BrokenResourceError):  # a peer that dies with unread data resets the connection
         async for data in stream:
             *lines, partial = (partial + data).split(b"\n")
             if lines:

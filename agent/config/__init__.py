@@ -121,7 +121,7 @@ class Timing(Struct, omit_defaults=True):
 
 class Moot(Struct):
     pool: Annotated[Pool, "pool type: nomad uses Nomad's names and tags; serf lets serf agents join"] = "nomad"
-    profile: Annotated[Profile, "timing preset; serf pools default to lan"] = "lan"
+    profile: Annotated[Profile, "timing preset; wan in nomad pools and lan in serf pools, unless set"] = "lan"
     label: Annotated[str, Meta(max_length=255), "label of the pool; packets with another label are refused"] = ""
     label_verify_incoming: Annotated[bool, "set to false while changing the pool's label"] = True
     tags: Annotated[dict[str, str], "tags of this member"] = {}
@@ -137,7 +137,7 @@ class Moot(Struct):
     conflict: Annotated[Conflict, "action on a name conflict; serf pools default to exit"] = "exit"
     crash_evidence: Annotated[CrashEvidence, "how to treat a member whose ports are closed"] = "fail"
     reclaim_after: Annotated[
-        Duration, "how long a failed member's name is reserved; 0s: until its ports are found closed"
+        Duration, "time until a failed member's name may move to a new address; 0s: only if its ports are closed"
     ] = Duration("0")
     reconnect_timeout: Annotated[Interval, "how long to keep failed members; serf pools default to 24h"] = Interval(
         "24h"

@@ -93,7 +93,7 @@ def detection(run: Timeline, *, last: float = inf, window: float = 120.0) -> Ver
     if late:
         return violated("a crash was detected late", late, **figures)
     if undecided or not judged:
-        why = "the end or a restart came too soon after a crash" if undecided else "no crash was observed"
+        why = "too little time was left to judge a crash" if undecided else "no crash was observed"
         return unknown(why, **figures)
     return holds(f"detected after {took(figures['first'])}, by all after {took(figures['last'])}", **figures)
 
@@ -220,7 +220,7 @@ def convergence(run: Timeline, *, within: float = 60.0, listed: bool = False) ->
 
     Disturbances are joins, force-leaves, prunes, changes to the faults, and agents starting, pausing or exiting. If
     `listed` is set, views must also agree about members that are gone. The check ignores paused agents and any
-    isolated minority. It skips periods with floods, slow members or other network faults.
+    isolated minority. It skips periods with floods, slow members, or any network fault besides that isolation.
     """
     late = []
     settled = []
@@ -283,9 +283,7 @@ def zombie(run: Timeline, *, within: float = 60.0) -> Verdict:
         return violated(f"{count(len(evidence), 'view')} listed a pruned member", evidence, zombies=len(evidence))
     if undecided or not judged:
         return unknown(
-            "the end or a restart came too soon after a prune"
-            if undecided
-            else "no member was pruned while it was down"
+            "too little time was left to judge a prune" if undecided else "no member was pruned while it was down"
         )
     return holds(f"{count(judged, 'view')} removed a pruned member for good", judged=judged)
 
@@ -350,7 +348,7 @@ def left_stays_left(run: Timeline, *, within: float = 30.0) -> Verdict:
             f"{count(len(evidence), 'view')} did not show that a member left", evidence, views=len(evidence)
         )
     if undecided or not judged:
-        return unknown("the end or a restart came too soon after a leave" if undecided else "no member left")
+        return unknown("too little time was left to judge a leave" if undecided else "no member left")
     return holds(f"{count(judged, 'view')} showed that a member left", judged=judged)
 
 

@@ -258,7 +258,7 @@ class Simulation:
         parts, running = operation.parts, self.cluster.hosts.keys() - self.cluster.faults.paused
         by = next((name for name in select(parts["BY"] or "all", members) if name in running), None)
         if by is None:
-            raise CommandError("no such agent is running")
+            raise CommandError("none of the selected agents is running")
         serf, now = self.cluster.serf(by), self.cluster.hosts[by].now
         match operation.verb:
             case "force-leave" | "prune":

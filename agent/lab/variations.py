@@ -15,7 +15,7 @@ from moot.gossip.faults.selectors import CLONE, numbered, select
 JITTER: Final = 0.25
 """A step's delay becomes longer or shorter by up to this fraction."""
 SHIFT: Final = 0.2
-"""The maximum random delay added to every step, in seconds. This is one gossip round in most profiles."""
+"""The maximum random delay added to every step, in seconds. This is one gossip round in the lan profile."""
 Renumbering: TypeAlias = Mapping[int, int]
 """Maps old member numbers to new ones, counting from 1. Members that are not listed are removed."""
 

@@ -91,7 +91,7 @@ def undelivered(plan: Plan) -> Iterator[Row]:
             plan.poller.sleep(0.06)
         plan.poller.sleep(EVENT_TIMEOUT)
         missing = [events * size - sum(map(len, pool.arrivals.values())) for pool in pools]
-    yield Row(f"of {events * size:,} event deliveries, local, {size}", [missing], BenchGoal(0))
+    yield Row(f"events out of {events * size:,}, local, {size}", [missing], BenchGoal(0))
 
 
 def kill(plan: Plan) -> Iterator[Row]:

@@ -29,8 +29,8 @@ def write_page(table: str) -> None:
     before, _, rest = PAGE.read_text().partition(BEGIN)
     caption = (
         f"`python -m bench {' '.join(sys.argv[1:])}`, {time.strftime('%Y-%m-%d')}: "
-        f"Python {platform.python_version()}, {len(os.sched_getaffinity(0))} cores. A trio checkpoint took"
-        f" {machine.checkpoint_us():.1f} µs here, and 2.8 µs on the machine that set the goals.\n\n"
+        f"Python {platform.python_version()}, {len(os.sched_getaffinity(0))} cores. The goals assume a machine"
+        f" that needs 2.8 µs per trio checkpoint; this one needed {machine.checkpoint_us():.1f} µs.\n\n"
     )
     PAGE.write_text(before + BEGIN + caption + table + END + rest.partition(END)[2])
 

@@ -88,7 +88,7 @@ def decode_payload(data: bytes) -> object:
 
 
 def apply_key_operation(keyring: Keyring | None, operation: str, key: bytes) -> KeyResponse:
-    """Run a key operation on the local keyring and return the response (internal_query.go handle…Key)."""
+    """Run a key operation on the local keyring and return the response (Serf's internal_query.go)."""
     if keyring is None:
         if operation == "list":
             return KeyResponse(False, "Keyring is empty (encryption not enabled)")

@@ -214,7 +214,7 @@ class PushPullSync:
 
         If the merge needs several batches, known members come first: the delegate merges its own state after the
         first batch, and must know by then which members are gone. Such a merge also skips unknown members that are
-        not alive, since older agents send every member that ever left.
+        not alive, since a peer may still list thousands of members that left long ago.
         """
         members = self._state.members
         found = members.differing(remote)
