@@ -23,9 +23,9 @@ TIMEOUT = 60.0
 def demo() -> None:
     """Watch real agents form a pool, lose a member, and agree that it is gone. This takes a few seconds.
 
-    Five agents form a pool, and another agent joins it over HTTP. Then an agent is killed. The others see it as
-    failed and, after a force-leave, as left. If `serf` is installed, a real serf agent takes part and must agree with
-    the others. The exit code is 1 if a step fails.
+    Five agents form a pool, and an HTTP request tells another agent to join it. Then an agent is killed. The others
+    see it as failed and, after a force-leave, as left. If `serf` is installed, a real serf agent takes part and must
+    agree with the others. The exit code is 1 if a step fails.
     """
     began = time.monotonic()
     serf = 1 if shutil.which("serf") else 0

@@ -91,7 +91,7 @@ def load(
 
 
 def _validate(config: Config) -> None:
-    """Check the constraints that involve several keys. Raises ConfigError."""
+    """Check the merged configuration, and drop unsupported client mode and cloud lookups. Raises ConfigError."""
     moot = config.moot
     config.client.enabled = config.client.enabled and config.in_nomad_pool
     if not (config.server.enabled or config.client.enabled):

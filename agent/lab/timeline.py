@@ -87,7 +87,7 @@ class Timeline:
         """The times of faults and operations that change views. The initial starts are not included."""
         self.refutations: dict[str, list[Refuted]] = {}
         self.accusations: dict[tuple[str, str], list[float]] = {}
-        """For each (agent, member), when the agent saw the member as suspect or failed, or was named as accuser."""
+        """The times of suspect and failed records, keyed by (observer, member) and also by (accuser, member)."""
         self._subjects: dict[str, set[str]] = {}
         self._read(history)
         self._find_disturbances(history)

@@ -80,7 +80,7 @@ class SkewedClock:
         self._clock = TRUE_CLOCK
         self._anchor = 0.0
         self._reading = 0.0
-        """What this clock showed when the true time was `_anchor`."""
+        """The reading of this clock when the true time was `_anchor`."""
         self._last = 0.0
 
     def read(self, now: float, clock: Clock) -> float:

@@ -31,7 +31,7 @@ TIMER_MAX = 60.0
 
 
 class Timer(enum.IntEnum):
-    """What a timer is for. Experiments use this to delay certain kinds of timers. Serf's timers start at 32."""
+    """The kind of a timer. Experiments use this to delay certain kinds of timers. Serf's timers start at 32."""
 
     PROBE = 1
     PROBE_TIMEOUT = 2
