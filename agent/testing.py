@@ -40,8 +40,8 @@ class NotReached(AssertionError):
 class BlockingCluster:
     """A cluster of real agents named `moot-1`, `moot-2` and so on. Entering it waits until they all see each other.
 
-    `real_serf` is the number of agents, counted from the end, that run the serf binary. `timing` sets `moot.timing`,
-    and `engine` overrides SwimConfig and SerfConfig fields. Raises GossipError if the cluster fails to start.
+    `real_serf` is how many agents, counted from the end, run the serf binary. `timing` is the `moot.timing` config
+    block, and `engine` overrides SwimConfig and SerfConfig fields. Raises GossipError if the cluster fails to start.
     """
 
     def __init__(

@@ -113,7 +113,7 @@ def _explore(scenario: Scenario, seed: int) -> tuple[Finding, ...]:
 
 
 def _report_violation(scenario: Scenario, failures: Sequence[tuple[int, Finding]], folder: Path) -> None:
-    """Write the first run in which a checker failed to a scenario file, and print how to reproduce it."""
+    """Write a scenario file for the first run in which a checker failed, and print how to reproduce that run."""
     (seed, finding), *others = failures
     file = folder / f"{library.file_name(scenario.name)}-{seed}.toml"
     file.write_text(dump(randomize(scenario, seed)), encoding="utf-8")

@@ -44,7 +44,7 @@ def draw(
     seed: int, faults: Sequence[str], names: Sequence[str], lasts: float, every: float
 ) -> list[tuple[float, Operation]]:
     """Generate random faults of the given kinds for the named members, as (start in seconds, operation) pairs."""
-    rng = Random(f"monkey/{seed}")  # the recorded digests depend on this prefix
+    rng = Random(f"monkey/{seed}")  # with another prefix, each seed would give different faults
     return [
         (number * every, Operation(FAULT_GENERATORS[rng.choice(faults)](rng, names)))
         for number in range(int(lasts / every))

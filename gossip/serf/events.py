@@ -25,8 +25,8 @@ class MemberChange(enum.Enum):
 class MemberEvent(ProtocolEvent, frozen=True):
     """A member has changed. `member` is its new state, or its last state if it was reaped.
 
-    `source` names the peer that declared the member dead. It is empty if an intent caused the change, because intents
-    do not name their sender.
+    `source` names the peer that declared the member dead. It is empty for joins, updates and reaps, and for a leave
+    caused by an intent, because intents do not name their sender.
     """
 
     change: MemberChange

@@ -39,7 +39,7 @@ COMPACT_BYTES_PER_MEMBER = 256
 LINE_MAX = 128 * 1024
 """Maximum line length in bytes; longer lines are skipped. The longest valid line is about half this size."""
 LISTED_BYTES_MAX = 8 * 1024 * 1024
-"""Maximum total size of the member lines; the oldest are dropped first. The member table has a smaller limit."""
+"""Maximum total size of the member lines; the oldest are dropped first. This holds 90,000 names of 26 bytes."""
 LINE_OVERHEAD = 64
 """Maximum size of a line without the name."""
 WARNINGS_MAX = 10
