@@ -87,7 +87,7 @@ class Supervisor:
             encrypted=bool(self.config.keys),
             pid=os.getpid(),
             directory=str(self.directory),
-            agents=list(self.agents.values()),
+            agents=[self.agents[name] for name in self._names],
             views={name: self.records.views.get(name, {}) for name in running},
             faults=self.faults(),
             age=self.records.now(),

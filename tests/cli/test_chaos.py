@@ -128,4 +128,4 @@ def test_a_clone_does_not_take_the_number_of_an_agent_that_is_added_later() -> N
     with run_cluster(name="cloned", size=1) as cluster:
         cluster.do("clone 1")
         cluster.do("add 1 alone")
-        assert cluster.do("kill 2").agents == ["cloned-2"]
+        assert cluster.do("kill 2").agents == [cluster.status().agents[1].name] == ["cloned-2"]
