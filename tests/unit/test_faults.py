@@ -29,6 +29,11 @@ def test_messages_arrive_once_and_on_time_without_a_fault_that_affects_them() ->
     assert faults.stream("a", "b", RNG) == 0.0
 
 
+def test_a_cut_stops_streams_in_one_direction() -> None:
+    faults = with_fault(source=frozenset("a"), to=frozenset("b"), loss=1.0)
+    assert (faults.stream("a", "b", RNG), faults.stream("b", "a", RNG)) == (None, 0.0)
+
+
 def test_a_fault_of_both_directions_affects_each_message_once() -> None:
     faults = with_fault(source=frozenset("ab"), to=frozenset("bc"), both_ways=True, delay=1.0)
     assert faults.packet("b", "a", RNG) == faults.packet("a", "b", RNG) == [1.0]

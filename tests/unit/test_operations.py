@@ -160,7 +160,7 @@ def test_a_member_cannot_be_in_two_groups_of_a_partition() -> None:
 def test_active_faults_are_listed_as_the_operations_that_cause_them() -> None:
     operations = [
         *("partition a,b", "loss 10%", "delay 50ms±20ms a<>b", "duplicate 5% all>c udp", "cut d tcp"),
-        *("reorder 10% 50ms a>all", "slow a 300ms", "clock b +5s drift -1%", "disk-full c"),
+        *("reorder 10% 50ms a>all", "slow a 300ms", "clock b +5s drift -1%", "clock c +1s", "disk-full c"),
     ]
     faults = applied(*operations)
     assert active(faults) == operations

@@ -39,6 +39,13 @@ def test_a_failure_has_a_source_and_a_time_that_a_force_leave_keeps(node: SerfDr
     assert node.member("b").gone_at == 0.0
 
 
+def test_a_member_that_leaves_has_the_time_at_which_it_left(node: SerfDriver) -> None:
+    node.in_status("b", LEAVING)
+    node.run(1)
+    node.leaves("b")
+    assert (node.status("b"), node.member("b").gone_at) == (LEFT, 1)
+
+
 def test_new_tags_are_an_update() -> None:
     node = SerfDriver("b")
     node.join_intent("b", 3)

@@ -171,9 +171,10 @@ def test_forged_alive_messages_do_not_keep_the_real_address_from_being_pinged() 
     assert len(pings(node)) == 2
 
 
-def test_no_address_is_pinged_when_the_member_has_returned_before() -> None:
+@pytest.mark.parametrize("addresses", [[HERE], [FORGED, HERE]])
+def test_no_address_is_pinged_when_the_member_has_returned_before(addresses: list[Address]) -> None:
     node = after_prune()
-    node.receive(alive("b", 3, at=FORGED), alive("b", 3, at=HERE), alive("b", 4, at=HERE))
+    node.receive(*(alive("b", 3, at=at) for at in addresses), alive("b", 4, at=HERE))
     node.run(1.0)
     assert pings(node) == []
     node.dies("b")
