@@ -178,8 +178,15 @@ async def test_requests_that_cannot_be_read_are_refused_and_reported_once(
             error = await server.exchange(data, *keys)
             assert error is None if not reply else isinstance(error, ErrorReply) and error.text.startswith(reply)
         await until(lambda: server.counters.refused.total() == 3)
-    reports = [event.reason for event in server.events if isinstance(event, StreamRefused)]
-    assert reports == ([] if reason is None else [reason])
+    reports = [(event.peer.host, event.reason) for event in server.events if isinstance(event, StreamRefused)]
+    assert reports == ([] if reason is None else [("127.0.0.1", reason)])
+
+
+async def test_streams_whose_peer_has_already_gone_count_as_broken() -> None:
+    async with serving() as server:
+        for _ in range(2):
+            await server.serve(trio.SocketStream(trio.socket.socket()))
+        assert server.counters.streams_broken == 2
 
 
 async def test_peers_that_stall_are_disconnected() -> None:

@@ -121,7 +121,7 @@ async def test_each_delayed_call_runs_at_its_own_time(nursery: trio.Nursery, aut
 async def test_the_sender_drops_delays_and_duplicates_packets() -> None:
     one, two = Member("one"), Member("two")
     async with running(one, two) as update:
-        update(fault(source=frozenset({"one"}), loss=1.0))
+        update(fault(source=frozenset({"one"}), to=frozenset({"two"}), loss=1.0))
         one.send(b"lost", two)
         two.send(b"passes", one)
         await until(lambda: one.received == [b"passes"])
@@ -210,6 +210,8 @@ async def test_data_that_arrived_together_is_delayed_together(autojump_clock: Mo
     began = trio.current_time()
     assert sum([len(await stream.receive_some(65_536)) for _ in range(10)]) == 10 * 65_536
     assert trio.current_time() - began == 1.0
+    await stream.send_all(b"reply")
+    assert trio.current_time() - began == 2.0
 
 
 async def test_a_node_with_a_full_disk_reports_it(tmp_path: Path) -> None:
@@ -222,6 +224,13 @@ async def test_a_node_with_a_full_disk_reports_it(tmp_path: Path) -> None:
                 if isinstance(event, SnapshotNote):
                     assert "No space left on device" in event.text
                     break
+
+
+async def test_the_sockets_of_a_node_use_its_injector() -> None:
+    injector = FaultInjector("a")
+    with closing(settings_of("a", injector=injector).transport(Counters())) as transport:
+        assert isinstance(transport, FaultyTransport)
+        assert transport.injector is injector
 
 
 # the proxy in front of a Serf agent, which cannot apply faults itself

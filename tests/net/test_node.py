@@ -60,6 +60,8 @@ async def test_a_pool_from_the_first_join_to_the_removal_of_a_member(options: di
     # with such long suspicions, only the report of a closed port shows the crash soon
     patient = dataclasses.replace(FAST_SWIM, suspicion_mult=1000)
     async with joined(*nodes("abcd", swim=patient, **options)) as pool:
+        assert pool["a"].coordinate() is not None
+        assert pool["a"].coordinate("nobody") is None
         await pool["a"].set_tags({"role": "db"})
         await until(lambda: all(node.members()[0].tags == {"role": "db"} for node in pool.nodes.values()))
         settings = pool["c"].settings
@@ -94,6 +96,16 @@ async def test_a_join_has_an_outcome_for_each_address() -> None:
         assert errors[4:] == ["", ""]  # the same address again, and that of the node itself
         assert outcomes[5].address == pool["a"].address
         assert await pool["a"].join([]) == []
+
+
+@pytest.mark.parametrize(
+    ("options", "cause"),
+    [({"keys": [NEW]}, "could decrypt"), ({"keys": [KEY], "guard": lambda members: "not welcome"}, "not welcome")],
+)
+async def test_a_join_fails_with_another_key_or_if_the_guard_refuses(options: dict[str, object], cause: str) -> None:
+    async with open_pool(*nodes("a", keys=[KEY]), *nodes("b", **options)) as pool:
+        (outcome,) = await pool.join_all()
+        assert cause in str(outcome.error)
 
 
 async def test_the_later_of_two_nodes_with_one_name_ends() -> None:
@@ -136,6 +148,19 @@ async def test_events_and_queries_reach_other_nodes_and_their_replies_return() -
                         async for entry in answers
                     }
                     assert answers.is_complete
+
+
+async def test_a_new_member_receives_past_events_only_if_it_asks_for_them() -> None:
+    async with joined(*nodes("ab")) as pool:
+        pool["a"].user_event("deploy", b"v1")
+        await until(lambda: all(node.stats()["event_time"] == "2" for node in pool.nodes.values()))
+        await until(lambda: all(node.stats()["event_queue"] == "0" for node in pool.nodes.values()))
+        plain, asking = list[object](), list[object]()
+        for name, events in (("c", plain), ("d", asking)):
+            (await pool.start(settings_of(name))).listen(events.append)
+        await pool["c"].join([str(pool["a"].address)])
+        await pool["d"].join([str(pool["a"].address)], replay=True)
+        assert [sum(isinstance(event, UserEventReceived) for event in events) for events in (plain, asking)] == [0, 1]
 
 
 async def test_queries_end_with_their_block_or_node() -> None:

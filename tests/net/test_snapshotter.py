@@ -115,6 +115,14 @@ async def test_recorded_events_are_restored_after_a_restart(file: Snapshot, cloc
     assert file.reports == again.reports == []
 
 
+async def test_the_last_lines_are_written_even_if_closing_is_cancelled(file: Snapshot) -> None:
+    await file.writer.open()
+    file.record(joined("a"))
+    with trio.move_on_after(0):
+        await file.writer.close()
+    assert file.lines == [ALIVE_A]
+
+
 async def test_lines_are_written_after_half_a_second_and_clocks_alone_after_ten(
     file: Snapshot, clock: MockClock
 ) -> None:

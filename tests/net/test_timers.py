@@ -12,6 +12,7 @@ from trio.testing import MockClock
 from moot.gossip.faults.model import TRUE_CLOCK, Clock, Faults
 from moot.gossip.net import timers as timers_module
 from moot.gossip.net.faulty import FaultInjector
+from moot.gossip.net.settings import NodeSettings
 from moot.gossip.net.timers import Timers
 from moot.gossip.swim.effects import Timer
 
@@ -107,8 +108,7 @@ async def test_timers_fire_after_a_batch_of_packets_without_waking_the_task(auto
 async def test_timers_follow_an_injected_clock_error(autojump_clock: MockClock) -> None:
     injector = FaultInjector("me")
     log = Log()
-    log.timers = Timers(log.fire, injector.now, injector.to_trio_time)
-    injector.changed = log.timers.update_sleep
+    log.timers = NodeSettings(name="me", injector=injector).timers(log.fire)
     log.add(10, 20, 30, 40)
 
     def set_clock(clock: Clock) -> None:

@@ -1,8 +1,10 @@
 """The UDP and TCP sockets of a node."""
 
+import errno
 import socket
 from collections.abc import AsyncIterator
 from contextlib import ExitStack, asynccontextmanager
+from unittest.mock import DEFAULT, Mock
 
 import pytest
 import trio
@@ -10,6 +12,7 @@ from trio.testing import MockClock
 
 from moot.gossip.counters import Counters
 from moot.gossip.errors import ConfigError
+from moot.gossip.net import transport
 from moot.gossip.net.transport import DRAIN_MAX, ByteStream, Transport, peer_address, refused_packets, to_address
 from moot.gossip.record import Address
 from tests.support.counting import another_task
@@ -171,3 +174,9 @@ async def test_port_0_selects_a_port_that_is_free_for_tcp_and_udp() -> None:
             stack.enter_context(socket.socket(type=socket.SOCK_DGRAM)).bind((HOST, 0))
         for _ in range(50):
             stack.callback(Transport.bind(HOST, 0, Counters()).close)
+
+
+async def test_port_0_is_tried_again_if_the_selected_port_is_in_use(monkeypatch: pytest.MonkeyPatch) -> None:
+    in_use = OSError(errno.EADDRINUSE, "Address already in use")
+    monkeypatch.setattr(transport, "_bind_pair", Mock(wraps=transport._bind_pair, side_effect=[in_use, DEFAULT]))
+    Transport.bind(HOST, 0, Counters()).close()
