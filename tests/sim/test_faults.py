@@ -1,5 +1,7 @@
 """Simulated faults: slow members, wrong clocks, bad links, broken streams, full disks and floods."""
 
+from unittest.mock import ANY, Mock
+
 import pytest
 
 from moot.agent.history import Seen
@@ -11,6 +13,7 @@ from moot.gossip.serf.messages import QueryParams
 from moot.gossip.sim.cluster import SimCluster
 from moot.gossip.sim.host import Disk
 from moot.gossip.swim.events import JoinDone, PushPullFailed
+from moot.gossip.swim.messages import Ack
 from tests.sim.support import do, failures, joined, settled
 
 # members
@@ -62,6 +65,15 @@ def test_packets_and_streams_replace_each_other() -> None:
         assert reasons == ({"i/o timeout"} if transport == "stream" else set())
         assert not failures(cluster)
         assert cluster.converged()
+
+
+def test_a_packet_is_refused_if_its_receiver_crashes_while_it_travels() -> None:
+    cluster, refused = settled(2), Mock()
+    cluster.serf("n0").on_refused = refused
+    cluster.network.send_packet(cluster.hosts["n0"], cluster.addresses["n1"], [Ack(1)], False)
+    cluster.crash("n1")
+    cluster.run_for(0.01)
+    refused.assert_any_call(ANY, cluster.addresses["n1"], "packet")
 
 
 def join(cluster: SimCluster, wait: float) -> tuple[float, str | None]:

@@ -11,6 +11,7 @@ from moot.gossip.sim import SimCluster
 from moot.gossip.sim.event_queue import TICKS_PER_SECOND, EventQueue
 from moot.gossip.sim.trace import Sent, describe
 from moot.gossip.swim.messages import Ack, Dead, IndirectPing, Ping, User
+from tests.sim.support import joined, settled
 
 
 def history(seed: int, *, wire: bool = False, keys: tuple[bytes, ...] = (), measure: bool = False) -> str:
@@ -52,6 +53,26 @@ def test_a_seed_gives_the_same_history_with_objects_with_bytes_and_while_measuri
         assert history(seed, wire=True, measure=True) == expected
     assert history(1, measure=True) == histories[1]
     assert history(1, keys=(bytes(16),)) == history(1, wire=True, keys=(bytes(16),))
+
+
+def test_traffic_is_counted_for_each_sender() -> None:
+    cluster = settled(2)
+    cluster.network.traffic = {}
+    cluster.network.send_packet(cluster.hosts["n0"], cluster.addresses["n1"], [Ack(1)], False)
+    assert {name: sent.messages for name, sent in cluster.network.traffic.items()} == {"n0": 1}
+
+
+def test_a_pool_without_serf_has_the_statuses_of_swim() -> None:
+    host = joined(2, serf=None).hosts["n0"]
+    assert (host.status_of("n1"), host.status_of("nobody")) == ("alive", None)
+
+
+def test_a_force_leave_does_not_prune_by_default() -> None:
+    cluster = settled(3)
+    cluster.crash("n2")
+    cluster.run_for(30.0)
+    cluster.force_leave("n0", "n2")
+    assert cluster.view("n0")["n2"] == "left"
 
 
 # the event queue
