@@ -4,6 +4,7 @@ import dataclasses
 import gzip
 from collections import Counter
 from types import SimpleNamespace
+from unittest.mock import ANY, AsyncMock
 
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
@@ -46,7 +47,7 @@ async def test_names_may_have_any_bytes_and_errors_of_the_node_are_returned(
 
 async def test_the_leader_is_the_live_server_with_the_lowest_name() -> None:
     agent = three_servers()
-    async with serving_api(agent, leader_timeout=0) as live:
+    async with serving_api(agent, leader_timeout=0.05) as live:
         for name, leader in (("s1.global", "127.0.0.2"), ("s2.global", "127.0.0.3"), ("s3.global", "127.0.0.4")):
             assert (await live.request("GET", "/v1/status/leader")).json() == f"{leader}:4647"
             stats = (await live.request("GET", "/v1/agent/self")).json()["stats"]["nomad"]
@@ -74,6 +75,12 @@ async def test_in_a_serf_pool_all_members_are_servers() -> None:
         assert (await live.request("GET", "/v1/status/leader?region=eu")).json() == "127.0.0.4:99"
 
 
+async def test_a_server_asks_another_region_for_its_leader(agent: FakeApiAgent, live: RunningServer) -> None:
+    agent.fake.table.append(fake_member("e1.eu", "127.0.0.9", server_tags("eu")))
+    agent.rpc.call_any = AsyncMock(return_value="answer")
+    assert (await live.request("GET", "/v1/status/leader?region=eu")).json() == "answer"
+
+
 async def test_a_client_agent_sends_the_token_to_its_servers() -> None:
     sent = []
 
@@ -86,6 +93,22 @@ async def test_a_client_agent_sends_the_token_to_its_servers() -> None:
     async with serving_api(agent) as live:
         await live.request("GET", "/v1/agent/members", [("X-Nomad-Token", "t")])
     assert sent == [(["127.0.0.2:4647"], "Status.Members", "t")]
+
+
+@pytest.mark.parametrize(
+    ("target", "method", "region", "stale"),
+    [
+        ("status/leader?region=eu&stale", "Status.Leader", "eu", True),
+        ("status/peers?region=eu&stale", "Status.Peers", "eu", True),
+        ("regions", "Region.List", "", False),
+    ],
+)
+async def test_a_client_agent_forwards_reads(target: str, method: str, region: str, stale: bool) -> None:
+    agent = FakeApiAgent(identity("c1", is_server=False), servers=["127.0.0.2:4647"])
+    agent.rpc.call_any = AsyncMock(return_value="answer")
+    async with serving_api(agent) as live:
+        assert (await live.request("GET", f"/v1/{target}")).json() == "answer"
+    agent.rpc.call_any.assert_called_once_with(ANY, method, ANY, region=region, stale=stale, token="")
 
 
 # ---- metrics

@@ -74,6 +74,7 @@ async def test_the_checks_come_in_nomads_order() -> None:
             ("PUT", "/v1/agent/force-leave", [], 403, "Permission denied"),
             ("PUT", "/v1/agent/servers", [], 400, "missing server address"),
             ("GET", "/v1/agent/members?wait=x", [], 400, "Invalid wait time"),
+            ("GET", "/v1/agent/members?per_page=x", [], 400, "Expect a number for `per_page` query string parameter"),
             ("GET", "/v1/agent/monitor?log_level=zz", [], 400, "Unknown log level: zz"),
         ):
             response = await live.request(method, target, headers)
@@ -167,6 +168,11 @@ def test_other_names_are_accepted_only_over_tls_or_if_all_are(host: str) -> None
     assert not accepts(host, "web-1", "*.wide.example")
     assert accepts(host, secure=True)
     assert accepts("anything.example", "*")
+
+
+async def test_a_refused_name_is_repeated_without_its_special_characters(agent: FakeApiAgent) -> None:
+    response = await build_app(agent)(Request("GET", "/v1/regions", headers={"host": "evil\x1b\x7f.example"}))
+    assert (response.status, response.body[:27]) == (403, b"the host name evil.example ")
 
 
 @pytest.mark.parametrize(

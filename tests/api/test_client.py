@@ -29,6 +29,16 @@ async def test_names_arrive_unchanged(agent: FakeApiAgent, live: RunningServer) 
     assert agent.fake.calls == [("join", "127.0.0.3", "a b&c=d/ä"), ("force_leave", "s\udcff", True)]
 
 
+async def test_an_agent_describes_itself_and_leaves(agent: FakeApiAgent, live: RunningServer) -> None:
+    assert (await in_thread(live, ApiClient.self_))["member"]["Name"] == "s1.global"
+    summary = await in_thread(live, ApiClient.agent)
+    assert [summary[key] for key in ("name", "gossip_name", "pool")] == ["s1", "s1.global", "nomad"]
+    assert summary["members"] == {"alive": 3}
+    await in_thread(live, ApiClient.leave)
+    assert agent.has_left
+    assert (await live.request("PUT", "/v1/moot/leave")).json() == {"gossip_name": "s1.global"}
+
+
 async def test_the_log_comes_line_by_line_regardless_of_framing() -> None:
     long = "x" * 3000
     agent = three_servers()

@@ -100,6 +100,9 @@ async def test_events_that_are_gone_are_reported_as_a_gap(agent: FakeApiAgent, l
     assert await past(live, "", gap["id"]) == ["joined 8", "joined 9", "joined 10"]
     for last in ("feed.3", f"{RUN}.99", f"{RUN}.", "nonsense", f"{RUN}.{'9' * 20}", "\xe9"):
         assert await past(live, "", last) == ["gap 7", "joined 8", "joined 9", "joined 10"]
+    assert (
+        events_of((await live.request("GET", f"{EVENTS}?follow=false&after=feed.3")).body)[0]["reason"] == "restart"
+    )
 
 
 async def test_filters_select_kinds_and_members(agent: FakeApiAgent, live: RunningServer) -> None:

@@ -3,6 +3,7 @@
 import json
 from functools import partial
 from typing import Any
+from unittest.mock import ANY, AsyncMock
 
 import pytest
 import trio
@@ -12,9 +13,12 @@ from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.events import QueryAcked, QueryAnswered, QueryDone
 from moot.gossip.serf.members import MemberStatus
 from moot.gossip.serf.messages import Query, QueryParams
-from tests.api.fakes import FakeApiAgent, identity, three_servers
+from moot.gossip.swim.messages import Suspect
+from moot.http.moot_api import MootApi
+from moot.http.situations import situations
+from tests.api.fakes import NEW, OLD, FakeApiAgent, identity, text_of, three_servers
 from tests.api.servers import HttpResponse, RunningServer, serving_api
-from tests.support.pool import until
+from tests.support.pool import open_pool, settings_of, until
 
 
 async def put(live: RunningServer, path: str, body: object) -> tuple[int, Any]:
@@ -149,6 +153,59 @@ async def test_a_force_leave_says_why_nothing_changed(
         (result,) = (await live.request("POST", f"/v1/moot/force-leave?name={name}")).json()["results"]
     assert (result["before"], result["after"], result["done"]) == (before, after, done)
     assert result["note"].startswith(note)
+
+
+@pytest.mark.parametrize(
+    ("status", "note"), [("alive", "{is}. {why}"), ("failed", "it is still failed; check again in a moment")]
+)
+async def test_a_force_leave_without_effect_is_explained(
+    status: str, note: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(MootApi, "_settled_status", AsyncMock(return_value=status))
+    async with serving_api(three_servers()) as live:
+        _, body = await put(live, "force-leave?name=s3.global", None)
+    assert (body["observer"], body["results"][0]["note"]) == ("s1.global", note.format_map(situations()["forced"]))
+
+
+async def test_a_join_has_a_result_for_every_address(agent: FakeApiAgent, live: RunningServer) -> None:
+    async with open_pool(settings_of("s1")) as pool:
+        agent.node, own = pool["s1"], str(pool["s1"].address)
+        _, body = await put(live, f"join?address={own}&address=/x&address=/y", None)
+    assert (body["joined"], [result["status"] for result in body["results"]]) == (1, ["joined", "failed", "failed"])
+    assert body["results"][0] == {"address": own, "ip": "127.41.0.1", "status": "joined", "error": ""}
+
+
+async def test_keys_are_shown_only_on_request_and_unsafe_changes_need_force(
+    agent: FakeApiAgent, live: RunningServer
+) -> None:
+    for query in ("", "?show"):
+        assert (text_of(OLD) in (await live.request("GET", f"/v1/moot/keys{query}")).text) is bool(query)
+    assert (await put(live, "keys/install", {"key": "?"}))[0] == 400
+    agent.fake.broken["s3.global"] = "disk full"
+    await put(live, "keys/install", {"key": text_of(NEW)})
+    status, body = await put(live, "keys/use", {"key": text_of(NEW)})
+    assert (status, type(body)) == (409, dict)
+    assert (await put(live, "keys/use", {"key": text_of(NEW), "force": True}))[0] == 200
+
+
+async def test_tags_view_and_round_trips_come_from_the_node(agent: FakeApiAgent, live: RunningServer) -> None:
+    async with open_pool(settings_of("s1.global", tags={"a": "1", "b": "2"}), settings_of("s2")) as pool:
+        agent.node = pool["s1.global"]
+        agent.pool.set_tags = agent.node.set_tags
+        await agent.node.join([str(pool["s2"].address)])
+        tags = {"name": "s1.global", "tags": {"a": "1", "c": "3"}}
+        assert await put(live, "tags", {"set": {"c": "3"}, "delete": ["b"]}) == (200, tags)
+        assert (await live.request("GET", "/v1/moot/tags")).json() == tags
+        trip = (await live.request("GET", "/v1/moot/rtt?from=s1.global")).json()
+        assert trip == {"from": "s1.global", "to": "s1.global", "seconds": ANY}
+        agent.node.serf.on_packet(trio.current_time(), pool["s2"].address, [Suspect(50, "s1.global", "s2")])
+        response = await live.request("GET", "/v1/moot/view?pretty")
+    view = response.json()
+    assert (response.text[:15], response.text[-3:]) == ('{\n    "clocks":', "\n}\n")
+    assert (view["name"], list(view["clocks"])) == ("s1.global", ["event", "member", "query"])
+    assert [(row["name"], row["status"]) for row in view["members"]] == [("s1.global", "alive"), ("s2", "alive")]
+    assert [row["rtt"]["estimated"] for row in view["members"]] == [None, ANY]
+    assert view["members"][0]["incarnation"] > 50  # a refutation changes only Swim's record
 
 
 async def test_the_page_names_the_agent() -> None:
