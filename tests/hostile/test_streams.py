@@ -127,6 +127,14 @@ async def test_junk_packets_are_counted_and_pings_are_still_answered(keys: tuple
         assert answer.seq == 7
 
 
+async def test_a_ping_for_another_member_is_closed_without_a_reply() -> None:
+    async with open_pool(settings_of("victim")) as pool:
+        address = pool["victim"].address
+        async with await trio.open_tcp_stream(address.host, address.port) as stream:
+            await stream.send_all(frame(Ping(1, "other"), WIRE, None, dialer=True))
+            assert await stream.receive_some() == b""
+
+
 @pytest.mark.parametrize("keys", [(), (KEY,)], ids=["plain", "encrypted"])
 async def test_junk_and_resets_end_only_their_own_streams(keys: tuple[bytes, ...]) -> None:
     rng = Random(2)

@@ -138,8 +138,8 @@ async def test_events_and_queries_reach_other_nodes_and_their_replies_return() -
 
         async with trio.open_nursery() as nursery:
             pool["b"].listen(respond)
-            pool["a"].user_event("deploy", b"v2")
-            await until(lambda: any(isinstance(event, UserEventReceived) for event in received))
+            pool["a"].user_event("deploy", b"v2", coalesce=True)
+            await until(lambda: UserEventReceived(UserEvent(1, "deploy", b"v2", True)) in received)
             replies: set[tuple[str, bytes]] = set()
             while replies != {("a", b""), ("b", b""), ("b", b"0.7")}:  # packets can be lost
                 with pool["a"].query(QueryParams("load", ack=True, timeout=1.0)) as answers:
@@ -272,6 +272,8 @@ async def test_a_node_runs_once_and_its_events_begin_and_end_with_it() -> None:
     node = Node(settings_of("a"))
     with pytest.raises(CommandError, match="the node is not running"):
         await node.join(["127.0.0.1"])
+    with pytest.raises(CommandError, match="the node is not running"):
+        node.members()
     with node.subscribe() as events:
         async with trio.open_nursery() as nursery:
             await nursery.start(node.run)
