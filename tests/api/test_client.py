@@ -34,6 +34,7 @@ async def test_an_agent_describes_itself_and_leaves(agent: FakeApiAgent, live: R
     summary = await in_thread(live, ApiClient.agent)
     assert [summary[key] for key in ("name", "gossip_name", "pool")] == ["s1", "s1.global", "nomad"]
     assert summary["members"] == {"alive": 3}
+    assert summary["http"]["requests"] == 2
     await in_thread(live, ApiClient.leave)
     assert agent.has_left
     assert (await live.request("PUT", "/v1/moot/leave")).json() == {"gossip_name": "s1.global"}

@@ -12,13 +12,13 @@ from moot.gossip.net.event_feed import Answers, Reply
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.events import QueryAcked, QueryAnswered, QueryDone
 from moot.gossip.serf.members import MemberStatus
-from moot.gossip.serf.messages import Query, QueryParams
+from moot.gossip.serf.messages import Coordinate, Query, QueryParams
 from moot.gossip.swim.messages import Suspect
 from moot.http.moot_api import MootApi
 from moot.http.situations import situations
 from tests.api.fakes import NEW, OLD, FakeApiAgent, identity, text_of, three_servers
 from tests.api.servers import HttpResponse, RunningServer, serving_api
-from tests.support.pool import open_pool, settings_of, until
+from tests.support.pool import PATIENCE, open_pool, settings_of, until
 
 
 async def put(live: RunningServer, path: str, body: object) -> tuple[int, Any]:
@@ -134,6 +134,29 @@ async def test_a_round_trip_needs_two_known_members(live: RunningServer, query: 
     assert (response.status, response.text[: len(text)]) == (status, text)
 
 
+async def test_a_round_trip_is_the_distance_between_two_coordinates(
+    agent: FakeApiAgent, live: RunningServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    near, far = (Coordinate((x, *[0.0] * 7), 0.5, 0.0, 0.0) for x in (0.0, 0.02))
+    monkeypatch.setattr(agent.fake, "coordinate", {"s1.global": near, "s2.global": far}.get)
+    assert (await live.request("GET", "/v1/moot/rtt?from=s2.global")).json()["seconds"] == pytest.approx(0.02)
+
+
+@pytest.mark.parametrize(("prune", "after"), [(False, "left"), (True, "gone")])
+async def test_a_force_leave_waits_until_the_member_has_left_or_is_gone(
+    agent: FakeApiAgent, live: RunningServer, prune: bool, after: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("moot.http.moot_api.REFUTE_TIME", PATIENCE)
+    async with live.open_request("PUT", f"/v1/moot/force-leave?name=s3.global&prune={prune}") as reader:
+        await until(lambda: bool(agent.fake.calls))
+        agent.fake.set_status("s3.global", MemberStatus.LEFT)
+        if prune:
+            agent.fake.table.pop()
+        (result,) = (await reader.response()).json()["results"]
+    assert result == {"name": "s3.global", "before": "alive", "after": after, "done": True, "note": ""}
+    assert agent.fake.calls == [("force_leave", "s3.global", prune)]
+
+
 @pytest.mark.parametrize(
     ("name", "before", "after", "done", "note"),
     [
@@ -186,6 +209,8 @@ async def test_keys_are_shown_only_on_request_and_unsafe_changes_need_force(
     status, body = await put(live, "keys/use", {"key": text_of(NEW)})
     assert (status, type(body)) == (409, dict)
     assert (await put(live, "keys/use", {"key": text_of(NEW), "force": True}))[0] == 200
+    await put(live, "keys/remove", {"key": text_of(OLD), "force": True})
+    assert [operation for operation in agent.fake.asked if operation != "list"] == ["install", "use", "remove"]
 
 
 async def test_tags_view_and_round_trips_come_from_the_node(agent: FakeApiAgent, live: RunningServer) -> None:

@@ -288,6 +288,7 @@ async def test_pieces_of_a_stream_arrive_when_they_are_sent() -> None:
     async with serving(Streaming(b"one\n")) as live, live.open_request("GET", "/") as stream:
         response = await stream.until(lambda response: response.body == b"one\n")
         assert response.headers["transfer-encoding"] == "chunked"
+        assert "content-encoding" not in response.headers
     async with serving(Streaming(b"a", b"", b"b", ends=True)) as live:
         assert (await live.request("GET", "/")).body == b"ab"
         async with await live.connect() as old:
