@@ -173,6 +173,8 @@ def query(
     PAYLOAD is text, or - for standard input. With --json, each line is an object whose type is `asked`, `ack`,
     `response` or `done`. The exit code is 0 even if no member responds.
     """
+    if timeout is not None and timeout < 0.01:
+        raise click.UsageError("--timeout must be at least 10ms")
     nodes = full_names(client, nodes) if nodes else ()
     replies = client.query(name, input_of(payload), nodes=nodes, timeout=timeout or 0.0, **options)
     with closing(replies):

@@ -62,6 +62,7 @@ def test_commands_that_ask_an_agent_load_neither_the_engine_nor_large_libraries(
         ("chaos loss 200%", "'200%' is not a fraction"),
         ("chaos clock 1", "write it as: clock MEMBERS"),
         ("chaos key foo", "write it as: key list|install KEY|use KEY|remove KEY [by MEMBER]"),
+        ("query load --timeout 0", "--timeout must be at least 10ms"),
         ("events --since 10", "--since needs a unit, as in 10s or 10m"),
         ("lab sweep dead-seed --vary size=5 --seeds 1 --jobs 1 --figures x", "no run measured x; choose --figures"),
         ("chaos smile", "No such command 'smile'"),
