@@ -231,7 +231,7 @@ def check_change(listing: KeyListing, operation: KeyOperation, key: str) -> None
             raise UnsafeKeyChange(f"cannot remove key {key}: it is the primary key of {users}", [hint])
         needed = sorted({member.primary for member in listing.members if member.primary})
     at_risk = [member for member in listing.members if not set(needed) <= set(member.keys)]
-    installed = {key for member in listing.members for key in member.keys}  # only these can be given by id
+    installed = {known.id for known in listing.keys}  # only these can be given by id
     reasons, hints = [], []
     for member in at_risk:
         if lacking := [key for key in needed if member.lacks(key)]:

@@ -44,7 +44,7 @@ def _expressions(ctx: click.Context, param: click.Parameter, values: Sequence[st
 
 
 @click.command("members")
-@click.option("--status", metavar="RE", default=".*", type=_expression, help="alive, leaving, left or failed.")
+@click.option("--status", metavar="RE", default=".*", type=_expression, help="Filter by status, such as failed.")
 @click.option("--name", metavar="RE", default=".*", type=_expression, help="Filter by name.")
 @click.option(
     "--tag", "tags", metavar="KEY=RE", multiple=True, callback=_expressions, help="Filter by tag; repeatable."
