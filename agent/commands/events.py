@@ -29,6 +29,18 @@ from moot.http.client import ApiClient, EventFollower, Unreachable
 RECONNECT_INTERVAL = 1.0
 
 
+def _since(text: str) -> str:
+    if text.isdigit():
+        raise click.UsageError(f"--since needs a unit, as in {text}s or {text}m")
+    return text
+
+
+def _timeout(text: str) -> float:
+    if (timeout := seconds(text)) < 0.01:
+        raise click.UsageError("--timeout must be at least 10ms")
+    return timeout
+
+
 @click.command("event")
 @click.argument("name")
 @click.argument("payload", default="")
@@ -58,7 +70,9 @@ def event(name: str, payload: str, coalesce: bool, client: ApiClient, as_json: b
     shell_complete=complete_member,
     help="Only events about this member; repeatable.",
 )
-@click.option("--since", metavar="TIME", default="", help="A duration such as 5m, an event id, or `start`.")
+@click.option(
+    "--since", metavar="TIME", default="", type=_since, help="A duration such as 5m, an event id, or `start`."
+)
 @click.option("--no-follow", is_flag=True, help="Print past events and exit.")
 @click.option("--count", "limit", type=click.IntRange(min=1), metavar="N", help="Exit after N events.")
 @client_options()
@@ -78,8 +92,6 @@ def events(
     """
     since = since or ("start" if no_follow else "")
     is_duration = since[-1:] in ("s", "m", "h")
-    if since.isdigit():
-        raise click.UsageError(f"--since needs a unit, as in {since}s or {since}m")
     known = members_of(client)[1] if members else []
     full = {name: member["Name"] for member in known for name in names_of(member)}
     query = [("kind", kind) for kind in kinds]
@@ -150,7 +162,7 @@ def event_line(event: Mapping[str, Any]) -> str:
     callback=pairs_of,
     help="Ask only members whose tag matches; repeatable. RE may match any part of the value.",
 )
-@click.option("--timeout", type=parsed_by(seconds), metavar="TIME", help="[default: depends on pool size]")
+@click.option("--timeout", type=parsed_by(_timeout), metavar="TIME", help="[default: depends on pool size]")
 @click.option(
     "--relay-factor",
     type=click.IntRange(0, 255),
@@ -173,8 +185,6 @@ def query(
     PAYLOAD is text, or - for standard input. With --json, each line is an object whose type is `asked`, `ack`,
     `response` or `done`. The exit code is 0 even if no member responds.
     """
-    if timeout is not None and timeout < 0.01:
-        raise click.UsageError("--timeout must be at least 10ms")
     nodes = full_names(client, nodes) if nodes else ()
     replies = client.query(name, input_of(payload), nodes=nodes, timeout=timeout or 0.0, **options)
     with closing(replies):
