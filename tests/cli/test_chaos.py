@@ -65,6 +65,9 @@ def test_processes_are_stopped_killed_and_leave(mixed: Cluster) -> None:
             mixed.do(operation)
     mixed.do("start 1,4")
     reach(mixed, "agreed")
+    # if serf's first join ends during a leave, its join intent overrides the leave, and it is listed as failed
+    serf_log = Path(mixed.status().directory, "moot-4.log")
+    until(lambda: "Join completed" in serf_log.read_text().rpartition("Starting Serf agent")[2], "serf's join")
     mixed.do("leave 2,4")
     reach(mixed, "2,4 left")
     mixed.do("start 2,4 fresh")
