@@ -24,6 +24,7 @@ from tests.support.processes import (
     Net,
     start,
     until,
+    within,
 )
 
 STARTED = re.compile(r"agent started!|Log data will now stream in")
@@ -166,7 +167,8 @@ class SerfPool(ExitStack):
     def wait_for_view(self, expected: dict[str, str]) -> None:
         """Wait until every running agent has this view. All must then list the same addresses, tags and versions."""
         running = self.running
-        until(lambda: all(agent.view() == expected for agent in running), f"all see {expected}")
+        agreed = within(TIMEOUT, lambda: all(agent.view() == expected for agent in running))
+        assert agreed, f"expected {expected}, but found {[(agent.name, agent.view()) for agent in running]}"
         listings = [sorted(agent.call("members")[b"Members"], key=str) for agent in running]
         assert all(listing == listings[0] for listing in listings), listings
 

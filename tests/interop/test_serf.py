@@ -3,7 +3,6 @@
 import base64
 import json
 import socket
-import time
 from collections.abc import Mapping
 from functools import partial
 
@@ -19,7 +18,7 @@ from moot.gossip.wire.codec import encode
 from moot.gossip.wire.stream import StreamReader, frame
 from tests.cli.commands import ask, moot
 from tests.interop.pools import SerfAgent, SerfPool
-from tests.support.processes import GOSSIP_PORT, until
+from tests.support.processes import GOSSIP_PORT, until, within
 
 pytestmark = [pytest.mark.live, pytest.mark.peer]
 
@@ -45,13 +44,12 @@ def test_http_lists_real_agents_and_explains_why_a_member_stays_or_fails(pool: S
     (result,) = moot_agent.api.call("PUT", "/v1/moot/force-leave", {"name": ["s0"]})["results"]
     assert (result["before"], result["after"], result["done"]) == ("alive", "alive", False)
 
-    def sees_refutation() -> bool:
-        serf_agent.output(
-            "force-leave", "m1"
-        )  # repeated, because a refutation that overtakes the intent is not logged
-        return "member is no longer leaving: name=m1" in moot_agent.log_text()
+    def is_refuted() -> bool:
+        serf_agent.output("force-leave", "m1")
+        # an immediate retry could get the Lamport time of the refutation, and serf would list m1 as leaving forever
+        return within(5, lambda: serf_agent.view().get("m1") == "alive")
 
-    until(sees_refutation, "m1 refutes")
+    until(is_refuted, "m1 refutes")
     lost.kill()
     pool.wait_for_view(pool.all_alive | {"s1": "failed"})
     for address in (moot_agent.api.url, serf_agent.rpc):
@@ -74,12 +72,7 @@ def test_a_member_that_real_agents_prune_while_it_is_alive_comes_back(pool: Serf
 
     def is_forgotten() -> bool:
         others[0].call("force-leave", Node="m", Prune=True)
-        ends = time.monotonic() + 5
-        while time.monotonic() < ends:
-            if any("m" not in agent.view() for agent in others):
-                return True
-            time.sleep(0.02)
-        return False
+        return within(5, lambda: any("m" not in agent.view() for agent in others))
 
     until(is_forgotten, "a real agent forgets it")
     pool.wait_for_view(pool.all_alive)

@@ -52,13 +52,20 @@ def _is_free(host: str, port: int) -> bool:
     return False
 
 
-def until(condition: Callable[[], bool], description: str) -> None:
-    """Poll a condition until it is true. Fails the test after TIMEOUT."""
-    deadline, pause = time.monotonic() + TIMEOUT, 0.01
+def within(seconds: float, condition: Callable[[], bool]) -> bool:
+    """Poll a condition, and return whether it became true in time."""
+    deadline, pause = time.monotonic() + seconds, 0.01
     while not condition():
-        assert time.monotonic() < deadline, f"timed out: {description}"
+        if time.monotonic() >= deadline:
+            return False
         time.sleep(pause)
         pause = min(pause * 1.3, 0.1)
+    return True
+
+
+def until(condition: Callable[[], bool], description: str) -> None:
+    """Poll a condition until it is true. Fails the test after TIMEOUT."""
+    assert within(TIMEOUT, condition), f"timed out: {description}"
 
 
 FORKS = multiprocessing.get_context("forkserver")
