@@ -121,6 +121,8 @@ class Membership:
         """How many times each member came back within the flap timeout after a failure."""
         self._recent: dict[str, tuple[JoinIntent | LeaveIntent, float]] = {}
         """The newest intent about each unknown name, and its arrival time. Intents can overtake alive messages."""
+        self._merged: dict[str, int] = {}
+        """Lamport times of members that came from a push/pull, where joins and leaves look the same."""
         self._prune_timers: dict[str, int] = {}
         """The timers of pending prunes, by member name. The delay gives the member time to refute."""
         self._refuting = False
@@ -137,6 +139,7 @@ class Membership:
         known = self._table.get(name)
         pruned = self.pruned.pop(name, None)
         intent, _ = self._recent.pop(name, (None, 0.0))
+        self._merged.pop(name, None)
         if known is not None:
             if known.status is MemberStatus.FAILED and now - known.gone_at < self._config.flap_timeout:
                 self.flaps[name] += 1
@@ -190,8 +193,12 @@ class Membership:
             # arrives. If we then ignored the intent, other members would keep listing us as leaving.
             self._refute()
             return False
-        if intent.ltime <= known.ltime:
+        # Deviation: if a push/pull brings the time of this intent first, Serf ignores the intent as old, and later
+        # lists the member as failed
+        was_overtaken = intent.ltime == known.ltime == self._merged.get(intent.node)
+        if intent.ltime <= known.ltime and not was_overtaken:
             return False
+        self._merged.pop(intent.node, None)
         member = replace(known, ltime=intent.ltime)
         if known.status is MemberStatus.ALIVE:
             member = replace(member, status=MemberStatus.LEAVING)
@@ -314,6 +321,8 @@ class Membership:
                 missed.append(LeaveIntent(pruned.ltime, name, True))
             elif name not in gone:
                 self.apply_join_intent(now, JoinIntent(ltime, name))
+                if member is not None:
+                    self._merged[name] = ltime
         if missed:
             self._repeat_prunes(now, missed, members)
 
@@ -448,6 +457,7 @@ class Membership:
     def _remove(self, name: str) -> None:
         member = self._table.remove(name)
         self.flaps.pop(name, None)
+        self._merged.pop(name, None)
         self._context.forget(name)
         self._context.effects.notify(MemberEvent(MemberChange.REAP, member))
 
