@@ -1,7 +1,9 @@
 """`moot chaos`: inject faults into a running cluster, and repair them."""
 
 import shlex
+import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import click
@@ -116,7 +118,7 @@ def random_faults(seed: int, lasts: float, every: float, faults: str, members: s
     """
     from moot.agent.history import History  # slow to import
     from moot.agent.lab.processes import ProcessDriver
-    from moot.agent.lab.runner import ScenarioRunner
+    from moot.agent.lab.runner import POLL_INTERVAL, ScenarioRunner
     from moot.agent.scenario import RandomFaults, Scenario
 
     kinds = tuple(kind.strip() for kind in faults.split(","))
@@ -128,13 +130,19 @@ def random_faults(seed: int, lasts: float, every: float, faults: str, members: s
     def report(line: str) -> None:
         echo(f"{time.monotonic() - began:6.1f}s  {line}")
 
-    with exit_on_signal("all faults are cleared"):
+    stop = threading.Event()
+    driver = ProcessDriver(cluster, History(), stop=stop)
+    runner = ScenarioRunner(Scenario(name="random", steps=(step,)), seed, driver, report)
+    # in a thread, the current operation finishes despite a signal, so the cleanup can see and undo it
+    with exit_on_signal("all faults are cleared"), ThreadPoolExecutor() as threads:
         try:
-            ScenarioRunner(
-                Scenario(name="random", steps=(step,)), seed, ProcessDriver(cluster, History()), report
-            ).play()
+            threads.submit(runner.play).result()
         finally:
+            stop.set()
+            threads.shutdown()
             cluster.do("clear")
+            while driver.busy:  # an agent may still be leaving
+                time.sleep(POLL_INTERVAL)
             if killed := _dead(cluster) - dead:
                 cluster.do(f"start {','.join(killed)}")
 

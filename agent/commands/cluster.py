@@ -118,7 +118,7 @@ def up(timeout: float | None, in_browser: bool, detach: bool, as_json: bool, **o
             if detach:
                 cluster.detach()
             else:
-                _report_changes(cluster, quiet=as_json)
+                _report_changes(cluster, status, quiet=as_json)
         except Interrupted:
             click.echo(f"ending {agents}", err=True)
 
@@ -198,9 +198,9 @@ def _await_ready(cluster: Cluster, timeout: float | None, *, quiet: bool) -> flo
     return time.monotonic() - began
 
 
-def _report_changes(cluster: Cluster, *, quiet: bool) -> NoReturn:
+def _report_changes(cluster: Cluster, initial: ClusterStatus, *, quiet: bool) -> NoReturn:
     """Print a line for each member whose status changes, until a signal arrives."""
-    before = majority(cluster.status())
+    before = majority(initial)
     while True:
         time.sleep(POLL_INTERVAL)
         status = cluster.status()

@@ -22,6 +22,7 @@ from moot.agent.commands.console import (
     pairs_of,
     print_json,
     print_table,
+    print_wrapped,
 )
 from moot.gossip.faults.selectors import natural
 from moot.gossip.text import address_of, count, join_hint, printable, tag_text
@@ -104,13 +105,14 @@ def view(names: Sequence[str], client: ApiClient, as_json: bool) -> None:
         return
     name, score, now = printable(response["name"]), response["health_score"], _seconds(response["time"])
     health = f"slow (health score {score}), so it waits longer for answers" if score else "healthy"
-    click.echo(f"{name} sees {count(len(rows), 'member')}; the agent itself is {health}")
+    print_wrapped("", f"{name} sees {count(len(rows), 'member')}; the agent itself is {health}")
     print_table(VIEW_HEAD, [_view_row(row, now) for row in rows])
     for row in rows:
         if suspicion := row["suspicion"]:
             accusers = ", ".join(suspicion["accusers"])
             remaining = max(0.0, _seconds(suspicion["until"]) - now)
-            echo(f"{row['name']} is suspected by {accusers}, and has {remaining:.1f} s left to refute")
+            line = f"{row['name']} is suspected by {accusers}, and has {remaining:.1f} s left to refute"
+            print_wrapped("", printable(line))
 
 
 def _view_row(row: Mapping[str, Any], now: float) -> list[str]:
