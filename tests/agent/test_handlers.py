@@ -375,7 +375,7 @@ def test_members_that_failed_or_left_disappear_after_their_timeouts(tmp_path: Pa
         with run_agent("--node", "b", *POOL, *join), run_agent("--node", "c", *POOL, *join) as leaver:
             wait_until(lambda: agent.statuses() == dict.fromkeys("abc", "alive"), "a complete pool")
             leaver.api.leave()
-            wait_until(lambda: agent.statuses()["c"] == "left", "the leave")
+            assert agent.wait_for("member left")["name"] == "c"
         wait_until(lambda: agent.statuses() == {"a": "alive"}, "a list without those that are gone")
         wait_until(lambda: seen.exists() and sorted(seen.read_text().split()) == ["b", "c"], "both at the handler")
 
@@ -384,7 +384,7 @@ def test_members_that_failed_or_left_disappear_after_their_timeouts(tmp_path: Pa
 @pytest.mark.parametrize("end", ["moot leave --address http://$http", "kill -TERM $pid", "kill -INT $pid"])
 def test_a_script_can_end_its_agent_and_then_start_the_next_one(end: str, tmp_path: Path) -> None:
     script, log = tmp_path / "script", tmp_path / "next"
-    options = ["--node", "a", *POOL, "--data-dir", str(tmp_path / "data")]
+    options = ["--node", "a", *POOL, "--bind", Net().host(), "--data-dir", str(tmp_path / "data")]
     with run_agent(*options, "--event-handler", f"user=sh {script}") as agent:
         http, gossip = (agent.started[key].rpartition(":")[2] for key in ("http", "gossip"))
         again = shlex.join([*MOOT, "agent", *options, "--http-port", http, "--serf-port", gossip, "--rpc-port", "0"])

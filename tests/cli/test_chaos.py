@@ -31,6 +31,11 @@ def reach(cluster: Cluster, goal: str) -> None:
     assert cluster.wait(goal, TIMEOUT) is not None, cluster.status().views
 
 
+def is_healthy(cluster: Cluster) -> bool:
+    status = cluster.status()
+    return not status.faults and not status.busy and all(agent.state == "running" for agent in status.agents)
+
+
 def test_every_operation_is_a_command() -> None:
     assert VERBS.keys() == FORMS.keys()
 
@@ -88,12 +93,13 @@ def test_random_faults_are_undone_at_the_end_and_on_ctrl_c(mixed: Cluster) -> No
     done = moot("chaos", "random", "--for", "3s", *options)
     assert done.returncode == 0, done.stderr
     assert len([line for line in done.stdout.splitlines() if line.split()[1] in ("kill", "stop", "slow", "cut")]) >= 3
-    with Piped(*MOOT, "chaos", "random", "--for", "300s", *options) as chaos:
-        chaos.stdout.readline()
-        assert chaos.finish(signal.SIGINT)[0] == 130
-    assert mixed.status().faults == []
-    assert {agent.state for agent in mixed.status().agents} == {"running"}
-    reach(mixed, "agreed")
+    assert is_healthy(mixed)
+    for fault in ("kill", "stop", "leave"):
+        with Piped(*MOOT, "chaos", "random", "--for", "300s", "--faults", fault, "--members", "2") as chaos:
+            until(lambda: not is_healthy(mixed), "the first fault")
+            assert chaos.finish(signal.SIGINT)[0] == 130
+        assert is_healthy(mixed)
+        reach(mixed, "agreed")
 
 
 def test_logs_are_printed_by_member_and_followed(mixed: Cluster) -> None:

@@ -38,7 +38,8 @@ def test_the_programs_of_the_page_join_follow_and_leave(own_runtime_dir: Path) -
         assert sorted(outputs[1][0].splitlines()) == ["api-3 answers 0.7", "event deploy v7"]
         assert "member-leave api-3\n" in follower.stdout
         assert follower.finish(signal.SIGINT)[1].endswith("\nKeyboardInterrupt\n")
-        assert pool.views()["moot-1"] == {"moot-1": "alive", "api-1": "left", "api-2": "left", "api-3": "left"}
+        expected = {"moot-1": "alive", "api-1": "left", "api-2": "left", "api-3": "left"}
+        pool.until(lambda views: views["moot-1"] == expected)
 
 
 @pytest.mark.live

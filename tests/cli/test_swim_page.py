@@ -10,7 +10,7 @@ import pytest
 from moot.agent.cluster.client import find
 from tests.cli.commands import moot
 from tests.cli.test_terminal import on_terminal
-from tests.support.processes import TIMEOUT
+from tests.support.processes import TIMEOUT, until
 
 pytestmark = pytest.mark.live
 DOCS = Path(__file__).parents[2] / "docs"
@@ -37,16 +37,22 @@ def test_simulated_runs_print_what_the_page_shows(name: str, request: pytest.Fix
 
 
 def test_the_pool_does_what_the_lesson_says(own_runtime_dir: Path) -> None:
+    def events() -> list[str]:
+        lines = moot("events", "--since", "start", "--no-follow", "--member", "moot-3", "--json").stdout.splitlines()
+        return [json.loads(line)["kind"] for line in lines]
+
     for command in re.findall(r"^\$ (moot c.*)", (DOCS / "swim.md").read_text(), re.MULTILINE):
-        command = command.replace("--open", "--detach")
-        subprocess.run(command, shell=True, check=True, stdout=subprocess.DEVNULL)
+        if command == "moot chaos stop 3; sleep 4; moot chaos cont 3":  # the right pause depends on luck and load
+            find().do("stop 3")
+            until(lambda: events().count("suspected") == 2, "the suspicion")
+            find().do("cont 3")
+            until(lambda: events()[-1] != "suspected", "the end of the suspicion")
+            continue
+        subprocess.run(command.replace("--open", "--detach"), shell=True, check=True, stdout=subprocess.DEVNULL)
         if command == "moot chaos stop 3":
             assert find().wait("3 failed", TIMEOUT) is not None
         elif command == "moot chaos cont 3":
             assert find().wait("agreed", TIMEOUT) is not None
-    assert find().wait("4 failed", TIMEOUT) is not None
-    statuses = dict.fromkeys(["moot-1", "moot-2", "moot-3", "moot-6"], "alive")
-    assert find().status().views["moot-1"] == statuses | {"moot-4": "failed", "moot-5": "left"}
-    lines = moot("events", "--since", "start", "--no-follow", "--member", "moot-3", "--json").stdout.splitlines()
-    kinds = [json.loads(line)["kind"] for line in lines]
-    assert kinds == ["joined", "suspected", "failed", "joined", "flapped", "suspected", "refuted"]
+    alive = dict.fromkeys(["moot-1", "moot-2", "moot-3", "moot-6"], "alive")
+    until(lambda: find().status().views["moot-1"] == alive | {"moot-4": "failed", "moot-5": "left"}, "the last view")
+    assert events() == ["joined", "suspected", "failed", "joined", "flapped", "suspected", "refuted"]

@@ -52,7 +52,7 @@ def test_the_plugin_is_found_and_costs_nothing_until_it_is_used() -> None:
 def test_agents_have_addresses_tags_and_logs(three: BlockingCluster) -> None:
     names = [agent.name for agent in three.agents]
     assert names == ["moot-1", "moot-2", "moot-3"]
-    assert three.views() == dict.fromkeys(names, dict.fromkeys(names, "alive"))
+    three.until(lambda views: views == dict.fromkeys(names, dict.fromkeys(names, "alive")))
     assert three.client("moot-1").self_()["member"]["Tags"]["rack"] == "7"
     assert "moot agent started" in three.log(3)
 

@@ -68,7 +68,10 @@ def test_serf_learns_from_moot_of_a_crash_that_the_host_confirms(pool: SerfPool)
 
 def test_a_member_that_real_agents_prune_while_it_is_alive_comes_back(pool: SerfPool) -> None:
     """Serf forgets the member although it refutes. The member notices at a push/pull, and announces itself."""
-    moot_agent, *others = start_joined(pool, "m s0 s1 s2")
+    config = pool.folder / "agent.json"  # by default, it can take minutes until the right peer is chosen
+    config.write_text(json.dumps({"moot": {"timing": {"push_pull_interval": "2s"}}}))
+    moot_agent = pool.start("moot", "m", f"-config={config}")
+    others = start_joined(pool, "s0 s1 s2")
 
     def is_forgotten() -> bool:
         others[0].call("force-leave", Node="m", Prune=True)
