@@ -186,7 +186,7 @@ def test_a_signal_lets_a_leave_finish_that_a_client_requested() -> None:
         host, _, port = second.started["http"].partition(":")
         with socket.create_connection((host, int(port)), timeout=TIMEOUT) as client:
             client.sendall(b"PUT /v1/moot/leave HTTP/1.1\r\nHost: localhost\r\n\r\n")
-            until(lambda: second.statuses()["n2.global"] != "alive", "the start of the leave")
+            until(lambda: second.statuses()["n2.global"] in ("leaving", "left"), "the start of the leave")
             assert second.signal(TERM) == 0
             assert client.recv(4096).startswith(b"HTTP/1.1 200 ")
         first.wait_for_status("n2.global", "left")
