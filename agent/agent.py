@@ -12,7 +12,6 @@ import time
 import traceback
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from math import inf
-from pathlib import Path
 from typing import Final
 
 import trio
@@ -67,8 +66,7 @@ class Agent:
         self._gate = gate
         self._tls = self._read_tls(settings)
         self._descriptors_warning = increase_file_limit()
-        self._data_dir = Path(settings.data_dir) if settings.data_dir else None
-        self.node_id = node_id(self._data_dir)
+        self.node_id = node_id(settings.state_dir)
         self.identity = Identity(
             node_name=settings.name,
             gossip_name=settings.gossip_name if settings.server.enabled else settings.name,
@@ -115,7 +113,7 @@ class Agent:
     async def run(self) -> int:
         """Run until the agent is stopped, leaves or fails. Returns the exit code. Raises GossipError at startup."""
         with contextlib.ExitStack() as lock, trio.open_signal_receiver(*SIGNALS) as signals:
-            lock.enter_context(lock_directory(self._data_dir))
+            lock.enter_context(lock_directory(self.settings.state_dir))
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._handle_signals, signals, nursery)
                 async with trio.open_nursery() as scripts:

@@ -12,7 +12,7 @@ from moot.agent.nomad_rpc.client import NomadRpcClient, NomadRpcError, NoRespons
 from moot.gossip.net.node import Node
 from moot.gossip.net.targets import PortError, ResolveError, resolve_target
 from moot.gossip.record import Address
-from moot.gossip.serf.members import is_nomad_server
+from moot.gossip.serf.pools import is_nomad_server
 from moot.http.agent_api import MemberInfo, MembersResponse
 from moot.http.durations import duration_text
 

@@ -10,7 +10,7 @@ from moot.gossip.errors import ConfigError
 from moot.gossip.net.node import Node
 from moot.gossip.net.targets import JoinOutcome
 from moot.gossip.serf.members import MemberStatus
-from moot.gossip.text import join_hint, printable
+from moot.gossip.text import join_hint, printable, with_join_hint
 
 RETRY_FIRST = 1.0
 """Delay in seconds before the first retry. It doubles with each retry, up to the retry interval."""
@@ -31,8 +31,7 @@ class Joiner:
         self._report(outcomes)
         if self._is_alone() and all(outcome.error for outcome in outcomes):
             reasons = "; ".join(printable(str(outcome.error)) for outcome in outcomes)
-            advice = f". Hint: {found}" if (found := join_hint(reasons)) else ""
-            raise ConfigError(f"could not join any address: {reasons}{advice}")
+            raise ConfigError(f"could not join any address: {with_join_hint(reasons)}")
 
     async def retry_join(self, targets: Sequence[str], retry_max: int, retry_interval: float) -> None:
         """Join `targets` whenever the agent has no live peer. Once a minute, join any that are not live members.

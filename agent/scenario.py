@@ -47,6 +47,7 @@ from moot.gossip.faults.amounts import Seconds, from_text
 from moot.gossip.faults.model import Faults
 from moot.gossip.faults.operations import Operation, apply
 from moot.gossip.faults.selectors import CLONE, check, select
+from moot.gossip.serf.pools import pool_label
 
 T = TypeVar("T")
 Setting: TypeAlias = float | int | bool | str
@@ -101,7 +102,9 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
     @property
     def member_labels(self) -> dict[str, str]:
         """The label of each member that has one."""
-        return {name: label for island, label in zip(self.groups, self.labels, strict=False) for name in island}
+        given = {name: label for island, label in zip(self.groups, self.labels, strict=False) for name in island}
+        labels = {name: pool_label(self.pool, given.get(name, "")) for name in self.names}
+        return {name: label for name, label in labels.items() if label}
 
     @property
     def formed(self) -> "Goal":

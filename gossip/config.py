@@ -181,6 +181,8 @@ class WireConfig:
     label: bytes = b""
     verify_label: bool = True
     """Reject packets and streams with a different label. Otherwise any label is accepted."""
+    require_label: bool = False
+    """Reject packets and streams without a label, even if `verify_label` is false. Nomad pools set this."""
     encryption_version: int = 1
     verify_incoming: bool = True
     """Reject unencrypted packets and streams if there is a keyring."""

@@ -28,6 +28,13 @@ class CryptoError(WireError):
     """Decryption failed because the key is wrong or missing, or plaintext arrived where encryption is required."""
 
 
+class LabelMissing(WireError):
+    """Input without a label reached a nomad pool."""
+
+    def __init__(self) -> None:
+        super().__init__("label", "it has no label, so it may come from real Nomad, which moot never admits")
+
+
 class LimitExceeded(WireError):
     """A length or count exceeds its limit. Raised before any memory is allocated for the data."""
 
@@ -38,6 +45,10 @@ class KeyringError(GossipError):
 
 class StreamError(GossipError):
     """A TCP exchange with a peer failed."""
+
+
+class StreamDropped(StreamError):
+    """The peer accepted the connection but not the request, as memberlist does if the label differs."""
 
 
 class CommandError(GossipError):

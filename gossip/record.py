@@ -5,6 +5,7 @@ from typing import Literal, NamedTuple, NewType, TypeAlias
 
 MAPPED_IPV4 = bytes(10) + b"\xff\xff"
 """Prefix of an IPv4 address in its 16-byte form."""
+LOOPBACK_IPV6 = ipaddress.IPv6Address("::1").packed
 
 Transport: TypeAlias = Literal["packet", "stream"]
 Ticket = NewType("Ticket", int)
@@ -42,6 +43,12 @@ class Address(NamedTuple):
         if len(self.ip) == 16 and self.ip.startswith(MAPPED_IPV4):
             return Address(self.ip[len(MAPPED_IPV4) :], self.port)
         return self
+
+    @property
+    def is_loopback(self) -> bool:
+        """Whether the IP address is in 127.0.0.0/8 or is ::1, so that it means "this host" on every host."""
+        ip = self.plain.ip
+        return ip == LOOPBACK_IPV6 or (len(ip) == 4 and ip[0] == 127)
 
     def __str__(self) -> str:
         host = self.host

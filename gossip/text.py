@@ -5,11 +5,13 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 JOIN_HINTS: Final = {
+    "--address|--bind": "",  # the error already contains advice
     "lookup |failed to resolve ": "check the name, or use an IP address",
     "invalid msgtype|state is not encrypted": "check the key and the port; the default gossip port is 4648, or 7946"
     " for serf agents",
     "crypt": "check the key, which all agents of a pool share; a keyring file overrides --encrypt",
-    "is not a server": "use --pool serf to join a pool of serf agents",
+    "is not a server": 'to join Serf or Consul agents, use --pool serf, or pool="serf" in Python',
+    "is in a nomad pool|this is a moot agent": 'use --pool nomad, or pool="nomad" in Python',
     "speaks (delegate )?protocol": "the two agents have no common protocol version",
     "connection refused": "start the other agent first; an agent with --retry-join keeps trying",
     "i/o timeout|no route to host|unreachable": "check the address and the firewalls",
@@ -45,3 +47,9 @@ def count(number: int, noun: str, plural: str = "") -> str:
 def join_hint(error: str) -> str:
     """Suggest a fix for a join error. Returns an empty string if no hint matches."""
     return next((advice for pattern, advice in JOIN_HINTS.items() if re.search(pattern, error, re.IGNORECASE)), "")
+
+
+def with_join_hint(error: str) -> str:
+    """Append a suggested fix to a join error, if there is one."""
+    hint = join_hint(error)
+    return f"{error}. Hint: {hint}" if hint else error

@@ -1,8 +1,9 @@
 """Nomad's agent API: https://developer.hashicorp.com/nomad/api-docs/agent
 
 JSON keys, status codes and error messages match Nomad's. Because moot has no Raft, leaders, peers and regions are
-derived from the member list. A region's leader is the live server whose name sorts first. The leader has no special
-duties, and agents with different views may report different leaders.
+derived from the member list. A region's leader is the live server whose name sorts first; in a nomad pool, only while
+a majority of the region's servers are running. The leader has no special duties, and agents with different views may
+report different leaders.
 """
 
 import re
@@ -15,7 +16,8 @@ import trio
 
 from moot.gossip.errors import CommandError
 from moot.gossip.record import Address
-from moot.gossip.serf.members import MemberStatus, SerfMember, is_nomad_server
+from moot.gossip.serf.members import MemberStatus, SerfMember
+from moot.gossip.serf.pools import PROGRAMS_REGION, is_nomad_server
 from moot.http.agent import ApiAgent, Identity
 from moot.http.app import check_token, encode, json_response, read_bool, read_switch, sent_token
 from moot.http.messages import TEXT, HttpError, Request, Response
@@ -81,7 +83,7 @@ class Regions:
     """Leaders, peers and regions, for the HTTP API and for Nomad's RPC.
 
     A server answers from its member list, but forwards requests about another region to a server there. A client-only
-    agent forwards all requests to its servers. A serf pool has no RPC, so each agent answers for all regions.
+    agent forwards all requests to its servers. Serf pools and programs have no RPC, so each server answers for them.
     """
 
     def __init__(self, agent: ApiAgent, leader_timeout: float = LEADER_TIMEOUT) -> None:
@@ -100,8 +102,19 @@ class Regions:
         return self._servers
 
     def alive(self, region: str) -> list[str]:
-        """RPC addresses of the live servers of a region; the first one is the leader."""
+        """RPC addresses of the live servers of a region."""
         return self._addresses(region, MemberStatus.ALIVE)
+
+    def current_leader(self, region: str) -> str:
+        """The RPC address of the region's leader according to the member list, or "" if there is none.
+
+        As with Raft, a nomad pool needs a quorum: more than half of the servers that have not left must be running.
+        """
+        running = self._addresses(region, MemberStatus.ALIVE, MemberStatus.LEAVING)
+        failed = self._addresses(region, MemberStatus.FAILED)
+        if self._agent.identity.pool == "nomad" and len(running) <= len(failed):
+            return ""
+        return next(iter(self.alive(region)), "")
 
     def _addresses(self, region: str, *statuses: MemberStatus) -> list[str]:
         return [peer.rpc_address for peer in self.servers() if peer.region == region and peer.status in statuses]
@@ -115,13 +128,13 @@ class Regions:
         if region != own and not self.alive(region):
             raise HttpError(500, NO_PATH)
         deadline = trio.current_time() + self._leader_timeout
-        while not (alive := self.alive(region)):
+        while not (leader := self.current_leader(region)):
             if stale:
                 return ""
             if trio.current_time() >= deadline:
                 raise HttpError(500, "No cluster leader")
             await trio.sleep(0.1)
-        return alive[0]
+        return leader
 
     async def peers(self, region: str = "", *, stale: bool = False) -> list[str]:
         """RPC addresses of the servers that have not left. Waits for a leader unless `stale` is set."""
@@ -153,7 +166,9 @@ class Regions:
 
     def _must_forward(self, region: str) -> bool:
         identity = self._agent.identity
-        return not identity.is_server or (identity.pool == "nomad" and region != identity.region)
+        if not identity.is_server:
+            return True
+        return identity.pool == "nomad" and region not in (identity.region, PROGRAMS_REGION)
 
 
 def server_of(member: SerfMember, identity: Identity) -> RegionServer | None:
@@ -206,12 +221,12 @@ class AgentApi:
     def _server_stats(self) -> dict[str, str]:
         name, region = self._agent.identity.gossip_name, self._agent.identity.region
         own = next((server for server in self._regions.servers() if server.name == name), None)
-        alive = self._regions.alive(region)
+        leader = self._regions.current_leader(region)
         return {
             "bootstrap": str(own is not None and own.bootstrap).lower(),
             "known_regions": str(len(self._regions.known())),
-            "leader": str(own is not None and alive[:1] == [own.rpc_address]).lower(),
-            "leader_addr": alive[0] if alive else "",
+            "leader": str(own is not None and leader == own.rpc_address).lower(),
+            "leader_addr": leader,
             "server": "true",
         }
 

@@ -20,6 +20,7 @@ from moot.gossip.errors import CommandError, ConfigError
 from moot.http.durations import duration_text, read_duration
 from moot.http.hosts import check_host, check_origin
 from moot.http.messages import HTML, JSON, Headers, HttpError, Parameters, Request, Response, text_response
+from moot.http.unserved import not_served
 
 if TYPE_CHECKING:  # avoids a circular import
     from moot.http.agent import ApiAgent
@@ -90,7 +91,7 @@ class App:
     async def _respond(self, request: Request) -> Response:
         route = self.routes.get(request.path)
         if route is None:
-            return Response(status=404)
+            return text_response(404, not_served(request.path))
         try:
             self._check(route, request)
             result = await route.handler(request)

@@ -1,6 +1,7 @@
 """Simulates an attacker who does not have the gossip key. All traffic stays on this machine.
 
 It sends forged messages, garbage, bogus lengths and decompression bombs over UDP and TCP, and opens idle connections.
+A label is not a secret, so the attacker uses the victim's.
 """
 
 import socket
@@ -12,11 +13,12 @@ from typing import Final
 
 import trio
 
+from moot.agent.cluster.model import ClusterAgent
 from moot.gossip.config import WireConfig
 from moot.gossip.record import Address
 from moot.gossip.sim.flood import FLOOD_INTERVAL, forged_message
 from moot.gossip.wire.limits import PACKET_MAX
-from moot.gossip.wire.packet import PacketCodec, compressed
+from moot.gossip.wire.packet import PacketCodec, compressed, label_header
 
 PACKETS_PER_CONNECTION: Final = 10
 CONNECTIONS_MAX: Final = 16
@@ -33,16 +35,17 @@ BOGUS_LENGTHS: Final = (
 )
 
 
-async def flood(host: str, members: Sequence[str], victims: Callable[[], Sequence[tuple[str, int]]]) -> None:
-    """Send forged messages about `members` from `host` to the addresses in `victims()`, until that list is empty."""
+async def flood(host: str, members: Sequence[str], victims: Callable[[], Sequence[ClusterAgent]]) -> None:
+    """Send forged messages about `members` from `host` to the agents in `victims()`, until that list is empty."""
     rng, source, codec = Random(), Address.parse(host, 7946), PacketCodec(WireConfig(), None)
     connections: deque[trio.SocketStream] = deque()
     sent = 0
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as packets:
         packets.bind((host, 0))
         packets.setblocking(False)
-        while targets := victims():
-            for target in targets:
+        while agents := victims():
+            for agent in agents:
+                target, label = (agent.host, agent.gossip_port), label_header(agent.label.encode())
                 sent += 1
                 draw = rng.random()
                 if draw < 0.8:
@@ -52,12 +55,13 @@ async def flood(host: str, members: Sequence[str], victims: Callable[[], Sequenc
                 else:
                     packet = rng.choice((BOMB, *BOGUS_LENGTHS))
                 with suppress(OSError):  # the port is closed, or the buffer is full
-                    packets.sendto(packet, target)
+                    packets.sendto(label + packet, target)
                 if sent % PACKETS_PER_CONNECTION == 0:
                     with suppress(OSError, trio.BrokenResourceError), trio.move_on_after(CONNECT_TIMEOUT):
                         connection = await trio.open_tcp_stream(*target, local_address=host)
                         connections.append(connection)
-                        await connection.send_all(rng.choice((b"", rng.randbytes(GARBAGE_MAX), *BOGUS_LENGTHS)))
+                        request = rng.choice((b"", rng.randbytes(GARBAGE_MAX), *BOGUS_LENGTHS))
+                        await connection.send_all(label + request)
                 while len(connections) > CONNECTIONS_MAX:
                     connections.popleft().socket.close()
             await trio.sleep(FLOOD_INTERVAL)

@@ -39,6 +39,7 @@ from moot.gossip.faults.operations import PROCESS_VERBS, Operation, active, appl
 from moot.gossip.faults.selectors import CLONE, select, select_one
 from moot.gossip.net.faulty import FaultInjector, FaultyTransport
 from moot.gossip.record import Address
+from moot.gossip.serf.pools import pool_label
 
 T = TypeVar("T")
 ADD: Final = re.compile(r"add(?: (?P<count>\d{1,3}))?(?: (?P<kind>serf))?(?: (?P<alone>alone))?")
@@ -186,7 +187,7 @@ class Supervisor:
             launch.serf_program()  # if serf is not installed, fail before registering the agent
         node = name.partition(CLONE)[0]
         member = f"{node}.global" if self.config.pool == "nomad" else node
-        agent = self.agents[name] = self._addresses.next(name, member, kind, label)
+        agent = self.agents[name] = self._addresses.next(name, member, kind, pool_label(self.config.pool, label))
         if kind != "client":
             self.records.agents.setdefault(member, node)
         return agent
@@ -385,8 +386,8 @@ class Supervisor:
             members = [agent.member for agent in self.members]
             self._nursery.start_soon(flood, self._addresses.attacker, members, self._victims)
 
-    def _victims(self) -> list[tuple[str, int]]:
-        return [(self.agents[name].host, self.agents[name].gossip_port) for name in self._flooded]
+    def _victims(self) -> list[ClusterAgent]:
+        return [self.agents[name] for name in self._flooded]
 
     async def _change_processes(self, operation: Operation, agents: Sequence[ClusterAgent]) -> list[str]:
         """Run an operation on processes, and return the names of the affected agents."""

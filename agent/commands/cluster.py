@@ -84,7 +84,7 @@ def cluster() -> None:
 @click.option("--with-serf", type=click.IntRange(min=0), default=0, metavar="K", help="Add K real serf agents.")
 @click.option("--clients", type=click.IntRange(0, CLIENTS_MAX), default=0, metavar="K", help="Add K client agents.")
 @click.option("--encrypt", is_flag=True, help="Create a key, and encrypt all gossip with it.")
-@click.option("--label", default="", show_default=False, help="Add this label to all messages.")
+@click.option("--label", default="", show_default=False, help="Label all messages.  [default: moot in nomad pools]")
 @click.option(
     "--tag", "tags", metavar="K=V", multiple=True, callback=pairs_of, help="A tag for every agent; repeatable."
 )

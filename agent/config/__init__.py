@@ -1,10 +1,10 @@
 """The settings of an agent as typed structs. `files.load` reads them."""
 
-import ipaddress
 from base64 import b64decode
 from collections.abc import Iterator
 from dataclasses import replace
 from operator import attrgetter
+from pathlib import Path
 from typing import Annotated, Any, Final, Literal, TypeAlias, get_origin
 
 import msgspec
@@ -30,10 +30,10 @@ from moot.agent.config.values import (
 )
 from moot.gossip.config import PROFILES, SerfConfig, SwimConfig
 from moot.gossip.record import Address
+from moot.gossip.serf.pools import NOMAD_LABEL, PoolKind
 from moot.http.agent import ApiSettings
 
 Service: TypeAlias = Literal["http", "rpc", "serf"]
-Pool: TypeAlias = Literal["nomad", "serf"]
 Profile: TypeAlias = Literal["lan", "wan", "local"]
 Conflict: TypeAlias = Literal["off", "warn", "exit"]
 CrashEvidence: TypeAlias = Literal["off", "suspect", "fail"]
@@ -120,9 +120,9 @@ class Timing(Struct, omit_defaults=True):
 
 
 class Moot(Struct):
-    pool: Annotated[Pool, "pool type: nomad uses Nomad's names and tags; serf lets serf agents join"] = "nomad"
+    pool: Annotated[PoolKind, "pool type: nomad uses Nomad's names and tags; serf lets serf agents join"] = "nomad"
     profile: Annotated[Profile, "timing preset; wan in nomad pools and lan in serf pools, unless set"] = "lan"
-    label: Annotated[str, Meta(max_length=255), "label of the pool; packets with another label are refused"] = ""
+    label: Annotated[str, Meta(max_length=255), "label that all messages must have; serf pools default to none"] = ""
     label_verify_incoming: Annotated[bool, "set to false while changing the pool's label"] = True
     tags: Annotated[dict[str, str], "tags of this member"] = {}
     http_hosts: Annotated[list[HostPattern], "additional host names that the HTTP API accepts in requests"] = []
@@ -131,8 +131,8 @@ class Moot(Struct):
     encrypt_file: Annotated[str, "file containing the gossip key"] = ""
     encrypt_verify_incoming: Annotated[bool, "set to false to also accept unencrypted packets"] = True
     encrypt_verify_outgoing: Annotated[bool, "set to false to send unencrypted packets"] = True
-    keyring_file: Annotated[str, "the pool's keyring file; defaults to serf/local.keyring in data_dir"] = ""
-    snapshot: Annotated[str, "file of known members; defaults to serf/local.snapshot in data_dir"] = ""
+    keyring_file: Annotated[str, "the pool's keyring file; defaults to a file in data_dir"] = ""
+    snapshot: Annotated[str, "file of known members; defaults to a file in data_dir"] = ""
     replay: Annotated[bool, "deliver the pool's past user events on the first join"] = False
     conflict: Annotated[Conflict, "action on a name conflict; serf pools default to exit"] = "exit"
     crash_evidence: Annotated[CrashEvidence, "how to treat a member whose ports are closed"] = "fail"
@@ -157,7 +157,7 @@ class Config(Struct, kw_only=True):
     name: Annotated[Name, "name of the node; the default is the host name"] = Name()
     region: Annotated[Name, "region; nomad pools append it to the member's name"] = Name("global")
     datacenter: Annotated[Name, "datacenter"] = Name("dc1")
-    data_dir: Annotated[Directory, "directory for the node id, the snapshot and the keyring"] = Directory()
+    data_dir: Annotated[Directory, "directory in whose subfolder `moot` the agent keeps its files"] = Directory()
     bind_addr: Annotated[Ip, "IP address to listen on"] = Ip("127.0.0.1")
     log_level: Annotated[Levels, "log level, optionally per module, as in info,serf=debug"] = Levels("info")
     log_json: Annotated[bool, "write the log as JSON objects"] = False
@@ -200,6 +200,11 @@ class Config(Struct, kw_only=True):
     @property
     def serves_rpc(self) -> bool:
         return self.server.enabled and self.in_nomad_pool
+
+    @property
+    def state_dir(self) -> Path | None:
+        """The folder for the agent's files. It is below `data_dir`, which may belong to Nomad or Consul."""
+        return Path(self.data_dir) / "moot" if self.data_dir else None
 
     @property
     def gossip_keys(self) -> tuple[bytes, ...]:
@@ -330,14 +335,14 @@ DEV: Final = {
     "client": {"enabled": True},
     "telemetry": {"prometheus_metrics": True},
 }
-NOMAD: Final = {"profile": "wan", "conflict": "warn", "reconnect_timeout": "72h"}
+NOMAD: Final = {"profile": "wan", "conflict": "warn", "reconnect_timeout": "72h", "label": NOMAD_LABEL}
 """Defaults of the `moot` block in nomad pools."""
 
 
 def warnings(config: Config) -> list[str]:
     """Settings that are valid but probably a mistake, as messages for the log."""
     moot, server, client = config.moot, config.server, config.client
-    http = next((address.host for address in config.listen("http") if not is_loopback(address)), "")
+    http = next((address.host for address in config.listen("http") if not address.is_loopback), "")
     checks: list[tuple[object, str]] = [
         (
             http and not (moot.token or (config.tls.http and config.tls.verify_https_client)),
@@ -351,18 +356,18 @@ def warnings(config: Config) -> list[str]:
         (client.servers and not client.enabled, "client.servers has no effect without client.enabled"),
     ]
     if not server.enabled:
-        ignored = ", ".join(key for key in POOL_KEYS if attrgetter(key)(config))
+        ignored = ", ".join(key for key in POOL_KEYS if _is_customized(config, key))
         checks.append((ignored, f"a client-only agent ignores these pool settings: {ignored}"))
     else:
         (gossip,) = config.listen("serf")
         checks += [
             (
-                is_loopback(gossip) and not config.advertised("serf"),
+                gossip.is_loopback and not config.advertised("serf"),
                 f"only this machine can reach the pool address {gossip.host}; to allow others, use --bind or"
                 " --advertise",
             ),
             (
-                not (is_loopback(gossip) or server.encrypt),
+                not (gossip.is_loopback or server.encrypt),
                 f"gossip on {gossip.host} is not encrypted, so any host that can reach it can join; create a key with"
                 " `moot keygen`, and give it to all agents with MOOT_ENCRYPT or moot.encrypt_file",
             ),
@@ -377,7 +382,7 @@ def warnings(config: Config) -> list[str]:
                 " once all agents have the label (docs/security.md)",
             ),
             (
-                moot.ipc_addr and not (moot.ipc_auth or is_loopback(moot.ipc_addr.address(0))),
+                moot.ipc_addr and not (moot.ipc_auth or moot.ipc_addr.address(0).is_loopback),
                 f"the client RPC on {moot.ipc_addr} has no access control; set a key with MOOT_IPC_AUTH or"
                 " moot.ipc_auth_file, or listen on loopback",
             ),
@@ -389,5 +394,7 @@ def warnings(config: Config) -> list[str]:
     return [*config.notices, *(text for applies, text in checks if applies)]
 
 
-def is_loopback(address: Address) -> bool:
-    return ipaddress.ip_address(address.host).is_loopback
+def _is_customized(config: Config, key: str) -> bool:
+    """Whether a key has a value other than a nomad pool's default. Works for keys that are otherwise empty."""
+    value = attrgetter(key)(config)
+    return bool(value) and value != NOMAD.get(key.removeprefix("moot."))

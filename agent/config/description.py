@@ -1,7 +1,8 @@
 """Describes an agent for /v1/agent/self, /v1/moot/agent and the startup banner.
 
-`nomad_config` follows the sample response in Nomad's documentation key for key. As in that sample, some durations
-are nanoseconds and others are strings. Features that moot lacks appear as disabled. Secrets are never included.
+`nomad_config` follows the sample response in Nomad's documentation, except that `Version` is an object, as in
+Nomad itself. As in that sample, some durations are nanoseconds and others are strings. Features that moot lacks
+appear as disabled. Secrets are never included.
 """
 
 import functools
@@ -25,6 +26,13 @@ if TYPE_CHECKING:
 
 SECOND: Final = 1_000_000_000
 """One second in nanoseconds."""
+VERSION: Final = {
+    "BuildDate": "0001-01-01T00:00:00Z",  # Go's zero time, for an unknown date
+    "Revision": "",
+    "Version": __version__,
+    "VersionMetadata": "",
+    "VersionPrerelease": "",
+}
 CIRCONUS: Final = (
     *("APIApp", "APIToken", "APIURL", "BrokerID", "BrokerSelectTag", "CheckDisplayName"),
     *("CheckForceMetricActivation", "CheckID", "CheckInstanceID", "CheckSearchTag", "CheckSubmissionURL"),
@@ -85,7 +93,6 @@ def nomad_config(agent: "Agent") -> dict[str, object]:
             "Serf": member.node.bind_address.port if member else serf.port,
         },
         "Region": settings.region,
-        "Revision": "",
         "Server": _server(settings),
         "SyslogFacility": "LOCAL0",
         "TLSConfig": {
@@ -105,8 +112,7 @@ def nomad_config(agent: "Agent") -> dict[str, object]:
             "CollectionInterval": "1s",
         },
         "Vault": VAULT,
-        "Version": __version__,
-        "VersionPrerelease": "",
+        "Version": VERSION,
     }
 
 

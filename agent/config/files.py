@@ -16,11 +16,12 @@ from typing import Any, Final, TypeAlias, get_args, get_origin
 import msgspec
 from msgspec.inspect import type_info
 
-from moot.agent.config import DEV, KEYS, NOMAD, NOMAD_TAGS, OPTIONS, SECRET_KEYS, VARIABLES, Config, is_loopback
+from moot.agent.config import DEV, KEYS, NOMAD, NOMAD_TAGS, OPTIONS, SECRET_KEYS, VARIABLES, Config
 from moot.agent.config.values import Directory, Ip, Ips, Name, allowed
 from moot.gossip.errors import ConfigError
 from moot.gossip.net.files import open_regular
 from moot.gossip.serf.members import encode_tags
+from moot.gossip.serf.pools import check_own_tags
 from moot.http.app import configured_headers
 
 Tree: TypeAlias = dict[str, Any]
@@ -105,6 +106,7 @@ def _validate(config: Config) -> None:
         raise ConfigError(f"moot.tags: agents in nomad pools set the tag {min(taken)} themselves; use another name")
     if moot.encrypt_verify_incoming and not moot.encrypt_verify_outgoing:
         raise ConfigError("moot.encrypt_verify_outgoing can be false only if moot.encrypt_verify_incoming is false")
+    check_own_tags(moot.pool, moot.tags)
     encode_tags(moot.tags)
     configured_headers(config.http_api_response_headers)
     config.protocol()
@@ -118,7 +120,7 @@ def _validate(config: Config) -> None:
 def _bind_all_interfaces(config: Config) -> None:
     """Make gossip and RPC listen on all interfaces by default, as in Nomad, if a non-loopback IP is advertised."""
     advertised = config.advertised("serf") or config.advertised("rpc")
-    if advertised and not is_loopback(advertised):
+    if advertised and not advertised.is_loopback:
         everywhere = Ip("::" if len(advertised.ip) == 16 else "0.0.0.0")
         config.addresses.serf = config.addresses.serf or everywhere
         config.addresses.rpc = config.addresses.rpc or everywhere

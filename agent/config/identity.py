@@ -17,7 +17,6 @@ from moot.gossip.net.files import load_keys, replace_file
 from moot.gossip.net.node import NodeSettings
 from moot.gossip.net.settings import advertised
 from moot.gossip.record import Address
-from moot.gossip.serf.members import nomad_guard
 from moot.gossip.swim.members import VERSIONS
 from moot.http.hosts import own_names
 
@@ -27,37 +26,37 @@ RAFT_PROTOCOL = "3"
 """The value of the `raft_vsn` tag. moot has no Raft, but Nomad servers require an integer here."""
 
 
-def node_id(data_dir: Path | None) -> str:
-    """Read the node's UUID from the data directory, or generate one on first start. Raises ConfigError."""
-    if data_dir is None:
+def node_id(state_dir: Path | None) -> str:
+    """Read the node's UUID from its folder, or generate one on first start. Raises ConfigError."""
+    if state_dir is None:
         return str(uuid.uuid4())
-    path = data_dir / "node-id"
+    path = state_dir / "node-id"
     try:
-        data_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
+        state_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
         if path.exists():
             return str(uuid.UUID(path.read_text("ascii").strip()))
         created = str(uuid.uuid4())
         replace_file(path, f"{created}\n".encode())
     except OSError as error:
-        raise _unusable(data_dir, error.strerror) from None
+        raise _unusable(state_dir, error.strerror) from None
     except ValueError:
         raise ConfigError(f"{path} contains no UUID; remove the file to get a new one") from None
     return created
 
 
 @contextlib.contextmanager
-def lock_directory(data_dir: Path | None) -> Iterator[None]:
+def lock_directory(state_dir: Path | None) -> Iterator[None]:
     """Lock the directory, so that no two agents share a node id. Raises ConfigError if it is in use."""
-    if data_dir is None:
+    if state_dir is None:
         yield
         return
-    directory = os.open(data_dir, os.O_RDONLY | os.O_DIRECTORY)
+    directory = os.open(state_dir, os.O_RDONLY | os.O_DIRECTORY)
     try:
         with contextlib.suppress(OSError):  # the file system may not support locks
             try:
                 fcntl.flock(directory, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError:
-                raise _unusable(data_dir, "another agent is using it") from None
+                raise _unusable(state_dir, "another agent is using it") from None
         yield
     finally:
         os.close(directory)
@@ -70,9 +69,9 @@ def _unusable(folder: Path, reason: str | None) -> ConfigError:
 def keyring_file(settings: Config) -> Path | None:
     """The keyring's path. With encryption, it defaults to a file in the data directory. Raises ConfigError."""
     given = settings.moot.keyring_file
-    if not (given or settings.data_dir):
+    path = _file(settings, given, "local.keyring")
+    if path is None:
         return None
-    path = Path(given or f"{settings.data_dir}/serf/local.keyring")
     try:
         wanted = path.exists() or bool(given or settings.server.encrypt)
     except OSError as error:
@@ -97,14 +96,11 @@ def overruled_key(settings: Config) -> str | None:
     )
 
 
-def _create_directory(data_dir: str) -> None:
-    """Create the directory that holds the snapshot and the keyring. Raises ConfigError."""
-    if data_dir:
-        folder = Path(data_dir) / "serf"
-        try:
-            folder.mkdir(mode=0o700, exist_ok=True)
-        except OSError as error:
-            raise _unusable(folder, error.strerror) from None
+def _file(settings: Config, configured: str, default_name: str) -> Path | None:
+    """The configured path, or else a file in the agent's folder. None if there is neither."""
+    if configured:
+        return Path(configured)
+    return settings.state_dir / default_name if settings.state_dir else None
 
 
 def advertised_address(settings: Config, service: Service, port: int) -> Address:
@@ -167,12 +163,11 @@ def reloaded_tags(tags: Mapping[str, str], before: Mapping[str, str], after: Map
 def node_settings(settings: Config, rpc: Address, identifier: str) -> NodeSettings:
     """The settings of the gossip node. `rpc` is the advertised RPC address. Raises ConfigError."""
     nomad, moot = settings.in_nomad_pool, settings.moot
-    _create_directory(settings.data_dir)
     swim, serf = settings.protocol()
     given, (bind,) = settings.advertised("serf"), settings.listen("serf")
-    snapshot = moot.snapshot or (settings.data_dir and f"{settings.data_dir}/serf/local.snapshot")
     return NodeSettings(
         name=settings.gossip_name,
+        pool=moot.pool,
         bind_host=bind.host,
         bind_port=bind.port,
         advertise=(given.host, given.port) if given else None,
@@ -187,9 +182,8 @@ def node_settings(settings: Config, rpc: Address, identifier: str) -> NodeSettin
         ),
         keys=settings.gossip_keys,
         keyring_file=keyring_file(settings),
-        snapshot=Path(snapshot) if snapshot else None,
+        snapshot=_file(settings, moot.snapshot, "local.snapshot"),
         rejoin_after_leave=settings.server.rejoin_after_leave,
         versions=NOMAD_VERSIONS if nomad else VERSIONS,
-        guard=nomad_guard if nomad else None,
         injector=settings.injector,
     )

@@ -322,7 +322,7 @@ class Simulation:
             for name in self._flooded:
                 message = forged_message(self._flood_rng, self.names, ATTACKER)
                 host = self.cluster.hosts.get(name)
-                if host is None or host.keyring is not None or host.label:
+                if host is None or host.keyring is not None:
                     continue
                 for _ in self.cluster.faults.packet(str(ATTACKER), name, self._flood_rng):
                     host.receive(host.core.on_packet, ATTACKER, [message])

@@ -15,6 +15,7 @@ import trio
 
 from moot.gossip.counters import Counters
 from moot.gossip.errors import CommandError, ConfigError, CryptoError, NameTaken, StreamError, WireError
+from moot.gossip.net.admission import Admission
 from moot.gossip.net.event_feed import (
     BUFFER,
     Answers,
@@ -44,9 +45,10 @@ from moot.gossip.serf.events import (
 )
 from moot.gossip.serf.members import MemberStatus, SerfMember
 from moot.gossip.serf.messages import Coordinate, Query, QueryParams
+from moot.gossip.serf.pools import GUARDS, check_own_tags, pool_wire
 from moot.gossip.swim.effects import Timer
-from moot.gossip.swim.events import JoinDone
-from moot.gossip.swim.messages import PacketMessage, StreamMessage
+from moot.gossip.swim.events import JoinDone, MergeRefused
+from moot.gossip.swim.messages import ErrorReply, PacketMessage, PushPull, StreamMessage
 from moot.gossip.swim.push_pull import JOIN_TIMEOUT_MIN
 from moot.gossip.swim.state import Contacts
 from moot.gossip.wire.packet import PacketCodec
@@ -100,7 +102,8 @@ class Node:
         self._feed = EventFeed(self.counters)
         self._unreadable = ErrorReports(self._feed.publish)
         self._keyring = settings.keyring()
-        self._codec = PacketCodec(settings.wire, self._keyring)
+        self._wire = pool_wire(settings.pool, settings.wire)
+        self._codec = PacketCodec(self._wire, self._keyring)
         self._timers = settings.timers(self._on_timer)
         self._effects = _Effects(self)
         self._messages = MessageQueue(lambda source, messages: self._drive(self.serf.on_packet, source, messages))
@@ -137,7 +140,7 @@ class Node:
     @property
     def encrypted(self) -> bool:
         """Whether the node has a keyring and neither sends nor accepts unencrypted messages."""
-        return self._keyring is not None and self.settings.wire.verify_incoming and self.settings.wire.verify_outgoing
+        return self._keyring is not None and self._wire.verify_incoming and self._wire.verify_outgoing
 
     @property
     def keys(self) -> Sequence[bytes]:
@@ -205,7 +208,9 @@ class Node:
             if isinstance(entry, ResolveError):
                 outcomes.append(JoinOutcome(target, None, str(entry)))
             else:
-                outcomes += [JoinOutcome(target, address, causes.get(address)) for address in entry]
+                outcomes += [
+                    JoinOutcome(target, address, causes.get(address), address in done.refused) for address in entry
+                ]
         return outcomes
 
     async def leave(self) -> None:
@@ -224,7 +229,8 @@ class Node:
         await self._finish(self.serf.force_leave, name, prune)
 
     async def set_tags(self, tags: Mapping[str, str]) -> None:
-        """Announce new tags. Raises ConfigError when they are too long, CommandError when the broadcast times out."""
+        """Announce new tags. Raises ConfigError when they are invalid, CommandError when the broadcast times out."""
+        check_own_tags(self.settings.pool, tags)
         await self._finish(self.serf.set_tags, tags)
 
     async def _finish(self, command: Callable[..., Ticket], *args: object) -> None:
@@ -331,12 +337,13 @@ class Node:
                 serf.restore(restored.clock, restored.event_clock, restored.query_clock)
             self._streams = Streams(
                 transport,
-                wire=self.settings.wire,
+                wire=self._wire,
                 keyring=self._keyring,
                 timeout=max(self.settings.swim.stream_timeout, JOIN_TIMEOUT_MIN),
                 counters=self.counters,
                 publish=self._feed.publish,
             )
+            self._admission = Admission(serf.swim, self._streams, self.settings.pool, self._wire.label)
             async with trio.open_nursery() as self._nursery:
                 self._running = True
                 try:
@@ -369,6 +376,7 @@ class Node:
         settings = self.settings
         if not settings.name:
             raise ConfigError("the node's name must not be empty")
+        check_own_tags(settings.pool, settings.tags)
         return Serf(
             name=settings.name,
             address=advertised(settings.advertise, transport.address),
@@ -380,7 +388,7 @@ class Node:
             config=settings.serf,
             effects=self._effects,
             rng=random.Random(settings.seed),
-            guard=settings.guard,
+            guard=GUARDS[settings.pool],
             counters=self.counters,
             # Key commands are disabled while plaintext is accepted, because any host could send them.
             keyring=self._keyring if self.encrypted else None,
@@ -415,6 +423,9 @@ class Node:
         await self._streams.serve(stream, self._answer)
 
     def _answer(self, source: Address, message: StreamMessage) -> StreamMessage | None:
+        if isinstance(message, PushPull) and message.join and (reason := self._admission.danger(message.members)):
+            self._feed.publish(MergeRefused(source, reason))
+            return ErrorReply(reason)
         # Any ticket will do, because the core can only reply during this call.
         self._drive(self.serf.on_stream, source, Ticket(0), message)
         reply, self._effects.reply = self._effects.reply, None
@@ -422,7 +433,10 @@ class Node:
 
     async def _exchange(self, to: Address, first: StreamMessage, ticket: Ticket, within: float) -> None:
         try:
-            reply = await self._streams.request(to, first, within)
+            if isinstance(first, PushPull) and first.join:
+                reply = await self._admission.join(to, first, within)
+            else:
+                reply = await self._streams.request(to, first, within)
         except StreamError as error:
             self.counters.streams_failed += 1
             if isinstance(error.__cause__, CryptoError):

@@ -6,7 +6,7 @@ import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager, contextmanager, suppress
-from typing import Literal, Self
+from typing import Self
 from weakref import WeakSet
 
 import trio
@@ -15,11 +15,13 @@ from moot.gossip.errors import CommandError, ConfigError, JoinRefused
 from moot.gossip.net.node import Node, NodeSettings
 from moot.gossip.net.targets import ResolveError, parse_target
 from moot.gossip.serf.events import MemberEvent
-from moot.gossip.serf.members import MemberStatus, SerfMember, is_nomad_server
+from moot.gossip.serf.members import MemberStatus, SerfMember
+from moot.gossip.serf.pools import PROGRAMS_REGION, PoolKind
+from moot.gossip.text import printable, with_join_hint
 
 RETRY_FIRST, RETRY_MAX = 1.0, 30.0
 """The initial and the maximum delay between join attempts, in seconds."""
-NOMAD_TAGS = {"role": "nomad", "region": "programs", "build": "1", "port": "0"}
+NOMAD_TAGS = {"role": "nomad", "region": PROGRAMS_REGION, "build": "1", "port": "0"}
 """The minimal tags that a Nomad pool requires. A separate region keeps the member from being elected leader."""
 DEFAULT_PORTS = {"serf": 7946, "nomad": 4648}
 """The default gossip port of each kind of pool."""
@@ -83,7 +85,7 @@ async def member(
     bind: str = "",
     port: int = 0,
     keys: Sequence[bytes] = (),
-    pool: Literal["serf", "nomad"] = "serf",
+    pool: PoolKind = "serf",
 ) -> AsyncIterator[RunningMember]:
     """Join a pool for the duration of the block, then leave it. Works under trio and asyncio.
 
@@ -95,11 +97,12 @@ async def member(
     otherwise to all interfaces. `port` is used for both UDP and TCP; 0 selects a free one. `keys` are the pool's
     encryption keys of 16, 24 or 32 bytes, the primary one first.
 
-    Pools of Nomad servers admit only servers. With `pool="nomad"` the member therefore announces itself as a server
-    in the region `programs`, which overrides any `role`, `region`, `build` and `port` in `tags`.
+    moot's nomad pools admit only servers. With `pool="nomad"` the member therefore announces itself as a server in
+    the region `programs`, which overrides any `role`, `region`, `build` and `port` in `tags`. It uses the label
+    `moot`, and never joins real Nomad.
 
-    Raises TypeError, ConfigError or KeyringError for a bad argument, JoinRefused when the pool does not admit the
-    member, and NameTaken when the pool already has a member with this name. JoinRefused and NameTaken can also be
+    Raises TypeError, ConfigError or KeyringError for a bad argument, JoinRefused when the member cannot be part of
+    the pool, and NameTaken when the pool already has a member with this name. JoinRefused and NameTaken can also be
     raised while the block is running.
     """
     tags = {} if tags is None else tags
@@ -118,7 +121,7 @@ async def member(
         tags = {**tags, **NOMAD_TAGS}
     is_local = bool(join) and all(target.startswith("127.") for target in join)
     host = bind or ("127.0.0.1" if is_local else "0.0.0.0")
-    node = Node(NodeSettings(name=name, bind_host=host, bind_port=port, tags=tags, keys=keys))
+    node = Node(NodeSettings(name=name, pool=pool, bind_host=host, bind_port=port, tags=tags, keys=keys))
     join = [_with_port(target, DEFAULT_PORTS[pool]) for target in join]
     me = RunningMember(node)
     run = _run if trio.lowlevel.in_trio_task() else _run_in_thread
@@ -206,12 +209,11 @@ async def _join(node: Node, join: Sequence[str]) -> None:
     errors = [outcome.error for outcome in outcomes if outcome.error is not None]
     if errors and len(errors) == len(outcomes) and all("crypt" in error for error in errors):
         raise JoinRefused(f"{errors[0]}; check `keys`")
+    refused = [outcome.error for outcome in outcomes if outcome.is_refused]
+    if refused and not _peers(node):
+        raise JoinRefused(printable(with_join_hint(str(refused[0]))))
     for error in errors:
         log.warning("%s", error)
-    others = [peer.tags for peer in _peers(node)]
-    # a Nomad server silently ignores members that it does not admit
-    if others and all(map(is_nomad_server, others)) and not is_nomad_server(node.tags):
-        raise JoinRefused('the pool admits only Nomad servers; join it with pool="nomad"')
 
 
 @asynccontextmanager

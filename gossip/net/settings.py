@@ -20,7 +20,7 @@ from moot.gossip.net.snapshotter import Snapshotter
 from moot.gossip.net.timers import Timers
 from moot.gossip.net.transport import Transport
 from moot.gossip.record import Address
-from moot.gossip.serf.members import MergeGuard
+from moot.gossip.serf.pools import PoolKind
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.members import VERSIONS
 from moot.gossip.wire.keyring import NONCE_SIZE, Keyring
@@ -61,6 +61,8 @@ class NodeSettings:
     """The settings of a node. `bind_port` 0 selects a free port."""
 
     name: str
+    pool: PoolKind = "serf"
+    """Determines which members the node admits. A nomad pool gets a label even if `wire` has none."""
     bind_host: str = "127.0.0.1"
     bind_port: int = 0
     advertise: tuple[str, int] | None = None
@@ -78,7 +80,6 @@ class NodeSettings:
     rejoin_after_leave: bool = False
     """Rejoin from the snapshot even after a graceful leave."""
     versions: bytes = VERSIONS
-    guard: MergeGuard | None = None
     seed: int | None = None
     """A fixed random seed for tests."""
     injector: FaultInjector | None = None

@@ -15,7 +15,7 @@ import trio
 
 from moot.gossip.config import WireConfig
 from moot.gossip.counters import Counters
-from moot.gossip.errors import CryptoError, StreamError, WireError
+from moot.gossip.errors import CryptoError, LabelMissing, StreamDropped, StreamError, WireError
 from moot.gossip.net.event_feed import ErrorReports, NodeEvent, StreamRefused
 from moot.gossip.net.transport import ByteStream, Transport, peer_address, to_address
 from moot.gossip.record import Address
@@ -35,6 +35,10 @@ RPC: Final = "an RPC port"
 GOSSIP: Final = "a gossip port"
 _SERVICES: Final = {RPC: f" is {RPC};".encode(), GOSSIP: f" is {GOSSIP};".encode(), "an HTTP port": b"HTTP/"}
 """The text that identifies the response of each service. The first match wins."""
+LABEL_REQUIRED: Final = ErrorReply(
+    "this is a moot agent, not a Nomad server. Its pool admits only moot's own servers, and never real Nomad"
+)
+"""The reply to a stream without a label in a nomad pool. `nomad server join` prints it."""
 _REPLIES: dict[type, tuple[tuple[type, ...], str]] = {
     PushPull: ((PushPull, ErrorReply), "pushPullMsg (6)"),
     Ping: ((Ack, ErrorReply), "ackRespMsg (2)"),
@@ -92,18 +96,22 @@ class Streams:
         self._last_push_pull: StreamMessage | None = None
         self._last_content = b""
 
-    async def request(self, to: Address, first: StreamMessage, within: float) -> StreamMessage:
+    async def request(
+        self, to: Address, first: StreamMessage, within: float, *, label: bytes | None = None
+    ) -> StreamMessage:
         """Connect, send a request and return the reply. `within` is the timeout for each step, in seconds.
 
-        Raises StreamError with the cause, such as `dial tcp 10.0.0.1:7946: i/o timeout`.
+        `label` replaces the node's own label. Raises StreamError with the cause, such as `dial tcp 10.0.0.1:7946:
+        i/o timeout`.
         """
 
         def check_size(size: int) -> None:
             if size > MEMORY_MAX:
                 raise StreamError("the reply is too large")
 
-        data = self._frame(first, self._wire, dialer=True)
-        reader = StreamReader(self._wire, self._keyring, expect_label=False)
+        wire = self._wire if label is None else replace(self._wire, label=label)
+        data = self._frame(first, wire, dialer=True)
+        reader = StreamReader(wire, self._keyring, expect_label=False)
         self._counters.streams_out += 1
         step = "dial"
         try:
@@ -119,7 +127,8 @@ class Streams:
         except trio.TooSlowError as error:
             raise StreamError(f"{step} tcp {to}: i/o timeout") from error
         except (OSError, trio.BrokenResourceError) as error:
-            raise StreamError(f"{step} tcp {to}: {_cause(error, step)}") from error
+            failure = StreamError if step == "dial" else StreamDropped
+            raise failure(f"{step} tcp {to}: {_cause(error, step)}") from error
         except _OtherProtocol as error:
             hint = wrong_port(error.data, to, "gossip uses 4648 by default")
             raise StreamError(hint or _unexpected(first, error.data[0], to)) from error
@@ -127,6 +136,8 @@ class Streams:
             self._counters.refused[error.kind] += 1
             if error.kind == "type":
                 raise StreamError(_unexpected(first, reader.kind, to)) from error
+            if error.kind == "label":
+                raise StreamDropped(error.detail) from error
             raise StreamError(error_text(error)) from error
         if not isinstance(reply, _REPLIES[type(first)][0]):
             raise StreamError(_unexpected(first, reader.kind, to))
@@ -140,7 +151,7 @@ class Streams:
         while True:
             data = bytes(await stream.receive_some(READ_SIZE))
             if not data:
-                raise StreamError("EOF")
+                raise StreamDropped("EOF")
             if is_first and data[0] not in FIRST_BYTES:
                 raise _OtherProtocol(data)
             is_first = False
@@ -196,6 +207,9 @@ class Streams:
         except _OtherProtocol:
             with trio.fail_after(self._timeout):
                 await refuse_protocol(stream, GOSSIP)
+            raise
+        except LabelMissing:
+            await self._send(stream, served, LABEL_REQUIRED, reader.label)
             raise
         except WireError as error:
             # As in memberlist, only decryption and decompression errors get a reply.

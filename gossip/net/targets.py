@@ -22,12 +22,13 @@ class JoinOutcome(Struct, frozen=True):
     """The result for one address of a join target.
 
     `target` is the text that the caller passed. `address` is None if the target could not be resolved. `cause` is the
-    reason for a failure, or None on success.
+    reason for a failure, or None on success. `is_refused` means that the two pools must not merge.
     """
 
     target: str
     address: Address | None
     cause: str | None
+    is_refused: bool = False
 
     @property
     def ip(self) -> str:

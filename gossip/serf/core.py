@@ -11,7 +11,7 @@ from moot.gossip.pack import check_text
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.context import SerfContext, SerfState
 from moot.gossip.serf.events import CommandDone
-from moot.gossip.serf.members import MergeGuard, SerfMember, SerfTable, decode_tags, encode_tags
+from moot.gossip.serf.members import SerfMember, SerfTable, decode_tags, encode_tags
 from moot.gossip.serf.membership import Membership
 from moot.gossip.serf.messages import (
     Coordinate,
@@ -24,6 +24,7 @@ from moot.gossip.serf.messages import (
     Unknown,
     UserEvent,
 )
+from moot.gossip.serf.pools import MergeGuard, is_consul_agent
 from moot.gossip.serf.received_queries import ReceivedQueries
 from moot.gossip.serf.rejoin import NameCheck, PruneRecovery, Rejoin
 from moot.gossip.serf.sent_queries import SentQueries
@@ -328,16 +329,17 @@ class Serf(Delegate):
     def guard_alive(self, member: Member, /) -> str | None:
         if member.name == self.name:
             return None
-        if self._guard is not None:
-            if len(member.versions) < 6:
-                return f"member '{member.name}' announces no versions"
-            if (reason := self._guard((member,))) is not None:
-                return reason
+        if (reason := self.guard_merge((member,))) is not None:
+            return reason
         if self.membership.pruned.rejects(member):
             return f"member '{member.name}' was pruned"
         if not self.membership.has_room(member.name):
             return f"no room to list member '{member.name}'"
         return None
+
+    def allows_crash_evidence(self, member: Member, /) -> bool:
+        """Consul relies on its own timing: it removes a failed server from Raft, even one that is restarting."""
+        return not is_consul_agent(decode_tags(member.meta))
 
     def ack_payload(self) -> bytes:
         return encode_coordinate(self._context.coordinates.coordinate)

@@ -1,11 +1,10 @@
-"""Serf's members: their tags and status, the member table, and the check that admits only Nomad servers."""
+"""Serf's members: their tags and status, and the member table."""
 
 import enum
-import re
-from collections.abc import Callable, Collection, ItemsView, Iterable, Iterator, Mapping
+from collections.abc import ItemsView, Iterable, Iterator, Mapping
 from functools import lru_cache
 from types import MappingProxyType
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -216,28 +215,3 @@ class SerfTable(PagedTable[SerfMember]):
             names[member.name] = None
         else:
             del names[member.name]
-
-
-MergeGuard: TypeAlias = Callable[[Collection[Member]], str | None]
-
-_VERSION = re.compile(r"v?[0-9]+(\.[0-9]+)*(-[0-9A-Za-z.~-]+|-?[A-Za-z~][0-9A-Za-z.~-]*)?(\+[0-9A-Za-z.~-]+)?")
-"""The versions that Nomad's parser accepts, for example 1.1.2, 0.5.5dev, 1.8.0-beta.1+ent."""
-_INTEGER = re.compile(r"[+-]?[0-9]+")
-_INTEGERS_IF_PRESENT = ("expect", "raft_vsn", "vsn")
-
-
-def is_nomad_server(tags: Mapping[str, str]) -> bool:
-    """Whether these are the tags of a Nomad server (nomad/util.go isNomadServer)."""
-    if tags.get("role") != "nomad" or not _INTEGER.fullmatch(tags.get("port", "")):
-        return False
-    if not _VERSION.fullmatch(tags.get("build", "")):
-        return False
-    return all(_INTEGER.fullmatch(tags[key]) for key in _INTEGERS_IF_PRESENT if key in tags)
-
-
-def nomad_guard(members: Collection[Member]) -> str | None:
-    """Return a reason to refuse the merge if any member is not a Nomad server, otherwise None."""
-    for member in members:
-        if not is_nomad_server(decode_tags(member.meta)):
-            return f"member '{member.name}' is not a server"
-    return None

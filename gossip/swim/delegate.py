@@ -47,6 +47,10 @@ class Delegate:
         """Return a reason to ignore an alive message, or None to accept it."""
         return None
 
+    def allows_crash_evidence(self, member: Member, /) -> bool:
+        """Whether closed ports may prove that this member has crashed. Otherwise only probes can."""
+        return True
+
     def ack_payload(self) -> bytes:
         """Payload for the ack to a direct ping; may be empty."""
         return b""

@@ -111,7 +111,11 @@ class PushPullFailed(ProtocolEvent, frozen=True):
 
 
 class JoinDone(ProtocolEvent, frozen=True):
-    """A join has finished. `results` lists each address in the original order, with its error or None."""
+    """A join has finished. `results` lists each address in the original order, with its error or None.
+
+    `refused` contains the addresses whose pool must not merge with ours, so that another attempt would not help.
+    """
 
     ticket: Ticket
     results: tuple[tuple[Address, str | None], ...]
+    refused: frozenset[Address] = frozenset()

@@ -106,6 +106,10 @@ class ErrorReply(Struct, frozen=True):
     text: str
 
 
+class Refusal(ErrorReply, frozen=True):
+    """Takes the place of the reply to a join that the driver did not send, because the pools must not merge."""
+
+
 StateMessage: TypeAlias = Suspect | Alive | Dead
 PacketMessage: TypeAlias = Ping | IndirectPing | Ack | Nack | Suspect | Alive | Dead | User
 StreamMessage: TypeAlias = Ping | Ack | User | PushPull | ErrorReply

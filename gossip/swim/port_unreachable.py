@@ -116,7 +116,9 @@ class UnreachablePorts:
 
     def on_moved(self, now: float, known: Member, received: Member) -> bool:
         """Handle a member that was announced at a new address. Returns whether its old address is being checked."""
-        if self._state.leaving or (known.status is not Status.LEFT and self._state.config.crash_evidence != "fail"):
+        state = self._state
+        can_prove_crash = state.config.crash_evidence == "fail" and state.delegate.allows_crash_evidence(known)
+        if state.leaving or (known.status is not Status.LEFT and not can_prove_crash):
             return False
         address = known.address.plain
         if address not in self.checks:
@@ -253,5 +255,6 @@ class UnreachablePorts:
         worst = Status.SUSPECT if state.config.crash_evidence == "fail" else Status.ALIVE
         mapped = Address(MAPPED_IPV4 + to.ip, to.port)
         for member in state.members:
-            if member.status <= worst and member.address in (to, mapped) and member.name != state.name:
+            is_there = member.address in (to, mapped) and member.name != state.name
+            if is_there and member.status <= worst and state.delegate.allows_crash_evidence(member):
                 yield member

@@ -16,7 +16,7 @@ from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import JoinDone, MergeRefused, PushPullFailed
 from moot.gossip.swim.member_state import MemberStates
 from moot.gossip.swim.members import Member, Status, TableSnapshot, is_versioned
-from moot.gossip.swim.messages import Alive, Dead, ErrorReply, PushPull, StreamMessage, Suspect
+from moot.gossip.swim.messages import Alive, Dead, ErrorReply, PushPull, Refusal, StreamMessage, Suspect
 from moot.gossip.swim.state import SwimState
 from moot.gossip.swim.validation import Validation
 
@@ -137,25 +137,47 @@ class PushPullSync:
         peers = tuple(addresses)
         untried = enumerate(peers)
         results: dict[int, tuple[Address, str | None]] = {}
+        refused: set[Address] = set()
 
         def connect(count: int) -> None:
             for index, peer in islice(untried, count):
                 state.open_stream(peer, self._local_state(join=True), timeout, partial(on_end, index, peer))
 
         def on_end(index: int, peer: Address, now: float, reply: StreamMessage | None, reason: str) -> None:
-            results[index] = peer, reason if reply is None else self._merge_reply(now, peer, reply, ticket)
+            refusal = self._refusal(now, peer, reply, is_join=True)
+            if refusal is not None:
+                refused.add(peer)
+            results[index] = peer, refusal or self._merge_reply(now, peer, reply, reason, ticket)
             connect(1)
             if len(results) == len(peers):
-                state.delegate.on_event(now, JoinDone(ticket, tuple(results[at] for at in sorted(results))))
+                in_order = tuple(results[at] for at in sorted(results))
+                state.delegate.on_event(now, JoinDone(ticket, in_order, frozenset(refused)))
 
         connect(state.config.join_parallel_max)
         return ticket
 
     def on_request(self, now: float, source: Address, ticket: Ticket, request: PushPull) -> None:
-        """Reply to a peer's push/pull with the local table, then merge the peer's table."""
-        self._state.counters.push_pulls += 1
-        self._state.effects.reply_stream(ticket, self._local_state(join=request.join))
-        self._merge(now, source, request, request.join, None)
+        """Reply to a peer's push/pull with the local table, then merge the peer's table.
+
+        Deviation: memberlist also sends its table to a peer that it refuses. We send only the reason.
+        """
+        state = self._state
+        state.counters.push_pulls += 1
+        refusal = self._refusal(now, source, request, is_join=request.join)
+        if refusal is not None:
+            state.effects.reply_stream(ticket, ErrorReply(refusal))
+            return
+        state.effects.reply_stream(ticket, self._local_state(join=request.join))
+        self._merge(now, request, None)
+
+    def conflict(self, remote: Collection[Member], *, is_join: bool) -> str | None:
+        """The reason why a peer's table must not be merged, or None. Only joins are subject to the guard."""
+        state = self._state
+        reason = versions_conflict(remote, state.members.snapshot())
+        if reason is None and is_join:
+            reason = state.delegate.guard_merge(remote)
+            state.counters.guard_refusals += reason is not None
+        return reason
 
     def _begin(self, *, extra: bool = False) -> bool:
         """Start a push/pull with a random alive member. Returns False if there is none."""
@@ -172,12 +194,13 @@ class PushPullSync:
         return bool(peers)
 
     def _on_end(self, peer: Member, extra: bool, now: float, reply: StreamMessage | None, reason: str) -> None:
-        error = reason if reply is None else self._merge_reply(now, peer.address, reply)
+        refusal = self._refusal(now, peer.address, reply, is_join=False)
+        error = refusal or self._merge_reply(now, peer.address, reply, reason)
         if error is not None:
             self._state.delegate.on_event(now, PushPullFailed(peer.address, error))
         if extra:
             self._extra.on_end(now, reply)
-        if isinstance(reply, PushPull):
+        if isinstance(reply, PushPull) and refusal is None:
             self._state.delegate.on_push_pull_reply(now, peer, reply)
 
     def _interval(self) -> float:
@@ -186,28 +209,35 @@ class PushPullSync:
     def _local_state(self, *, join: bool) -> PushPull:
         return PushPull(join, self._state.members.snapshot(), self._state.delegate.local_state())
 
-    def _merge_reply(self, now: float, peer: Address, reply: StreamMessage, join: Ticket | None = None) -> str | None:
-        """Merge the reply to our push/pull. Returns the error, or None."""
+    def _refusal(self, now: float, peer: Address, message: StreamMessage | None, *, is_join: bool) -> str | None:
+        """If the peer's pool must not merge with ours, emit MergeRefused and return the reason."""
+        reason = None
+        if isinstance(message, Refusal):
+            reason = message.text
+        elif isinstance(message, PushPull):
+            reason = self.conflict(message.members, is_join=is_join)
+        if reason is not None:
+            self._state.delegate.on_event(now, MergeRefused(peer, reason))
+        return reason
+
+    def _merge_reply(
+        self, now: float, peer: Address, reply: StreamMessage | None, failure: str, join: Ticket | None = None
+    ) -> str | None:
+        """Merge a reply that we have not refused. Returns the error, which is `failure` if no reply arrived."""
+        if reply is None:
+            return failure
         if isinstance(reply, ErrorReply):
             return f"remote error: {reply.text}"
         if not isinstance(reply, PushPull):
             return "the peer answered with something other than its state"
-        self._validation.mark_valid(now, peer)
-        return self._merge(now, peer, reply, join is not None, join)
-
-    def _merge(self, now: float, peer: Address, remote: PushPull, is_join: bool, join: Ticket | None) -> str | None:
-        """Merge a remote table (memberlist mergeRemoteState). Returns the reason for a refusal, or None."""
-        state = self._state
-        reason = versions_conflict(remote.members, state.members.snapshot())
-        if reason is None and is_join:
-            reason = state.delegate.guard_merge(remote.members)
-            state.counters.guard_refusals += reason is not None
-        if reason is not None:
-            state.delegate.on_event(now, MergeRefused(peer, reason))
-            return reason
-        self._merge_members(now, self._differing(remote.members))
-        state.delegate.merge_remote_state(now, remote, join)
+        self._validation.mark_valid(now, peer)  # this sends the queued gossip to the peer
+        self._merge(now, reply, join)
         return None
+
+    def _merge(self, now: float, remote: PushPull, join: Ticket | None) -> None:
+        """Merge a remote table (memberlist mergeRemoteState)."""
+        self._merge_members(now, self._differing(remote.members))
+        self._state.delegate.merge_remote_state(now, remote, join)
 
     def _differing(self, remote: Collection[Member]) -> Sequence[Member]:
         """The members of a remote table that differ from our records.

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from moot.gossip.config import WireConfig
-from moot.gossip.errors import CryptoError, LimitExceeded, WireError
+from moot.gossip.errors import CryptoError, LabelMissing, LimitExceeded, WireError
 from moot.gossip.pack import DecodeCache, as_fields, octets, pack, u8, unpack
 from moot.gossip.swim.messages import Ack, ErrorReply, IndirectPing, Nack, PacketMessage, Ping, short_ping
 from moot.gossip.wire import codec, limits, lzw
@@ -28,6 +28,8 @@ def label_header(label: bytes) -> bytes:
 
 def check_label(label: bytes, config: WireConfig) -> None:
     """Raises WireError if packets and streams with this label are not accepted."""
+    if config.require_label and not label:
+        raise LabelMissing
     if config.verify_label and label != config.label:
         raise WireError("label", "the label does not match")
 

@@ -124,7 +124,15 @@ class StreamReader:
         if size > limits.STREAM_MAX:
             raise LimitExceeded("stream", f"a frame of {size} bytes")
         encrypted = yield from self._cursor.take(size)
-        self._cursor = Cursor(self._keyring.decrypt(encrypted, bytes((ENCRYPT,)) + length + self.label))
+        header = bytes((ENCRYPT,)) + length
+        try:
+            self._cursor = Cursor(self._keyring.decrypt(encrypted, header + self.label))
+        except CryptoError:
+            if self._expect_label or not self.label:
+                raise
+            # memberlist before 0.3 knows no labels, and replies to ours with an error that is encrypted without it
+            self._keyring.decrypt(encrypted, header)
+            raise WireError("label", "the peer does not support labels") from None
         return (yield from self._byte())
 
     def _decompress(self) -> Slices[int]:

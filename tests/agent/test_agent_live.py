@@ -84,8 +84,9 @@ def test_a_data_directory_keeps_the_node_id_and_belongs_to_one_agent(tmp_path: P
         with run_agent("--data-dir", str(tmp_path)) as agent:
             ids.add(agent.api.members()["Members"][0]["Tags"]["id"])
             refused = refused_start("--data-dir", str(tmp_path))
-            assert f"data directory {tmp_path}: another agent is using it" in refused
-    assert ids == {(tmp_path / "node-id").read_text().strip()}
+            assert f"data directory {tmp_path}/moot: another agent is using it" in refused
+    assert ids == {(tmp_path / "moot" / "node-id").read_text().strip()}
+    assert [path.name for path in tmp_path.iterdir()] == ["moot"]  # the rest may belong to Nomad or Consul
 
 
 def test_an_rpc_port_that_other_servers_cannot_reach_is_reported() -> None:
@@ -216,7 +217,7 @@ def test_a_killed_pool_forms_again_with_its_rotated_key(tmp_path: Path) -> None:
         pool.join()
         ask(first, "keys", "rotate")
         (key,) = first.api.keys()["keys"]
-        snapshot = tmp_path / "2" / "serf" / "local.snapshot"
+        snapshot = tmp_path / "2" / "moot" / "local.snapshot"
         until(lambda: first.started["gossip"] in snapshot.read_text(), "the peer in the snapshot")
         pool.close()
         first, second = start(pool, 1, "--encrypt", KEY), start(pool, 2)

@@ -42,6 +42,7 @@ def test_a_node_id_is_created_once_and_only_its_owner_reads_it(tmp_path: Path) -
     assert node_id(tmp_path / "data") == created
     (file,) = (tmp_path / "data").iterdir()
     assert (file.name, file.stat().st_mode & 0o777) == ("node-id", 0o600)
+    assert file.parent.stat().st_mode & 0o777 == 0o700
 
 
 def test_a_node_id_is_on_the_disk_before_it_has_its_name(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -84,8 +85,6 @@ def test_paths_that_cannot_be_directories_are_errors(tmp_path: Path) -> None:
     (tmp_path / "serf").touch()
     with pytest.raises(ConfigError, match="serf: File exists; use a different --data-dir"):
         node_id(tmp_path / "serf")
-    with pytest.raises(ConfigError, match="serf: File exists; use a different --data-dir"):
-        node_settings(settings(data_dir=str(tmp_path)), HERE, "")
     for options in ({"moot__keyring_file": "x" * 300}, {"data_dir": f"/{'x' * 300}"}):
         with pytest.raises(ConfigError, match=r"keyring file .*: File name too long"):
             keyring_file(settings(**options, server__encrypt=KEY))
@@ -126,9 +125,8 @@ def test_services_that_listen_everywhere_are_advertised_at_a_private_address(
 def test_snapshot_and_keyring_are_in_the_data_directory_unless_configured(tmp_path: Path) -> None:
     assert keyring_file(settings(data_dir=str(tmp_path))) is None
     created = node_settings(settings(data_dir=str(tmp_path), server__encrypt=KEY), HERE, "")
-    folder = tmp_path / "serf"
+    folder = tmp_path / "moot"
     assert (created.snapshot, created.keyring_file) == (folder / "local.snapshot", folder / "local.keyring")
-    assert folder.stat().st_mode & 0o777 == 0o700
     assert str(OLD)[2:-1] not in repr(created)
     given = settings(data_dir=str(tmp_path), moot__snapshot="my.snapshot", moot__keyring_file="my.keyring")
     created = node_settings(given, HERE, "")
@@ -136,7 +134,7 @@ def test_snapshot_and_keyring_are_in_the_data_directory_unless_configured(tmp_pa
 
 
 def test_a_keyring_file_overrules_the_configured_key(tmp_path: Path) -> None:
-    path = tmp_path / "serf" / "local.keyring"
+    path = tmp_path / "moot" / "local.keyring"
     path.parent.mkdir()
     config = settings(data_dir=str(tmp_path), server__encrypt=KEY)
     assert overruled_key(config) is None  # there is no file yet

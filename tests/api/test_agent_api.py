@@ -45,18 +45,56 @@ async def test_names_may_have_any_bytes_and_errors_of_the_node_are_returned(
     assert (response.status, response.text) == (400, "more than 64 values of address")
 
 
-async def test_the_leader_is_the_live_server_with_the_lowest_name() -> None:
+async def test_the_leader_is_the_live_server_with_the_lowest_name_while_a_majority_runs() -> None:
     agent = three_servers()
+
+    async def leader() -> str:
+        address: str = (await live.request("GET", "/v1/status/leader?stale")).json()
+        stats = (await live.request("GET", "/v1/agent/self")).json()["stats"]["nomad"]
+        assert (stats["leader"], stats["leader_addr"]) == (str(address == "127.0.0.2:4647").lower(), address)
+        assert (await live.request("GET", "/v1/agent/health?type=server")).status == (200 if address else 500)
+        return address
+
     async with serving_api(agent, leader_timeout=0.05) as live:
-        for name, leader in (("s1.global", "127.0.0.2"), ("s2.global", "127.0.0.3"), ("s3.global", "127.0.0.4")):
-            assert (await live.request("GET", "/v1/status/leader")).json() == f"{leader}:4647"
-            stats = (await live.request("GET", "/v1/agent/self")).json()["stats"]["nomad"]
-            assert (stats["leader"], stats["leader_addr"]) == (str(name == "s1.global").lower(), f"{leader}:4647")
-            agent.fake.set_status(name, MemberStatus.FAILED)
+        assert await leader() == "127.0.0.2:4647"
+        agent.fake.set_status("s1.global", MemberStatus.FAILED)
+        assert await leader() == "127.0.0.3:4647"
+        agent.fake.set_status("s2.global", MemberStatus.FAILED)
+        assert await leader() == ""
         response = await live.request("GET", "/v1/status/leader")
         assert (response.status, response.text) == (500, "No cluster leader")
-        assert (await live.request("GET", "/v1/status/leader?stale")).json() == ""
         assert len((await live.request("GET", "/v1/status/peers?stale")).json()) == 3
+        agent.fake.set_status("s2.global", MemberStatus.LEFT)
+        assert await leader() == ""  # one of two is not a majority
+        agent.fake.set_status("s1.global", MemberStatus.LEFT)
+        assert await leader() == "127.0.0.4:4647"
+
+
+async def test_a_serf_pool_needs_no_majority() -> None:
+    members = [fake_member(name, "127.0.0.4", {}, port=7946) for name in "abc"]
+    agent = FakeApiAgent(identity("a", pool="serf"), members)
+    for name in "bc":
+        agent.fake.set_status(name, MemberStatus.FAILED)
+    async with serving_api(agent) as live:
+        assert (await live.request("GET", "/v1/agent/health")).status == 200
+
+
+@pytest.mark.parametrize(
+    ("path", "alternative"),
+    [
+        ("/v1/agent/keyring/list", "`moot keys`"),
+        ("/v1/agent/reload", "SIGHUP"),
+        ("/v1/operator/raft/configuration", "/v1/status/peers"),
+        ("/v1/job/web/allocations", "runs no jobs"),
+        ("/v1/jobless", "does not serve this path"),
+    ],
+)
+async def test_a_path_that_is_not_served_names_the_alternative(
+    live: RunningServer, path: str, alternative: str
+) -> None:
+    response = await live.request("GET", path)
+    assert response.status == 404
+    assert alternative in response.text
 
 
 async def test_members_without_the_tags_of_a_server_are_not_peers(agent: FakeApiAgent, live: RunningServer) -> None:

@@ -55,7 +55,7 @@ async def test_the_log_comes_line_by_line_regardless_of_framing() -> None:
 
 
 async def test_an_error_has_the_status_and_the_body(live: RunningServer) -> None:
-    with pytest.raises(ApiError, match=r"^Not Found \(HTTP 404\)$"):
+    with pytest.raises(ApiError, match=r"^moot does not serve this path; .* \(HTTP 404\)$"):
         await in_thread(live, lambda api: api.request("GET", "/nope"))
     with pytest.raises(ApiError, match=r"^missing node to force leave \(HTTP 400\)$") as caught:
         await in_thread(live, lambda api: api.force_leave(""))

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from moot.http.unserved import UNKNOWN
 from tests.api.servers import HttpResponse
 from tests.api.situations import SITUATIONS
 from tests.support.agents import Agent, Pool
@@ -21,6 +22,15 @@ CASES: dict[str, dict[str, Any]] = {
 }
 # Deviation: moot sends the leave intent to its only peer, which refutes it. Nomad does not send it.
 CASES["force_leave/only-other-alive-stays-leaving"]["then_status"] = {"s2.global": "alive"}
+# Deviation: a 404 says what to use instead. Nomad's has an empty body.
+for unknown in ("plumbing/unknown-path", "plumbing/extra-slash"):
+    CASES[unknown]["response"] = {"status": 404, "body_text": UNKNOWN}
+# Newer releases of Nomad than the recorded ones have moved the version into an object.
+for described in ("self/shape-dev", "self/seed-sample", "self/post", "self/put"):
+    response = CASES[described]["response"]
+    config = response.get("body_json", response.get("sample_json"))["config"]
+    version = {key: config.pop(key) for key in ("Revision", "Version", "VersionPrerelease")}
+    config["Version"] = version | {"BuildDate": "<string>", "VersionMetadata": "<string>"}
 
 PLACEHOLDERS = {
     "any": ".*",

@@ -11,6 +11,7 @@ from moot.agent.cluster.client import Cluster
 from moot.agent.cluster.model import ClusterError
 from moot.agent.commands.chaos import VERBS
 from moot.gossip.faults.operations import FORMS
+from moot.http.client import ApiClient
 from tests.cli.commands import moot
 from tests.support.agents import KEY, run_cluster
 from tests.support.processes import MOOT, TIMEOUT, Piped, until
@@ -86,6 +87,16 @@ def test_a_flood_reaches_members_until_it_is_ended(mixed: Cluster) -> None:
     assert mixed.do("flood 1 off").faults == ["flood moot-2"]
     assert mixed.do("clear").faults == []
     reach(mixed, "agreed")
+
+
+@pytest.mark.usefixtures("own_runtime_dir")
+@pytest.mark.parametrize(("label", "effective"), [("", "moot"), ("blue", "blue")])
+def test_a_flood_carries_the_label_of_its_victim(label: str, effective: str) -> None:
+    with run_cluster(size=1, label=label) as cluster:
+        api = ApiClient(cluster.status().agents[0].url)
+        assert api.agent()["label"] == effective
+        cluster.do("flood 1")
+        until(lambda: api.agent()["counters"]["refutations"] > 0, "a forged message that the agent reads")
 
 
 def test_random_faults_are_undone_at_the_end_and_on_ctrl_c(mixed: Cluster) -> None:

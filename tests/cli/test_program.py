@@ -104,6 +104,8 @@ def test_joins_are_retried_until_another_member_answers(library: str, caplog: py
         ({"bind": 5}, TypeError, "bind must be str"),
         ({"port": 70_000}, ConfigError, "port must be from 0 to 65535"),
         ({"pool": "consul"}, ConfigError, "pool must be"),
+        ({"tags": {"role": "nomad"}}, ConfigError, "role=nomad is not allowed in a serf pool"),
+        ({"bind": "127.0.0.1", "join": ["192.0.2.1"]}, JoinRefused, "advertises the loopback address"),
     ],
 )
 def test_wrong_arguments_are_named(library: str, options: dict[str, Any], error: type[Exception], named: str) -> None:

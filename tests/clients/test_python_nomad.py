@@ -7,6 +7,7 @@ import nomad
 import pytest
 from nomad.api import exceptions
 
+from moot.http.unserved import NO_WORKLOADS
 from tests.clients.conftest import Federation, SecuredAgent
 from tests.support.agents import Agent, Pool
 from tests.support.processes import TIMEOUT
@@ -84,7 +85,7 @@ def test_each_kind_of_error_has_its_class(federation: Federation) -> None:
     api = client(federation.g1)
     bad = exceptions.BadRequestNomadException
     assert refused(lambda: api.agent.join_agent([]), bad) == (400, "missing address to join")
-    assert refused(api.jobs.get_jobs, exceptions.URLNotFoundNomadException) == (404, "")
+    assert refused(api.jobs.get_jobs, exceptions.URLNotFoundNomadException) == (404, NO_WORKLOADS)
 
 
 def test_tokens_and_certificates_are_sent(secured: SecuredAgent, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -98,14 +98,10 @@ async def test_a_join_has_an_outcome_for_each_address() -> None:
         assert await pool["a"].join([]) == []
 
 
-@pytest.mark.parametrize(
-    ("options", "cause"),
-    [({"keys": [NEW]}, "could decrypt"), ({"keys": [KEY], "guard": lambda members: "not welcome"}, "not welcome")],
-)
-async def test_a_join_fails_with_another_key_or_if_the_guard_refuses(options: dict[str, object], cause: str) -> None:
-    async with open_pool(*nodes("a", keys=[KEY]), *nodes("b", **options)) as pool:
+async def test_a_join_fails_with_another_key() -> None:
+    async with open_pool(*nodes("a", keys=[KEY]), *nodes("b", keys=[NEW])) as pool:
         (outcome,) = await pool.join_all()
-        assert cause in str(outcome.error)
+        assert "could decrypt" in str(outcome.error)
 
 
 async def test_the_later_of_two_nodes_with_one_name_ends() -> None:

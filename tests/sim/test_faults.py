@@ -137,7 +137,7 @@ def test_a_member_that_leaves_records_it_first_if_its_disk_has_room() -> None:
         (ClusterSpec(size=2), ("flood 1",), True),
         (ClusterSpec(size=2), ("loss 100%", "flood 1"), False),
         (ClusterSpec(size=2), ("partition 1 2", "flood 1"), False),
-        (ClusterSpec(size=2, islands=("1-2",), labels=("east",)), ("flood 1",), False),
+        (ClusterSpec(size=2, islands=("1-2",), labels=("east",)), ("flood 1",), True),
     ],
     ids=["open", "loss", "partition", "label"],
 )
@@ -146,3 +146,8 @@ def test_a_flood_reaches_the_members_that_its_packets_reach(
 ) -> None:
     seen = played(cluster, *operations, settle=10.0).history.of(Seen)
     assert any(record.subject.startswith("ghost") for record in seen) is arrives
+
+
+def test_the_members_of_a_nomad_pool_have_its_default_label_unless_they_have_another() -> None:
+    cluster = ClusterSpec(size=2, pool="nomad", islands=("1",), labels=("east",))
+    assert [host.label for host in played(cluster).cluster.hosts.values()] == ["east", "moot"]

@@ -1,12 +1,14 @@
-"""Which members are Nomad servers, and may be in a pool of servers."""
+"""Which members each kind of pool admits, and how the members of Consul are treated."""
 
 import pytest
 
-from moot.gossip.serf.members import MemberStatus, encode_tags, is_nomad_server, nomad_guard
+from moot.gossip.serf.members import MemberStatus, encode_tags
+from moot.gossip.serf.pools import is_nomad_server, nomad_guard, serf_guard
 from moot.gossip.swim.events import MergeRefused
 from moot.gossip.swim.members import Member
+from moot.gossip.swim.port_unreachable import PAUSE
 from tests.support.serf import SerfDriver, push_pull
-from tests.support.swim import alive, member
+from tests.support.swim import address, alive, member
 
 SERVER = {"role": "nomad", "port": "4647", "build": "1.8.0", "region": "global", "dc": "dc1", "vsn": "1"}
 BUILDS = ("0.5.5dev", "1.1.2", "1.8.0-beta.1", "1.8.0+ent", "v1.2", "1.9.0-dev", "1.7.0-rc.1+ent", "2")
@@ -50,6 +52,34 @@ def test_gossip_about_a_member_that_is_not_a_server_is_refused() -> None:
     node.receive(alive("plain"), alive("unversioned", meta=meta, versions=b""), alive("s1", meta=meta))
     assert [listed.name for listed in node.serf.members()] == ["me", "s1"]
     assert node.serf.counters.guard_refusals == 2
-    node = SerfDriver()
+    node = SerfDriver(guard=serf_guard)
     node.receive(alive("plain", versions=b""))
     assert node.status("plain") is MemberStatus.ALIVE
+
+
+@pytest.mark.parametrize(
+    ("name", "tags", "is_admitted"),
+    [
+        ("s1.global", SERVER, False),
+        ("web", {"role": "nomad"}, True),
+        ("c1", {"role": "consul", "dc": "dc1"}, True),
+        ("c1.dc1", {"role": "consul", "dc": "dc1", "wan_join_port": "8302"}, True),
+        ("c1.dc1", {"role": "consul", "dc": "dc1"}, False),
+    ],
+    ids=["Nomad", "only the role", "Consul's LAN", "Consul's LAN with a long name", "Consul's WAN"],
+)
+def test_a_serf_pool_refuses_pools_of_servers(name: str, tags: dict[str, str], is_admitted: bool) -> None:
+    assert (serf_guard([member("plain"), member(name, meta=encode_tags(tags))]) is None) is is_admitted
+
+
+@pytest.mark.parametrize(("role", "is_proven"), [("web", True), ("consul", False), ("node", False)])
+def test_closed_ports_prove_no_crash_of_a_consul_agent(role: str, is_proven: bool) -> None:
+    node, meta = SerfDriver(), encode_tags({"role": role})
+    node.receive(alive("b", at=address(2), meta=meta))
+    node.receive(alive("b", 2, at=address(3), meta=meta))  # a new address starts a check as well
+    for _ in range(2):
+        node.serf.on_refused(node.now, address(2), "packet")
+        node.serf.on_refused(node.now, address(2), "stream")
+        node.run(PAUSE)
+    assert node.serf.counters.crashes_proven == is_proven
+    assert node.member("b").address == (address(3) if is_proven else address(2))

@@ -35,7 +35,8 @@ def test_the_reply_has_the_table_from_before_the_merge() -> None:
 
 def test_tables_with_incompatible_versions_are_not_merged() -> None:
     node = SwimDriver()
-    node.request(PushPull(False, [member("b", versions=bytes((3, 5, 3, 2, 5, 5)))]))
+    reply = node.request(PushPull(False, [member("b", versions=bytes((3, 5, 3, 2, 5, 5)))]))
+    assert isinstance(reply, ErrorReply)
     assert node.status("b") is None
     (refused,) = node.take(MergeRefused)
     assert "protocol" in refused.reason
@@ -59,13 +60,22 @@ def test_even_dead_members_need_versions_that_all_understand(remote: list[Member
 def test_a_guard_refuses_a_whole_join_but_otherwise_single_members() -> None:
     node = SwimDriver("bad", delegate=Guarded)
     members = [member("b"), member("bad")]
-    node.request(PushPull(True, members))
+    assert node.request(PushPull(True, members)) == ErrorReply("member 'bad' is bad")
     ticket = node.swim.join(0.0, [PEER])
     node.reply(node.streams[0], PushPull(False, members))  # the reply denies that this is a join
-    assert node.take(JoinDone) == [JoinDone(ticket, ((PEER, "member 'bad' is bad"),))]
+    assert node.take(JoinDone) == [JoinDone(ticket, ((PEER, "member 'bad' is bad"),), frozenset({PEER}))]
     assert list(node.swim.members) == [ME]
     node.request(PushPull(False, members))
     assert list(node.swim.members) == [ME, member("b")]
+
+
+@pytest.mark.parametrize(("name", "gets_gossip"), [("b", True), ("bad", False)])
+def test_a_peer_gets_the_queued_gossip_only_if_its_table_was_merged(name: str, gets_gossip: bool) -> None:
+    node, peer = SwimDriver(delegate=Guarded, validate_addresses=True), address(20)
+    node.swim.join(0.0, [peer])
+    node.reply(node.streams[0], PushPull(True, [member(name, at=peer)]))
+    node.run(LAN.gossip_interval)
+    assert any(packet.to == peer for packet in node.packets) is gets_gossip
 
 
 def test_a_join_reports_the_result_of_each_address_in_order() -> None:

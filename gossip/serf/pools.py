@@ -1,0 +1,101 @@
+"""The two kinds of pools, which members each admits, and how to recognize the members of other programs.
+
+A serf pool admits any Serf agent. A nomad pool imitates Nomad's servers, but must never meet real ones: Nomad adds
+every member with a server's tags to Raft, and then waits for its vote. Two rules keep moot out of real Nomad pools:
+
+- A nomad pool always has a label, and accepts nothing without one. Nomad has no labels, and drops labelled input.
+- A member of a serf pool never has the tag `role=nomad`, so Nomad does not admit it.
+"""
+
+import dataclasses
+import re
+from collections.abc import Callable, Collection, Mapping
+from typing import Final, Literal, TypeAlias
+
+from moot.gossip.config import WireConfig
+from moot.gossip.errors import ConfigError
+from moot.gossip.serf.members import decode_tags
+from moot.gossip.swim.members import Member, is_versioned
+
+PoolKind: TypeAlias = Literal["nomad", "serf"]
+MergeGuard: TypeAlias = Callable[[Collection[Member]], str | None]
+"""A function that returns the reason why these members may not be in the pool, or None if they may."""
+
+NOMAD_LABEL: Final = "moot"
+"""The label of a nomad pool, unless the user chooses another."""
+PROGRAMS_REGION: Final = "programs"
+"""The region of the members that `moot.member` adds to a nomad pool."""
+
+_VERSION = re.compile(r"v?[0-9]+(\.[0-9]+)*(-[0-9A-Za-z.~-]+|-?[A-Za-z~][0-9A-Za-z.~-]*)?(\+[0-9A-Za-z.~-]+)?")
+"""The versions that Nomad's parser accepts, for example 1.1.2, 0.5.5dev, 1.8.0-beta.1+ent."""
+_INTEGER = re.compile(r"[+-]?[0-9]+")
+_INTEGERS_IF_PRESENT = ("expect", "raft_vsn", "vsn")
+
+
+def pool_label(pool: PoolKind, configured: str) -> str:
+    """The label that a pool uses. In a nomad pool it is never empty."""
+    if pool == "nomad":
+        return configured or NOMAD_LABEL
+    return configured
+
+
+def pool_wire(pool: PoolKind, configured: WireConfig) -> WireConfig:
+    """The wire settings that a pool uses. A nomad pool always sends a label, and requires one."""
+    if pool == "nomad":
+        return dataclasses.replace(configured, label=configured.label or NOMAD_LABEL.encode(), require_label=True)
+    return configured
+
+
+def check_own_tags(pool: PoolKind, tags: Mapping[str, str]) -> None:
+    """Raises ConfigError if real Nomad could mistake a member with these tags for one of its servers."""
+    if pool == "serf" and tags.get("role") == "nomad":
+        raise ConfigError(
+            "the tag role=nomad is not allowed in a serf pool, because real Nomad could mistake the member for one of"
+            " its servers; choose another role, or use a nomad pool"
+        )
+
+
+def is_nomad_server(tags: Mapping[str, str]) -> bool:
+    """Whether these are the tags of a Nomad server (nomad/util.go isNomadServer)."""
+    if tags.get("role") != "nomad" or not _INTEGER.fullmatch(tags.get("port", "")):
+        return False
+    if not _VERSION.fullmatch(tags.get("build", "")):
+        return False
+    return all(_INTEGER.fullmatch(tags[key]) for key in _INTEGERS_IF_PRESENT if key in tags)
+
+
+def is_consul_agent(tags: Mapping[str, str]) -> bool:
+    """Whether these are the tags of a Consul server (`role=consul`) or a Consul client (`role=node`)."""
+    return tags.get("role") in ("consul", "node")
+
+
+def _is_in_consul_wan(name: str, tags: Mapping[str, str]) -> bool:
+    """In Consul's WAN pool a server is named NODE.DATACENTER. Only in its LAN pool does it announce its WAN port."""
+    return tags.get("role") == "consul" and name.endswith(f".{tags.get('dc')}") and "wan_join_port" not in tags
+
+
+def nomad_guard(members: Collection[Member]) -> str | None:
+    """The MergeGuard of nomad pools, which admit only Nomad servers."""
+    for member in members:
+        if not is_nomad_server(decode_tags(member.meta)):
+            return f"member '{member.name}' is not a server"
+        if not is_versioned(member):
+            return f"member '{member.name}' announces no versions"
+    return None
+
+
+def serf_guard(members: Collection[Member]) -> str | None:
+    """The MergeGuard of serf pools, which refuse the members of pools that admit only servers.
+
+    Such a pool silently ignores our members, but would still believe their suspicions.
+    """
+    for member in members:
+        tags = decode_tags(member.meta)
+        if is_nomad_server(tags):
+            return f"member '{member.name}' is in a nomad pool, which admits only servers"
+        if _is_in_consul_wan(member.name, tags):
+            return f"member '{member.name}' is in Consul's WAN pool, which admits only Consul servers"
+    return None
+
+
+GUARDS: Final[Mapping[PoolKind, MergeGuard]] = {"nomad": nomad_guard, "serf": serf_guard}
