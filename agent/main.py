@@ -86,6 +86,9 @@ def cli() -> None:
     Commands that call an agent take its HTTP address from --address URL, MOOT_ADDR, NOMAD_ADDR or the running local
     cluster; the default is http://127.0.0.1:4646. MOOT_TOKEN is the access token. NOMAD_CACERT and the other
     TLS variables work as in Nomad.
+
+    `moot members`, `moot why` and `moot ui --address` also read from real Nomad and Consul, and never change them.
+    They use NOMAD_TOKEN, CONSUL_HTTP_ADDR, CONSUL_HTTP_TOKEN and the TLS variables of each.
     """
 
 

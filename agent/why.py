@@ -7,7 +7,7 @@ from typing import Any, Final, Literal
 
 from msgspec import Struct, field
 
-from moot.gossip.text import address_of, join_hint
+from moot.gossip.text import address_of, with_join_hint
 from moot.http.situations import situations
 
 Row = Mapping[str, Any]
@@ -15,21 +15,43 @@ PORT_ANSWERS: Final = "answers"
 REFUTATION_THRESHOLD: Final = 3
 """A member that has recently refuted this many suspicions is reported as a problem."""
 LISTED_MAX: Final = 3
-FOREIGN_COMMANDS: Final = {"nomad": "nomad server {verb} -address={agent}", "serf": "serf {verb} -rpc-addr={agent}"}
+FOREIGN_COMMANDS: Final[Mapping[str, Mapping[str, str]]] = {
+    "nomad": {
+        "leaderless": "nomad operator raft list-peers -address={agent} -stale",
+        "failed": "nomad server force-leave -address={agent} {name}",
+        "cut": "nomad server join -address={agent} {address}",
+        "split": "nomad server join -address={agent} {address}",
+    },
+    "consul": {
+        "leaderless": "consul operator raft list-peers -http-addr={agent} -stale",
+        "failed": "consul force-leave -http-addr={agent} {name}",
+        "cut": "consul join -http-addr={agent} {address}",
+        "split": "consul join -http-addr={agent} {address}",
+    },
+    "serf": {
+        "failed": "serf force-leave -rpc-addr={agent} {name}",
+        "cut": "serf join -rpc-addr={agent} {address}",
+        "split": "serf join -rpc-addr={agent} {address}",
+    },
+}
+"""The other products' own commands for each situation. They take one member at a time."""
 
 
 class Facts(Struct, frozen=True, kw_only=True):
-    """One agent's knowledge of its pool. Nomad and Serf agents report only the members."""
+    """One agent's knowledge of its pool. Other products report only the members, and whether there is a leader."""
 
     observer: str
     """The member that was asked."""
-    product: Literal["moot", "nomad", "serf"] = "moot"
+    product: Literal["moot", "nomad", "consul", "serf"] = "moot"
     address: str = ""
     """The observer's API address, if suggested commands need it."""
     members: Mapping[str, Row]
     """The entries of /v1/agent/members, by name."""
     ports: Mapping[str, str] = field(default_factory=dict)
-    """The result of probing each failed or left member's gossip port, such as PORT_ANSWERS."""
+    """The result of probing gossip ports, such as PORT_ANSWERS: those of failed and left members, and those of the
+    servers if they have no leader."""
+    leader_problem: str = ""
+    """Evidence that the servers of Nomad or Consul have no leader; empty if they have one."""
     view: Mapping[str, Row] = field(default_factory=dict)
     """The entries of /v1/moot/view, by name."""
     unanswered: Collection[str] = ()
@@ -42,6 +64,21 @@ class Facts(Struct, frozen=True, kw_only=True):
     def with_status(self, status: str) -> list[str]:
         """The names of the other members with this status."""
         return [name for name, row in self.members.items() if row["Status"] == status and name != self.observer]
+
+    @property
+    def servers(self) -> list[str]:
+        """The members that may take part in the observer's Raft: the servers of its region that have not left."""
+
+        def tag(name: str, key: str) -> str | None:
+            return (self.members.get(name, {}).get("Tags") or {}).get(key)
+
+        return [
+            name
+            for name, row in self.members.items()
+            if row["Status"] != "left"
+            and tag(name, "role") in ("nomad", "consul")
+            and tag(name, "region") == tag(self.observer, "region")
+        ]
 
 
 class Problem(Struct, frozen=True):
@@ -57,11 +94,11 @@ class Problem(Struct, frozen=True):
         first = facts.members.get(self.members[0])
         fields = {"host": first["Addr"], "address": address_of(first)} if first else {}
         names = [quote(name) for name in self.members]
+        if facts.product != "moot":
+            foreign = FOREIGN_COMMANDS[facts.product].get(self.situation, "")
+            commands = (foreign.format(agent=quote(facts.address), name=name, **fields) for name in names)
+            return "; ".join(dict.fromkeys(commands))
         template = situations()[self.situation]["run"]
-        if template and facts.product != "moot":
-            _, verb, argument = template.split(maxsplit=2)  # nomad and serf take one member at a time
-            prefix = FOREIGN_COMMANDS[facts.product].format(verb=verb, agent=quote(facts.address))
-            return "; ".join(dict.fromkeys(f"{prefix} {argument.format(names=name, **fields)}" for name in names))
         command = template.format(names=" ".join(names), **fields)
         needs_address = template and facts.address and "--address" not in template
         return f"{command} --address {quote(facts.address)}" if needs_address else command
@@ -70,15 +107,25 @@ class Problem(Struct, frozen=True):
 def find_problems(facts: Facts) -> list[Problem]:
     """Find all problems, listing causes before their effects."""
     # a failed join already explains any refused messages
-    causes = [*(list(_failed_joins(facts)) or _refused(facts)), *_wrong_addresses(facts)]
+    causes = [*_lost_leader(facts), *(list(_failed_joins(facts)) or _refused(facts)), *_wrong_addresses(facts)]
     explained = {name for problem in causes for name in problem.members}
     effects = [*_silent(facts, explained), *_gone(facts, explained)]
     return [*causes, *(problem for problem in effects if problem.members), *_duplicates(facts), *_accusations(facts)]
 
 
+def _lost_leader(facts: Facts) -> Iterator[Problem]:
+    """Report a missing leader, and name the servers that do not answer, even if gossip still lists them as alive."""
+    if not facts.leader_problem:
+        return
+    silent = [name for name in facts.servers if facts.ports.get(name, PORT_ANSWERS) != PORT_ANSWERS]
+    evidence = [facts.leader_problem]
+    evidence += [f"{name} ({address_of(facts.members[name])}) {facts.ports[name]}" for name in silent]
+    yield Problem("leaderless", [facts.observer], "; ".join(evidence), facts.servers)
+
+
 def _failed_joins(facts: Facts) -> Iterator[Problem]:
     if facts.join_errors and not facts.with_status("alive"):
-        reasons = [". Hint: ".join(filter(None, (error, join_hint(error)))) for error in facts.join_errors.values()]
+        reasons = [with_join_hint(error) for error in facts.join_errors.values()]
         yield Problem("alone", [facts.observer], "; ".join(reasons))
 
 
@@ -141,8 +188,9 @@ def _gone(facts: Facts, explained: Collection[str]) -> Iterator[Problem]:
 
 def _duplicates(facts: Facts) -> Iterator[Problem]:
     ids = defaultdict(list)
-    for name in (facts.observer, *facts.with_status("alive")):
-        ids[(facts.members[name]["Tags"] or {}).get("id")].append(name)
+    for name, row in facts.members.items():
+        if row["Status"] == "alive":
+            ids[(row["Tags"] or {}).get("id")].append(name)
     for node_id, names in ids.items():
         if node_id and len(names) > 1:
             yield Problem("id", names, f"node id {node_id}")

@@ -1,7 +1,7 @@
 """A synchronous client for the HTTP API, used by the commands, the live page and tests.
 
-It also works with Nomad agents, except for paths under `/v1/moot/`. It avoids `http.client` and loads `ssl` on
-demand, because importing either takes longer than a whole request.
+It can also read from real Nomad and Consul agents. It avoids `http.client` and loads `ssl` on demand, because
+importing either takes longer than a whole request.
 """
 
 import json
@@ -11,13 +11,19 @@ from base64 import b64decode, b64encode
 from collections.abc import Generator, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Literal, TypeVar
 from urllib.parse import quote, urlencode, urlsplit
 
 import httptools
 
 if TYPE_CHECKING:
     import ssl
+
+T = TypeVar("T")
+Product = Literal["moot", "nomad", "consul"]
+"""The program that serves an API."""
+VARIABLE_PREFIXES: Mapping[Product, str] = {"moot": "NOMAD", "nomad": "NOMAD", "consul": "CONSUL"}
+"""How the names of each product's TLS variables begin."""
 
 DEFAULT_URL = "http://127.0.0.1:4646"
 DEFAULT_PORT = 4646
@@ -32,13 +38,14 @@ KEYS_TIMEOUT = 300.0
 """Timeout for key operations, in seconds. An operation sends up to six queries, and each waits for all members."""
 NO_RESPONSE = "connection closed without a response"
 NOT_HTTP = "the response is not HTTP"
+TIMED_OUT = "timed out"
 INCOMPLETE = "the response is incomplete"
 TLS_HINTS = {
-    "CERTIFICATE_REQUIRED|HANDSHAKE_FAIL": "it requires a client certificate: NOMAD_CLIENT_CERT and NOMAD_CLIENT_KEY",
+    "CERTIFICATE_REQUIRED|HANDSHAKE_FAIL": "it requires a client certificate: {0}_CLIENT_CERT and {0}_CLIENT_KEY",
     "UNKNOWN_CA|CERTIFICATE_|BAD_CERTIFICATE|DECRYPT_ERROR": "it rejected the client certificate",
     "WRONG_VERSION|RECORD_LAYER|HTTP_REQUEST": "it does not speak TLS: use http:// (the default port is 4646)",
 }
-"""Advice after a failed handshake, keyed by a regular expression for OpenSSL's reason code."""
+"""Advice after a failed handshake, keyed by a regular expression for OpenSSL's reason code. `{0}` is a prefix."""
 
 Query = Mapping[str, object] | Sequence[tuple[str, str]]
 """Query parameters. In a mapping, a list value repeats the parameter once for each item."""
@@ -57,9 +64,15 @@ class Unreachable(ApiError):
     """No agent responded; the message gives the reason and advice."""
 
     def __init__(self, url: str, reason: str) -> None:
+        self.url = url
+        self.timed_out = reason == TIMED_OUT
+        self.is_other_protocol = reason in (NO_RESPONSE, NOT_HTTP)
+        """Whether something listens at the address, but does not speak HTTP."""
         advice = "Start one with `moot agent`, or connect to a running one with --address URL or MOOT_ADDR."
-        if reason in (NO_RESPONSE, NOT_HTTP):
+        if self.is_other_protocol:
             advice = "Is that the agent's HTTP port? By default it is 4646; gossip and RPC use other ports."
+        elif self.timed_out:
+            advice = "It may be paused, behind a firewall, or waiting for its servers; try another with --address."
         super().__init__(0, "", f"no agent answers at {url} ({reason}). {advice}")
 
 
@@ -76,13 +89,15 @@ class ApiClient:
 
     `url` is `[http[s]://]HOST[:PORT]`, with port 4646 by default and IPv6 addresses in brackets. `timeout` is the
     limit in seconds for each socket operation. `tls` applies to `https://`; `server_name` overrides the name that the
-    certificate must have. Raises ValueError for an invalid URL or token.
+    certificate must have. If `product` is not moot, the client sends only GET requests. Raises ValueError for an
+    invalid URL or token.
     """
 
     def __init__(
         self,
         url: str = DEFAULT_URL,
         *,
+        product: Product = "moot",
         token: str = "",
         timeout: float = 10.0,
         tls: "ssl.SSLContext | None" = None,
@@ -98,6 +113,7 @@ class ApiClient:
             raise ValueError(f"{url!r} is not a valid agent address; expected http://HOST:PORT")
         if not (token.isascii() and token.isprintable()):
             raise ValueError("the token must be printable ASCII")
+        self.product = product
         self.timeout = timeout
         if parts.scheme == "https" and tls is None:
             from ssl import create_default_context
@@ -111,7 +127,7 @@ class ApiClient:
         self.url = f"{parts.scheme}://{authority}{self._prefix}"
         self._headers = {"Host": re.sub("%[^]]*", "", authority), "Accept": "application/json", "User-Agent": "moot"}
         if token:
-            self._headers["X-Nomad-Token"] = token
+            self._headers["X-Consul-Token" if product == "consul" else "X-Nomad-Token"] = token
 
     def members(self) -> dict[str, Any]:
         """Returns `{"ServerName", "ServerRegion", "ServerDC", "Members": [...]}`."""
@@ -160,7 +176,7 @@ class ApiClient:
         body = {"name": name, "payload": b64encode(payload).decode(), "timeout": timeout, **options}
         with closing(self.stream("PUT", "/v1/moot/query", timeout=timeout + QUERY_SLACK, body=body)) as lines:
             for raw in lines:
-                line = self._parse(raw)
+                line = self._parse(raw, dict)
                 if line.get("type") == "error":
                     raise ApiError(200, "", str(line.get("error")))
                 yield line
@@ -199,7 +215,11 @@ class ApiClient:
         self, method: str, path: str, query: Query = (), timeout: float | None = None, body: object = None
     ) -> dict[str, Any]:
         """Like `request`, but decode the response as a JSON object."""
-        return self._parse(self.request(method, path, query, timeout, body))
+        return self._parse(self.request(method, path, query, timeout, body), dict)
+
+    def get(self, path: str, kind: type[T], query: Query = (), timeout: float | None = None) -> T:
+        """Send a GET request, and decode the response as JSON. Raises ApiError unless the value has this type."""
+        return self._parse(self.request("GET", path, query, timeout), kind)
 
     def stream(
         self,
@@ -217,6 +237,8 @@ class ApiClient:
     @contextmanager
     def _send(self, method: str, path: str, query: Query, timeout: float, body: object) -> "Iterator[ClientResponse]":
         """Send a request, and yield the response with its body still unread."""
+        if method != "GET" and self.product != "moot":
+            raise ApiError(0, "", f"moot only reads from real {self.product.title()}, and sends it no {method}")
         target = self._prefix + quote(path, errors="surrogateescape")
         if query:
             target += "?" + urlencode(query, doseq=True, errors="surrogateescape")
@@ -234,22 +256,20 @@ class ApiClient:
                         raise self._error(path, response)
                     yield response
         except OSError as error:
-            raise Unreachable(self.url, _explain(error)) from error
+            raise Unreachable(self.url, _explain(error, VARIABLE_PREFIXES[self.product])) from error
 
     def _error(self, path: str, response: "ClientResponse") -> ApiError:
         status, body = response.status, response.read().decode("utf-8", "replace")
         if status == 409 and path.startswith("/v1/moot/keys/"):
-            return KeyChangeRefused(self._parse(body.encode()))
+            return KeyChangeRefused(self._parse(body.encode(), dict))
         text = f"{body.strip() or response.phrase} (HTTP {status})"
         if status == 400 and body.startswith("Client sent an HTTP request to an HTTPS server"):
             text = f"the agent at {self.url} speaks TLS: use https://"
-        if status == 404 and not body and path.startswith("/v1/moot/"):
-            text = f"the server at {self.url} has no {path}; it is an older version of moot, or not moot at all"
         return ApiError(status, body, text)
 
-    def _parse(self, raw: bytes) -> dict[str, Any]:
+    def _parse(self, raw: bytes, kind: type[T]) -> T:
         with suppress(ValueError, RecursionError):
-            if isinstance(value := json.loads(raw), dict):
+            if isinstance(value := json.loads(raw), kind):
                 return value
         text = f"the server at {self.url} does not speak the agent's API"
         raise ApiError(200, raw[:200].decode("utf-8", "replace"), text)
@@ -344,11 +364,11 @@ class EventFollower:
             raise Unreachable(self._client.url, INCOMPLETE)
 
 
-def _explain(error: OSError) -> str:
-    """The reason for a failed request, with advice for TLS errors."""
+def _explain(error: OSError, prefix: str) -> str:
+    """The reason for a failed request. For TLS errors it names the variables to set, which begin with `prefix`."""
     match error:
         case TimeoutError():
-            return "timed out"
+            return TIMED_OUT
         case socket.gaierror():
             return "the host name is unknown"
         case ConnectionResetError():
@@ -356,9 +376,9 @@ def _explain(error: OSError) -> str:
     if message := getattr(error, "verify_message", ""):
         is_name_mismatch = "mismatch" in message
         hint = "TLS_SERVER_NAME sets the expected name" if is_name_mismatch else "CACERT sets the CA file"
-        return f"its certificate is not trusted: {message.rstrip('.')}; NOMAD_{hint}"
+        return f"its certificate is not trusted: {message.rstrip('.')}; {prefix}_{hint}"
     if reason := getattr(error, "reason", ""):
-        hints = (hint for expression, hint in TLS_HINTS.items() if re.search(expression, reason))
+        hints = (hint.format(prefix) for expression, hint in TLS_HINTS.items() if re.search(expression, reason))
         return next(hints, f"TLS failed: {reason_of(error)}")
     return reason_of(error)
 

@@ -17,23 +17,18 @@ import click
 
 from moot.agent.cluster.directory import running_clusters
 from moot.gossip.errors import ConfigError
-from moot.gossip.faults.selectors import natural
 from moot.gossip.text import printable
-from moot.http.client import DEFAULT_URL, ApiClient, ApiError, reason_of
+from moot.http.client import DEFAULT_URL, ApiClient, ApiError, Product
+from moot.http.environment import TOKEN_VARIABLES
+from moot.http.inspection import identify, member_list
 
 if TYPE_CHECKING:
-    import ssl
-
     from click.shell_completion import CompletionItem
 
-Member = dict[str, Any]
-"""An entry of /v1/agent/members."""
-
-HINTS: Final = {
-    403: ". Hint: the agent requires an access token; set MOOT_TOKEN",
-    501: ". Hint: this agent is a client, not a member of a pool; ask one of its servers with --address",
-}
-"""Advice to append to an error message, keyed by HTTP status."""
+CHANGE_TIMEOUT: Final = 40.0
+"""How long a moot agent may take to respond, in seconds. A join can take the WAN profile's full TCP timeout."""
+READ_TIMEOUT: Final = 10.0
+"""The same limit for the commands that only look at a pool."""
 COLOURS: Final = {"alive": "green", "suspect": "yellow", "leaving": "yellow", "left": "bright_black", "failed": "red"}
 STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
@@ -71,7 +66,7 @@ def parsed_by(parse: Callable[[str], object]) -> Callable[[str], object]:
 
 @contextlib.contextmanager
 def connected(address: str | None, *, changes: bool = False) -> Iterator[ApiClient]:
-    """Create a client for an agent. API errors abort the command with a message.
+    """Create a client for a moot agent. API errors abort the command with a message, and so do other products.
 
     Set `changes` if the command modifies the pool, so that an automatically chosen address is printed.
     """
@@ -79,14 +74,40 @@ def connected(address: str | None, *, changes: bool = False) -> Iterator[ApiClie
         address, source = find_agent()
         if changes and source:
             click.echo(f"agent: {address} ({source})", err=True)
-    try:
-        client = client_of(address, timeout=40.0)  # a join can take the WAN profile's full TCP timeout
-    except ValueError as error:
-        raise click.UsageError(str(error)) from None
-    try:
+    with inspected(address, CHANGE_TIMEOUT) as client:
+        if client.product != "moot":
+            raise click.ClickException(
+                f"the agent at {client.url} is not moot, but seems to be real {client.product.title()}. moot only"
+                f" looks at it, with `moot members`, `moot why` and `moot ui`; use `{client.product}` for the rest"
+            )
         yield client
+
+
+@contextlib.contextmanager
+def inspected(address: str | None, timeout: float = READ_TIMEOUT) -> Iterator[ApiClient]:
+    """Like `connected`, but the agent may also be real Nomad or Consul. `timeout` is in seconds."""
+    with api_errors("moot"):
+        try:
+            client = identify(find_agent()[0] if address is None else address, timeout)
+        except ConfigError:  # also a ValueError, but not a usage error
+            raise
+        except ValueError as error:
+            raise click.UsageError(str(error)) from None
+    with api_errors(client.product):
+        yield client
+
+
+@contextlib.contextmanager
+def api_errors(product: Product) -> Iterator[None]:
+    """Report an ApiError in the block with advice. The ApiError remains the `__cause__`."""
+    hints = {
+        403: f". Hint: the agent requires an access token; set {TOKEN_VARIABLES[product][0]}",
+        501: ". Hint: this agent is a client, not a member of a pool; ask one of its servers with --address",
+    }
+    try:
+        yield
     except ApiError as error:
-        raise click.ClickException(printable(f"{error}{HINTS.get(error.status, '')}")) from None
+        raise click.ClickException(printable(f"{error}{hints.get(error.status, '')}")) from error
 
 
 def find_agent() -> tuple[str, str]:
@@ -103,68 +124,9 @@ def find_agent() -> tuple[str, str]:
         for agent in find().status().members:
             if agent.url and agent.state == "running":
                 return agent.url, f"cluster {running[0]}"
+    if address := os.environ.get("CONSUL_HTTP_ADDR"):
+        return address, "CONSUL_HTTP_ADDR"
     return DEFAULT_URL, ""
-
-
-def client_of(address: str, timeout: float, variables: Mapping[str, str] = os.environ) -> ApiClient:
-    """Create a client with the token and TLS settings from the environment. Raises ValueError or ConfigError."""
-    token = variables.get("MOOT_TOKEN") or variables.get("NOMAD_TOKEN", "")
-    tls = tls_context(variables) if address.lower().startswith("https://") else None
-    server_name = variables.get("NOMAD_TLS_SERVER_NAME", "")
-    return ApiClient(address, token=token, timeout=timeout, tls=tls, server_name=server_name)
-
-
-def tls_context(variables: Mapping[str, str]) -> "ssl.SSLContext":
-    """A TLS context from Nomad's environment variables. Raises ConfigError for unusable files.
-
-    If neither NOMAD_CACERT nor NOMAD_CAPATH (a directory of CA files) is set, the system's CAs are trusted.
-    """
-    import ssl  # slow to load
-
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    if path := variables.get("NOMAD_CACERT"):
-        with _file_errors("NOMAD_CACERT", path):
-            context.load_verify_locations(path)
-    elif path := variables.get("NOMAD_CAPATH"):
-        with _file_errors("NOMAD_CAPATH", path), os.scandir(path) as entries:
-            for entry in filter(os.DirEntry.is_file, entries):
-                context.load_verify_locations(entry.path)
-    else:
-        context.load_default_certs()
-    if variables.get("NOMAD_SKIP_VERIFY", "").lower() in ("1", "t", "true"):
-        context.check_hostname = False
-        context.verify_mode = ssl.CERT_NONE
-    certificate, key = variables.get("NOMAD_CLIENT_CERT"), variables.get("NOMAD_CLIENT_KEY")
-    if certificate and key:
-        with _file_errors("NOMAD_CLIENT_CERT and NOMAD_CLIENT_KEY", f"{certificate} and {key}"):
-            context.load_cert_chain(certificate, key)
-    elif certificate or key:
-        raise ConfigError("NOMAD_CLIENT_CERT and NOMAD_CLIENT_KEY must be set together")
-    return context
-
-
-@contextlib.contextmanager
-def _file_errors(variable: str, path: str) -> Iterator[None]:
-    """Convert an OSError into a ConfigError that names the variable and the path."""
-    try:
-        yield
-    except OSError as error:
-        raise ConfigError(f"{variable}: {path}: {reason_of(error)}") from None
-
-
-def members_of(client: ApiClient) -> tuple[dict[str, Any], list[Member]]:
-    """Return the responding agent (name, region, datacenter, address) and its member list, sorted by name."""
-    response = client.members()
-    try:
-        observer = {
-            "name": response["ServerName"],
-            "region": response["ServerRegion"],
-            "datacenter": response["ServerDC"],
-            "address": client.url,
-        }
-        return observer, sorted(response["Members"], key=lambda member: natural(member["Name"]))
-    except (KeyError, TypeError):
-        raise click.ClickException(f"the server at {client.url} does not speak the agent's API") from None
 
 
 def names_of(member: Mapping[str, Any]) -> list[str]:
@@ -175,8 +137,8 @@ def names_of(member: Mapping[str, Any]) -> list[str]:
 
 def full_names(client: ApiClient, names: Iterable[str]) -> list[str]:
     """The full names of members. The region may be omitted from unambiguous names. Raises ClickException."""
-    observer, members = members_of(client)
-    return [full_name(observer["name"], members, name) for name in names]
+    listed = member_list(client)
+    return [full_name(listed.node, listed.members, name) for name in names]
 
 
 def full_name(observer: str, members: Collection[Mapping[str, Any]], name: str) -> str:
@@ -198,7 +160,7 @@ def complete_member(ctx: click.Context, _param: click.Parameter, incomplete: str
     from click.shell_completion import CompletionItem
 
     with contextlib.suppress(ApiError, ConfigError, ValueError):
-        members = client_of(ctx.params.get("address") or find_agent()[0], timeout=1.0).members()["Members"]
+        members = member_list(identify(ctx.params.get("address") or find_agent()[0], timeout=1.0)).members
         return [
             CompletionItem(member["Name"], help=member["Status"])
             for member in members

@@ -11,12 +11,14 @@ from typing import Any
 import click
 
 from moot.agent.commands.console import (
+    address_option,
     client_options,
     complete_member,
     echo,
     full_names,
     input_of,
-    members_of,
+    inspected,
+    json_option,
     names_of,
     pairs_of,
     parsed_by,
@@ -25,6 +27,7 @@ from moot.agent.commands.console import (
 from moot.gossip.faults.amounts import seconds
 from moot.gossip.text import count, printable
 from moot.http.client import ApiClient, EventFollower, Unreachable
+from moot.http.inspection import member_list
 
 RECONNECT_INTERVAL = 1.0
 
@@ -92,7 +95,7 @@ def events(
     """
     since = since or ("start" if no_follow else "")
     is_duration = since[-1:] in ("s", "m", "h")
-    known = members_of(client)[1] if members else []
+    known = member_list(client).members if members else []
     full = {name: member["Name"] for member in known for name in names_of(member)}
     query = [("kind", kind) for kind in kinds]
     query += [("member", full.get(name, name)) for name in members]  # allow unknown names, which may join later
@@ -210,9 +213,13 @@ def reply_text(reply: Mapping[str, Any]) -> str:
 
 @click.command("monitor")
 @click.option("--log-level", metavar="LEVEL", default="info", help="Lowest level to show, from trace to error.")
-@client_options()
-def monitor(log_level: str, client: ApiClient, as_json: bool) -> None:
-    """Follow the log of an agent until Ctrl-C, or until the agent exits."""
-    for line in client.log([("log_level", log_level), ("log_json", json.dumps(as_json))]):
-        click.echo(line if as_json else printable(line))
+@address_option
+@json_option
+def monitor(log_level: str, address: str | None, as_json: bool) -> None:
+    """Follow the log of a moot or Nomad agent until Ctrl-C, or until the agent exits."""
+    with inspected(address) as client:
+        if client.product == "consul":
+            raise click.ClickException(f"the agent at {client.url} is real Consul; use `consul monitor`")
+        for line in client.log([("log_level", log_level), ("log_json", json.dumps(as_json))]):
+            click.echo(line if as_json else printable(line))
     raise click.ClickException("the log has ended, because the agent is exiting")

@@ -15,9 +15,10 @@ from moot.agent.commands.console import (
     complete_member,
     connected,
     echo,
+    full_name,
     full_names,
+    inspected,
     json_option,
-    members_of,
     names_of,
     pairs_of,
     print_json,
@@ -25,12 +26,13 @@ from moot.agent.commands.console import (
     print_wrapped,
 )
 from moot.gossip.faults.selectors import natural
-from moot.gossip.text import address_of, count, join_hint, printable, tag_text
+from moot.gossip.text import address_of, count, printable, tag_text, with_join_hint
 from moot.http.client import ApiClient
+from moot.http.inspection import Member, member_list
 
 VIEW_HEAD = ("Name", "Status", "Inc", "Flaps", "UDP", "TCP", "RTT", "Last change")
-SERVER_COLUMNS = {"Build": "build", "Datacenter": "dc", "Region": "region"}
-"""The tags that `moot members` shows for Nomad servers, by column title."""
+NOMAD_COLUMNS = {"Build": "build", "Datacenter": "dc", "Region": "region"}
+CONSUL_COLUMNS = {"Role": "role", "Build": "build", "Datacenter": "dc"}
 
 
 def _expression(value: str) -> re.Pattern[str]:
@@ -51,23 +53,27 @@ def _expressions(ctx: click.Context, param: click.Parameter, values: Sequence[st
     "--tag", "tags", metavar="KEY=RE", multiple=True, callback=_expressions, help="Filter by tag; repeatable."
 )
 @click.option("--detailed", is_flag=True, help="Show all tags.")
-@client_options()
+@address_option
+@json_option
 def members(
     status: re.Pattern[str],
     name: re.Pattern[str],
     tags: Mapping[str, re.Pattern[str]],
     detailed: bool,
-    client: ApiClient,
+    address: str | None,
     as_json: bool,
 ) -> None:
     """List the members of the pool, as one agent sees them.
 
     RE is a regular expression that must match the whole value. Names match with or without their region.
+    The agent can also be real Nomad or Consul.
     """
-    observer, known = members_of(client)
+    with inspected(address) as client:
+        listed = member_list(client)
+    observer = {"name": listed.node, "region": listed.region, "datacenter": listed.datacenter, "address": client.url}
     matches = [
         member
-        for member in known
+        for member in listed.members
         if status.fullmatch(member["Status"])
         and any(map(name.fullmatch, names_of(member)))
         and all(expression.fullmatch((member["Tags"] or {}).get(key, "")) for key, expression in tags.items())
@@ -78,13 +84,23 @@ def members(
     statuses = Counter(member["Status"] for member in matches)
     summary = ", ".join(f"{statuses[key]} {key}" for key in sorted(statuses))
     echo(f"{observer['name']} ({observer['address']}) sees {summary or 'no matching members'}")
-    as_servers = not detailed and all((member["Tags"] or {}).get("role") == "nomad" for member in known)
+    columns = {} if detailed else _tag_columns(listed.members)
     rows = []
     for member in matches:
         own_tags = member["Tags"] or {}
-        details = [own_tags.get(key, "") for key in SERVER_COLUMNS.values()] if as_servers else [tag_text(own_tags)]
+        details = [own_tags.get(key, "") for key in columns.values()] if columns else [tag_text(own_tags)]
         rows.append([member["Name"], address_of(member), member["Status"], *details])
-    print_table(["Name", "Address", "Status", *(SERVER_COLUMNS if as_servers else ["Tags"])], rows)
+    print_table(["Name", "Address", "Status", *(columns or ["Tags"])], rows)
+
+
+def _tag_columns(members: Sequence[Member]) -> Mapping[str, str]:
+    """The tags that get their own columns, by title. Empty unless all members belong to Nomad, or all to Consul."""
+    all_tags = [member["Tags"] or {} for member in members]
+    if all(tags.get("role") == "nomad" for tags in all_tags):
+        return NOMAD_COLUMNS
+    if all(tags.get("role") in ("consul", "node") and "dc" in tags for tags in all_tags):
+        return CONSUL_COLUMNS
+    return {}
 
 
 @click.command("view")
@@ -215,9 +231,8 @@ def join(targets: Sequence[str], client: ApiClient, as_json: bool) -> None:
         print_json(response)
     lines = []
     for result in response["results"]:
-        reason = f": {result['error']}" if result["error"] else ""
-        advice = f". Hint: {hint}" if (hint := join_hint(result["error"])) else ""
-        lines.append(printable(f"{result['address']}: {result['status']}{reason}{advice}"))
+        reason = f": {with_join_hint(result['error'])}" if result["error"] else ""
+        lines.append(printable(f"{result['address']}: {result['status']}{reason}"))
     if not response["joined"]:
         raise click.ClickException("\n  ".join(lines))
     if not as_json:
@@ -239,13 +254,23 @@ def leave(client: ApiClient, as_json: bool) -> None:
 @click.command("force-leave")
 @click.argument("names", metavar="NAME...", nargs=-1, required=True, shell_complete=complete_member)
 @click.option("--prune", is_flag=True, help="Also remove the members from the lists of all agents.")
+@click.option("--force", is_flag=True, help="Prune members even if they are alive.")
 @client_options(changes=True)
-def force_leave(names: Sequence[str], prune: bool, client: ApiClient, as_json: bool) -> None:
+def force_leave(names: Sequence[str], prune: bool, force: bool, client: ApiClient, as_json: bool) -> None:
     """Mark failed members as left, on every agent of the pool.
 
-    A live member refutes the force-leave and stays in the pool. The exit code is 1 if any named member has not left.
+    A live member refutes the force-leave and stays in the pool. Other programs act on a prune before the member can
+    refute it, so pruning a live member needs --force. The exit code is 1 if any named member has not left.
     """
-    response = client.call("PUT", "/v1/moot/force-leave", {"name": full_names(client, names), "prune": int(prune)})
+    listed = member_list(client)
+    names = [full_name(listed.node, listed.members, name) for name in names]
+    alive = [member["Name"] for member in listed.members if member["Name"] in names and member["Status"] == "alive"]
+    if prune and alive and not force:
+        raise click.ClickException(
+            printable(f"nothing was changed, because {listed.observer} sees {', '.join(alive)} as alive. ")
+            + "Stop a member and wait until it has failed before you prune it, or add --force"
+        )
+    response = client.call("PUT", "/v1/moot/force-leave", {"name": names, "prune": int(prune)})
     if as_json:
         print_json(response)
     else:

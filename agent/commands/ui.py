@@ -3,17 +3,18 @@
 import signal
 import webbrowser
 from collections.abc import Sequence
-from contextlib import ExitStack
 from pathlib import Path
 
 import click
 import trio
 
 from moot.agent.cluster.client import find
-from moot.agent.commands.console import connected, json_option, print_json
+from moot.agent.commands.console import echo, inspected, json_option, print_json
 from moot.agent.page.recorded import RecordedRuns, find_histories
-from moot.agent.page.remote import RemotePool
+from moot.agent.page.remote import TIMEOUT, RemotePool
 from moot.agent.page.server import Page, listen
+from moot.http.client import Unreachable
+from moot.http.inspection import member_list
 
 
 @click.command("ui")
@@ -29,18 +30,35 @@ def ui(
     """Show a pool in the browser: a running cluster, recorded runs from a file or folder, or remote agents.
 
     On the page you can inject and repair faults, replay events at any speed, and see why a member has its status.
-    For remote agents, the page is read-only and shows only their views. MOOT_TOKEN supplies the access token.
+    For remote agents, which can also be real Nomad or Consul, the page is read-only and shows only their views.
     """
     if sum(map(bool, (path, name, addresses))) > 1:
         raise click.UsageError("FILE|FOLDER, --name and --address are mutually exclusive")
     if path is not None:
         trio.run(_serve, RecordedRuns(find_histories(path)), port or 0, in_browser, as_json)
     elif addresses:
-        with ExitStack() as stack:
-            pool = RemotePool([stack.enter_context(connected(address)) for address in addresses])
-            trio.run(_serve, pool, port or 0, in_browser, as_json)
+        trio.run(_serve, RemotePool(addresses, _observers(addresses)), port or 0, in_browser, as_json)
     else:
         _show(find(name).page(port or 0), in_browser, as_json)
+
+
+def _observers(addresses: Sequence[str]) -> list[str]:
+    """The member names of the agents that respond now. Raises ClickException if none does, or if one refuses."""
+    names = []
+    unreachable = []
+    for address in addresses:
+        try:
+            with inspected(address, TIMEOUT) as client:
+                names.append(member_list(client).observer)
+        except click.ClickException as error:
+            if not isinstance(error.__cause__, Unreachable):
+                raise
+            unreachable.append(error)
+    if not names:
+        raise unreachable[0]
+    for failure in unreachable:
+        echo(f"warning: {failure.message} The page will show it when it responds.", err=True)
+    return names
 
 
 async def _serve(source: RecordedRuns | RemotePool, port: int, in_browser: bool, as_json: bool) -> None:

@@ -5,26 +5,26 @@ import socket
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
-from typing import Any, Final
+from typing import Final
 
 import click
+from msgspec.structs import replace
 
 from moot.agent.commands.console import (
-    Member,
     address_option,
     complete_member,
-    connected,
     echo,
     full_name,
+    inspected,
     json_option,
-    members_of,
     print_json,
     print_wrapped,
 )
-from moot.agent.why import PORT_ANSWERS, Facts, Problem, abridge, find_problems
+from moot.agent.why import PORT_ANSWERS, Facts, Problem, Row, abridge, find_problems
 from moot.gossip.errors import GossipError
 from moot.gossip.text import count, printable
 from moot.http.client import ApiClient, ApiError, EventFollower, Unreachable
+from moot.http.inspection import Member, leader_problem, member_list
 from moot.http.situations import explain, situations
 
 SINCE: Final = "5m"
@@ -34,7 +34,7 @@ PING: Final = "_serf_ping"
 PING_TIMEOUT: Final = 2.0
 PORT_TIMEOUT: Final = 1.0
 PORTS_MAX: Final = 64
-"""Maximum number of failed or left members whose ports are probed."""
+"""Maximum number of members whose ports are probed."""
 NO_ANSWER: Final = "does not answer"
 
 
@@ -49,15 +49,15 @@ class AgentUnavailable(click.ClickException):
 def why(member: str | None, address: str | None, as_json: bool) -> int:
     """Diagnose problems with the pool or one member, and suggest commands to fix them.
 
-    --address can also point to a Nomad agent or to a serf agent's RPC port. The exit code is 1 if a problem is found,
-    and 2 if the agent cannot be queried.
+    --address can also point to real Nomad or Consul, which this command only reads from, or to a serf agent's RPC
+    port. The exit code is 1 if a problem is found, and 2 if the agent cannot be queried.
     """
     try:
-        with connected(address) as client:
-            facts, unchecked = _gather(client, address or "")
-            name = full_name(facts.observer, facts.members.values(), member) if member else ""
+        facts = _with_ports(_ask(address))
+        name = full_name(facts.observer, facts.members.values(), member) if member else ""
     except (click.ClickException, GossipError) as error:
         raise AgentUnavailable(str(error)) from None
+    unchecked = _unchecked(facts)
     problems = [
         problem for problem in find_problems(facts) if not name or name in (*problem.members, *problem.others)
     ]
@@ -95,50 +95,60 @@ def _print(facts: Facts, problems: Sequence[Problem], unchecked: Sequence[str]) 
         print_wrapped("  ", printable(line))
 
 
-def _gather(client: ApiClient, address: str) -> tuple[Facts, list[str]]:
-    """Ask an agent about its pool. Also returns a line for each check that could not be run."""
-    details: dict[str, Any]
+def _ask(address: str | None) -> Facts:
+    """Ask an agent of any product about its pool. Raises ClickException."""
     try:
-        agent, members = members_of(client)
-    except Unreachable as error:
-        details = {"product": "serf", "address": client.url.rpartition("/")[2]}
-        observer, members = _ask_serf(details["address"], error)
-    else:
-        observer = full_name(agent["name"], members, agent["name"])
-        try:
-            details = {"address": address, **_ask_moot(client, members)}
-        except ApiError as error:
-            if error.status not in (404, 501):  # 404 comes from a Nomad agent, 501 from a client-only agent
-                raise
-            details = {"product": "nomad", "address": client.url} if error.status == 404 else {}
-    gone = [member for member in members if member["Status"] in ("failed", "left")]
-    with ThreadPoolExecutor(PORTS_MAX) as pool:
-        ports = dict(pool.map(_probe_port, gone[:PORTS_MAX]))
-    unchecked = [] if "events" in details else ["events, lost packets and keys, which only moot agents report"]
-    if silent := [member["Name"] for member in gone if ports.get(member["Name"], NO_ANSWER) == NO_ANSWER]:
-        unchecked.append(f"whether these agents are running, because their ports did not answer: {abridge(silent)}")
-    by_name = {member["Name"]: member for member in members}
-    return Facts(observer=observer, members=by_name, ports=ports, **details), unchecked
+        with inspected(address) as client:
+            return _ask_moot(client, address or "") if client.product == "moot" else _ask_nomad_or_consul(client)
+    except click.ClickException as error:
+        cause = error.__cause__
+        if isinstance(cause, Unreachable) and cause.is_other_protocol and cause.url.startswith("http://"):
+            return _ask_serf(cause.url.removeprefix("http://"), cause)
+        raise
 
 
-def _ask_moot(client: ApiClient, members: Sequence[Member]) -> dict[str, Any]:
-    """The facts that only a moot agent reports."""
-    rows = client.view()["members"]
-    missing = {member["Name"] for member in members if member["Status"] == "alive"}
+def _ask_moot(client: ApiClient, address: str) -> Facts:
+    listed = member_list(client)
+    members = _by_name(listed.members)
+    try:
+        rows = client.view()["members"]
+    except ApiError as error:
+        if error.status != 501:
+            raise
+        return Facts(observer=listed.observer, members=members)  # a client-only agent has only its server's list
+    missing = {name for name, member in members.items() if member["Status"] == "alive"}
     for _ in range(2):  # tolerate one lost packet
         if missing:
             with closing(client.query(PING, timeout=PING_TIMEOUT)) as replies:
                 missing -= {reply["from"] for reply in replies if reply["type"] == "ack"}
-    return {
-        "view": {row["name"]: row for row in rows},
-        "unanswered": sorted(missing),
-        "events": list(EventFollower(client, [("since", SINCE), ("follow", "false")])),
-        "join_errors": client.agent()["join_errors"],
-    }
+    return Facts(
+        observer=listed.observer,
+        address=address,
+        members=members,
+        view={row["name"]: row for row in rows},
+        unanswered=sorted(missing),
+        events=list(EventFollower(client, [("since", SINCE), ("follow", "false")])),
+        join_errors=client.agent()["join_errors"],
+    )
 
 
-def _ask_serf(address: str, error: Unreachable) -> tuple[str, list[Member]]:
-    """Fetch a serf agent's name and members. Raises `error` if no serf agent is at the address."""
+def _ask_nomad_or_consul(client: ApiClient) -> Facts:
+    problem = leader_problem(client)
+    observer, members = client.url, {}
+    try:
+        listed = member_list(client)
+        observer, members = listed.observer, _by_name(listed.members)
+    except ApiError as error:
+        # a client agent needs a server to list the members, or to check the token
+        if not problem or error.status == 403:
+            raise
+    return Facts(
+        observer=observer, product=client.product, address=client.url, members=members, leader_problem=problem
+    )
+
+
+def _ask_serf(address: str, error: Unreachable) -> Facts:
+    """Fetch a serf agent's name and members. Reports `error` if no serf agent is at the address."""
     from moot.agent.serf_rpc.client import RpcClient, RpcError
 
     try:
@@ -148,7 +158,7 @@ def _ask_serf(address: str, error: Unreachable) -> tuple[str, list[Member]]:
         raise click.ClickException(f"{address}: {refusal}; set SERF_RPC_AUTH to the agent's RPC key") from None
     except (OSError, GossipError, ValueError):
         raise click.ClickException(f"{error} For a serf agent, give its RPC port, 7373 by default.") from None
-    return name, [
+    rows = [
         {
             "Name": member.name,
             "Addr": member.address.host,
@@ -158,9 +168,38 @@ def _ask_serf(address: str, error: Unreachable) -> tuple[str, list[Member]]:
         }
         for member in members
     ]
+    return Facts(observer=name, product="serf", address=address, members=_by_name(rows))
 
 
-def _probe_port(member: Member) -> tuple[str, str]:
+def _by_name(members: Sequence[Member]) -> dict[str, Member]:
+    return {member["Name"]: member for member in members}
+
+
+def _gone(facts: Facts) -> list[str]:
+    return [name for name, member in facts.members.items() if member["Status"] in ("failed", "left")]
+
+
+def _with_ports(facts: Facts) -> Facts:
+    """Probe the gossip ports of failed and left members, and those of the other servers if there is no leader."""
+    servers = [name for name in facts.servers if name != facts.observer] if facts.leader_problem else []
+    names = list(dict.fromkeys([*servers, *_gone(facts)]))[:PORTS_MAX]
+    with ThreadPoolExecutor(PORTS_MAX) as pool:
+        return replace(facts, ports=dict(pool.map(_probe_port, [facts.members[name] for name in names])))
+
+
+def _unchecked(facts: Facts) -> list[str]:
+    """A line for each check that could not be run."""
+    lines = []
+    if not facts.members:
+        lines.append("the members, because the agent cannot list them without its servers; ask a server instead")
+    if not facts.view:
+        lines.append("events, lost packets and keys, which only moot agents report")
+    if silent := [name for name in _gone(facts) if facts.ports.get(name, NO_ANSWER) == NO_ANSWER]:
+        lines.append(f"whether these agents are running, because their ports did not answer: {abridge(silent)}")
+    return lines
+
+
+def _probe_port(member: Row) -> tuple[str, str]:
     """Return a member's name and its gossip port's state. A paused process accepts connections but never answers."""
     try:
         with socket.create_connection((member["Addr"], member["Port"]), PORT_TIMEOUT) as connection:

@@ -1,18 +1,26 @@
-"""Lets the live page show agents that are not part of a local cluster."""
+"""Lets the live page show moot, Nomad and Consul agents that are not part of a local cluster."""
 
+import math
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
 import trio
 
 from moot.agent.cluster.records import Records
-from moot.agent.history import Life, Record, Seen
+from moot.agent.history import Life, Seen
 from moot.agent.page.server import records_handlers
+from moot.gossip.errors import ConfigError
+from moot.gossip.text import address_of
 from moot.http.client import ApiClient, ApiError, EventFollower
+from moot.http.inspection import MemberList, identify, member_list
 
-RECONNECT_AFTER: Final = 1.0
+TIMEOUT: Final = 5.0
+"""How long an agent may take to respond, in seconds."""
+POLL_INTERVAL: Final = 1.0
+"""Seconds between requests for a member list, and between attempts to reconnect."""
 OVERLAP: Final = "5s"
 """How far back a new connection replays events, so that none is missed."""
 STATUSES: Final = {"suspected": "suspect", "reaped": "none", "pruned": "none"}
@@ -20,45 +28,79 @@ STATUSES: Final = {"suspected": "suspect", "reaped": "none", "pruned": "none"}
 
 
 class RemotePool:
-    """Follows agents over HTTP. This reveals their views, but not their processes or faults."""
+    """Follows agents with GET requests. This reveals their views, but not their processes or faults.
 
-    def __init__(self, clients: Sequence[ApiClient]) -> None:
-        self._clients = {client.view()["name"]: client for client in clients}
+    moot's servers stream their events. All other agents are polled, so their suspicions and short-lived changes are
+    not visible. `names` are the members that the page lists first.
+    """
+
+    def __init__(self, addresses: Sequence[str], names: Sequence[str]) -> None:
+        self._addresses = addresses
         self._records = Records()
-        header = {"scenario": "", "remote": True, "names": list(self._clients)}
+        self._views: dict[str, Mapping[str, str]] = {}
+        """The last member list of each observer that currently responds, as a status per name."""
+        header = {"scenario": "", "remote": True, "names": list(names)}
         self.handlers = records_handlers(self._records, lambda: header)
 
     async def run(self) -> None:
         """Follow all agents until the task is cancelled."""
+        in_thread = partial(trio.to_thread.run_sync, abandon_on_cancel=True, limiter=trio.CapacityLimiter(math.inf))
         async with trio.open_nursery() as nursery:
-            for name, client in self._clients.items():
-                follow = partial(self._follow, name, client)
-                nursery.start_soon(partial(trio.to_thread.run_sync, follow, abandon_on_cancel=True))
+            for address in self._addresses:
+                nursery.start_soon(in_thread, self._follow, address)
 
-    def _follow(self, name: str, client: ApiClient) -> None:
-        """Record an agent's view as it changes, and record an exit if it stops responding. Never returns."""
-        responds = False
+    # in one thread per agent
+
+    def _follow(self, address: str) -> None:
+        """Record an agent's view whenever the agent responds. Never returns."""
         while True:
-            try:
-                members = client.view()["members"]
-                own = next((member["address"] for member in members if member["name"] == name), "")
-                self._add(Life(self._records.now(), name, "started", "", own))
-                responds = True
-                for member in members:
-                    self._add(self._seen(name, member, "suspect" if member["suspicion"] else member["status"]))
-                for event in EventFollower(client, [("since", OVERLAP)]):
-                    if "member" in event:
-                        status = STATUSES.get(event["kind"], event["member"]["status"])
-                        self._add(self._seen(name, event["member"], status, event.get("accuser", "")))
-            except ApiError:  # not only Unreachable: a restarted agent may refuse our token
-                if responds:
-                    self._add(Life(self._records.now(), name, "ended"))
-                responds = False
-                time.sleep(RECONNECT_AFTER)
+            with suppress(ApiError, ConfigError):  # not only Unreachable: a restarted agent may refuse our token
+                self._follow_until_error(identify(address, TIMEOUT))
+            time.sleep(POLL_INTERVAL)
 
-    def _seen(self, observer: str, member: dict[str, Any], status: str, accuser: str = "") -> Seen:
-        now, incarnation = self._records.now(), member["incarnation"]
-        return Seen(now, observer, member["name"], "", status, incarnation, accuser=accuser)
+    def _follow_until_error(self, client: ApiClient) -> None:
+        listed = member_list(client)
+        try:
+            while True:
+                trio.from_thread.run_sync(self._record_list, listed)
+                if client.product == "moot" and client.agent()["gossip_address"]:
+                    self._stream(client, listed.observer)
+                time.sleep(POLL_INTERVAL)
+                previous, listed = listed, member_list(client)
+                if listed.observer != previous.observer:  # a Nomad client has switched to another server
+                    trio.from_thread.run_sync(self._record_loss, previous.observer)
+        except ApiError:
+            trio.from_thread.run_sync(self._record_loss, listed.observer)
 
-    def _add(self, record: Record) -> None:
-        trio.from_thread.run_sync(self._records.add, record)
+    def _stream(self, client: ApiClient, observer: str) -> None:
+        """Record a moot server's detailed view, then its events. Raises ApiError when the connection ends."""
+
+        def record(member: Mapping[str, Any], status: str, accuser: str = "") -> None:
+            now, incarnation = self._records.now(), member["incarnation"]
+            seen = Seen(now, observer, member["name"], "", status, incarnation, accuser=accuser)
+            trio.from_thread.run_sync(self._records.add, seen)
+
+        for member in client.view()["members"]:
+            record(member, "suspect" if member["suspicion"] else member["status"])
+        for event in EventFollower(client, [("since", OVERLAP)]):
+            if "member" in event:
+                status = STATUSES.get(event["kind"], event["member"]["status"])
+                record(event["member"], status, event.get("accuser", ""))
+
+    # on the event loop
+
+    def _record_list(self, listed: MemberList) -> None:
+        """Record how a member list differs from the observer's previous one."""
+        now, observer = self._records.now(), listed.observer
+        if observer not in self._views:
+            own = next((address_of(member) for member in listed.members if member["Name"] == observer), "")
+            self._records.add(Life(now, observer, "started", "", own))
+        before = self._views.get(observer, {})
+        view = self._views[observer] = {member["Name"]: member["Status"] for member in listed.members}
+        for name in {**before, **view}:
+            if before.get(name) != view.get(name):
+                self._records.add(Seen(now, observer, name, "", view.get(name, "none")))
+
+    def _record_loss(self, observer: str) -> None:
+        if self._views.pop(observer, None) is not None:
+            self._records.add(Life(self._records.now(), observer, "ended"))

@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 import trio
 
-from moot.agent.commands.console import client_of
 from moot.gossip.errors import ConfigError
 from moot.http.client import ApiError, Unreachable
+from moot.http.environment import client_of
 from moot.http.messages import Request, Response
 from moot.http.routes import build_app
 from moot.http.server import App, Limits

@@ -14,7 +14,7 @@ import click
 import pytest
 
 from moot.agent import main
-from moot.agent.commands.console import STOP_SIGNALS, Interrupted, exit_on_signal, members_of
+from moot.agent.commands.console import STOP_SIGNALS, Interrupted, exit_on_signal
 from moot.agent.commands.events import event_line, reply_text
 from moot.gossip.text import join_hint
 from moot.http.client import ApiClient
@@ -111,7 +111,6 @@ def test_commands_send_the_access_token_of_the_environment(tmp_path: Path) -> No
     [
         ("keygen >/dev/full", 1, "moot: No space left on device\n"),
         ("keygen >&-", 0, ""),
-        ("event x - <&-", 1, "moot: standard input is closed\n"),
         ("chaos clock 3 -1h", 1, "moot: no cluster is running"),
         ("chaos kill -h", 0, ""),
     ],
@@ -124,18 +123,20 @@ def test_closed_and_full_files_give_no_traceback(
     assert (done.returncode, done.stderr[: len(message) or None]) == (code, message)
 
 
+@pytest.mark.live
+def test_a_closed_standard_input_gives_no_traceback() -> None:
+    with run_agent() as agent:
+        command = ["sh", "-c", f"{shlex.join(MOOT)} event x - --address {agent.url} <&-"]
+        done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stderr) == (1, "moot: standard input is closed\n")
+
+
 def test_a_closed_pipe_gives_no_traceback() -> None:
     reader, writer = os.pipe()
     os.close(reader)
     with open(writer, "wb") as output:
         done = subprocess.run([*MOOT, "keygen"], stdout=output, stderr=subprocess.PIPE, check=False)
     assert (done.returncode, done.stderr) == (1, b"")
-
-
-def test_a_server_that_is_not_an_agent_is_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(ApiClient, "members", lambda _: {})
-    with pytest.raises(click.ClickException, match="does not speak the agent's API"):
-        members_of(ApiClient())
 
 
 def test_keygen_makes_a_new_key_of_32_bytes() -> None:
@@ -217,6 +218,7 @@ def test_a_view_shows_suspicions(monkeypatch: pytest.MonkeyPatch) -> None:
     rows = [row("a", "self"), row("b", "silent"), row("c", "silent", suspicion=suspicion, change=None)]
     answer = {"name": "a", "time": TIME, "health_score": 3, "members": rows}
     monkeypatch.setattr(ApiClient, "view", lambda _: answer)
+    monkeypatch.setattr(ApiClient, "request", lambda *_: b"{}")  # any agent that answers everything is moot
     caption, _, _, second, third, suspected = moot("view", "--address", "x").stdout.splitlines()
     assert caption.startswith("a sees 3 members; the agent itself is slow (health score 3)")
     assert second.split() == ["b", "alive", "4", "0", "silent", "?", "0.9", "ms", "joined", "20", "min", "ago"]

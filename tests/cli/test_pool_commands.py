@@ -12,7 +12,6 @@ import pytest
 
 from moot.agent.cluster.client import find
 from moot.agent.keyring import key_id
-from moot.http.client import ApiClient
 from tests.cli.commands import ask, moot
 from tests.support.agents import KEY, OTHER_KEY, Agent, Pool, run_agent, run_pool
 from tests.support.processes import MOOT, TIMEOUT, Piped, until
@@ -191,6 +190,18 @@ def test_a_follower_returns_to_a_restarted_agent_and_reports_the_gap() -> None:
 # ---- members that leave
 
 
+def test_a_live_member_is_pruned_only_by_force() -> None:
+    with run_pool(3) as (first, _, third):
+        third.process.kill()
+        first.wait_for_status("n3.global", "failed")
+        refused = ask(first, "force-leave", "--prune", "n3", "n2", code=1)
+        assert "nothing was changed, because n1.global sees n2.global as alive" in refused
+        assert "--force" in refused
+        assert first.statuses() == {"n1.global": "alive", "n2.global": "alive", "n3.global": "failed"}
+        moot("force-leave", "--prune", "--force", "n2", "--address", first.url)
+        ask(first, "events", "--kind", "leaving", "--member", "n2", "--since", "start", "--count", "1")
+
+
 def test_a_failed_member_is_forced_to_leave_and_pruned_and_another_leaves() -> None:
     with run_pool(3) as (first, second, third):
         third.process.kill()
@@ -292,7 +303,7 @@ def test_wrong_ports_are_named() -> None:
         assert "is a gossip port; HTTP uses 4646 by default" in done.stderr
 
 
-def test_a_paused_member_and_a_wrong_key_are_found(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_paused_member_and_a_wrong_key_are_found() -> None:
     with run_pool(2, "--profile", "wan", "--encrypt", KEY) as (first, second):
         with run_agent("--node", "n3", "--encrypt", OTHER_KEY, "--retry-join", first.started["gossip"]) as stranger:
             stranger.wait_for("not joined")
@@ -302,5 +313,7 @@ def test_a_paused_member_and_a_wrong_key_are_found(monkeypatch: pytest.MonkeyPat
         assert "127.0.0.1: using another key" in done.stdout
         assert "n2.global: alive, but not answering" in done.stdout
         until(lambda: "no problem with n2" in moot("why", "n2", "--address", first.url).stdout, "an answer")
-        monkeypatch.setattr(ApiClient, "view", lambda client: client.call("GET", "/missing"))  # as in Nomad
-        assert "no problem\n\nNot checked:\n  events" in moot("why", "--address", first.url).stdout
+        with run_agent("--client", "--servers", first.started["rpc"]) as client:  # it has only the member list
+            until(
+                lambda: "no problem\n\nNot checked:\n  events" in moot("why", "--address", client.url).stdout, "why"
+            )

@@ -67,6 +67,10 @@ CASES: dict[str, tuple[Facts, list[tuple[str, str, str]]]] = {
         facts(c="failed", d="failed", ports={"c": PORT_ANSWERS}),
         [("cut", "c", "moot join 10.0.0.3:4648"), ("failed", "d", "moot force-leave d")],
     ),
+    "no leader": (
+        facts(product="consul", address="x", leader_problem="the agent knows no leader"),
+        [("leaderless", "a", "consul operator raft list-peers -http-addr=x -stale")],
+    ),
     "no answers at all": (facts(unanswered=["b", "c", "d"]), [("unheard", "a", "")]),
     "the observer misses its own answer, too": (facts(ids="12", unanswered=["a", "b"]), [("unheard", "a", "")]),
     "a newcomer with a wrong key": (
@@ -122,8 +126,11 @@ def test_every_situation_is_found_by_some_facts() -> None:
 
 def test_commands_quote_names_and_go_to_the_agent_that_was_asked() -> None:
     failed, split = Problem("failed", ["b; reboot", "c"], ""), Problem("split", ["b", "c"], "")
-    moot, serf, nomad = (facts(product=product, address="x") for product in ("moot", "serf", "nomad"))
+    products = ("moot", "serf", "nomad", "consul")
+    moot, serf, nomad, consul = (facts(product=product, address="x") for product in products)
     assert failed.command(moot) == "moot force-leave 'b; reboot' c --address x"
     assert failed.command(serf) == "serf force-leave -rpc-addr=x 'b; reboot'; serf force-leave -rpc-addr=x c"
     assert split.command(nomad) == "nomad server join -address=x 10.0.0.2:4648"
+    assert split.command(consul) == "consul join -http-addr=x 10.0.0.2:4648"
+    assert Problem("id", ["b", "c"], "").command(nomad) == ""
     assert Problem("forced", ["b"], "").command(moot) == "moot leave --address 10.0.0.2"

@@ -5,6 +5,11 @@ export const SITUATIONS = {
     "why": "Check that the join address is a running member's gossip address, and that the key and label match.",
     "run": "moot join ADDRESS"
   },
+  "leaderless": {
+    "is": "without a leader, so the cluster accepts no writes",
+    "why": "Start or reconnect servers until more than half of them reach each other. A force-leave does not help.",
+    "run": ""
+  },
   "unheard": {
     "is": "receiving no answers from the other members",
     "why": "Check the address that it advertises, its link and its firewall.",
@@ -62,7 +67,7 @@ export const SITUATIONS = {
   },
   "label": {
     "is": "using another label",
-    "why": "Restart the agent with the --label of this pool.",
+    "why": "If the agent belongs to this pool, restart it with the pool's --label. Real Nomad is always refused.",
     "run": "moot info"
   },
   "name": {
@@ -72,7 +77,7 @@ export const SITUATIONS = {
   },
   "id": {
     "is": "using the same node id",
-    "why": "Delete node-id from one agent's data directory, and restart it.",
+    "why": "Delete the node-id file below one agent's data directory, and restart it.",
     "run": ""
   }
 };
