@@ -1,6 +1,7 @@
 # Each of these targets creates the virtual environment first, and accepts the variables in parentheses.
 #   make demo       run a real pool and watch a member fail and leave
-#   make test       run the whole test suite (PYTEST_ARGS)
+#   make test       run the test suite (PYTEST_ARGS)
+#   make test-slow  run the slow tests, with clusters of real Nomad, Consul and Alertmanager (PYTEST_ARGS)
 #   make lab        run all scenarios on real agents (LAB_ARGS)
 #   make lab-quick  run their quick versions, with two seeds each
 #   make explore    search for violations for half an hour (EXPLORE_SEEDS, EXPLORE_EXAMPLES)
@@ -13,7 +14,7 @@ TEST_JOBS ?= 6
 EXPLORE_SEEDS ?= 450
 EXPLORE_EXAMPLES ?= 10000
 
-.PHONY: demo test lab lab-quick bench explore lint env lock clean docs
+.PHONY: demo test test-slow lab lab-quick bench explore lint env lock clean docs
 
 # the stamp is written last, so that an interrupted install restarts from scratch
 env: $(VENV)/.stamp
@@ -40,7 +41,11 @@ demo: env
 test: env
 	@# collect once to cache the bytecode, which every worker would otherwise compile
 	@PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest --collect-only -qq $(PYTEST_ARGS) >/dev/null || true
-	PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -n $(TEST_JOBS) --dist loadfile --no-loadscope-reorder $(PYTEST_ARGS)
+	PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -n $(TEST_JOBS) --dist loadfile --no-loadscope-reorder \
+	    -m "not slow" $(PYTEST_ARGS)
+
+test-slow: env
+	$(BIN)/python -m pytest -n 3 --dist loadfile -m slow $(PYTEST_ARGS)
 
 lab: env
 	$(BIN)/moot lab run --all $(LAB_ARGS)

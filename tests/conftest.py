@@ -21,7 +21,7 @@ settings.load_profile("moot")
 # Long files start first, so that all workers finish at about the same time. Files that mostly wait alternate with
 # files that compute, to keep the cores busy.
 LONG_FIRST = """
-    test_examples sim/test_library interop/test_serf.py cli/test_swim_page hostile/test_flood sim/test_pool
+    peers test_examples sim/test_library interop/test_serf.py cli/test_swim_page hostile/test_flood sim/test_pool
     api/test_contract interop/matrix/test_gossip cli/test_lab interop property cli agent browser net sim hostile api
 """
 
