@@ -8,7 +8,7 @@ from typing import Final
 import trio
 
 from moot.agent.config import NOMAD_TAGS, Config
-from moot.agent.config.identity import listen_error, node_settings, overruled_key, reloaded_tags
+from moot.agent.config.identity import ignored_keyring, listen_error, node_settings, overruled_key, reloaded_tags
 from moot.agent.event_handlers import Delivery, Handlers, parse_handler
 from moot.agent.joining import Joiner
 from moot.agent.keyring import PoolKeys
@@ -56,6 +56,7 @@ class PoolMember:
     def __init__(
         self, settings: Config, logs: Logs, *, rpc: Address, node_id: str, end: Callable[[GossipError | None], None]
     ) -> None:
+        self._ignored_keyring = ignored_keyring(settings)  # check first, because the node may create a keyring file
         self.node = Node(node_settings(settings, rpc, node_id))
         self.keys = PoolKeys(self.node)
         self.events = EventRing(secrets.token_hex(4))
@@ -183,7 +184,7 @@ class PoolMember:
 
     def warnings(self) -> Sequence[str]:
         """Warnings about settings that are valid but probably a mistake."""
-        found = [self._overruled_key] if self._overruled_key else []
+        found = [warning for warning in (self._ignored_keyring, self._overruled_key) if warning]
         rpc, gossip = self._settings.listen("rpc")[0].host, self.node.address.host
         if self._settings.serves_rpc and rpc not in ("0.0.0.0", "::", self.node.bind_address.host, gossip):
             found.append(

@@ -12,6 +12,7 @@ JOIN_HINTS: Final = {
     "crypt": "check the key, which all agents of a pool share; a keyring file overrides --encrypt",
     "is not a server": 'to join Serf or Consul agents, use --pool serf, or pool="serf" in Python',
     "is in a nomad pool|this is a moot agent": 'use --pool nomad, or pool="nomad" in Python',
+    "speaks delegate protocol 0": "the peer uses memberlist without Serf, as Alertmanager does; moot cannot join it",
     "speaks (delegate )?protocol": "the two agents have no common protocol version",
     "connection refused": "start the other agent first; an agent with --retry-join keeps trying",
     "i/o timeout|no route to host|unreachable": "check the address and the firewalls",

@@ -14,7 +14,7 @@ from moot.agent.agent import Agent
 from moot.agent.commands.console import echo, pairs_of, print_json
 from moot.agent.config import KEYS, OPTIONS, SECRETS, warnings
 from moot.agent.config.files import load
-from moot.agent.config.identity import overruled_key
+from moot.agent.config.identity import ignored_keyring, overruled_key
 from moot.agent.config.tls import build_contexts
 from moot.agent.config.values import Secret
 from moot.agent.logs import Logs
@@ -92,7 +92,7 @@ def check_command(paths: tuple[Path, ...], dev: bool) -> None:
     """
     settings = load(paths, dev=dev, environment=os.environ)
     certificates = build_contexts(settings.tls, region=settings.region, is_server=settings.server.enabled)
-    for warning in (*warnings(settings), *certificates.warnings, overruled_key(settings)):
+    for warning in (*warnings(settings), *certificates.warnings, ignored_keyring(settings), overruled_key(settings)):
         if warning:
             echo(f"warning: {warning}")
     echo(f"the configuration is valid: node {settings.name} would start as a {settings.roles}")

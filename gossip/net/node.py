@@ -423,9 +423,11 @@ class Node:
         await self._streams.serve(stream, self._answer)
 
     def _answer(self, source: Address, message: StreamMessage) -> StreamMessage | None:
-        if isinstance(message, PushPull) and message.join and (reason := self._admission.danger(message.members)):
-            self._feed.publish(MergeRefused(source, reason))
-            return ErrorReply(reason)
+        if isinstance(message, PushPull) and message.join:
+            reason = self._admission.harm(source, message.members)
+            if reason is not None:
+                self._feed.publish(MergeRefused(source, reason))
+                return ErrorReply(reason)
         # Any ticket will do, because the core can only reply during this call.
         self._drive(self.serf.on_stream, source, Ticket(0), message)
         reply, self._effects.reply = self._effects.reply, None

@@ -47,16 +47,21 @@ def pool_wire(pool: PoolKind, configured: WireConfig) -> WireConfig:
 
 
 def check_own_tags(pool: PoolKind, tags: Mapping[str, str]) -> None:
-    """Raises ConfigError if real Nomad could mistake a member with these tags for one of its servers."""
+    """Raises ConfigError if real Nomad or Consul could mistake a member with these tags for one of its servers."""
     if pool == "serf" and tags.get("role") == "nomad":
         raise ConfigError(
             "the tag role=nomad is not allowed in a serf pool, because real Nomad could mistake the member for one of"
             " its servers; choose another role, or use a nomad pool"
         )
+    if tags.get("role") == "consul" and "port" in tags and "vsn" in tags:
+        raise ConfigError(
+            "the tags role=consul, port and vsn are not allowed together, because real Consul would add the member to"
+            " Raft; choose another role"
+        )
 
 
 def is_nomad_server(tags: Mapping[str, str]) -> bool:
-    """Whether these are the tags of a Nomad server (nomad/util.go isNomadServer)."""
+    """Whether these are the tags of a Nomad server, real or imitated (nomad/util.go isNomadServer)."""
     if tags.get("role") != "nomad" or not _INTEGER.fullmatch(tags.get("port", "")):
         return False
     if not _VERSION.fullmatch(tags.get("build", "")):
@@ -87,7 +92,7 @@ def nomad_guard(members: Collection[Member]) -> str | None:
 def serf_guard(members: Collection[Member]) -> str | None:
     """The MergeGuard of serf pools, which refuse the members of pools that admit only servers.
 
-    Such a pool silently ignores our members, but would still believe their suspicions.
+    Such a pool would never list our members, but would act on their claims that one of its servers has failed.
     """
     for member in members:
         tags = decode_tags(member.meta)

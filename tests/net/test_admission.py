@@ -21,7 +21,7 @@ from moot.gossip.net.transport import Transport
 from moot.gossip.record import Address
 from moot.gossip.serf.members import encode_tags
 from moot.gossip.swim.events import MergeRefused
-from moot.gossip.swim.members import Member
+from moot.gossip.swim.members import Member, Status
 from moot.gossip.swim.messages import Alive, ErrorReply, PushPull, StreamMessage
 from moot.gossip.wire.keyring import NONCE_SIZE, Keyring
 from moot.gossip.wire.packet import PacketCodec
@@ -35,6 +35,7 @@ OTHER_HOST = Address.parse("192.0.2.1", 7946)
 """An address that is reserved for documentation. The tests send nothing to it."""
 
 NOMAD_SERVER = member("s1.global", meta=encode_tags(SERVER))
+CONSUL_NAMESAKE = member("a", status=Status.DEAD, meta=encode_tags({"role": "consul", "vsn": "2"}))
 ALERTMANAGER = member("01HQ", versions=bytes((1, 5, 2, 0, 0, 0)))
 
 
@@ -87,9 +88,10 @@ async def join(node: Node, address: Address) -> JoinOutcome:
         (NOMAD_POOL, member("plain"), [], "member 'plain' is not a server"),
         ({"wire": WireConfig(label=b"blue")}, member("plain"), [], "the peer's pool has no label"),
         ({}, ALERTMANAGER, [], "speaks delegate protocol"),
+        ({}, CONSUL_NAMESAKE, [], "the name a belongs to a Consul agent"),
         ({}, member("far", at=OTHER_HOST), [], "loopback address 127.41.0.1, which 192.0.2.1 cannot reach"),
     ],
-    ids=["Nomad", "key", "no key", "serf pool", "labelled pool", "Serf", "no label", "Alertmanager", "other hosts"],
+    ids=["Nomad", "key", "no key", "serf", "labelled", "Serf", "no label", "Alertmanager", "Consul", "other hosts"],
 )
 async def test_a_refused_peer_learns_nothing_about_the_node(
     options: dict[str, Any], listed: Member, keys: list[bytes], cause: str
@@ -163,11 +165,22 @@ async def test_a_serf_pool_names_a_nomad_pool_of_moot_agents_as_such() -> None:
         )
 
 
-async def test_a_member_of_a_serf_pool_cannot_take_the_role_nomad() -> None:
+@pytest.mark.parametrize("tags", [{"role": "nomad"}, {"role": "consul", "port": "8300", "vsn": "2"}])
+async def test_a_member_of_a_serf_pool_cannot_pose_as_a_server(tags: dict[str, str]) -> None:
     async with open_pool(settings_of("a")) as pool:
-        with pytest.raises(ConfigError, match="role=nomad is not allowed"):
-            await pool["a"].set_tags(SERVER)
+        with pytest.raises(ConfigError, match="not allowed"):
+            await pool["a"].set_tags(tags)
         assert pool["a"].tags == {}
+
+
+async def test_a_reachable_node_does_not_bring_loopback_members_to_other_hosts(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    gateway = Address.parse("192.0.2.2", 7946)
+    monkeypatch.setattr("moot.gossip.net.admission.is_this_host", lambda address: address != OTHER_HOST)
+    async with stranger(member("local")) as peer, open_pool(settings_of("a", advertise=(gateway.host, 0))) as pool:
+        assert (await join(pool["a"], peer.transport.address)).cause is None
+        assert "local advertises the loopback address" in str((await join(pool["a"], OTHER_HOST)).cause)
 
 
 @pytest.mark.parametrize("host", ["127.41.0.1", "::1"])
@@ -177,6 +190,13 @@ async def test_a_node_with_a_loopback_address_does_not_connect_to_other_hosts(ho
         assert outcome.is_refused
         assert "--bind" in str(outcome.cause)
         assert pool["a"].counters.streams_out == 0
+
+
+async def test_a_nomad_pool_with_a_loopback_address_also_names_the_safe_commands() -> None:
+    async with open_pool(settings_of("a", **NOMAD_POOL)) as pool:
+        cause = str((await join(pool["a"], OTHER_HOST)).cause)
+        assert "real Nomad" in cause
+        assert "`moot why` or `moot ui` with --address 192.0.2.1:4646" in cause
 
 
 def test_the_addresses_of_all_interfaces_belong_to_this_host() -> None:

@@ -13,10 +13,14 @@ from tests.support.agents import Agent, Pool, wait_until_joined
 pytestmark = pytest.mark.live
 
 
+@pytest.fixture(scope="module", autouse=True)
+def require_nomad() -> None:
+    nomad_binary()
+
+
 @pytest.fixture(scope="module")
 def dev() -> Iterator[Agent]:
     """An agent that is both a server and a client."""
-    nomad_binary()
     with Pool() as pool:
         yield pool.start("n1", 1, "--dev")
 
@@ -30,7 +34,6 @@ def statuses(agent: Agent) -> dict[str, str]:
 
 
 def test_members_join_and_force_leave() -> None:
-    nomad_binary()
     with Pool() as pool:
         first, second, third = (pool.start(f"n{number}", number) for number in (1, 2, 3))
         joined = nomad(first.url, "server", "join", second.started["gossip"], third.started["gossip"])
@@ -46,7 +49,6 @@ def test_members_join_and_force_leave() -> None:
 
 
 async def test_members_lists_the_programs_in_a_pool() -> None:
-    nomad_binary()
     with Pool() as pool:
         agent = pool.start("n1", 1)
         async with moot.member("api-1", join=[agent.started["gossip"]], pool="nomad"):

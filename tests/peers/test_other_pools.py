@@ -28,6 +28,8 @@ def test_an_agent_joins_only_consuls_lan_pool_and_leaves_crashes_to_probes() -> 
 
             client.kill()
             agent.wait_for_status("c2", "failed")
+            with run_agent("--node", "c1", "--encrypt", KEY, "--pool", "serf", "--conflict", "warn") as namesake:
+                assert "the name c1 belongs to a Consul agent" in ask(namesake, "join", lan, code=1)
             server.kill()  # now the agent has to find the crash by itself
             agent.wait_for_status("c1", "failed")
             counters = agent.api.agent()["counters"]
@@ -47,7 +49,7 @@ def test_alertmanagers_still_join_each_other_after_moot_has_tried() -> None:
     with Site() as site:
         first = site.alertmanager(1)
         seed = f"{first.host}:9094"
-        with pytest.raises(JoinRefused, match="no common protocol version"):
+        with pytest.raises(JoinRefused, match="memberlist without Serf"):
             trio.run(join_as_a_program, seed)
         with run_agent("--pool", "serf", "--retry-join", seed, "--retry-interval", "50ms") as agent:
             agent.wait_for("not joined", 5)
