@@ -7,7 +7,7 @@ from typing import Any, Final, Literal
 
 from msgspec import Struct, field
 
-from moot.gossip.text import address_of, with_join_hint
+from moot.gossip.text import address_of, count, with_join_hint
 from moot.http.situations import situations
 
 Row = Mapping[str, Any]
@@ -18,12 +18,14 @@ LISTED_MAX: Final = 3
 FOREIGN_COMMANDS: Final[Mapping[str, Mapping[str, str]]] = {
     "nomad": {
         "leaderless": "nomad operator raft list-peers -address={agent} -stale",
+        "missing": "nomad operator autopilot health -address={agent}",
         "failed": "nomad server force-leave -address={agent} {name}",
         "cut": "nomad server join -address={agent} {address}",
         "split": "nomad server join -address={agent} {address}",
     },
     "consul": {
         "leaderless": "consul operator raft list-peers -http-addr={agent} -stale",
+        "missing": "consul operator raft list-peers -http-addr={agent}",
         "failed": "consul force-leave -http-addr={agent} {name}",
         "cut": "consul join -http-addr={agent} {address}",
         "split": "consul join -http-addr={agent} {address}",
@@ -51,7 +53,7 @@ class Facts(Struct, frozen=True, kw_only=True):
     """The result of probing gossip ports, such as PORT_ANSWERS: those of failed and left members, and those of the
     servers if they have no leader."""
     leader_problem: str = ""
-    """Evidence that the servers of Nomad or Consul have no leader; empty if they have one."""
+    """Evidence that a Nomad or Consul agent cannot reach a leader; empty if it can."""
     view: Mapping[str, Row] = field(default_factory=dict)
     """The entries of /v1/moot/view, by name."""
     unanswered: Collection[str] = ()
@@ -65,20 +67,24 @@ class Facts(Struct, frozen=True, kw_only=True):
         """The names of the other members with this status."""
         return [name for name, row in self.members.items() if row["Status"] == status and name != self.observer]
 
-    @property
-    def servers(self) -> list[str]:
-        """The members that may take part in the observer's Raft: the servers of its region that have not left."""
+    def tag(self, name: str, key: str) -> str:
+        """The value of a member's tag, or "" if the member or the tag is unknown."""
+        return str((self.members.get(name, {}).get("Tags") or {}).get(key, ""))
 
-        def tag(name: str, key: str) -> str | None:
-            return (self.members.get(name, {}).get("Tags") or {}).get(key)
-
+    def servers(self, *statuses: str) -> list[str]:
+        """The Nomad or Consul servers in the observer's region that have one of these statuses."""
         return [
             name
             for name, row in self.members.items()
-            if row["Status"] != "left"
-            and tag(name, "role") in ("nomad", "consul")
-            and tag(name, "region") == tag(self.observer, "region")
+            if row["Status"] in statuses
+            and self.tag(name, "role") in ("nomad", "consul")
+            and self.tag(name, "region") == self.tag(self.observer, "region")
         ]
+
+    @property
+    def raft_peers(self) -> list[str]:
+        """The servers that may take part in the observer's Raft."""
+        return self.servers("alive", "leaving", "failed")
 
 
 class Problem(Struct, frozen=True):
@@ -109,7 +115,7 @@ def find_problems(facts: Facts) -> list[Problem]:
     # a failed join already explains any refused messages
     causes = [*_lost_leader(facts), *(list(_failed_joins(facts)) or _refused(facts)), *_wrong_addresses(facts)]
     explained = {name for problem in causes for name in problem.members}
-    effects = [*_silent(facts, explained), *_gone(facts, explained)]
+    effects = [*_silent(facts, explained), *_gone(facts, explained), *_missing_servers(facts)]
     return [*causes, *(problem for problem in effects if problem.members), *_duplicates(facts), *_accusations(facts)]
 
 
@@ -117,10 +123,10 @@ def _lost_leader(facts: Facts) -> Iterator[Problem]:
     """Report a missing leader, and name the servers that do not answer, even if gossip still lists them as alive."""
     if not facts.leader_problem:
         return
-    silent = [name for name in facts.servers if facts.ports.get(name, PORT_ANSWERS) != PORT_ANSWERS]
+    silent = [name for name in facts.raft_peers if facts.ports.get(name, PORT_ANSWERS) != PORT_ANSWERS]
     evidence = [facts.leader_problem]
     evidence += [f"{name} ({address_of(facts.members[name])}) {facts.ports[name]}" for name in silent]
-    yield Problem("leaderless", [facts.observer], "; ".join(evidence), facts.servers)
+    yield Problem("leaderless", [facts.observer], "; ".join(evidence), facts.raft_peers)
 
 
 def _failed_joins(facts: Facts) -> Iterator[Problem]:
@@ -176,6 +182,8 @@ def _gone(facts: Facts, explained: Collection[str]) -> Iterator[Problem]:
     in_use = {addresses[name] for name in facts.with_status("alive")}
     running = {name for name, state in facts.ports.items() if state == PORT_ANSWERS and addresses[name] not in in_use}
     failed = set(facts.with_status("failed")).difference(explained)
+    if facts.leader_problem:  # these servers are already reported, and a force-leave would not restore the quorum
+        failed -= set(facts.raft_peers) - running
     groups = {
         "split": running.intersection(facts.with_status("left")),
         "cut": failed & running,
@@ -184,6 +192,17 @@ def _gone(facts: Facts, explained: Collection[str]) -> Iterator[Problem]:
     for situation, members in groups.items():
         names = [name for name in facts.members if name in members]
         yield Problem(situation, names, abridge([f"{addresses[name]} {facts.ports.get(name, '')}" for name in names]))
+
+
+def _missing_servers(facts: Facts) -> Iterator[Problem]:
+    """Find servers that left a Nomad or Consul cluster and were not replaced. Autopilot hides crashes this way."""
+    peers = facts.raft_peers
+    if facts.product not in ("nomad", "consul") or not peers:
+        return
+    expected = facts.tag(peers[0], "expect")
+    if expected.isdecimal() and len(peers) < int(expected):
+        evidence = f"bootstrap_expect is {expected}, but the cluster has {count(len(peers), 'server')}"
+        yield Problem("missing", facts.servers("left"), evidence)
 
 
 def _duplicates(facts: Facts) -> Iterator[Problem]:

@@ -42,7 +42,8 @@ TIMED_OUT = "timed out"
 INCOMPLETE = "the response is incomplete"
 TLS_HINTS = {
     "CERTIFICATE_REQUIRED|HANDSHAKE_FAIL": "it requires a client certificate: {0}_CLIENT_CERT and {0}_CLIENT_KEY",
-    "UNKNOWN_CA|CERTIFICATE_|BAD_CERTIFICATE|DECRYPT_ERROR": "it rejected the client certificate",
+    "UNKNOWN_CA|CERTIFICATE_|BAD_CERTIFICATE|DECRYPT_ERROR": "it rejected the client certificate; check"
+    " {0}_CLIENT_CERT and {0}_CLIENT_KEY",
     "WRONG_VERSION|RECORD_LAYER|HTTP_REQUEST": "it does not speak TLS: use http:// (the default port is 4646)",
 }
 """Advice after a failed handshake, keyed by a regular expression for OpenSSL's reason code. `{0}` is a prefix."""
@@ -68,12 +69,26 @@ class Unreachable(ApiError):
         self.timed_out = reason == TIMED_OUT
         self.is_other_protocol = reason in (NO_RESPONSE, NOT_HTTP)
         """Whether something listens at the address, but does not speak HTTP."""
-        advice = "Start one with `moot agent`, or connect to a running one with --address URL or MOOT_ADDR."
         if self.is_other_protocol:
             advice = "Is that the agent's HTTP port? By default it is 4646; gossip and RPC use other ports."
         elif self.timed_out:
             advice = "It may be paused, behind a firewall, or waiting for its servers; try another with --address."
-        super().__init__(0, "", f"no agent answers at {url} ({reason}). {advice}")
+        elif url.startswith(("http://127.", "http://localhost:", "http://[::1]:")):
+            advice = "Start one with `moot agent`, or connect to a running one with --address URL or MOOT_ADDR."
+        else:
+            advice = ""
+        super().__init__(0, "", f"no agent answers at {url} ({reason}). {advice}".rstrip())
+
+
+class Untrusted(Unreachable):
+    """The agent's certificate has another CA or another name than the client expects."""
+
+
+class NotAnAgent(ApiError):
+    """An HTTP server responded, but not as an agent does."""
+
+    def __init__(self, url: str, body: str = "") -> None:
+        super().__init__(200, body, f"the server at {url} does not speak the agent's API")
 
 
 class KeyChangeRefused(ApiError):
@@ -256,7 +271,8 @@ class ApiClient:
                         raise self._error(path, response)
                     yield response
         except OSError as error:
-            raise Unreachable(self.url, _explain(error, VARIABLE_PREFIXES[self.product])) from error
+            failure = Untrusted if hasattr(error, "verify_message") else Unreachable  # avoids importing `ssl`
+            raise failure(self.url, _explain(error, VARIABLE_PREFIXES[self.product])) from error
 
     def _error(self, path: str, response: "ClientResponse") -> ApiError:
         status, body = response.status, response.read().decode("utf-8", "replace")
@@ -271,8 +287,7 @@ class ApiClient:
         with suppress(ValueError, RecursionError):
             if isinstance(value := json.loads(raw), kind):
                 return value
-        text = f"the server at {self.url} does not speak the agent's API"
-        raise ApiError(200, raw[:200].decode("utf-8", "replace"), text)
+        raise NotAnAgent(self.url, raw[:200].decode("utf-8", "replace"))
 
 
 class ClientResponse:

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import re
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Final
 
@@ -46,13 +47,25 @@ def client_of(
 
 def is_consul_address(address: str, variables: Mapping[str, str]) -> bool:
     """Whether an address probably belongs to Consul, judging by its port and by CONSUL_HTTP_ADDR."""
-    return address == variables.get("CONSUL_HTTP_ADDR") or address.rstrip("/").endswith(CONSUL_PORTS)
+    configured = variables.get("CONSUL_HTTP_ADDR", "")
+    if configured and address in (configured, consul_url(configured, variables), with_standard_port(configured)):
+        return True
+    return address.rstrip("/").endswith(CONSUL_PORTS)
 
 
-def with_scheme(address: str, variables: Mapping[str, str]) -> str:
-    """Add `https://` to Consul's address if it has no scheme and CONSUL_HTTP_SSL asks for TLS."""
-    wants_tls = is_consul_address(address, variables) and variables.get("CONSUL_HTTP_SSL", "").lower() in TRUE
+def consul_url(address: str, variables: Mapping[str, str]) -> str:
+    """Add `https://` to an address without a scheme if CONSUL_HTTP_SSL asks for TLS."""
+    wants_tls = variables.get("CONSUL_HTTP_SSL", "").lower() in TRUE
     return f"https://{address}" if wants_tls and "://" not in address else address
+
+
+def with_standard_port(address: str) -> str:
+    """Add the scheme's port to a URL that has none, as `nomad` and `consul` do. moot's own default is 4646."""
+    found = re.fullmatch(r"(https?)://([^:/]+|\[[^/]+\])(/.*)?", address)
+    if found is None:
+        return address
+    scheme, host, path = found.groups("")
+    return f"{scheme}://{host}:{443 if scheme == 'https' else 80}{path}"
 
 
 def _token(variables: Mapping[str, str], product: Product) -> str:

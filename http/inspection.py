@@ -7,12 +7,13 @@ from urllib.parse import urlsplit
 
 from moot.gossip.errors import ConfigError
 from moot.gossip.faults.selectors import natural
-from moot.http.client import ApiClient, ApiError, Product, Unreachable
-from moot.http.environment import client_of, is_consul_address, with_scheme
+from moot.http.client import ApiClient, ApiError, NotAnAgent, Product, Unreachable, Untrusted
+from moot.http.environment import client_of, consul_url, is_consul_address
 
 Member = dict[str, Any]
 """An entry of Nomad's /v1/agent/members."""
 
+MEMBER_KEYS: Final = {"Name", "Addr", "Port", "Status", "Tags"}
 CONSUL_STATUSES: Final = {0: "none", 1: "alive", 2: "leaving", 3: "left", 4: "failed"}
 """Consul reports Serf's statuses as numbers."""
 LEADER_TIMEOUT: Final = 3.0
@@ -48,46 +49,49 @@ def identify(address: str, timeout: float, variables: Mapping[str, str] = os.env
     No token is sent before the product is known. `timeout` is in seconds. Raises ApiError, ConfigError for unusable
     files, and ValueError for an invalid address.
     """
-    url = with_scheme(address, variables)
-    errors: list[ApiError | ConfigError] = []
-    for guess in _guesses(address, variables):
-        try:
-            client = client_of(url, timeout, variables, guess, anonymous=True)
-            product = _product_of(client)
-        except ConfigError as error:  # an unusable TLS file, which the other product does not need
-            errors.append(error)
-        except Unreachable as error:
-            errors.append(error)
-            if error.timed_out or not error.url.startswith("https://"):
-                break  # other TLS settings would not help
-        else:
-            return client_of(url, timeout, variables, product)
-    raise errors[0]
+    url = consul_url(address, variables) if is_consul_address(address, variables) else address
+    product = _product_at(url, timeout, variables)
+    return client_of(consul_url(url, variables) if product == "consul" else url, timeout, variables, product)
 
 
-def _guesses(address: str, variables: Mapping[str, str]) -> tuple[Product, Product]:
-    """The products whose TLS variables to try, the likelier first. An operator may have set those of both."""
+def _product_at(url: str, timeout: float, variables: Mapping[str, str]) -> Product:
+    """Try the TLS variables of Nomad, which moot shares, and those of Consul. An operator may have set both."""
     has_only_consul_ca = "CONSUL_CACERT" in variables and "NOMAD_CACERT" not in variables
-    if is_consul_address(address, variables) or has_only_consul_ca:
-        return "consul", "moot"
-    return "moot", "consul"
+    guesses: list[Product] = ["nomad", "consul"]
+    if is_consul_address(url, variables) or has_only_consul_ca:
+        guesses.reverse()
+    failures: list[Exception] = []
+    for guess in guesses:
+        try:
+            return _product_of(client_of(url, timeout, variables, guess, anonymous=True))
+        except (Untrusted, ConfigError) as error:  # the wrong CA, or an unusable file that the other may not need
+            failures.append(error)
+    raise failures[0]
 
 
 def _product_of(client: ApiClient) -> Product:
-    """Tell the products apart by two paths, each of which one product answers without asking a server."""
-    if _serves(client, "/v1/moot/openapi"):
-        return "moot"
-    return "consul" if _serves(client, "/v1/agent/services") else "nomad"
+    """Tell the products apart by requests that an agent answers at once, without a token and without its servers."""
+    try:
+        if "openapi" in client.get("/v1/moot/openapi", dict):
+            return "moot"
+    except ApiError as error:
+        if error.status != 404:
+            raise
+    if _status_of(client, "/v1/kv/") == 400:  # the name of a key is missing
+        return "consul"
+    if _status_of(client, "/v1/agent/servers") in (200, 403, 501):  # a client, a client with ACLs, a server
+        return "nomad"
+    raise NotAnAgent(client.url)
 
 
-def _serves(client: ApiClient, path: str) -> bool:
+def _status_of(client: ApiClient, path: str) -> int:
     try:
         client.request("GET", path)
+    except Unreachable:
+        raise
     except ApiError as error:
-        if error.status not in (403, 404):
-            raise
-        return error.status == 403
-    return True
+        return error.status
+    return 200
 
 
 def member_list(client: ApiClient) -> MemberList:
@@ -96,7 +100,9 @@ def member_list(client: ApiClient) -> MemberList:
         found = _consul_members(client) if client.product == "consul" else _nomad_members(client)
         found.members.sort(key=lambda member: natural(member["Name"]))
     except (KeyError, TypeError):
-        raise ApiError(200, "", f"the server at {client.url} does not speak the agent's API") from None
+        raise NotAnAgent(client.url) from None
+    if not all(member.keys() >= MEMBER_KEYS for member in found.members):
+        raise NotAnAgent(client.url)
     return found
 
 
@@ -123,7 +129,7 @@ def _consul_members(client: ApiClient) -> MemberList:
 
 
 def leader_problem(client: ApiClient) -> str:
-    """Evidence that the servers of a Nomad or Consul agent have no working leader, or "" if they have one.
+    """Evidence that a Nomad or Consul agent cannot reach a working leader, or "" if it can.
 
     A follower names its old leader until an election starts, so the leader must also answer a read. Raises ApiError.
     """

@@ -19,7 +19,7 @@ from moot.agent.cluster.directory import running_clusters
 from moot.gossip.errors import ConfigError
 from moot.gossip.text import printable
 from moot.http.client import DEFAULT_URL, ApiClient, ApiError, Product
-from moot.http.environment import TOKEN_VARIABLES
+from moot.http.environment import TOKEN_VARIABLES, with_standard_port
 from moot.http.inspection import identify, member_list
 
 if TYPE_CHECKING:
@@ -77,8 +77,8 @@ def connected(address: str | None, *, changes: bool = False) -> Iterator[ApiClie
     with inspected(address, CHANGE_TIMEOUT) as client:
         if client.product != "moot":
             raise click.ClickException(
-                f"the agent at {client.url} is not moot, but seems to be real {client.product.title()}. moot only"
-                f" looks at it, with `moot members`, `moot why` and `moot ui`; use `{client.product}` for the rest"
+                f"the agent at {client.url} is real {client.product.title()}. moot only looks at it, with"
+                f" `moot members`, `moot why` and `moot ui --address`; use `{client.product}` for the rest"
             )
         yield client
 
@@ -86,9 +86,13 @@ def connected(address: str | None, *, changes: bool = False) -> Iterator[ApiClie
 @contextlib.contextmanager
 def inspected(address: str | None, timeout: float = READ_TIMEOUT) -> Iterator[ApiClient]:
     """Like `connected`, but the agent may also be real Nomad or Consul. `timeout` is in seconds."""
+    if address is None:
+        address, source = find_agent()
+        if source == "MOOT_ADDR" and os.environ.get("NOMAD_ADDR", address) != address:
+            click.echo(f"agent: {address} (MOOT_ADDR, which overrides NOMAD_ADDR)", err=True)
     with api_errors("moot"):
         try:
-            client = identify(find_agent()[0] if address is None else address, timeout)
+            client = identify(address, timeout)
         except ConfigError:  # also a ValueError, but not a usage error
             raise
         except ValueError as error:
@@ -101,7 +105,7 @@ def inspected(address: str | None, timeout: float = READ_TIMEOUT) -> Iterator[Ap
 def api_errors(product: Product) -> Iterator[None]:
     """Report an ApiError in the block with advice. The ApiError remains the `__cause__`."""
     hints = {
-        403: f". Hint: the agent requires an access token; set {TOKEN_VARIABLES[product][0]}",
+        403: f". Hint: the agent requires an access token that allows this; set {TOKEN_VARIABLES[product][0]}",
         501: ". Hint: this agent is a client, not a member of a pool; ask one of its servers with --address",
     }
     try:
@@ -112,9 +116,10 @@ def api_errors(product: Product) -> Iterator[None]:
 
 def find_agent() -> tuple[str, str]:
     """The default for `--address`, and where it came from. Raises ConfigError."""
-    for variable in ("MOOT_ADDR", "NOMAD_ADDR"):
-        if address := os.environ.get(variable):
-            return address, variable
+    if address := os.environ.get("MOOT_ADDR"):
+        return address, "MOOT_ADDR"
+    if address := os.environ.get("NOMAD_ADDR"):
+        return with_standard_port(address), "NOMAD_ADDR"
     if running := running_clusters():
         from moot.agent.cluster.client import find  # imported on demand, because it loads msgspec
 
@@ -125,7 +130,7 @@ def find_agent() -> tuple[str, str]:
             if agent.url and agent.state == "running":
                 return agent.url, f"cluster {running[0]}"
     if address := os.environ.get("CONSUL_HTTP_ADDR"):
-        return address, "CONSUL_HTTP_ADDR"
+        return with_standard_port(address), "CONSUL_HTTP_ADDR"
     return DEFAULT_URL, ""
 
 

@@ -88,17 +88,19 @@ def members(
     rows = []
     for member in matches:
         own_tags = member["Tags"] or {}
-        details = [own_tags.get(key, "") for key in columns.values()] if columns else [tag_text(own_tags)]
+        details = [tag_text(own_tags)]
+        if columns:  # Consul's build is VERSION:REVISION, even without a revision
+            details = [own_tags.get(key, "").removesuffix(":") for key in columns.values()]
         rows.append([member["Name"], address_of(member), member["Status"], *details])
     print_table(["Name", "Address", "Status", *(columns or ["Tags"])], rows)
 
 
 def _tag_columns(members: Sequence[Member]) -> Mapping[str, str]:
-    """The tags that get their own columns, by title. Empty unless all members belong to Nomad, or all to Consul."""
+    """The tags that get their own columns, by title. Empty unless the pool has Nomad's or Consul's servers."""
     all_tags = [member["Tags"] or {} for member in members]
     if all(tags.get("role") == "nomad" for tags in all_tags):
         return NOMAD_COLUMNS
-    if all(tags.get("role") in ("consul", "node") and "dc" in tags for tags in all_tags):
+    if any(tags.get("role") == "consul" and "raft_vsn" in tags for tags in all_tags):
         return CONSUL_COLUMNS
     return {}
 

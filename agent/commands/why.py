@@ -101,7 +101,7 @@ def _ask(address: str | None) -> Facts:
         with inspected(address) as client:
             return _ask_moot(client, address or "") if client.product == "moot" else _ask_nomad_or_consul(client)
     except click.ClickException as error:
-        cause = error.__cause__
+        cause = error.__cause__  # serf has no HTTP API, so try its RPC if the port speaks something else
         if isinstance(cause, Unreachable) and cause.is_other_protocol and cause.url.startswith("http://"):
             return _ask_serf(cause.url.removeprefix("http://"), cause)
         raise
@@ -133,18 +133,17 @@ def _ask_moot(client: ApiClient, address: str) -> Facts:
 
 
 def _ask_nomad_or_consul(client: ApiClient) -> Facts:
+    facts = Facts(observer=client.url, product=client.product, address=client.url, members={})
     problem = leader_problem(client)
-    observer, members = client.url, {}
     try:
         listed = member_list(client)
-        observer, members = listed.observer, _by_name(listed.members)
     except ApiError as error:
-        # a client agent needs a server to list the members, or to check the token
-        if not problem or error.status == 403:
-            raise
-    return Facts(
-        observer=observer, product=client.product, address=client.url, members=members, leader_problem=problem
-    )
+        if problem and error.status != 403:  # a client agent needs its servers to list members or to check a token
+            return replace(facts, leader_problem=problem)
+        raise
+    if problem:  # meanwhile an election may have ended, or a client may have switched to another server
+        problem = leader_problem(client)
+    return replace(facts, observer=listed.observer, members=_by_name(listed.members), leader_problem=problem)
 
 
 def _ask_serf(address: str, error: Unreachable) -> Facts:
@@ -181,7 +180,7 @@ def _gone(facts: Facts) -> list[str]:
 
 def _with_ports(facts: Facts) -> Facts:
     """Probe the gossip ports of failed and left members, and those of the other servers if there is no leader."""
-    servers = [name for name in facts.servers if name != facts.observer] if facts.leader_problem else []
+    servers = [name for name in facts.raft_peers if name != facts.observer] if facts.leader_problem else []
     names = list(dict.fromkeys([*servers, *_gone(facts)]))[:PORTS_MAX]
     with ThreadPoolExecutor(PORTS_MAX) as pool:
         return replace(facts, ports=dict(pool.map(_probe_port, [facts.members[name] for name in names])))
@@ -192,7 +191,7 @@ def _unchecked(facts: Facts) -> list[str]:
     lines = []
     if not facts.members:
         lines.append("the members, because the agent cannot list them without its servers; ask a server instead")
-    if not facts.view:
+    if not facts.view:  # only moot's servers have a detailed view
         lines.append("events, lost packets and keys, which only moot agents report")
     if silent := [name for name in _gone(facts) if facts.ports.get(name, NO_ANSWER) == NO_ANSWER]:
         lines.append(f"whether these agents are running, because their ports did not answer: {abridge(silent)}")

@@ -61,14 +61,15 @@ class RemotePool:
     def _follow_until_error(self, client: ApiClient) -> None:
         listed = member_list(client)
         try:
+            trio.from_thread.run_sync(self._record_list, listed)
+            if _is_moot_server(client):
+                self._stream(client, listed.observer)
             while True:
-                trio.from_thread.run_sync(self._record_list, listed)
-                if client.product == "moot" and client.agent()["gossip_address"]:
-                    self._stream(client, listed.observer)
                 time.sleep(POLL_INTERVAL)
                 previous, listed = listed, member_list(client)
-                if listed.observer != previous.observer:  # a Nomad client has switched to another server
+                if listed.observer != previous.observer:  # a client agent has switched to another server
                     trio.from_thread.run_sync(self._record_loss, previous.observer)
+                trio.from_thread.run_sync(self._record_list, listed)
         except ApiError:
             trio.from_thread.run_sync(self._record_loss, listed.observer)
 
@@ -94,13 +95,19 @@ class RemotePool:
         now, observer = self._records.now(), listed.observer
         if observer not in self._views:
             own = next((address_of(member) for member in listed.members if member["Name"] == observer), "")
-            self._records.add(Life(now, observer, "started", "", own))
+            self._records.add(Life(now, observer, "started", address=own))
         before = self._views.get(observer, {})
         view = self._views[observer] = {member["Name"]: member["Status"] for member in listed.members}
         for name in {**before, **view}:
             if before.get(name) != view.get(name):
-                self._records.add(Seen(now, observer, name, "", view.get(name, "none")))
+                self._records.add(
+                    Seen(now, observer, name, before=before.get(name, "none"), status=view.get(name, "none"))
+                )
 
     def _record_loss(self, observer: str) -> None:
         if self._views.pop(observer, None) is not None:
             self._records.add(Life(self._records.now(), observer, "ended"))
+
+
+def _is_moot_server(client: ApiClient) -> bool:
+    return client.product == "moot" and bool(client.agent()["gossip_address"])

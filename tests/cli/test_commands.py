@@ -218,7 +218,7 @@ def test_a_view_shows_suspicions(monkeypatch: pytest.MonkeyPatch) -> None:
     rows = [row("a", "self"), row("b", "silent"), row("c", "silent", suspicion=suspicion, change=None)]
     answer = {"name": "a", "time": TIME, "health_score": 3, "members": rows}
     monkeypatch.setattr(ApiClient, "view", lambda _: answer)
-    monkeypatch.setattr(ApiClient, "request", lambda *_: b"{}")  # any agent that answers everything is moot
+    monkeypatch.setattr(ApiClient, "request", lambda *_: b'{"openapi": "3.1.0"}')  # the agent is moot
     caption, _, _, second, third, suspected = moot("view", "--address", "x").stdout.splitlines()
     assert caption.startswith("a sees 3 members; the agent itself is slow (health score 3)")
     assert second.split() == ["b", "alive", "4", "0", "silent", "?", "0.9", "ms", "joined", "20", "min", "ago"]

@@ -24,6 +24,14 @@ def facts(
     return Facts(observer="a", members=members, events=events, **more)
 
 
+def consul_servers(**more: Any) -> Facts:
+    """The view of `a` in a cluster that expects three servers."""
+    known = facts(ids="123", product="consul", address="x", **more)
+    for row in known.members.values():
+        row["Tags"].update(role="consul", expect="3")
+    return known
+
+
 def event(kind: str, name: str, accuser: str = "") -> dict[str, Any]:
     return {"kind": kind, "member": {"name": name}, "accuser": accuser}
 
@@ -67,9 +75,13 @@ CASES: dict[str, tuple[Facts, list[tuple[str, str, str]]]] = {
         facts(c="failed", d="failed", ports={"c": PORT_ANSWERS}),
         [("cut", "c", "moot join 10.0.0.3:4648"), ("failed", "d", "moot force-leave d")],
     ),
-    "no leader": (
-        facts(product="consul", address="x", leader_problem="the agent knows no leader"),
+    "no leader, which a force-leave would not bring back": (
+        consul_servers(b="failed", c="failed", leader_problem="the agent knows no leader"),
         [("leaderless", "a", "consul operator raft list-peers -http-addr=x -stale")],
+    ),
+    "autopilot has removed a server": (
+        consul_servers(c="left"),
+        [("missing", "c", "consul operator raft list-peers -http-addr=x")],
     ),
     "no answers at all": (facts(unanswered=["b", "c", "d"]), [("unheard", "a", "")]),
     "the observer misses its own answer, too": (facts(ids="12", unanswered=["a", "b"]), [("unheard", "a", "")]),

@@ -62,10 +62,8 @@ function facts({ model, state, now, details }, member) {
         <dd>${printable(value)}</dd>`,
     );
   add("Address", model.addresses[member]);
-  add(
-    "Incarnation",
-    `${state.incarnations[member]}${flaps ? `, flapped ${flaps === 1 ? "once" : `${flaps} times`}` : ""}`,
-  );
+  const incarnation = state.incarnations[member] || "unknown"; // a polled member list has no incarnations
+  add("Incarnation", `${incarnation}${flaps ? `, flapped ${flaps === 1 ? "once" : `${flaps} times`}` : ""}`);
   add("Round trip", trips.length && `${durations(trips)}, measured by ${count(trips.length, "member")}`);
   add("Health score", health >= 0 && `${health}${health ? ": the agent itself is slow" : ", healthy"}`);
   add("Tags", visibleTags.map(([key, value]) => `${key}=${value}`).join("  "));

@@ -6,8 +6,13 @@ export const SITUATIONS = {
     "run": "moot join ADDRESS"
   },
   "leaderless": {
-    "is": "without a leader, so the cluster accepts no writes",
-    "why": "Start or reconnect servers until more than half of them reach each other. A force-leave does not help.",
+    "is": "unable to reach a leader, so writes through it fail",
+    "why": "If other agents say the same, start or reconnect servers until more than half reach each other.",
+    "run": ""
+  },
+  "missing": {
+    "is": "listed as left, so the cluster has fewer servers than it expects",
+    "why": "Autopilot marks a crashed server as left. Start the server again, or replace it.",
     "run": ""
   },
   "unheard": {
