@@ -9,7 +9,7 @@ peer's pool with a push/pull that lists no members. The peer replies with its ta
 """
 
 import socket
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from contextlib import suppress
 from typing import Final
 
@@ -82,26 +82,21 @@ class Admission:
         local = self._loopback_member()
         if local is None:
             return None
-        for address in addresses:
-            if not is_this_host(address):
-                return (
-                    f"{local.name} advertises the loopback address {local.address.host}, which {address.host} cannot"
-                    " reach from another host; bind it to an address that the pool can reach (--bind, or `bind` in"
-                    " Python)"
-                )
-        return None
+        remote = _first_on_other_host(addresses)
+        if remote is None:
+            return None
+        return (
+            f"{local.name} advertises the loopback address {local.address.host}, which {remote.host} cannot reach"
+            " from another host; bind it to an address that the pool can reach (--bind, or `bind` in Python)"
+        )
 
     def _loopback_member(self) -> Member | None:
         """A member that keeps our pool on this host: this node, or another one if the pool has no other hosts yet."""
         if self._swim.me.address.is_loopback:
             return self._swim.me
-        found = None
-        for member in self._swim.members:
-            if member.is_live and member.address.is_loopback:
-                found = member
-            elif member.is_live and not is_this_host(member.address):
-                return None
-        return found
+        if _first_on_other_host(member.address for member in self._swim.members if member.is_live):
+            return None
+        return next((member for member in self._swim.members if member.is_live and member.address.is_loopback), None)
 
     async def _explain_rejection(self, peer: Address, within: float) -> str | None:
         """Find out what kind of pool has rejected our preview. Returns None if that remains unknown.
@@ -141,6 +136,16 @@ def _real_nomad(peer: Address, unlabelled: Collection[Member]) -> str | None:
 def _safe_commands(server: Address) -> str:
     api = Address(server.ip, NOMAD_HTTP_PORT)
     return f"To look at the cluster safely, run `moot members`, `moot why` or `moot ui` with --address {api}"
+
+
+def _first_on_other_host(addresses: Iterable[Address]) -> Address | None:
+    """The first address that belongs to another host. Each IP is checked once, because a check opens a socket."""
+    local: set[bytes] = set()
+    for address in addresses:
+        if address.ip not in local and not is_this_host(address):
+            return address
+        local.add(address.ip)
+    return None
 
 
 def is_this_host(address: Address) -> bool:
