@@ -47,7 +47,7 @@ from moot.gossip.faults.amounts import Seconds, from_text
 from moot.gossip.faults.model import Faults
 from moot.gossip.faults.operations import Operation, apply
 from moot.gossip.faults.selectors import CLONE, check, select
-from moot.gossip.serf.pools import pool_label
+from moot.gossip.serf.pools import PoolKind, pool_label
 
 T = TypeVar("T")
 Setting: TypeAlias = float | int | bool | str
@@ -70,7 +70,7 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
 
     size: Annotated[int, Meta(ge=1, le=10_000)] = 5
     profile: Literal["local", "lan", "wan"] = "local"
-    pool: Literal["serf", "nomad"] = "serf"
+    pool: PoolKind = "serf"
     keys: tuple[str, ...] = ()
     serf: Annotated[int, Meta(ge=0)] = 0
     islands: tuple[str, ...] = ()

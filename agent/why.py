@@ -209,7 +209,7 @@ def _duplicates(facts: Facts) -> Iterator[Problem]:
     ids = defaultdict(list)
     for name, row in facts.members.items():
         if row["Status"] == "alive":
-            ids[(row["Tags"] or {}).get("id")].append(name)
+            ids[facts.tag(name, "id")].append(name)
     for node_id, names in ids.items():
         if node_id and len(names) > 1:
             yield Problem("id", names, f"node id {node_id}")

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from typing import Any, Literal, Protocol, TypeVar
 
 from moot.gossip.net.node import Node
+from moot.gossip.serf.pools import PoolKind
 from moot.http.event_stream import EventRing
 
 T = TypeVar("T")
@@ -21,7 +22,7 @@ class Identity:
     """The agent's name in the pool: `NODE.REGION` in a nomad pool, otherwise the node name."""
     region: str
     datacenter: str
-    pool: Literal["nomad", "serf"]
+    pool: PoolKind
     is_server: bool
     """Whether the agent is a member of the pool. Otherwise it has only the client role."""
 
