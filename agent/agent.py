@@ -29,6 +29,7 @@ from moot.agent.pool_member import PoolMember
 from moot.gossip.counters import Counters, RpcCounters
 from moot.gossip.errors import CommandError, ConfigError, GossipError, LeaveUnderWay
 from moot.gossip.net.node import Node
+from moot.gossip.net.sockets import Zones, listen_socket
 from moot.gossip.record import Address
 from moot.gossip.text import printable
 from moot.http.agent import Identity
@@ -82,7 +83,8 @@ class Agent:
             self.member = PoolMember(
                 settings, logs, rpc=self.rpc_address, node_id=self.node_id, end=self._end_because
             )
-        self.rpc = NomadRpcClient(settings.region, is_server=settings.server.enabled)
+        zones = Zones(*settings.listen_hosts("rpc"), settings.advertise.rpc.host, settings.advertise.serf.host)
+        self.rpc = NomadRpcClient(settings.region, is_server=settings.server.enabled, zones=zones)
         self.client = self._client_mode() if settings.client.enabled else None
         self.rpc_server: NomadRpcServer | None = None
         if rpc_listener is not None:
@@ -91,6 +93,8 @@ class Agent:
             )
         self.http: Sequence[Address] = ()
         """The addresses the HTTP API listens on."""
+        self.http_address: Address | None = None
+        """The advertised address of the HTTP API."""
         self._app = build_app(self, logs.logger("http").debug)
         self.server = HttpServer(self._app, report=self._log_http_error)
         self._configure_http_and_tls()
@@ -183,11 +187,18 @@ class Agent:
                 self.end(1)
 
     async def _listen_http(self) -> None:
-        wanted = self.settings.listen("http")
+        settings = self.settings
         try:
-            self.http = await self.server.listen([(address.host, address.port) for address in wanted])
+            self.http = await self.server.listen(
+                [(host, settings.ports.http) for host in settings.listen_hosts("http")]
+            )
         except OSError as error:
-            raise listen_error("HTTP", " and ".join(map(str, wanted)), error, "--http-port or --http-addr") from error
+            wanted = " and ".join(map(str, settings.listen("http")))
+            raise listen_error("HTTP", wanted, error, "--http-port or --http-addr") from error
+        try:
+            self.http_address = advertised_address(settings, "http", self.http[0].port)
+        except ConfigError:  # the host has no network, but the API still works on loopback
+            self.http_address = self.http[0]
 
     async def _wait_for_cluster(self) -> None:
         """Wait until all agents of the local cluster are listening, so that the first join succeeds."""
@@ -385,9 +396,8 @@ def _listen_rpc(settings: Config) -> tuple[socket.socket | None, Address]:
     address = settings.listen("rpc")[0]
     if not settings.serves_rpc:
         return None, advertised_address(settings, "rpc", address.port)
-    family = socket.AF_INET6 if ":" in address.host else socket.AF_INET
     try:
-        listener = socket.create_server((address.host, address.port), family=family, backlog=RPC_BACKLOG)
+        listener = listen_socket(settings.listen_hosts("rpc")[0], address.port, RPC_BACKLOG)
     except OSError as error:
         raise listen_error("RPC", address, error, "--bind or --rpc-port") from error
     return listener, advertised_address(settings, "rpc", listener.getsockname()[1])

@@ -1,7 +1,7 @@
 """The client role: a list of servers, refreshed over Nomad's RPC."""
 
 import contextlib
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from random import shuffle
 from typing import Final
 
@@ -22,8 +22,21 @@ TIMEOUT: Final = 5.0
 REFRESH_MIN: Final = 1.0
 REFRESH_MAX: Final = 10.0
 """Bounds of the refresh interval in seconds. The interval doubles while the server list is unchanged."""
+CALLS_MAX: Final = 64
+"""Maximum number of configured addresses that are asked at a time."""
 NEVER: Final = "2562047h47m16.854775807s"
 """Go's maximum duration. Nomad reports it as `last_heartbeat` until a server has responded."""
+
+
+class WrongRegion(NomadRpcError):
+    """A server has responded, but its pool has no live server in the client's region."""
+
+    def __init__(self, region: str, others: Collection[str]) -> None:
+        self.problem = (
+            f"no live server is in this client's region, {region}; the servers are in: {', '.join(sorted(others))}."
+            " Set --region to one of them"
+        )
+        super().__init__(self.problem)
 
 
 class ClientMode:
@@ -42,10 +55,18 @@ class ClientMode:
         self._log = log
         self._responded_at: float | None = None
         self._next_refresh = 0.0
+        self._problem = "no server has responded yet"
 
     def follow(self, node: Node) -> None:
         """Read the servers from the local member list instead of over RPC, until `set_servers` overrides them."""
-        self._node = node
+        self._node, self._problem = node, ""
+
+    @property
+    def problem(self) -> str:
+        """Why the client is unhealthy, or an empty string if a server of its region has responded."""
+        if not (self.servers or self._configured):
+            return "no known servers"
+        return self._problem
 
     @property
     def servers(self) -> list[str]:
@@ -68,26 +89,32 @@ class ClientMode:
             self._next_refresh = max(self._next_refresh, trio.current_time() + pause)
 
     async def refresh(self) -> bool:
-        """Fetch the list of live servers from a known server. Returns False if none responds.
+        """Fetch the list of live servers from a known server. Returns False if none of this region responds.
 
         If no known server responds, the configured names are resolved again, in case their addresses have changed.
         """
         asked = self.servers
         try:
             found = await self._ask(asked) if self._node is None else asked
-        except NomadRpcError:
-            configured = await self._look_up_configured()
-            if not self.servers:
-                self._servers = asked = configured
+        except NomadRpcError as error:
             try:
-                found = await self._ask(configured)
-            except NomadRpcError as error:
-                self._log.warn("no server responds", servers=",".join(self._servers), reason=error)
+                found = await self._ask_configured(error)
+            except NomadRpcError as failure:
+                if self.servers is asked:
+                    self._report(failure)
                 return False
-        self._responded_at = trio.current_time()
+        self._responded_at, self._problem = trio.current_time(), ""
         if self.servers is asked:  # do not overwrite a list that an operator set during the call
             self._replace(found)
         return True
+
+    def _report(self, failure: NomadRpcError) -> None:
+        if isinstance(failure, WrongRegion):
+            self._problem = failure.problem
+            self._log.warn(self._problem)
+        else:
+            self._problem = f"no server responds: {failure}" if self._servers else f"no known servers: {failure}"
+            self._log.warn("no server responds", servers=",".join(self._servers), reason=failure)
 
     async def _ask(self, servers: list[str]) -> list[str]:
         """Fetch the addresses of the region's live servers. Raises NomadRpcError."""
@@ -96,8 +123,55 @@ class ClientMode:
         except NoResponse:
             raise
         except NomadRpcError:  # listing members requires an access token
+            await self._check_region(servers)
             return await self._rpc.call_any(servers, "Status.Peers", list[str], stale=True)
-        return self._addresses(response.members)
+        found = self._addresses(response.members)
+        if not found and response.server_region != self._region:
+            await self._check_region(servers)
+        return found
+
+    async def _check_region(self, servers: list[str]) -> None:
+        """Raises WrongRegion if the servers know no live server in the client's region."""
+        regions = await self._rpc.call_any(servers, "Region.List", list[str])
+        if regions and self._region not in regions:
+            raise WrongRegion(self._region, regions)
+
+    async def _ask_configured(self, failure: NomadRpcError) -> list[str]:
+        """Ask every address of every configured server at once, and return the first list of servers.
+
+        Raises the most telling error, or `failure` if there is no other. If the client knows no servers yet, it
+        then keeps the addresses, so that the HTTP API can show them.
+        """
+        lists: list[list[str]] = []
+        errors = [failure]
+        tried: list[str] = []
+        calls = trio.CapacityLimiter(CALLS_MAX)
+
+        async def ask(address: str) -> None:
+            try:
+                async with calls:
+                    lists.append(await self._ask([address]) or [address])
+                nursery.cancel_scope.cancel()
+            except NomadRpcError as error:
+                errors.append(error)
+
+        async def look_up(target: str) -> None:
+            try:
+                for address in await self._look_up(target):
+                    if address not in tried:
+                        tried.append(address)
+                        nursery.start_soon(ask, address)
+            except ResolveError as error:
+                errors.append(NoResponse(str(error)))
+
+        async with trio.open_nursery() as nursery:
+            for target in self._configured:
+                nursery.start_soon(look_up, target)
+        if lists:
+            return lists[0]
+        if not self._servers:
+            self._servers[:] = tried
+        raise next((error for error in errors if isinstance(error, WrongRegion)), errors[-1])
 
     def _addresses(self, members: Sequence[MemberInfo]) -> list[str]:
         """The RPC addresses of the region's live servers."""
@@ -116,14 +190,9 @@ class ClientMode:
             shuffle(self._servers)  # spread the clients across the servers
             self._log.debug("servers changed", servers=",".join(self._servers))
 
-    async def _look_up_configured(self) -> list[str]:
-        found = []
-        for target in self._configured:
-            try:
-                found.append(await _look_up(target))
-            except ResolveError as error:
-                self._log.debug("server not found", given=target, reason=error)
-        return found
+    async def _look_up(self, target: str) -> list[str]:
+        """Resolve `HOST[:PORT]` to all its addresses, each as `ip:port`. Raises ResolveError."""
+        return [str(address) for address in await resolve_target(target, PORT, TIMEOUT, self._rpc.zones)]
 
     # ---- for the HTTP API
 
@@ -135,25 +204,33 @@ class ClientMode:
         found: list[str] = []
         errors: list[str] = []
 
-        async def ping(target: str) -> None:
+        async def ping(address: str, failures: list[str]) -> None:
             try:
-                address = await _look_up(target)
+                await self._rpc.call(address, "Status.Ping", dict, within=TIMEOUT)
+                found.append(address)
+            except NomadRpcError as error:
+                failures.append(f"Server at address {address} failed ping: {error}")
+
+        async def ping_all(target: str) -> None:
+            try:
+                resolved = await self._look_up(target)
             except PortError:
                 errors.append(f"address {target.rpartition(':')[2]}: invalid port")
             except ResolveError as error:
                 errors.append(str(error))
             else:
-                try:
-                    await self._rpc.call(address, "Status.Ping", dict, within=TIMEOUT)
-                    found.append(address)
-                except NomadRpcError as error:
-                    errors.append(f"Server at address {address} failed ping: {error}")
+                failures: list[str] = []
+                async with trio.open_nursery() as pings:
+                    for address in resolved:
+                        pings.start_soon(ping, address, failures)
+                if len(failures) == len(resolved):
+                    errors.append(failures[0])
 
         async with trio.open_nursery() as nursery:
             for target in addresses:
-                nursery.start_soon(ping, target)
+                nursery.start_soon(ping_all, target)
         if found:
-            self._node = None
+            self._node, self._problem = None, ""
             self._next_refresh = trio.current_time() + REFRESH_MAX
             self._replace(found)
         return errors
@@ -168,8 +245,3 @@ class ClientMode:
             "node_id": self._node_id,
             "num_allocations": "0",
         }
-
-
-async def _look_up(target: str) -> str:
-    """Resolve `HOST[:PORT]` to `ip:port`. Raises ResolveError."""
-    return str((await resolve_target(target, PORT, TIMEOUT))[0])

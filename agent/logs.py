@@ -21,6 +21,7 @@ import trio
 from moot.gossip.counters import Counters
 from moot.gossip.net.event_feed import EventsLost, SnapshotNote, StreamRefused
 from moot.gossip.rate_limit import per_subject
+from moot.gossip.record import Address
 from moot.gossip.serf.events import (
     CommandDone,
     MemberChange,
@@ -170,9 +171,13 @@ def _quoted(text: str) -> str:
 
 
 class EventLog:
-    """Writes the events of a node to the log. `own_name` is the local member's name."""
+    """Writes the events of a node to the log. `own_name` is the local member's name.
 
-    def __init__(self, log: Log, *, own_name: str) -> None:
+    `udp_problem` returns the local cause why UDP does not work with a peer, or an empty string if it knows none.
+    """
+
+    def __init__(self, log: Log, *, own_name: str, udp_problem: Callable[[Address], str] = lambda peer: "") -> None:
+        self._udp_problem = udp_problem
         self._log = log
         self._own_name = own_name
         self._limiter_for = per_subject(1 / REPEAT_AFTER, 1)
@@ -206,9 +211,8 @@ class EventLog:
                     seconds=f"{seconds:.1f}",
                 )
             case StreamPingOnly(member) if is_new("udp", member.name):
-                log.warn(
-                    "member answers over TCP but not UDP; is UDP blocked?", name=member.name, address=member.address
-                )
+                cause = self._udp_problem(member.address) or "is UDP blocked?"
+                log.warn(f"member answers over TCP but not UDP; {cause}", name=member.name, address=member.address)
             case NameConflict(existing, offered) if is_new("conflict", existing.name):
                 log.error(
                     "two members have the same name; the first is kept",
@@ -261,7 +265,7 @@ class EventLog:
             if self._names.get(node_id) == name:
                 del self._names[node_id]
             return
-        if not any(address.ip) and self._is_new("address", name):
+        if address.is_wildcard and self._is_new("address", name):
             self._log.warn("member advertises an address that others cannot reach", name=name, address=address)
         if node_id:
             other = self._names.get(node_id, name)

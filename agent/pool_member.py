@@ -7,6 +7,7 @@ from typing import Final
 
 import trio
 
+from moot.agent.address_watch import AddressWatch
 from moot.agent.config import NOMAD_TAGS, Config
 from moot.agent.config.identity import ignored_keyring, listen_error, node_settings, overruled_key, reloaded_tags
 from moot.agent.event_handlers import Delivery, Handlers, parse_handler
@@ -74,6 +75,8 @@ class PoolMember:
         handlers = [parse_handler(spec) for spec in settings.moot.event_handlers]
         self._handlers = Handlers(self.node, self._delivery, self._log, handlers, settings.moot.handler_timeout)
         self.joining = Joiner(self.node, self._log)
+        self.address_watch = AddressWatch()
+        """Watches the gossip addresses once the node has started."""
         self._node_scope = trio.CancelScope()
         self._may_log = trio.Event()
         self._logged = trio.Event()
@@ -90,6 +93,8 @@ class PoolMember:
         except ConfigError as error:
             advice = "; use a different --bind or --serf-port" if isinstance(error.__cause__, OSError) else ""
             raise ConfigError(f"{error}{advice}") from error
+        self.address_watch = AddressWatch(self.node.bind_address, self.node.address)
+        nursery.start_soon(self.address_watch.run, self._log)
 
     async def _run_node(self, task_status: trio.TaskStatus[None]) -> None:
         with self._node_scope:
@@ -122,7 +127,7 @@ class PoolMember:
             )
         )
         try:
-            self.ipc_address = await server.listen(address.host, address.port)
+            self.ipc_address = await server.listen(settings.moot.ipc_addr.host, address.port)
         except OSError as error:
             raise listen_error("the client RPC", address, error, "--ipc-addr") from error
         nursery.start_soon(server.serve)
@@ -134,7 +139,9 @@ class PoolMember:
         self._may_log.set()
 
     async def _write_events(self, task_status: trio.TaskStatus[None]) -> None:
-        event_log = EventLog(self._logs.logger("serf"), own_name=self._settings.gossip_name)
+        event_log = EventLog(
+            self._logs.logger("serf"), own_name=self._settings.gossip_name, udp_problem=self._udp_problem
+        )
         with self.node.subscribe() as events:
             task_status.started()
             await self._may_log.wait()
@@ -144,6 +151,15 @@ class PoolMember:
                     event_log(event)
                 nursery.cancel_scope.cancel()
         self._logged.set()
+
+    def _udp_problem(self, peer: Address) -> str:
+        """The cause on this host, if there is one, why a member answers over TCP but not over UDP."""
+        bound = self.node.bind_address
+        if lost := self.address_watch.lost():
+            return f"this agent's address {lost.host} is no longer on this host"
+        if not bound.is_wildcard and len(bound.plain.ip) != len(peer.plain.ip):
+            return f"this agent is bound to {bound.host}, in the other IP family; --bind 0.0.0.0 serves both"
+        return ""
 
     async def finish_log(self) -> None:
         """Wait briefly for the last events to be logged."""

@@ -62,6 +62,8 @@ class Facts(Struct, frozen=True, kw_only=True):
     """Events from the last few minutes."""
     join_errors: Mapping[str, str] = field(default_factory=dict)
     """The errors of the last attempt to join, by address."""
+    lost_address: str = ""
+    """The observer's gossip address, if its host no longer has it."""
 
     def with_status(self, status: str) -> list[str]:
         """The names of the other members with this status."""
@@ -112,6 +114,9 @@ class Problem(Struct, frozen=True):
 
 def find_problems(facts: Facts) -> list[Problem]:
     """Find all problems, listing causes before their effects."""
+    if facts.lost_address:  # this explains everything else that the observer sees
+        evidence = f"{facts.lost_address} is no longer on this host"
+        return [Problem("lost", [facts.observer], evidence, list(facts.members))]
     # a failed join already explains any refused messages
     causes = [*_lost_leader(facts), *(list(_failed_joins(facts)) or _refused(facts)), *_wrong_addresses(facts)]
     explained = {name for problem in causes for name in problem.members}
@@ -150,7 +155,7 @@ def _wrong_addresses(facts: Facts) -> Iterator[Problem]:
 
 
 def _refused(facts: Facts) -> Iterator[Problem]:
-    """Find senders with the wrong key or label. Failed members are identified by name, other senders by host."""
+    """Find senders with the wrong key or label. Members are identified by name, strangers by host."""
     reasons = {
         (event["name"], "label" if "label" in event["reason"] else "key"): event["reason"]
         for event in facts.events
@@ -158,7 +163,10 @@ def _refused(facts: Facts) -> Iterator[Problem]:
     }
     for (host, situation), reason in reasons.items():
         names = [name for name in facts.with_status("failed") if facts.members[name]["Addr"] == host]
-        yield Problem(situation, names or [host], reason)
+        if names:
+            yield Problem(situation, names, reason)
+        else:
+            yield Problem("stranger", [host], reason)
 
 
 def _silent(facts: Facts, explained: Collection[str]) -> Iterator[Problem]:
@@ -215,7 +223,8 @@ def _duplicates(facts: Facts) -> Iterator[Problem]:
             yield Problem("id", names, f"node id {node_id}")
     conflicts = {event["member"]["name"]: event["other"] for event in facts.events if event["kind"] == "conflict"}
     for name, other in conflicts.items():
-        yield Problem("name", [name], f"the other agent is at {other}")
+        if name in facts.members and other != address_of(facts.members[name]):  # otherwise the name has since moved
+            yield Problem("name", [name], f"the other agent is at {other}")
 
 
 def _accusations(facts: Facts) -> Iterator[Problem]:

@@ -1,6 +1,6 @@
 """Settings for the gossip protocols. They are validated on creation and are immutable.
 
-The defaults and the three profiles match config.go in memberlist and Serf. Durations are in seconds.
+The defaults and the three profiles follow config.go in memberlist and Serf. Durations are in seconds.
 """
 
 from dataclasses import dataclass, fields
@@ -15,6 +15,8 @@ EVENT_SLOTS_MAX = 1 << 16
 """Maximum number of slots in Serf's event buffer; Serf uses 512, and Nomad 2,048."""
 META_MAX = 512
 """Maximum size of a member's metadata in bytes, as in memberlist. Serf stores the encoded tags there."""
+PACKET_SIZE = 1280 - 40 - 8
+"""The largest UDP payload that every IPv6 path carries (RFC 8200, section 5). It also fits through VPN tunnels."""
 
 
 def _require(condition: bool, text: str) -> None:
@@ -65,16 +67,21 @@ class SwimConfig:
     """Maximum number of extra push/pulls per minute while many members are joining; 0 disables them."""
     stream_timeout: float = 10.0
     dead_node_reclaim_time: float = 0.0
-    """Time after which a dead member's name may be reused at another address; 0 means never."""
-    packet_size_max: int = 1400
-    """Maximum size of a packet in bytes, with label and encryption but no checksum (memberlist's UDPBufferSize)."""
+    """Time after which a dead member's name may move to another address without a check; 0 means never."""
+    packet_size_max: int = PACKET_SIZE
+    """Maximum UDP payload in bytes. A single message that is larger is sent in a packet of its own.
+
+    Deviation: memberlist fills packets up to 1,400 bytes, and they usually shrink because it compresses them."""
     packet_overhead: int = 0
     """Number of bytes added to each packet by the label and encryption. Set it to `PacketCodec.overhead`."""
     join_parallel_max: int = 8
-    """Maximum number of addresses that a join tries concurrently."""
+    """Number of addresses that a join tries at first. If they are slow to respond, it tries more."""
     crash_evidence: str = "fail"
     """What to do when a member's host reports that both its UDP and its TCP port are closed: "fail" declares the
     member dead, "suspect" starts a suspicion, "off" does nothing."""
+    crash_evidence_intervals: int = 3
+    """For how many probe intervals the ports must stay closed. A firewall that rejects traffic for this long looks
+    like a crash. With 0, the second attempt follows after 0.2 s."""
     validate_addresses: bool = False
     """Send nothing but pings to a new host until a member on that host has answered. Agents enable this in
     unencrypted pools, where an attacker can announce fake members."""
@@ -115,6 +122,7 @@ LOCAL = SwimConfig(
     gossip_to_the_dead_time=15.0,
     push_pull_interval=15.0,
     stream_timeout=1.0,
+    crash_evidence_intervals=0,  # there are no firewalls to reload within one host
 )
 PROFILES = {"lan": LAN, "wan": WAN, "local": LOCAL}
 

@@ -51,6 +51,10 @@ class StreamDropped(StreamError):
     """The peer accepted the connection but not the request, as memberlist does if the label differs."""
 
 
+class StreamStalled(StreamError):
+    """The peer accepted the connection but did not reply in time, as a paused process does."""
+
+
 class CommandError(GossipError):
     """The command is not allowed in the current state, for example a join after a leave."""
 

@@ -24,7 +24,7 @@ class Address(NamedTuple):
 
     @classmethod
     def parse(cls, host: str, port: int) -> "Address":
-        """Create an address from an IP literal. Raises ValueError if `host` is not one."""
+        """Create an address from an IP literal, and drop its zone. Raises ValueError if `host` is not one."""
         return cls(ipaddress.ip_address(host).packed, port)
 
     @property
@@ -49,6 +49,16 @@ class Address(NamedTuple):
         """Whether the IP address is in 127.0.0.0/8 or is ::1, so that it means "this host" on every host."""
         ip = self.plain.ip
         return ip == LOOPBACK_IPV6 or (len(ip) == 4 and ip[0] == 127)
+
+    @property
+    def is_wildcard(self) -> bool:
+        """Whether the IP address is 0.0.0.0 or ::, which stand for all addresses of a host."""
+        return not any(self.ip)
+
+    @property
+    def needs_zone(self) -> bool:
+        """Whether the IP address is in fe80::/10, so that a socket must be told which interface leads to it."""
+        return len(self.ip) == 16 and self.ip[0] == 0xFE and self.ip[1] & 0xC0 == 0x80
 
     def __str__(self) -> str:
         host = self.host

@@ -269,8 +269,7 @@ class AgentApi:
         agent, problems = self._agent, {}
         roles = request.query.all("type") or ["client"] * (agent.client is not None) + ["server"]
         if "client" in roles:
-            servers = agent.client.servers if agent.client else []
-            problems["client"] = "" if servers else "no known servers" if agent.client else "client not enabled"
+            problems["client"] = agent.client.problem if agent.client else "client not enabled"
         if "server" in roles and agent.identity.is_server:
             try:
                 problems["server"] = "" if await self.leader(request) else "no leader"

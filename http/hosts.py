@@ -15,7 +15,7 @@ from moot.http.messages import HttpError, Request
 
 LABEL = r"[a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?"
 PATTERN = re.compile(rf"\*|(\*\.)?{LABEL}(\.{LABEL})*\.?")
-HOST = re.compile(r"(?:\[(?P<ipv6>[0-9A-Fa-f:.]+)\]|(?P<name>[^\s:\[\]@/?#]+))(?::[0-9]*)?")
+HOST = re.compile(r"(?:\[(?P<ipv6>[0-9A-Fa-f:.]+)(?:%[\w.-]+)?\]|(?P<name>[^\s:\[\]@/?#]+))(?::[0-9]*)?")
 
 
 def host_pattern(text: str) -> str:

@@ -18,6 +18,7 @@ import httptools
 import trio
 from msgspec import Struct
 
+from moot.gossip.net.sockets import listen_socket
 from moot.gossip.record import Address
 from moot.http.messages import (
     HttpError,
@@ -117,14 +118,16 @@ class HttpServer:
 
     async def listen(self, addresses: Sequence[tuple[str, int]]) -> list[Address]:
         """Bind every (IP, port) and return the addresses; port 0 selects a free port. Raises OSError."""
+        bound = []
         try:
             for host, port in addresses:
-                self._listeners += await trio.open_tcp_listeners(port, host=host, backlog=BACKLOG)
+                sock = listen_socket(host, port, BACKLOG)
+                self._listeners.append(trio.SocketListener(trio.socket.from_stdlib_socket(sock)))
+                bound.append(Address.parse(host, sock.getsockname()[1]))
         except OSError:
             await self._close_listeners()
             raise
-        names = (listener.socket.getsockname() for listener in self._listeners)
-        return [Address.parse(name[0].partition("%")[0], name[1]) for name in names]
+        return bound
 
     async def serve(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Accept connections until `stop` is called."""
@@ -160,7 +163,7 @@ class HttpServer:
         """Serve a connection; trio closes it afterwards."""
         self.counters.connections += 1
         try:
-            client = stream.socket.getpeername()[0]
+            client = stream.socket.getpeername()[0].removeprefix("::ffff:")
         except OSError:  # the client has disconnected already
             return
         connection = HttpConnection(self, stream, client)

@@ -45,7 +45,7 @@ THIRD_PARTY = {
     "gossip.swim": {"msgspec"},
     "gossip.serf": {"msgspec"},
     "gossip.wire": {"cryptography", "msgspec"},
-    "gossip.net": {"trio", "msgspec"},
+    "gossip.net": {"trio", "msgspec", "ifaddr"},
     "gossip.sim": {"msgspec"},
     "http": {"trio", "httptools", "msgspec", "prometheus_client"},
     "agent": {"trio", "click", "msgpack", "msgspec", "cryptography", "hcl2", "lark"},

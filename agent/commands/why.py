@@ -121,6 +121,7 @@ def _ask_moot(client: ApiClient, address: str) -> Facts:
         if missing:
             with closing(client.query(PING, timeout=PING_TIMEOUT)) as replies:
                 missing -= {reply["from"] for reply in replies if reply["type"] == "ack"}
+    summary = client.agent()
     return Facts(
         observer=listed.observer,
         address=address,
@@ -128,7 +129,8 @@ def _ask_moot(client: ApiClient, address: str) -> Facts:
         view={row["name"]: row for row in rows},
         unanswered=sorted(missing),
         events=list(EventFollower(client, [("since", SINCE), ("follow", "false")])),
-        join_errors=client.agent()["join_errors"],
+        join_errors=summary["join_errors"],
+        lost_address=summary.get("lost_address", ""),  # older agents do not report it
     )
 
 

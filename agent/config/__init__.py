@@ -28,7 +28,7 @@ from moot.agent.config.values import (
     Port,
     Secret,
 )
-from moot.gossip.config import PROFILES, SerfConfig, SwimConfig
+from moot.gossip.config import PACKET_SIZE, PROFILES, SerfConfig, SwimConfig
 from moot.gossip.record import Address
 from moot.gossip.serf.pools import NOMAD_LABEL, PoolKind
 from moot.http.agent import ApiSettings
@@ -135,9 +135,12 @@ class Moot(Struct):
     snapshot: Annotated[str, "file of known members; defaults to a file in data_dir"] = ""
     replay: Annotated[bool, "deliver the pool's past user events on the first join"] = False
     conflict: Annotated[Conflict, "action on a name conflict; serf pools default to exit"] = "exit"
+    packet_size: Annotated[
+        int, Meta(ge=512, le=16_384), "maximum UDP payload of gossip in bytes: the path's MTU minus 48"
+    ] = PACKET_SIZE
     crash_evidence: Annotated[CrashEvidence, "how to treat a member whose ports are closed"] = "fail"
     reclaim_after: Annotated[
-        Duration, "time until a failed member's name may move to a new address; 0s: only if its ports are closed"
+        Duration, "time until a failed member's name may move to a new address without a check; 0s: never"
     ] = Duration("0")
     reconnect_timeout: Annotated[Interval, "how long to keep failed members; serf pools default to 24h"] = Interval(
         "24h"
@@ -214,22 +217,28 @@ class Config(Struct, kw_only=True):
     def api(self) -> ApiSettings:
         return ApiSettings(token=self.moot.token, prometheus_metrics=self.telemetry.prometheus_metrics)
 
+    def listen_hosts(self, service: Service) -> list[str]:
+        """The IP addresses a service listens on, with their zones. Only HTTP can have more than one."""
+        hosts: list[str] = (getattr(self.addresses, service) or self.bind_addr).split()
+        wildcards = [host for host in hosts if Address.parse(host, 0).is_wildcard]
+        return wildcards[:1] or hosts  # a wildcard includes all other addresses
+
     def listen(self, service: Service) -> list[Address]:
-        """The addresses a service listens on. Only HTTP can have more than one."""
-        hosts = (getattr(self.addresses, service) or self.bind_addr).split()
-        return [Address.parse(host, getattr(self.ports, service)) for host in hosts]
+        """The addresses a service listens on, with their port."""
+        return [Address.parse(host, getattr(self.ports, service)) for host in self.listen_hosts(service)]
 
     def advertised(self, service: Service) -> Address | None:
         """The configured advertise address of a service. As in Nomad, 0.0.0.0 counts as not set."""
         given: Endpoint = getattr(self.advertise, service)
         address = given.address(getattr(self.ports, service)) if given else None
-        return address if address and any(address.ip) else None
+        return address if address and not address.is_wildcard else None
 
     def protocol(self) -> tuple[SwimConfig, SerfConfig]:
         """Build the SWIM and Serf configurations. Raises ConfigError."""
         moot = self.moot
         swim = replace(
             PROFILES[moot.profile],
+            packet_size_max=moot.packet_size,
             crash_evidence=moot.crash_evidence,
             dead_node_reclaim_time=moot.reclaim_after,
             **{name: value for name, value in msgspec.structs.asdict(moot.timing).items() if value is not None},

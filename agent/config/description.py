@@ -17,7 +17,6 @@ import trio
 
 from moot import __version__
 from moot.agent.config import Config
-from moot.agent.config.identity import advertised_address
 from moot.gossip.counters import Counters
 from moot.http.durations import duration_text
 
@@ -67,7 +66,7 @@ def nomad_config(agent: "Agent") -> dict[str, object]:
             "Serf": serf.host,
         },
         "AdvertiseAddrs": {
-            "HTTP": str(advertised_address(settings, "http", agent.http[0].port)),
+            "HTTP": str(agent.http_address),
             "RPC": str(agent.rpc_address),
             "Serf": str(member.node.address if member else settings.advertised("serf") or ""),
         },
@@ -206,6 +205,7 @@ def statistics(agent: "Agent") -> dict[str, dict[str, str]]:
 def summary(agent: "Agent") -> dict[str, object]:
     """The part of /v1/moot/agent that comes from the settings and the node."""
     node = agent.member.node if agent.member else None
+    lost = agent.member.address_watch.lost() if agent.member else None
     return {
         "counters": flatten_counters(node.counters) if node else {},
         "encrypted": node is not None and node.encrypted,
@@ -213,6 +213,7 @@ def summary(agent: "Agent") -> dict[str, object]:
         "http_addresses": list(map(str, agent.http)),
         "join_errors": agent.member.joining.errors if agent.member else {},
         "label": agent.settings.moot.label,
+        "lost_address": lost.host if lost else "",
         "pid": os.getpid(),
         "profile": agent.settings.moot.profile,
         "uptime": round(time.monotonic() - agent.started_at, 3),

@@ -14,8 +14,8 @@ from moot.agent.keyring import key_id
 from moot.gossip.config import WireConfig
 from moot.gossip.errors import ConfigError
 from moot.gossip.net.files import load_keys, replace_file
+from moot.gossip.net.interfaces import advertised
 from moot.gossip.net.node import NodeSettings
-from moot.gossip.net.settings import advertised
 from moot.gossip.record import Address
 from moot.gossip.swim.members import VERSIONS
 from moot.http.hosts import own_names
@@ -122,14 +122,14 @@ def advertised_address(settings: Config, service: Service, port: int) -> Address
     given, gossip = settings.advertised(service), settings.advertised("serf")
     if given is not None:
         return advertised((given.host, given.port), bound)
-    if gossip is not None and not any(bound.ip):
+    if gossip is not None and bound.is_wildcard:
         return Address(gossip.ip, port)
     return advertised(None, bound)
 
 
 def listen_error(service: str, address: object, error: OSError, options: str) -> ConfigError:
     """Build the error for an address that cannot be bound. `options` lists the flags that change the address."""
-    reason = os.strerror(error.errno) if error.errno else str(error)
+    reason = error.strerror or str(error)
     return ConfigError(f"{service} cannot listen on {address}: {reason}; use a different {options}")
 
 
@@ -178,9 +178,9 @@ def node_settings(settings: Config, rpc: Address, identifier: str) -> NodeSettin
     return NodeSettings(
         name=settings.gossip_name,
         pool=moot.pool,
-        bind_host=bind.host,
+        bind_host=settings.listen_hosts("serf")[0],
         bind_port=bind.port,
-        advertise=(given.host, given.port) if given else None,
+        advertise=(settings.advertise.serf.host, given.port) if given else None,
         tags=server_tags(settings, rpc, identifier) if nomad else moot.tags,
         swim=swim,
         serf=serf,

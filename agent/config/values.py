@@ -12,9 +12,11 @@ from typing import Annotated, Self, TypeAlias
 
 from msgspec import Meta, inspect
 
+from moot.agent.config.templates import expand_templates
 from moot.agent.event_handlers import parse_handler
 from moot.agent.keyring import decode_key
 from moot.agent.logs import LEVELS, MODULES
+from moot.gossip.net.targets import host_of
 from moot.gossip.record import Address
 from moot.http.durations import duration_text, read_duration
 from moot.http.hosts import host_pattern
@@ -69,30 +71,37 @@ class Ip(str):
     """an IP address, or a resolvable host name"""
 
     def __new__(cls, text: str = "") -> Self:
-        return super().__new__(cls, text and _resolve(text))
+        return super().__new__(cls, text and _resolve(expand_templates(text)))
 
 
 class Ips(str):
     """IP addresses separated by spaces"""
 
     def __new__(cls, text: str = "") -> Self:
-        return super().__new__(cls, " ".join(map(_resolve, text.split())))
+        return super().__new__(cls, " ".join(map(_resolve, expand_templates(text).split())))
 
 
 class Endpoint(str):
     """an IP address or a host name, with or without :PORT"""
 
     def __new__(cls, text: str = "") -> Self:
-        host, port = cls._split(text)
+        host, port = cls._split(expand_templates(text))
         if port and not (host and port.isascii() and port.isdigit() and int(port) < 65536):
             raise ValueError
         ip = host and _resolve(host)
-        return super().__new__(cls, str(Address.parse(ip, int(port))) if port else ip)
+        if not port:
+            return super().__new__(cls, ip)
+        return super().__new__(cls, f"[{ip}]:{int(port)}" if ":" in ip else f"{ip}:{int(port)}")
 
     @staticmethod
     def _split(text: str) -> tuple[str, str]:
         host, _, port = text.rpartition(":") if text.count(":") == 1 or "]:" in text else (text, "", "")
         return host.strip("[]"), port
+
+    @property
+    def host(self) -> str:
+        """The IP address, with its zone if it has one."""
+        return self._split(self)[0]
 
     def address(self, port: int) -> Address:
         """Convert to an Address, using `port` as the default port."""
@@ -161,12 +170,14 @@ class HostPattern(str):
 
 
 def _resolve(host: str) -> str:
+    """An IP address as it is, or the first address of a host name, preferring IPv4. Raises ValueError."""
     with contextlib.suppress(ValueError):
         return str(ipaddress.ip_address(host.strip("[]")))
     try:
-        return socket.gethostbyname(host)
+        results = socket.getaddrinfo(host, 0, type=socket.SOCK_STREAM)
     except OSError as error:
         raise ValueError(f"must be an IP address or a resolvable host name: {host}: {error.strerror}") from None
+    return host_of(min(results, key=lambda result: result[0] != socket.AF_INET)[4])
 
 
 def allowed(kind: inspect.Type) -> str:

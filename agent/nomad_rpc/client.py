@@ -1,5 +1,6 @@
 """Calls servers over Nomad's RPC."""
 
+import contextlib
 import os
 import ssl
 from typing import Final, TypeVar
@@ -10,6 +11,7 @@ import trio
 from moot.agent.nomad_rpc import Header, MessageReader, Mode, encode_request
 from moot.agent.serf_rpc.protocol import decode
 from moot.gossip.errors import WireError
+from moot.gossip.net.sockets import Zones
 from moot.gossip.net.streams import wrong_port
 from moot.gossip.record import Address
 from moot.http.agent_api import MembersResponse
@@ -49,7 +51,8 @@ class NomadRpcClient:
     forward the request.
     """
 
-    def __init__(self, region: str, *, is_server: bool) -> None:
+    def __init__(self, region: str, *, is_server: bool, zones: Zones | None = None) -> None:
+        self.zones = zones or Zones()
         self._region = region
         self._is_server = is_server
         self.tls: ssl.SSLContext | None = None
@@ -106,7 +109,10 @@ class NomadRpcClient:
 
     async def _exchange(self, address: str, server_name: str, request: bytes) -> tuple[Header, bytes]:
         host, _, port = address.rpartition(":")
-        stream: trio.abc.Stream = await trio.open_tcp_stream(host.strip("[]"), int(port))
+        host = host.strip("[]")
+        with contextlib.suppress(ValueError):  # a peer may have announced something other than an IP address
+            host = self.zones.host(Address.parse(host, 0))
+        stream: trio.abc.Stream = await trio.open_tcp_stream(host, int(port))
         try:
             if self.tls is not None:
                 await stream.send_all(bytes([Mode.TLS]))

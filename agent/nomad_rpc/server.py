@@ -83,7 +83,7 @@ class NomadRpcServer:
     async def _accept(self, stream: trio.SocketStream) -> None:
         """Serve one connection; the caller closes it."""
         try:
-            ip: str = stream.socket.getpeername()[0]
+            ip: str = stream.socket.getpeername()[0].removeprefix("::ffff:")
         except OSError:  # the client has disconnected already
             return
         per_client = self._limits.connections_per_client_max

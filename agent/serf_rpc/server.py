@@ -10,6 +10,7 @@ from typing import Final
 import trio
 
 from moot.agent.serf_rpc.session import ServedAgent, Session
+from moot.gossip.net.sockets import listen_socket
 from moot.gossip.net.transport import to_address
 from moot.gossip.record import Address
 
@@ -34,8 +35,9 @@ class RpcServer:
 
     async def listen(self, host: str, port: int) -> Address:
         """Bind and return the address. Port 0 selects a free port. Raises OSError."""
-        self._listeners = await trio.open_tcp_listeners(port, host=host)
-        return to_address(*self._listeners[0].socket.getsockname()[:2])
+        sock = listen_socket(host, port)
+        self._listeners = [trio.SocketListener(trio.socket.from_stdlib_socket(sock))]
+        return to_address(host, sock.getsockname()[1])
 
     async def serve(self) -> None:
         """Serve clients until cancelled, which closes all connections."""

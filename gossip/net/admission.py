@@ -8,12 +8,11 @@ Deviation: memberlist begins a join by sending its own state, which the peer mer
 peer's pool with a push/pull that lists no members. The peer replies with its table, and has nothing to merge.
 """
 
-import socket
 from collections.abc import Collection, Iterable
-from contextlib import suppress
 from typing import Final
 
 from moot.gossip.errors import CryptoError, StreamDropped, StreamError
+from moot.gossip.net.interfaces import is_this_host
 from moot.gossip.net.streams import Streams
 from moot.gossip.record import Address
 from moot.gossip.serf.members import decode_tags
@@ -146,16 +145,3 @@ def _first_on_other_host(addresses: Iterable[Address]) -> Address | None:
             return address
         local.add(address.ip)
     return None
-
-
-def is_this_host(address: Address) -> bool:
-    """Whether an IP address belongs to this host. Sends nothing."""
-    if address.is_loopback:
-        return True
-    family = socket.AF_INET6 if ":" in address.host else socket.AF_INET
-    with suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as probe:
-        probe.bind((address.host, 0))
-        # Some hosts let programs bind to any address (ip_nonlocal_bind), but have no route from a foreign one.
-        probe.connect((address.host, address.port))
-        return True
-    return False

@@ -14,7 +14,15 @@ from typing import Any, TypeAlias, TypeVar, cast
 import trio
 
 from moot.gossip.counters import Counters
-from moot.gossip.errors import CommandError, ConfigError, CryptoError, NameTaken, StreamError, WireError
+from moot.gossip.errors import (
+    CommandError,
+    ConfigError,
+    CryptoError,
+    NameTaken,
+    StreamError,
+    StreamStalled,
+    WireError,
+)
 from moot.gossip.net.admission import Admission
 from moot.gossip.net.event_feed import (
     BUFFER,
@@ -25,11 +33,11 @@ from moot.gossip.net.event_feed import (
     PeerUnreadable,
     SnapshotNote,
 )
+from moot.gossip.net.interfaces import advertised
 from moot.gossip.net.message_queue import MessageQueue
 from moot.gossip.net.settings import NodeSettings as NodeSettings
-from moot.gossip.net.settings import advertised
 from moot.gossip.net.streams import Streams, count_messages
-from moot.gossip.net.targets import JoinOutcome, ResolveError, resolve_targets
+from moot.gossip.net.targets import JoinOutcome, join_targets, resolve_target
 from moot.gossip.net.transport import CATCH_UP_MAX, CATCH_UP_TIME, ByteStream, Transport
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.context import SerfState
@@ -196,22 +204,17 @@ class Node:
         addresses of live members, including the local one, count as joined without being contacted. Raises
         CommandError during and after a leave, and when the node stops.
         """
-        resolved = await resolve_targets(targets, self.bind_address.port, self.settings.swim.stream_timeout)
+        port, timeout = self.bind_address.port, self.settings.swim.stream_timeout
+        assert self._transport is not None
+        zones = self._transport.zones
+
+        async def join(addresses: Sequence[Address]) -> JoinDone:
+            done = await self._command(self.serf.join, addresses, replay)
+            assert isinstance(done, JoinDone)
+            return done
+
         live = {member.address for member in self.members() if skip_live and member.status is MemberStatus.ALIVE}
-        addresses = [address for entry in resolved if not isinstance(entry, ResolveError) for address in entry]
-        to_join = [address for address in dict.fromkeys(addresses) if address not in live]
-        done = await self._command(self.serf.join, to_join, replay)
-        assert isinstance(done, JoinDone)
-        causes = dict(done.results)
-        outcomes = []
-        for target, entry in zip(targets, resolved, strict=True):
-            if isinstance(entry, ResolveError):
-                outcomes.append(JoinOutcome(target, None, str(entry)))
-            else:
-                outcomes += [
-                    JoinOutcome(target, address, causes.get(address), address in done.refused) for address in entry
-                ]
-        return outcomes
+        return await join_targets(targets, lambda target: resolve_target(target, port, timeout, zones), join, live)
 
     async def leave(self) -> None:
         """Leave the pool. The node keeps responding to its peers until `run` is cancelled."""
@@ -445,6 +448,8 @@ class Node:
                 self._unreadable.add(PeerUnreadable(to), to)
             if isinstance(error.__cause__, ConnectionRefusedError):
                 self._drive(self.serf.on_refused, to, "stream")
+            if isinstance(error, StreamStalled):
+                self._drive(self.serf.on_stalled, to)
             self._drive(self.serf.on_stream_end, ticket, None, str(error))
         else:
             self._drive(self.serf.on_stream_end, ticket, reply)

@@ -1,13 +1,8 @@
 """The settings of a node, and the objects created from them."""
 
-import fcntl
 import functools
-import ipaddress
 import os
-import socket
-import struct
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -19,41 +14,10 @@ from moot.gossip.net.files import load_keys, save_keys
 from moot.gossip.net.snapshotter import Snapshotter
 from moot.gossip.net.timers import Timers
 from moot.gossip.net.transport import Transport
-from moot.gossip.record import Address
 from moot.gossip.serf.pools import PoolKind
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.members import VERSIONS
 from moot.gossip.wire.keyring import NONCE_SIZE, Keyring
-
-_SIOCGIFADDR = 0x8915
-
-
-def interface_addresses() -> Iterator[ipaddress.IPv4Address]:
-    """The first IPv4 address of each interface that has one, in the kernel's order (Linux, netdevice(7))."""
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
-        for _, name in socket.if_nameindex():
-            with suppress(OSError):  # an interface without an IPv4 address
-                response = fcntl.ioctl(sock, _SIOCGIFADDR, struct.pack("40s", name.encode()))
-                yield ipaddress.IPv4Address(response[20:24])
-
-
-def advertised(advertise: tuple[str, int] | None, bound: Address) -> Address:
-    """The address at which other members reach this node: `advertise` if it is set, otherwise the bound address.
-
-    Port 0 stands for the bound port. A wildcard bind address is replaced by the host's first private address, as in
-    Nomad. Raises ConfigError if the host has no private address, or if `advertise` is not an IP address.
-    """
-    if advertise is not None:
-        try:
-            return Address.parse(advertise[0], advertise[1] or bound.port)
-        except ValueError as error:
-            raise ConfigError(f"advertise address must be an IP address, got {advertise[0]!r}") from error
-    if any(bound.ip):
-        return bound
-    for address in interface_addresses():
-        if address.is_private and not address.is_loopback and not address.is_link_local:
-            return Address(address.packed, bound.port)
-    raise ConfigError("this host has no private address to advertise; set a bind address or an advertise address")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -88,8 +52,12 @@ class NodeSettings:
     def transport(self, counters: Counters) -> Transport:
         """Open the sockets. Raises ConfigError."""
         if self.injector is None:
-            return Transport.bind(self.bind_host, self.bind_port, counters)
-        return FaultyTransport.bind(self.bind_host, self.bind_port, counters, self.injector)
+            transport = Transport.bind(self.bind_host, self.bind_port, counters)
+        else:
+            transport = FaultyTransport.bind(self.bind_host, self.bind_port, counters, self.injector)
+        for host in (self.bind_host, self.advertise[0] if self.advertise else ""):
+            transport.zones.remember(host)
+        return transport
 
     def timers(self, fire: Callable[[Timer, int], None]) -> Timers:
         """Create the timers. Injected clock faults affect them."""

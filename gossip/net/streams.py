@@ -15,7 +15,7 @@ import trio
 
 from moot.gossip.config import WireConfig
 from moot.gossip.counters import Counters
-from moot.gossip.errors import CryptoError, LabelMissing, StreamDropped, StreamError, WireError
+from moot.gossip.errors import CryptoError, LabelMissing, StreamDropped, StreamError, StreamStalled, WireError
 from moot.gossip.net.event_feed import ErrorReports, NodeEvent, StreamRefused
 from moot.gossip.net.transport import ByteStream, Transport, peer_address, to_address
 from moot.gossip.record import Address
@@ -125,7 +125,8 @@ class Streams:
                 with trio.fail_after(within):
                     reply = await self._read(stream, reader, check_size)
         except trio.TooSlowError as error:
-            raise StreamError(f"{step} tcp {to}: i/o timeout") from error
+            timeout = StreamError if step == "dial" else StreamStalled
+            raise timeout(f"{step} tcp {to}: i/o timeout") from error
         except (OSError, trio.BrokenResourceError) as error:
             failure = StreamError if step == "dial" else StreamDropped
             raise failure(f"{step} tcp {to}: {_cause(error, step)}") from error

@@ -1,13 +1,15 @@
-"""Parses and resolves join targets in the form `[name/]host[:port]`."""
+"""Parses, resolves and joins targets in the form `[name/]host[:port]`."""
 
-import contextlib
 import socket
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 
 import trio
 from msgspec import Struct
 
+from moot.gossip.errors import CommandError
+from moot.gossip.net.sockets import Zones, interface_index
 from moot.gossip.record import Address
+from moot.gossip.swim.events import JoinDone
 
 
 class ResolveError(ValueError):
@@ -75,39 +77,104 @@ def _port(text: str) -> int:
     return int(text)
 
 
-async def resolve_target(text: str, default_port: int, within: float) -> Sequence[Address]:
+async def resolve_target(text: str, default_port: int, within: float, zones: Zones) -> Sequence[Address]:
     """All addresses of a join target, without duplicates and in the resolver's order.
 
-    Raises ResolveError. Results are not cached, because the addresses of a name may change.
+    The zone of a link-local address is added to `zones`. Raises ResolveError. Results are not cached, because
+    the addresses of a name may change.
     """
     host, port = parse_target(text, default_port)
-    with contextlib.suppress(ValueError):  # an IP address needs no lookup
-        return [Address.parse(host, port)]
+    hosts = [host] if _is_ip(host) else await _look_up(host, within)
+    for ip in hosts:
+        if zone := ip.partition("%")[2]:
+            try:
+                interface_index(zone)
+            except OSError as error:
+                raise ResolveError(error.strerror) from None
+            zones.remember(ip)
+    return list(dict.fromkeys(Address.parse(ip, port) for ip in hosts))
+
+
+def _is_ip(host: str) -> bool:
+    try:
+        Address.parse(host, 0)
+    except ValueError:
+        return False
+    return True
+
+
+async def _look_up(host: str, within: float) -> list[str]:
+    """The IPv4 and IPv6 addresses of a host name. Raises ResolveError."""
     try:
         with trio.fail_after(within):
-            results = await trio.socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+            results = await trio.socket.getaddrinfo(host, 0, type=socket.SOCK_STREAM)
     except trio.TooSlowError as error:
         raise ResolveError(f"lookup {host}: i/o timeout") from error
     except (OSError, ValueError) as error:
         # Invalid names raise ValueError, for example if they contain a NUL byte.
         reason = error.strerror if isinstance(error, OSError) and error.strerror else str(error)
         raise ResolveError(f"lookup {host}: {reason.lower()}") from error
-    return list(dict.fromkeys(Address.parse(str(entry[4][0]).partition("%")[0], port) for entry in results))
+    return [host_of(entry[4]) for entry in results]
 
 
-async def resolve_targets(
-    targets: Sequence[str], default_port: int, within: float
-) -> Sequence[Sequence[Address] | ResolveError]:
-    """Resolve all join targets concurrently. Returns either a list of addresses or an error for each target."""
-    results: list[Sequence[Address] | ResolveError] = [() for _ in targets]
+def host_of(sockaddr: tuple[object, ...]) -> str:
+    """The IP address in a result of getaddrinfo, with its zone if it has one."""
+    ip, scope_id = str(sockaddr[0]).partition("%")[0], sockaddr[3] if len(sockaddr) == 4 else 0
+    return f"{ip}%{scope_id}" if scope_id else ip
 
-    async def resolve(index: int, target: str) -> None:
+
+async def join_targets(
+    targets: Sequence[str],
+    resolve: Callable[[str], Awaitable[Sequence[Address]]],
+    join: Callable[[Sequence[Address]], Awaitable[JoinDone]],
+    skip: Collection[Address],
+) -> list[JoinOutcome]:
+    """Join each target as soon as it is resolved, so that a slow name delays no other. Raises CommandError.
+
+    Returns an outcome per address, in order. No address is contacted twice, and those in `skip` count as joined.
+    """
+    resolved: dict[str, Sequence[Address] | ResolveError] = {}
+    causes: dict[Address, str | None] = dict.fromkeys(skip)
+    refused: set[Address] = set()
+    failures: list[CommandError] = []
+
+    async def join_group(group: Sequence[str]) -> None:
+        fresh: dict[Address, None] = {}
+        for target in group:
+            try:
+                resolved[target] = addresses = await resolve(target)
+                fresh |= {address: None for address in addresses if address not in causes}
+                causes.update(fresh)
+            except ResolveError as error:
+                resolved[target] = error
         try:
-            results[index] = await resolve_target(target, default_port, within)
-        except ResolveError as error:
-            results[index] = error
+            done = await join(list(fresh))
+        except CommandError as error:  # a nursery would wrap this in an exception group
+            failures.append(error)
+            nursery.cancel_scope.cancel()
+        else:
+            causes.update(done.results)
+            refused.update(done.refused)
 
+    names = [target for target in dict.fromkeys(targets) if _needs_lookup(target)]
     async with trio.open_nursery() as nursery:
-        for index, target in enumerate(targets):
-            nursery.start_soon(resolve, index, target)
-    return results
+        nursery.start_soon(join_group, [target for target in targets if target not in names])
+        for name in names:
+            nursery.start_soon(join_group, [name])
+    if failures:
+        raise failures[0]
+    outcomes = []
+    for target in targets:
+        entry = resolved[target]
+        if isinstance(entry, ResolveError):
+            outcomes.append(JoinOutcome(target, None, str(entry)))
+        else:
+            outcomes += [JoinOutcome(target, address, causes[address], address in refused) for address in entry]
+    return outcomes
+
+
+def _needs_lookup(target: str) -> bool:
+    try:
+        return not _is_ip(parse_target(target, 0)[0])
+    except ResolveError:
+        return False

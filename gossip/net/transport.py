@@ -12,12 +12,13 @@ import socket
 import struct
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
-from typing import Any, Final, Protocol, Self, TypeAlias
+from typing import Final, Protocol, Self, TypeAlias
 
 import trio
 
 from moot.gossip.counters import Counters
 from moot.gossip.errors import ConfigError
+from moot.gossip.net.sockets import Zones, bind_socket, listen_socket
 from moot.gossip.record import Address
 
 DATAGRAM_MAX = 65_535
@@ -76,6 +77,7 @@ class Transport:
         self._counters = counters
         host, port = udp.getsockname()[:2]
         self.address = to_address(host, port)
+        self.zones = Zones()
         self._refused: Callable[[Address], None] | None = None
         self._has_errors = False
         """Whether a call on the UDP socket has failed, in which case the error queue may contain an entry."""
@@ -89,19 +91,21 @@ class Transport:
         if not 0 <= port < 65_536:
             raise ConfigError(f"bind port must be from 0 to 65535, got {port}")
         try:
-            info = socket.getaddrinfo(host, port, type=socket.SOCK_DGRAM, flags=socket.AI_NUMERICHOST)[0]
-        except (OSError, UnicodeError) as error:
+            wanted = Address.parse(host, port)
+        except ValueError as error:
             raise ConfigError(f"bind address must be an IP address, got {host!r}") from error
-        family, sockaddr = info[0], info[4]
         attempt = 0
         while True:
             attempt += 1
             try:
-                return cls(*_bind_pair(family, sockaddr), counters, *options)
+                transport = cls(*_bind_pair(host, port), counters, *options)
             except OSError as error:
                 if port != 0 or error.errno != errno.EADDRINUSE or attempt == BIND_ATTEMPTS:
                     where = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
                     raise ConfigError(f"cannot listen on {where}: {(error.strerror or '').lower()}") from error
+            else:
+                transport.address = Address(wanted.plain.ip, transport.address.port)  # 0.0.0.0 is really bound to ::
+                return transport
 
     def report_refusals(self, handle: Callable[[Address], None]) -> None:
         """Call `handle` with the destination of each packet that causes a "port unreachable" error (Linux only)."""
@@ -121,7 +125,7 @@ class Transport:
         counters = self._counters
         for is_retry in (False, True):
             try:
-                self._udp.sendto(data, _sockaddr(to, self._family))
+                self._udp.sendto(data, _sockaddr(to, self._family, self.zones.scope_id(to)))
             except BlockingIOError:
                 counters.dropped_out += 1
                 return
@@ -199,7 +203,7 @@ class Transport:
         """Connect to a peer. Raises OSError. Only the kernel's timeout applies, so use a cancel scope."""
         sock = trio.socket.socket(socket.AF_INET6 if ":" in to.host else socket.AF_INET, socket.SOCK_STREAM)
         try:
-            await sock.connect((to.host, to.port))
+            await sock.connect((self.zones.host(to), to.port))
         except BaseException:  # close the socket on cancellation, too
             sock.close()
             raise
@@ -248,34 +252,24 @@ def to_address(host: str, port: int) -> Address:
 
 
 @functools.lru_cache(maxsize=4096)
-def _sockaddr(to: Address, family: int) -> tuple[str, int]:
+def _sockaddr(to: Address, family: int, scope_id: int) -> tuple[str, int] | tuple[str, int, int, int]:
     """Convert an Address to a socket address of the given family. Raises OSError if they are incompatible."""
     host = to.host
     if not host or (family == socket.AF_INET and ":" in host):
         raise OSError(errno.EAFNOSUPPORT, "the socket does not support this kind of address")
     if family == socket.AF_INET6 and ":" not in host:
         host = f"::ffff:{host}"
-    return host, to.port
+    return (host, to.port, 0, scope_id) if scope_id else (host, to.port)
 
 
-def _bind_pair(family: int, sockaddr: tuple[Any, ...]) -> tuple[socket.socket, socket.socket]:
+def _bind_pair(host: str, port: int) -> tuple[socket.socket, socket.socket]:
     """Open a UDP and a listening TCP socket on the same port. Raises OSError."""
-    tcp = socket.socket(family, socket.SOCK_STREAM)
-    udp = socket.socket(family, socket.SOCK_DGRAM)
+    tcp = listen_socket(host, port)
     try:
-        tcp.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        for sock in (tcp, udp):
-            sock.setblocking(False)
-            if family == socket.AF_INET6:
-                # the IPv6 wildcard address also receives IPv4, as in Go
-                sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, sockaddr[0] != "::")
-        tcp.bind(sockaddr)
-        udp.bind((sockaddr[0], tcp.getsockname()[1], *sockaddr[2:]))
-        tcp.listen(socket.SOMAXCONN)
-        with contextlib.suppress(OSError):  # some systems limit the size
-            udp.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVE_BUFFER)
-    except BaseException:  # close the sockets on any error
+        udp = bind_socket(host, tcp.getsockname()[1], socket.SOCK_DGRAM)
+    except OSError:
         tcp.close()
-        udp.close()
         raise
+    with contextlib.suppress(OSError):  # some systems limit the size
+        udp.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVE_BUFFER)
     return udp, tcp

@@ -12,7 +12,6 @@ from moot.gossip.swim.effects import Action
 from moot.gossip.swim.gossip import BroadcastQueue
 from moot.gossip.swim.members import Member
 from moot.gossip.swim.messages import User
-from moot.gossip.wire.codec import size_of
 
 
 class BroadcastQueues:
@@ -40,7 +39,7 @@ class BroadcastQueues:
             return
         body = type(user.body)
         queue = self.events if body is UserEvent else self.queries if body is Query else self.intents
-        queue.put(now, user, size_of(user), name, done)
+        queue.put(now, user, self._context.swim.gossip.queued_size(user), name, done)
         limit = self._context.config.queue_depth_max
         if len(queue) >= 2 * limit:
             queue.prune(now, limit)

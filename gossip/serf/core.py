@@ -108,7 +108,8 @@ class Serf(Delegate):
         """Joins that the program has requested."""
         # Swim handles the driver's inputs, and calls the methods of Delegate
         self.on_packet, self.on_timer, self.on_stream = swim.on_packet, swim.on_timer, swim.on_stream
-        self.on_stream_end, self.on_refused, self.on_slept = swim.on_stream_end, swim.on_refused, swim.on_slept
+        self.on_stream_end, self.on_refused, self.on_stalled = swim.on_stream_end, swim.on_refused, swim.on_stalled
+        self.on_slept = swim.on_slept
 
     def start(self, now: float) -> None:
         """Start as the only member of a new pool, and set the timers. Must be called once, before any other input."""

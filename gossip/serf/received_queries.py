@@ -66,7 +66,7 @@ TRUNCATED_MAX = 40
 """A key list that is too large for a response is cut to this many keys, then shortened further until it fits."""
 CONFLICT_DELAY = 1.0
 """Delay in seconds before answering a conflict query about the sender's own name. The sender may have restarted at a
-new address, and the delay lets gossip deliver that address first. A Serf agent waits at least 1.6 s for the
+new address, and the delay leaves time to check both addresses. A Serf agent waits at least 1.6 s for the
 responses, and exits if they report its old address or do not know its name.
 """
 KEY_CHANGES_RATE = 4.0
@@ -278,7 +278,8 @@ class ReceivedQueries:
         entry = None
         if member is not None:
             status = list(MemberStatus).index(member.status)
-            entry = ConflictMember(name, member.address, member.tags, status, bytes(member.versions))
+            address = (self._context.swim.address_changes.successor(name) or member).address
+            entry = ConflictMember(name, address, member.tags, status, bytes(member.versions))
         self._answer(now, query, ConflictResponse(entry))
 
     def _answer_key_operation(self, now: float, query: Query, operation: str) -> None:

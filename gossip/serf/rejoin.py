@@ -13,6 +13,9 @@ from moot.gossip.serf.messages import JoinIntent, SerfPushPull
 from moot.gossip.swim.members import Member
 from moot.gossip.swim.messages import Ack, Dead, PushPull, StreamMessage, User
 
+BATCH_DELAY = 1.0
+"""Seconds after which the next members of a snapshot are tried, if the earlier ones have not responded."""
+
 
 class Rejoin:
     """Looks for the members saved in a snapshot until they have appeared or the reconnect timeout expires.
@@ -26,7 +29,8 @@ class Rejoin:
         self._missing: dict[str, Address] = {}
         self._until = 0.0
         self._untried: list[Address] = []
-        self._ticket: Ticket | None = None
+        self._tickets: set[Ticket] = set()
+        """The joins that are running."""
 
     def begin(self, now: float, alive: Mapping[str, Address], failed: Mapping[str, Address]) -> None:
         """Join through the members that were alive, then through the failed ones, several at a time."""
@@ -41,12 +45,12 @@ class Rejoin:
 
     def on_join_finished(self, now: float, ticket: Ticket, *, stop: bool) -> bool:
         """After a rejoin attempt, try the next members unless `stop` is set. Returns False for other joins."""
-        if ticket != self._ticket:
+        if ticket not in self._tickets:
             return False
-        self._ticket = None
+        self._tickets.remove(ticket)
         if stop:
             self._untried.clear()
-        else:
+        elif not self._tickets:
             self._try_next(now)
         return True
 
@@ -60,11 +64,11 @@ class Rejoin:
                 context.effects.notify(RejoinAbandoned(name))
             missing.clear()
         addresses = self._addresses(missing)
-        if addresses and self._ticket is None:
+        if addresses and not self._tickets:
             me = context.table.get(context.name)
             is_alone = context.table.alive_count <= (me is not None and me.status is MemberStatus.ALIVE)
             count = context.swim.config.join_parallel_max if is_alone else 1
-            self._ticket = context.swim.join(now, context.rng.sample(addresses, min(count, len(addresses))))
+            self._tickets.add(context.swim.join(now, context.rng.sample(addresses, min(count, len(addresses)))))
 
     def on_left(self, names: Sequence[str]) -> None:
         """Stop looking for members that a peer lists as left, since their addresses may now belong to another pool.
@@ -86,7 +90,15 @@ class Rejoin:
         count = self._context.swim.config.join_parallel_max
         batch, self._untried = self._untried[:count], self._untried[count:]
         if batch:
-            self._ticket = self._context.swim.join(now, batch)
+            ticket = self._context.swim.join(now, batch)
+            self._tickets.add(ticket)
+            if self._untried:
+                self._context.timers.set(BATCH_DELAY, partial(self._on_batch_slow, ticket))
+
+    def _on_batch_slow(self, ticket: Ticket, now: float) -> None:
+        context = self._context
+        if ticket in self._tickets and context.state is SerfState.ALIVE and not context.swim.has_live_peers():
+            self._try_next(now)
 
 
 class NameCheck:

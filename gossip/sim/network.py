@@ -113,7 +113,7 @@ class Network:
         self, client: "Host", to: Address, request: StreamMessage, ticket: Ticket, timeout: float
     ) -> None:
         """Connect, send a request, and deliver the reply."""
-        self._fail(client, ticket, timeout, f"dial tcp {to}: i/o timeout")
+        self.queue.after(timeout, self._time_out, client, to, ticket)
         server = self.hosts.get(to)
         if server is not None and server.alive:
             stream = RequestStream(client, server, ticket, self.queue.now + timeout)
@@ -175,6 +175,13 @@ class Network:
             if delay is not None:
                 reason = f"read tcp {stream.server.address}: connection reset by peer"
                 self._fail(stream.client, stream.ticket, delay, reason)
+
+    def _time_out(self, client: "Host", to: Address, ticket: Ticket) -> None:
+        """End a stream that has no result yet. A paused or slow server has accepted it, but has not replied."""
+        server = self.hosts.get(to)
+        if server and server.alive and any((s.client, s.ticket) == (client, ticket) for s in server.unanswered):
+            client.process(client.core.on_stalled, to)
+        client.process(client.on_stream_end, ticket, None, f"dial tcp {to}: i/o timeout")
 
     def _fail(self, client: "Host", ticket: Ticket, delay: float, reason: str) -> None:
         self.queue.after(delay, client.process, client.on_stream_end, ticket, None, reason)

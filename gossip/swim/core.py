@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from moot.gossip.config import META_MAX
 from moot.gossip.errors import CommandError, ConfigError
 from moot.gossip.record import Address, Ticket, Transport
+from moot.gossip.swim.address_changes import AddressChanges
 from moot.gossip.swim.effects import Action, Timer
 from moot.gossip.swim.events import MemberJoined, MemberUpdated, Paused
 from moot.gossip.swim.gossip import Gossip
@@ -51,6 +52,7 @@ class Swim(SwimState):
         self.prober = Prober(self, self.gossip, self.member_states)
         self.push_pulls = PushPullSync(self, self.member_states, self.gossip.validation)
         self._unreachable_ports = UnreachablePorts(self, self.member_states, self.prober)
+        self.address_changes = AddressChanges(self, self.member_states)
         self._stream_ping_seq = -1
         """Sequence number of the last ping sent by `ping_member`."""
 
@@ -69,19 +71,19 @@ class Swim(SwimState):
         """Handle the messages of one datagram, in order."""
         self._detect_pause(now)
         if self._unreachable_ports.checks:
-            self._unreachable_ports.on_packet(now, source)
+            self._on_heard(now, source, messages)
         has_ping = False
         for message in messages:
             match message:
                 case Ping() if not has_ping:  # answer only one ping per datagram, to prevent amplification
                     has_ping = True
-                    self.prober.on_ping(source, message)
+                    if not self.address_changes.is_own(message):
+                        self.prober.on_ping(source, message)
                 case IndirectPing() if not has_ping:
                     has_ping = True
                     self.prober.on_indirect_ping(source, message)
                 case Ack():
-                    if not self._unreachable_ports.on_ack(now, source, message):
-                        self.prober.on_ack(now, source, message)
+                    self._on_ack(now, source, message)
                 case Nack():
                     self.prober.on_nack(message)
                 case Alive():
@@ -108,8 +110,10 @@ class Swim(SwimState):
         if isinstance(message, PushPull):
             self.push_pulls.on_request(now, source, ticket, message)
         elif isinstance(message, Ping):
+            self._unreachable_ports.on_heard(now, message.source)
             # our own ping arrives here if an address that we advertised earlier still leads to us
-            if message.node in ("", self.name) and message.seq != self._stream_ping_seq:
+            is_own = message.seq == self._stream_ping_seq or self.address_changes.is_own(message)
+            if message.node in ("", self.name) and not is_own:
                 self.effects.reply_stream(ticket, Ack(message.seq))
         elif isinstance(message, User):
             self.delegate.on_user(now, message)
@@ -126,6 +130,10 @@ class Swim(SwimState):
         """Handle a report that nothing listens at `to`, after we sent a packet or tried to connect."""
         self._detect_pause(now)
         self._unreachable_ports.on_refused(now, to, transport)
+
+    def on_stalled(self, now: float, to: Address) -> None:
+        """Handle a report that `to` accepted our connection but did not reply in time, as a paused process does."""
+        self.address_changes.on_stalled(to)
 
     def on_slept(self, now: float, seconds: float) -> None:
         """Discard running probes and extend suspicions after the machine has slept or this process was paused.
@@ -170,8 +178,15 @@ class Swim(SwimState):
             self.delegate.on_event(now, MemberUpdated(self.me, before))
 
     def send_user(self, now: float, to: Member, user: User) -> None:
-        """Send a user message to one member, in a packet of its own."""
-        self.gossip.validation.send(now, to, user)
+        """Send a user message to one member, in a packet of its own.
+
+        Deviation: a message to ourselves bypasses the network, because many hosts behind NAT cannot reach their own
+        public address.
+        """
+        if to.name == self.name:
+            self.timers.set(0.0, lambda later: self.delegate.on_user(later, user), Timer.LOCAL_DELIVERY)
+        else:
+            self.gossip.validation.send(now, to, user)
 
     def ping_member(self, member: Member, on_end: OnStreamEnd) -> None:
         """Ping a member over TCP. `on_end` receives the result: an Ack if the member answers."""
@@ -189,6 +204,17 @@ class Swim(SwimState):
         """
         if now > self.prober.overdue_at:
             self.on_slept(now, now - self.prober.tick_due)
+
+    def _on_ack(self, now: float, source: Address, ack: Ack) -> None:
+        if not self._unreachable_ports.on_ack(now, source, ack) and not self.address_changes.on_ack(ack):
+            self.prober.on_ack(now, source, ack)
+
+    def _on_heard(self, now: float, source: Address, messages: Sequence[PacketMessage]) -> None:
+        """End the check of a packet's sender. Behind NAT, only its pings tell which address it advertises."""
+        self._unreachable_ports.on_heard(now, source)
+        for message in messages:
+            if isinstance(message, Ping | IndirectPing):
+                self._unreachable_ports.on_heard(now, message.source)
 
     def _on_suspect_or_dead(self, now: float, message: Suspect | Dead) -> None:
         responder = self.prober.last_responder

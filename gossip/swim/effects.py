@@ -10,8 +10,8 @@ The driver must follow these rules:
 5. Call `on_stream_end` exactly once for each call of `open_stream`, with the same ticket.
 6. Pass each incoming stream to `on_stream` with a new ticket. The core calls `reply_stream` during that call or not
    at all. If there is no reply, close the stream.
-7. If possible, call `on_refused` after an ICMP "port unreachable" error or a refused connection. For a connection,
-   call it before `on_stream_end`.
+7. If possible, call `on_refused` after an ICMP "port unreachable" error or a refused connection, and `on_stalled`
+   when a connection was accepted but the reply timed out. For a connection, call these before `on_stream_end`.
 8. If possible, call `on_slept` when the machine has slept without the clock advancing.
 9. After a pause (the process was stopped or the machine was busy), deliver waiting packets before firing timers.
 """
@@ -44,6 +44,10 @@ class Timer(enum.IntEnum):
     EXTRA_PUSH_PULL = 9
     PORT_CHECK = 10
     MERGE = 11
+    ADDRESS_CHANGE = 12
+    VALIDATION = 13
+    JOIN = 14
+    LOCAL_DELIVERY = 15
 
     REAP = 32
     RECONNECT = 33

@@ -72,7 +72,7 @@ class ProbeFailed(ProtocolEvent, frozen=True):
 
 
 class CrashProven(ProtocolEvent, frozen=True):
-    """Nothing listens at the member's address: its host refused both UDP and TCP, in two attempts each."""
+    """Nothing listens at the member's address: its host has kept refusing both UDP and TCP."""
 
     member: Member
 
@@ -90,7 +90,7 @@ class StreamPingOnly(ProtocolEvent, frozen=True):
 
 
 class NameConflict(ProtocolEvent, frozen=True):
-    """An alive message claimed a known name for a different address. The table keeps the existing record."""
+    """Members at two addresses answer to the same name. The table keeps the existing record."""
 
     known: Member
     received: Member

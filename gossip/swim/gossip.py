@@ -13,11 +13,16 @@ from moot.gossip.swim.messages import PacketMessage, StateMessage, User
 from moot.gossip.swim.state import SwimState
 from moot.gossip.swim.validation import Validation
 from moot.gossip.wire.codec import size_of
+from moot.gossip.wire.packet import CRC_SIZE
 
 COMPOUND_OVERHEAD = 2
 """Size in bytes of a compound message's header, and also of the length field of each part."""
 CRC_PROTOCOL_MIN = 5
 """Lowest memberlist protocol version that supports the CRC header."""
+MEMBERLIST_PACKET_SIZE = 1400
+"""memberlist's UDPBufferSize in bytes. Any message that fits into such a packet is gossiped, alone if necessary."""
+ROOM_MIN = 64
+"""The space for messages in bytes if a long label leaves less than that."""
 ROUNDS_PER_INTERVAL_MAX = 10
 """Rounds are at least a tenth of the interval apart, so that messages which arrive in between share a packet."""
 
@@ -152,8 +157,10 @@ class Gossip:
     def __init__(self, state: SwimState) -> None:
         config = state.config
         self._state = state
-        self._room = config.packet_size_max - COMPOUND_OVERHEAD - config.packet_overhead
+        overhead = COMPOUND_OVERHEAD + config.packet_overhead
+        self._room = max(config.packet_size_max - CRC_SIZE - overhead, ROOM_MIN)
         """Space available for messages in a gossip packet, in bytes."""
+        self._room_for_one = max(self._room, MEMBERLIST_PACKET_SIZE - overhead)
         self._round = 0
         self._scheduled = False
         self._next_round = 0.0
@@ -162,7 +169,12 @@ class Gossip:
         self.validation = Validation(state, self._on_valid)
 
     def fits(self, message: PacketMessage) -> bool:
-        return COMPOUND_OVERHEAD + size_of(message) <= self._room
+        """Whether a message is short enough to be gossiped."""
+        return COMPOUND_OVERHEAD + size_of(message) <= self._room_for_one
+
+    def queued_size(self, message: PacketMessage) -> int:
+        """The size to queue a message with, in bytes. An oversized one counts as exactly one full packet."""
+        return min(size_of(message), self._room - COMPOUND_OVERHEAD)
 
     def broadcast(self, now: float, message: StateMessage, about: str, done: Action | None = None) -> None:
         """Queue a message, replacing any older message about the same member.
@@ -172,9 +184,8 @@ class Gossip:
         Deviation: a message that is too long for a packet is not queued, and travels by push/pull only. memberlist
         keeps it in the queue without ever sending it.
         """
-        size = size_of(message)
-        if COMPOUND_OVERHEAD + size <= self._room:
-            self.queue.put(now, message, size, about, done)
+        if self.fits(message):
+            self.queue.put(now, message, self.queued_size(message), about, done)
             self.schedule(now)
         else:
             self.queue.drop(now, about)

@@ -21,7 +21,6 @@ from moot.gossip.swim.events import (
     MemberJoined,
     MemberSuspected,
     MemberUpdated,
-    NameConflict,
     Refutation,
     SuspicionExpired,
     SuspicionLifted,
@@ -157,11 +156,13 @@ class MemberStates:
         self._next_check: dict[str, float] = {}
         """When each suspect's timer fires. If the suspicion has not expired by then, a new timer is set."""
         self.on_new_member: Action = lambda now: None
-        self.on_moved: Callable[[float, Member, Member], bool] = lambda now, known, received: False
-        """Called when a known member announces a new address. Returns whether the old address is being checked."""
+        self.on_other_address: Callable[[float, Member], None] = lambda now, received: None
+        """Called with a record that is not applied, because its name belongs to a member at another address."""
+        self.on_gone: Callable[[float, str], None] = lambda now, name: None
+        """Called with the name of a member that has died or left."""
 
     def apply_alive(self, now: float, message: Alive, vacated: bool = False) -> None:
-        """Apply an alive message. Set `vacated` if nothing listens at the member's old address any more."""
+        """Apply an alive message. Set `vacated` if the member is known to have given up its old address."""
         state = self._state
         received = message.member
         if not received.address.port:
@@ -174,9 +175,7 @@ class MemberStates:
         if decision is Decision.REFUTE:
             self.refute(now, received.incarnation, received.name)
         elif decision is Decision.CONFLICT:
-            assert known is not None
-            if known.name == state.name or not self.on_moved(now, known, received):
-                state.delegate.on_event(now, NameConflict(known, received))
+            self.on_other_address(now, received)
         elif decision is Decision.APPLY and self._is_admitted(received):
             if known is not None and not is_versioned(received):
                 # an incomplete list of protocol versions does not replace a complete one
@@ -232,6 +231,7 @@ class MemberStates:
             self.suspicions.pop(message.node, None)
             self._gossip.broadcast(now, message, message.node, done)
             state.delegate.on_event(now, MemberGone(member, message.source))
+            self.on_gone(now, member.name)
 
     def refute(self, now: float, incarnation: int, source: str) -> None:
         """Refute a claim about us by announcing a higher incarnation. Worsens the health score.

@@ -1,21 +1,16 @@
-"""Port-unreachable detection: a member has crashed if its host reports that nothing listens at its address.
+"""Port-unreachable detection: a member has crashed if its host keeps reporting that nothing listens at its address.
 
 A host answers a UDP packet to a closed port with ICMP "port unreachable", and refuses TCP connections. A single
 report may be late or forged, or apply to only one transport, so it merely starts a check: we probe the member
-immediately and try the other transport. If both UDP and TCP are refused, we ask others to ping the member, wait
-briefly in case it is restarting, and try again. If both are refused again, the crash is proven. Any ack ends the
-check, even a relayed one. A member therefore cannot be removed by a firewall that rejects only our traffic, or by an
-attacker who can send forged packets only to us.
+immediately and try the other transport. A firewall that is being reloaded sends the same reports as a closed port, so
+we then keep pinging the member, directly and through others, for `crash_evidence_intervals` probe intervals. The
+crash is proven if both transports are still refused after that.
 
-An alive message that moves a name to another address starts a check, too. The move is accepted if nothing listens at
-the old address, or if the member left and does not answer there. If the member is recorded as dead or left, an ack
-alone does not block the move, since an agent that changed its address may still answer at the old one. To block the
-move, the member must also refute its recorded status.
+Any sign of life ends the check: a packet or ping from the member, a relayed ack, or a refutation. A member therefore
+cannot be removed by a firewall that rejects only our traffic, or by forged packets that reach only us.
 
 Deviation: memberlist ignores these reports and waits for a failed probe and the suspicion timeout, about 10 s with
-100 members. We announce the crash sooner, with a normal dead message. Also, memberlist makes a crashed member wait
-30 s before it can change its address, but lets a member that left move without any check. An attacker can therefore
-remove a live member from a memberlist pool by forging a leave and then a move.
+100 members. We announce the crash sooner, with a normal dead message.
 """
 
 import enum
@@ -25,37 +20,36 @@ from functools import partial
 from moot.gossip.rate_limit import RateLimiter
 from moot.gossip.record import MAPPED_IPV4, Address, Transport
 from moot.gossip.swim.effects import Timer
-from moot.gossip.swim.events import CrashProven, NameConflict
+from moot.gossip.swim.events import CrashProven
 from moot.gossip.swim.member_state import MemberStates
 from moot.gossip.swim.members import Member, Status
-from moot.gossip.swim.messages import Ack, Alive, Dead, Ping, StreamMessage, Suspect
+from moot.gossip.swim.messages import Ack, Dead, Ping, StreamMessage, Suspect
 from moot.gossip.swim.probe import Prober
 from moot.gossip.swim.state import SwimState
 
 PAUSE = 0.2
-"""Minimum pause between a check's two attempts, in seconds. Gives a restarting process time to reopen its port."""
+"""Minimum pause between a check's attempts, in seconds. Gives a restarting process time to reopen its port."""
 PAUSE_FRACTION = 0.4
 """The pause lasts at least this fraction of the probe timeout, so that relayed acks arrive in time on a WAN."""
+FINAL_ATTEMPTS = 3
+"""How often the final attempt is made. Under load, Linux sends each peer only one ICMP error per second."""
 CHECKS_MAX = 32
 """Maximum number of addresses that are checked at a time. Any other crashes are left to ordinary probes."""
-MOVES_MAX = 256
-"""Address changes are ignored while this many checks are running. Later push/pulls repeat the ignored changes."""
 REPORTS_MAX = 32
 """Maximum number of reports examined per second. Reports can be forged, and each requires a table search."""
 IGNORE_AFTER_RELAY = 60.0
 """How long to ignore reports about an address that refused us but answered other members, in seconds."""
-REFUTE_TIME = 3.0
-"""Seconds allowed for a member to refute a claim that it died or left. After that, its address may change."""
 IGNORE_AFTER_CRASH = 10.0
 """How many seconds to ignore reports about a crashed member's address, so that forgeries cannot make it flap."""
 
 
 class Stage(enum.Enum):
     FIRST = enum.auto()
-    PAUSE = enum.auto()
-    SECOND = enum.auto()
-    ANSWERED = enum.auto()
-    """The member is recorded as dead or left, but its old address answered. We are waiting for a refutation."""
+    """One transport was refused, and we are trying the other."""
+    WAITING = enum.auto()
+    """Both transports were refused. The member is given time to answer."""
+    FINAL = enum.auto()
+    """The time is up. If both transports are refused again, the member has crashed."""
 
 
 class PortCheck:
@@ -64,17 +58,17 @@ class PortCheck:
     def __init__(self, member: Member, seq: int) -> None:
         self.address = member.address.plain
         self.member = member
-        self.moved: Member | None = None
-        """The record with the new address, if an address change is being checked."""
         self.seq = seq
         self.stage = Stage.FIRST
+        self.attempts_left = 0
+        """The number of further attempts in this stage."""
         self.refused: set[Transport] = set()
-        """The transports that were refused in this stage."""
+        """The transports that were refused in the current attempt."""
         self.timer = 0
 
 
 class UnreachablePorts:
-    """Checks addresses that refused a packet or connection, and the old addresses of members that moved."""
+    """Checks addresses that refused a packet or connection."""
 
     def __init__(self, state: SwimState, member_states: MemberStates, prober: Prober) -> None:
         self._state = state
@@ -84,11 +78,8 @@ class UnreachablePorts:
         """Running checks, keyed by address; nearly always empty."""
         self._ignored: dict[Address, float] = {}
         """The time until which reports about an address are ignored."""
-        self._answered: dict[Address, float] = {}
-        """For each address, the time until which its member is assumed reachable and may not change address."""
         self._reports = RateLimiter(REPORTS_MAX, REPORTS_MAX)
         self._cleanups = RateLimiter(1.0, 1)
-        member_states.on_moved = self.on_moved
 
     def on_refused(self, now: float, to: Address, transport: Transport) -> None:
         """Handle a report that nothing listens at `to`, after we sent a packet or tried to connect."""
@@ -102,31 +93,33 @@ class UnreachablePorts:
                 return
             self._state.counters.refusals += 1
             self._prober.probe_soon(now, member)
-            check = self._start(member)
-            self._ping(check, "stream" if transport == "packet" else "packet")
+            check = self.checks[to] = PortCheck(member, self._state.next_seq())
+            self._attempt(check, "stream" if transport == "packet" else "packet")
         check.refused.add(transport)
         if len(check.refused) < 2:
             return
         if check.stage is Stage.FIRST:
-            check.stage = Stage.PAUSE
-            self._set_timer(check, max(PAUSE, PAUSE_FRACTION * self._state.config.probe_timeout))
-            self._prober.send_indirect_pings(now, check.member, check.seq, nacks=False)
-        elif check.stage is Stage.SECOND:
-            self._report_crash(now, check)
+            check.stage = Stage.WAITING
+            check.attempts_left = max(0, self._state.config.crash_evidence_intervals - 1)
+            self._wait(now, check)
+        elif check.stage is Stage.FINAL:
+            if not self._has_changed(check):
+                self._report_crash(now, check.address)
+            self._end(now, check, IGNORE_AFTER_CRASH)
 
-    def on_moved(self, now: float, known: Member, received: Member) -> bool:
-        """Handle a member that was announced at a new address. Returns whether its old address is being checked."""
-        state = self._state
-        can_prove_crash = state.config.crash_evidence == "fail" and state.delegate.allows_crash_evidence(known)
-        if state.leaving or (known.status is not Status.LEFT and not can_prove_crash):
-            return False
-        address = known.address.plain
-        if address not in self.checks:
-            if len(self.checks) >= MOVES_MAX or self._answered.get(address, 0.0) > now:
-                return False
-            self._ping(self._start(known), "packet", "stream")
-        self.checks[address].moved = received
-        return True
+    def on_ack(self, now: float, source: Address, ack: Ack) -> bool:
+        """Handle an ack if it answers one of the running checks. Returns whether it does."""
+        for check in self.checks.values():
+            if check.seq == ack.seq:
+                direct = source.plain == check.address
+                self._end(now, check, self._state.config.probe_interval if direct else IGNORE_AFTER_RELAY)
+                return True
+        return False
+
+    def on_heard(self, now: float, address: Address | None) -> None:
+        """Stop checking an address, because the member there has sent us something."""
+        if address is not None and (check := self.checks.get(address.plain)):
+            self._end(now, check, self._state.config.probe_interval)
 
     def discard(self) -> None:
         """Discard all checks after a pause of this process."""
@@ -134,85 +127,64 @@ class UnreachablePorts:
             self._state.timers.cancel(check.timer)
         self.checks.clear()
 
-    def _on_timer(self, check: PortCheck, now: float) -> None:
-        """Start the second attempt of a check, or end a check that has timed out."""
-        if check.stage is Stage.PAUSE:
-            check.stage = Stage.SECOND
-            check.refused.clear()
-            self._ping(check, "packet", "stream")
-            return
-        moved = check.member.status is Status.LEFT
-        if check.stage is Stage.ANSWERED:
-            known = self._state.members.get(check.member.name)
-            moved = known is None or not known.is_live  # the member did not refute its recorded status
-        if moved:
-            self._accept_move(now, check)
-        else:
-            self._end(now, check, self._state.config.probe_interval)
-
-    def on_ack(self, now: float, source: Address, ack: Ack) -> bool:
-        """Handle an ack if it answers one of the running checks. Returns whether it does."""
-        for check in self.checks.values():
-            if check.seq == ack.seq:
-                direct = source.plain == check.address
-                self._on_answer(now, check, self._state.config.probe_interval if direct else IGNORE_AFTER_RELAY)
-                return True
-        return False
-
-    def on_packet(self, now: float, source: Address) -> None:
-        """Stop checking an address that has sent us a packet, unless an address change is pending."""
-        check = self.checks.get(source.plain)
-        if check is not None and check.moved is None:
-            self._end(now, check, self._state.config.probe_interval)
-
-    def _on_stream_end(self, address: Address, now: float, reply: StreamMessage | None, reason: str) -> None:
-        """Handle the result of a TCP ping. Refused connections have already been reported to `on_refused`."""
-        check = self.checks.get(address)
-        if reply is not None and check is not None:
-            self._on_answer(now, check, self._state.config.probe_interval)
-
     def _find_member(self, now: float, to: Address) -> Member | None:
         """The member to check after a first report; None if the report is ignored or no member has that address."""
         if self._ignored.get(to, 0.0) > now or not self._reports.allow(now):
             return None
-        under_way = sum(check.moved is None for check in self.checks.values())
-        if under_way >= CHECKS_MAX or self._prober.relays_to(to):
+        if len(self.checks) >= CHECKS_MAX or self._prober.relays_to(to):
             return None  # relays leave the check to the requester, so that checks do not trigger further checks
         member = next(self._members_at(to), None)
         if member is None:
             self._ignore(now, to, self._state.config.probe_interval)
         return member
 
-    def _on_answer(self, now: float, check: PortCheck, ignore: float) -> None:
-        """End the check after an answer. If the member is recorded as dead or left, wait for a refutation instead."""
-        if check.moved is None or check.member.is_live:
-            self._end(now, check, ignore)
-        elif check.stage is not Stage.ANSWERED:
-            check.stage = Stage.ANSWERED
-            self._set_timer(check, REFUTE_TIME)
-
-    def _start(self, member: Member) -> PortCheck:
-        check = PortCheck(member, self._state.next_seq())
-        self.checks[check.address] = check
-        return check
-
-    def _ping(self, check: PortCheck, *transports: Transport) -> None:
-        """Ping the address. If the member is recorded as dead or left, attach a dead message for it to refute."""
+    def _attempt(self, check: PortCheck, *transports: Transport) -> None:
+        """Ping the address. A suspect also gets the suspicion, so that it refutes as soon as it is reachable."""
         state, member = self._state, check.member
+        check.refused.clear()
         self._set_timer(check, max(PAUSE, state.config.probe_timeout))
         if "packet" in transports:
             ping = Ping(check.seq, member.name, state.me.address, state.name)
-            source = member.name if member.status is Status.LEFT else state.name
-            dead = (Dead(member.incarnation, member.name, source),) if not member.is_live else ()
-            state.send(member.address, ping, *dead)
+            if state.config.buddy and member.name in self._member_states.suspicions:
+                state.send(member.address, ping, Suspect(member.incarnation, member.name, state.name))
+            else:
+                state.send(member.address, ping)
         if "stream" in transports:
             on_end = partial(self._on_stream_end, check.address)
             state.ping_by_stream(member, check.seq, state.config.probe_timeout, on_end)
 
-    def _report_crash(self, now: float, check: PortCheck) -> None:
-        """Report the members at an address as crashed, after both transports were refused twice."""
+    def _wait(self, now: float, check: PortCheck) -> None:
+        """Ask other members to ping the member, and set the timer for the next attempt."""
+        config = self._state.config
+        pause = config.probe_interval if config.crash_evidence_intervals else PAUSE_FRACTION * config.probe_timeout
+        self._set_timer(check, max(PAUSE, pause))
+        self._prober.send_indirect_pings(now, check.member, check.seq, nacks=False)
+
+    def _on_timer(self, check: PortCheck, now: float) -> None:
+        """Make the next attempt, or end a check that has proven nothing."""
+        if check.stage is Stage.WAITING and not check.attempts_left:
+            check.stage, check.attempts_left = Stage.FINAL, FINAL_ATTEMPTS
+        if not check.attempts_left or self._has_changed(check):
+            self._end(now, check, self._state.config.probe_interval)
+            return
+        check.attempts_left -= 1
+        self._attempt(check, "packet", "stream")
+        if check.stage is Stage.WAITING:
+            self._wait(now, check)
+
+    def _on_stream_end(self, address: Address, now: float, reply: StreamMessage | None, reason: str) -> None:
+        """Handle the result of a TCP ping. Refused connections have already been reported to `on_refused`."""
+        if reply is not None:
+            self.on_heard(now, address)
+
+    def _has_changed(self, check: PortCheck) -> bool:
+        """Whether the check is obsolete, because the member has since refuted a suspicion, moved, failed or left."""
+        known = self._state.members.find(check.member.name, check.address)
+        return known is None or not known.is_live or known.incarnation > check.member.incarnation
+
+    def _report_crash(self, now: float, address: Address) -> None:
         state, me = self._state, self._state.name
-        for member in list(self._members_at(check.address)):
+        for member in list(self._members_at(address)):
             state.counters.crashes_proven += 1
             self._prober.abandon(now, member.name)
             state.delegate.on_event(now, CrashProven(member))
@@ -220,14 +192,6 @@ class UnreachablePorts:
                 self._member_states.apply_dead(now, Dead(member.incarnation, member.name, me))
             else:
                 self._member_states.apply_suspect(now, Suspect(member.incarnation, member.name, me))
-        self._accept_move(now, check)
-
-    def _accept_move(self, now: float, check: PortCheck) -> None:
-        """End the check, and accept the pending address change, if any."""
-        moved, check.moved = check.moved, None
-        self._end(now, check, IGNORE_AFTER_CRASH)
-        if moved is not None:
-            self._member_states.apply_alive(now, Alive(moved), vacated=True)
 
     def _set_timer(self, check: PortCheck, after: float) -> None:
         self._state.timers.cancel(check.timer)
@@ -238,15 +202,11 @@ class UnreachablePorts:
         self._state.timers.cancel(check.timer)
         del self.checks[check.address]
         self._ignore(now, check.address, ignore)
-        if check.moved is not None:
-            self._answered[check.address] = now + ignore
-            self._state.delegate.on_event(now, NameConflict(check.member, check.moved))
 
     def _ignore(self, now: float, to: Address, seconds: float) -> None:
         """Ignore reports about an address for a while. Also drops expired entries, at most once per second."""
         if self._cleanups.allow(now):
             self._ignored = {address: until for address, until in self._ignored.items() if until > now}
-            self._answered = {address: until for address, until in self._answered.items() if until > now}
         self._ignored[to] = now + seconds
 
     def _members_at(self, to: Address) -> Iterator[Member]:

@@ -107,23 +107,32 @@ class Prober:
         """Answer a ping, unless it names another member, such as a former owner of our address.
 
         Deviation: memberlist sends the ack to any address that the ping names, and adds gossip and a coordinate. An
-        attacker can exploit this to drain the broadcast queue, or flood a third party. Here the ack goes to the
-        sender of the packet, without gossip, and is no longer than the ping unless the sender is a validated member.
+        attacker can exploit this to drain the broadcast queue, or flood a third party. Here the ack carries no
+        gossip, and goes to the address in the ping only if that is a validated member's. Any other sender gets an
+        ack that is no longer than its ping, unless the pool is encrypted.
         """
         state = self._state
         if ping.node and ping.node != state.name:
             return
-        sender = state.members.get(ping.source_node)
-        is_valid = self._gossip.validation.is_valid
-        if sender is None or sender.address.plain.ip != source.plain.ip or not is_valid(sender):
-            if ping.node:
-                state.send(source, Ack(ping.seq))
-            return
-        answer: list[PacketMessage] = [Ack(ping.seq, state.delegate.ack_payload())]
-        if sender.status is Status.DEAD:
+        sender = self._valid_sender(source, ping)
+        full: list[PacketMessage] = [Ack(ping.seq, state.delegate.ack_payload())]
+        if sender is not None and sender.status is Status.DEAD:
             # Deviation: in memberlist the member does not learn that it was declared dead until its next push/pull
-            answer.append(Dead(sender.incarnation, sender.name, state.name))
-        state.send(source, *answer)
+            full.append(Dead(sender.incarnation, sender.name, state.name))
+        if sender is not None:
+            state.send(sender.address, *full)
+            if sender.address.plain == source.plain:
+                return
+        # A member behind NAT or with several addresses gets a second ack, because only one of the two may arrive.
+        if not state.config.validate_addresses:
+            state.send(source, *full)
+        elif ping.node:
+            state.send(source, Ack(ping.seq))
+
+    def _valid_sender(self, source: Address, ping: Ping | IndirectPing) -> Member | None:
+        """The member that a ping names as its sender, if it has that address and has passed address validation."""
+        sender = self._state.members.find(ping.source_node, ping.source or source)
+        return sender if sender is not None and self._gossip.validation.is_valid(sender) else None
 
     def on_indirect_ping(self, source: Address, request: IndirectPing) -> None:
         """Ping a member on behalf of another. The ping is shorter than the request, to prevent amplification."""
@@ -132,7 +141,8 @@ class Prober:
             return
         seq = state.next_seq()
         timer = state.timers.set(state.config.probe_timeout, lambda now: self._end_relay(seq), Timer.RELAY_TIMEOUT)
-        self._relays[seq] = source, request, timer
+        sender = self._valid_sender(source, request)
+        self._relays[seq] = (sender.address if sender else source), request, timer
         target = request.target if request.target.port else Address(request.target.ip, state.me.address.port)
         state.send(target, short_ping(seq, request.node))
 
@@ -156,7 +166,7 @@ class Prober:
                 state.timers.cancel(timer)
                 state.send(requester, Ack(request.seq))
             else:
-                self._gossip.validation.on_ack(now, source, ack)
+                self._gossip.validation.on_ack(now, ack)
             return
         self._end()
         rtt = now - probe.sent_at

@@ -34,6 +34,11 @@ JOIN_TIMEOUT_MIN = 10.0
 Deviation: memberlist waits for the stream timeout, 1 s in its local profile. When a whole pool joins one member
 simultaneously on a busy machine, responses take longer, and most agents would fail to join."""
 
+JOIN_STAGGER = 0.25
+"""Seconds after which a join tries more addresses, while it is still waiting for the earlier ones (RFC 8305)."""
+JOIN_STREAMS_MAX = 256
+"""Maximum number of addresses that a join tries at a time."""
+
 MERGE_MAX = 1024
 """Maximum number of members merged in one batch. That takes up to 0.1 s if all are new."""
 MERGE_PAUSE = 0.01
@@ -125,10 +130,11 @@ class PushPullSync:
         self._merge_members(now, members)
 
     def join(self, now: float, addresses: Sequence[Address]) -> Ticket:
-        """Push/pull with all these addresses, `join_parallel_max` at a time. Emits JoinDone when finished.
+        """Push/pull with all these addresses. Emits JoinDone when finished.
 
         Raises CommandError if there is no address. Deviation: memberlist tries one address after another, and waits
-        for each unresponsive one to time out.
+        for each unresponsive one to time out. We start with `join_parallel_max` addresses, and keep doubling that
+        number while they do not respond, so that stale addresses cost about one timeout in all.
         """
         if not addresses:
             raise CommandError("no address to join")
@@ -153,7 +159,13 @@ class PushPullSync:
                 in_order = tuple(results[at] for at in sorted(results))
                 state.delegate.on_event(now, JoinDone(ticket, in_order, frozenset(refused)))
 
-        connect(state.config.join_parallel_max)
+        def widen(running: int, now: float) -> None:
+            wanted = min(2 * running, JOIN_STREAMS_MAX) if running else state.config.join_parallel_max
+            connect(wanted - running)
+            if len(results) + wanted < len(peers) and wanted < JOIN_STREAMS_MAX:
+                state.timers.set(JOIN_STAGGER, partial(widen, wanted), Timer.JOIN)
+
+        widen(0, now)
         return ticket
 
     def on_request(self, now: float, source: Address, ticket: Ticket, request: PushPull) -> None:

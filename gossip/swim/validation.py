@@ -2,15 +2,21 @@
 
 Without encryption, an attacker can announce members at any address. Deviation: memberlist immediately sends gossip
 and responses to such an address, which amplifies the attacker's traffic up to a hundredfold.
+
+An answer is recognised by its random sequence number, not by its source. Hosts behind NAT, and hosts with several
+addresses, answer from another address than the one that we pinged.
 """
 
 from collections import deque
 from collections.abc import Callable
+from functools import partial
 from math import inf
 
+from moot.gossip.rate_limit import RateLimiter
 from moot.gossip.record import Address
+from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.members import Member
-from moot.gossip.swim.messages import Ack, User, short_ping
+from moot.gossip.swim.messages import Ack, StreamMessage, User, short_ping
 from moot.gossip.swim.state import SwimState
 
 RETRY_INTERVAL = 5.0
@@ -19,6 +25,8 @@ HOSTS_MAX = 65_536
 """Maximum number of hosts to remember. A forgotten host is pinged again."""
 WAITING_MAX = 256
 """Maximum number of user messages held back until their destination hosts have answered."""
+STREAM_PINGS_MAX = 16
+"""Maximum number of TCP pings per second to hosts that have not answered over UDP."""
 
 
 class Validation:
@@ -27,8 +35,11 @@ class Validation:
     def __init__(self, state: SwimState, on_valid: Callable[[float, Address], None]) -> None:
         self._state = state
         self._on_valid = on_valid
-        self._hosts: dict[bytes, tuple[int, float]] = {}
-        """Maps each IP address to `(sequence number, retry time)`. Validated hosts have an infinite retry time."""
+        self._retry_at: dict[bytes, float] = {}
+        """When each IP address may be pinged again. The time is infinite for hosts that have answered."""
+        self._pinged: dict[int, Address] = {}
+        """The destinations of unanswered pings, by sequence number."""
+        self._stream_pings = RateLimiter(STREAM_PINGS_MAX, STREAM_PINGS_MAX)
         self._waiting: deque[tuple[Member, User]] = deque(maxlen=WAITING_MAX)
 
     def is_valid(self, member: Member) -> bool:
@@ -36,17 +47,22 @@ class Validation:
         if not self._state.config.validate_addresses:
             return True
         ip = member.address.plain.ip
-        return self._hosts.get(ip, (0, 0.0))[1] == inf or ip == self._state.me.address.plain.ip
+        return self._retry_at.get(ip) == inf or ip == self._state.me.address.plain.ip
 
     def check(self, now: float, member: Member) -> bool:
         """Whether the member's host has answered. If not, ping it."""
         if self.is_valid(member):
             return True
         ip = member.address.plain.ip
-        if self._hosts.get(ip, (0, 0.0))[1] <= now:
-            seq = self._state.next_seq()
-            self._remember(ip, seq, now + RETRY_INTERVAL)
-            self._state.send(member.address, short_ping(seq, member.name))
+        if self._retry_at.get(ip, 0.0) <= now:
+            state = self._state
+            seq = state.next_seq()
+            self._remember(ip, now + RETRY_INTERVAL)
+            self._pinged[seq] = member.address
+            if len(self._pinged) > HOSTS_MAX:
+                del self._pinged[next(iter(self._pinged))]
+            state.send(member.address, short_ping(seq, member.name))
+            state.timers.set(state.config.probe_timeout, partial(self._on_timeout, member, seq), Timer.VALIDATION)
         return False
 
     def send(self, now: float, to: Member, user: User) -> None:
@@ -56,24 +72,34 @@ class Validation:
         else:
             self._waiting.append((to, user))
 
-    def on_ack(self, now: float, source: Address, ack: Ack) -> None:
-        """Mark the sender's host as valid if the ack answers our validation ping."""
-        if self._hosts.get(source.plain.ip, (-1, 0.0))[0] == ack.seq:
-            self.mark_valid(now, source)
+    def on_ack(self, now: float, ack: Ack) -> None:
+        """Mark a host as valid if the ack answers the ping that we sent to it."""
+        address = self._pinged.pop(ack.seq, None)
+        if address is not None:
+            self.mark_valid(now, address)
 
     def mark_valid(self, now: float, address: Address) -> None:
         """Mark a host as valid after it answered directly, and send the messages that were waiting for it."""
         ip = address.plain.ip
-        if not self._state.config.validate_addresses or self._hosts.get(ip, (0, 0.0))[1] == inf:
+        if not self._state.config.validate_addresses or self._retry_at.get(ip) == inf:
             return
-        self._remember(ip, 0, inf)
+        self._remember(ip, inf)
         waiting, self._waiting = self._waiting, deque(maxlen=WAITING_MAX)
         for to, user in waiting:
             self.send(now, to, user)
         self._on_valid(now, address)
 
-    def _remember(self, ip: bytes, seq: int, until: float) -> None:
-        self._hosts.pop(ip, None)
-        self._hosts[ip] = seq, until
-        if len(self._hosts) > HOSTS_MAX:
-            del self._hosts[next(iter(self._hosts))]
+    def _on_timeout(self, member: Member, seq: int, now: float) -> None:
+        """Try TCP, because the ping or its ack was lost. The host may still be able to receive gossip."""
+        if not self.is_valid(member) and self._stream_pings.allow(now):
+            self._state.ping_by_stream(member, seq, self._state.config.probe_interval, self._on_stream_end)
+
+    def _on_stream_end(self, now: float, reply: StreamMessage | None, reason: str) -> None:
+        if isinstance(reply, Ack):
+            self.on_ack(now, reply)
+
+    def _remember(self, ip: bytes, retry_at: float) -> None:
+        self._retry_at.pop(ip, None)
+        self._retry_at[ip] = retry_at
+        if len(self._retry_at) > HOSTS_MAX:
+            del self._retry_at[next(iter(self._retry_at))]

@@ -11,7 +11,7 @@ from moot.http.agent import ApiSettings
 from moot.http.agent_api import MembersResponse
 from tests.api.fakes import fake_member, server_tags
 from tests.api.servers import Server, serving_rpc
-from tests.support.pool import until
+from tests.support.pool import ScriptedResolver, until
 from tests.support.rpc import RecordingLog
 
 DEAD = "127.46.8.99:4647"
@@ -96,12 +96,38 @@ async def test_servers_send_their_members_only_for_the_access_token() -> None:
                 await rpc.call(server.address, "Status.Members", MembersResponse, token=token)
 
 
-async def test_a_client_survives_servers_that_refuse_every_call() -> None:
+async def test_all_addresses_of_a_name_are_tried_while_another_name_gets_no_answer() -> None:
+    async with serving_rpc("127.46.8.1") as server:
+        join(server)
+        stale = [f"127.46.8.{number}" for number in range(90, 99)]
+        trio.socket.set_custom_hostname_resolver(ScriptedResolver({"servers": [*stale, "127.46.8.1"]}))
+        name = f"servers:{server.rpc.address.port}"
+        mode, other = client("slow", name), client()
+        assert await mode.refresh()
+        assert await other.set_servers([name]) == []
+        assert mode.servers == other.servers == [server.address]
+
+
+async def test_a_client_is_healthy_only_while_a_server_responds() -> None:
+    assert client().problem == "no known servers"
+    async with serving_rpc("127.46.8.1") as server:
+        mode = client(server.address)
+        assert mode.problem == "no server has responded yet"
+        await mode.refresh()
+        assert mode.problem == ""
+    await mode.refresh()
+    assert mode.problem.startswith("no server responds: ")
+    assert mode.problem.endswith(f"{server.address}: connect: connection refused")
+
+
+@pytest.mark.parametrize("token", ["", "s3cret"])
+async def test_a_client_in_the_wrong_region_says_so(token: str) -> None:
     async with serving_rpc("127.46.8.1", region="eu") as server:
         join(server)
-        server.backend.api = ApiSettings(token="s3cret")
+        server.backend.api = ApiSettings(token=token)
         mode = client(server.address)
         assert [await mode.refresh(), await mode.refresh()] == [False, False]
+        assert mode.problem.startswith("no live server is in this client's region, global; the servers are in: eu.")
 
 
 async def test_servers_with_access_control_send_a_client_their_addresses() -> None:

@@ -114,8 +114,7 @@ def test_paths_that_cannot_be_directories_are_errors(tmp_path: Path) -> None:
 def test_services_that_listen_everywhere_are_advertised_at_a_private_address(
     options: dict[str, str], addresses: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    found = [ipaddress.IPv4Address("127.0.0.1"), ipaddress.IPv4Address("10.1.2.3")]
-    monkeypatch.setattr("moot.gossip.net.settings.interface_addresses", lambda: found)
+    monkeypatch.setattr("moot.gossip.net.interfaces.usable_addresses", lambda: [ipaddress.IPv4Address("10.1.2.3")])
     config = settings(**options)
     assert [str(advertised_address(config, service, 99)) for service in ("http", "rpc", "serf")] == addresses
 

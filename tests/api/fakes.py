@@ -142,7 +142,7 @@ class FakeApiAgent:
         self.node = cast(Node, self.fake)
         keys = PoolKeys(self.node)
         self.pool: Any = SimpleNamespace(events=EventRing(RUN), changes={}, keys=keys)
-        self.client: Any = SimpleNamespace(servers=list(servers)) if servers else None
+        self.client: Any = SimpleNamespace(servers=list(servers), problem="") if servers else None
         self.rpc: Any = SimpleNamespace(call_any=None)
         self.api = ApiSettings()
         self.node_id = NODE_ID

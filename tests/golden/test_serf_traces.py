@@ -50,7 +50,7 @@ def test_members_are_listed_as_in_real_agents_after_each_step() -> None:
     for step in steps[:-1]:
         for hexed in step["send_udp_hex"]:
             agent.packet(hexed)
-        agent.run(LAN.probe_timeout, Timer.PORT_CHECK)  # moot first checks the old address of a member that left
+        agent.run(LAN.probe_timeout, Timer.ADDRESS_CHANGE)  # moot first checks the address of a member that left
         assert agent.listing(step["member"]) == step["expect"], step["step"]
     for hexed in steps[-1]["send_udp_hex"]:  # a leave intent about n1 with Lamport time 100
         agent.packet(hexed)

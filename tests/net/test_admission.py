@@ -14,8 +14,7 @@ from moot.gossip.config import WireConfig
 from moot.gossip.counters import Counters
 from moot.gossip.errors import ConfigError
 from moot.gossip.net import JoinOutcome, Node
-from moot.gossip.net.admission import is_this_host
-from moot.gossip.net.settings import interface_addresses
+from moot.gossip.net.interfaces import interface_addresses, is_this_host
 from moot.gossip.net.streams import LABEL_REQUIRED, Streams
 from moot.gossip.net.transport import Transport
 from moot.gossip.record import Address
@@ -200,6 +199,6 @@ async def test_a_nomad_pool_with_a_loopback_address_also_names_the_safe_commands
 
 
 def test_the_addresses_of_all_interfaces_belong_to_this_host() -> None:
-    own = ["127.9.9.9", "::1", "::ffff:127.0.0.1", "0.0.0.0", *map(str, interface_addresses())]
+    own = ["127.9.9.9", "::1", "::ffff:127.0.0.1", "0.0.0.0", *(str(entry.ip) for entry in interface_addresses())]
     assert [host for host in own if not is_this_host(Address.parse(host, 7946))] == []
     assert not is_this_host(OTHER_HOST)

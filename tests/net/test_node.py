@@ -22,7 +22,8 @@ from moot.gossip.config import WireConfig
 from moot.gossip.errors import CommandError, ConfigError, NameTaken
 from moot.gossip.net import Node
 from moot.gossip.net.event_feed import PeerUnreadable, StreamRefused
-from moot.gossip.net.settings import NodeSettings, advertised, interface_addresses
+from moot.gossip.net.interfaces import advertised
+from moot.gossip.net.settings import NodeSettings
 from moot.gossip.record import Address
 from moot.gossip.serf.context import SerfState
 from moot.gossip.serf.events import MemberChange, MemberEvent, QueryAcked, QueryReceived, UserEventReceived
@@ -354,18 +355,6 @@ async def test_other_members_use_the_advertised_address() -> None:
         assert known is not None
         assert known.address == Address.parse("127.41.0.7", pool["a"].bind_address.port)
     assert advertised(("10.1.2.3", 9), Address.parse("0.0.0.0", 1)) == Address.parse("10.1.2.3", 9)
-
-
-def test_a_wildcard_address_is_replaced_by_a_private_one_of_the_host() -> None:
-    addresses = list(interface_addresses())
-    assert "127.0.0.1" in map(str, addresses)
-    usable = [ip for ip in addresses if ip.is_private and not ip.is_loopback and not ip.is_link_local]
-    bound = Address.parse("0.0.0.0", 7946)
-    if usable:
-        assert advertised(None, bound) == Address(usable[0].packed, 7946)
-    else:
-        with pytest.raises(ConfigError, match="no private address to advertise"):
-            advertised(None, bound)
 
 
 # work

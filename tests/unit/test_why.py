@@ -103,9 +103,15 @@ CASES: dict[str, tuple[Facts, list[tuple[str, str, str]]]] = {
         facts([{**event("conflict", "b"), "other": "10.0.0.9:4648"}]),
         [("name", "b", "")],
     ),
-    "another label and another key on one host": (
-        facts([refused("10.0.0.9", "wrong label"), refused("10.0.0.9", "no key")]),
-        [("label", "10.0.0.9", "moot info"), ("key", "10.0.0.9", "moot keys list --show")],
+    "a conflict that ended when the name moved": (facts([{**event("conflict", "b"), "other": "10.0.0.2:4648"}]), []),
+    "the host has lost the agent's address": (
+        facts(unanswered=["b", "c", "d"], lost_address="10.0.0.1"),
+        [("lost", "a", "")],
+    ),
+    "another label": (facts([refused(HOSTS["d"], "wrong label")], d="failed"), [("label", "d", "moot info")]),
+    "strangers, which must not be given the label or the key": (
+        facts([refused("10.0.0.9", "wrong label"), refused("10.0.0.8", "no key")]),
+        [("stranger", "10.0.0.9", ""), ("stranger", "10.0.0.8", "")],
     ),
     "another key": (facts([refused(HOSTS["d"], "no key")], d="failed"), [("key", "d", "moot keys list --show")]),
     "one accuses others": (

@@ -50,6 +50,11 @@ export const SITUATIONS = {
     "why": "Restart the agent with the right --advertise.",
     "run": ""
   },
+  "lost": {
+    "is": "using an address that is no longer on this host",
+    "why": "Other members cannot reach it. Restore the address, or restart the agent with the new one.",
+    "run": ""
+  },
   "forced": {
     "is": "still running, so it refuted a force-leave",
     "why": "Stop that agent first, or ask it to leave.",
@@ -72,8 +77,13 @@ export const SITUATIONS = {
   },
   "label": {
     "is": "using another label",
-    "why": "If the agent belongs to this pool, restart it with the pool's --label. Real Nomad is always refused.",
+    "why": "Restart the agent with the --label of this pool.",
     "run": "moot info"
+  },
+  "stranger": {
+    "is": "contacting this agent, but is not a member, and was refused",
+    "why": "It may belong to another pool. Remove this agent's address there, unless it was meant to join.",
+    "run": ""
   },
   "name": {
     "is": "a name that two agents use",

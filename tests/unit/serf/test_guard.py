@@ -2,11 +2,11 @@
 
 import pytest
 
+from moot.gossip.config import LAN
 from moot.gossip.serf.members import MemberStatus, encode_tags
 from moot.gossip.serf.pools import is_nomad_server, nomad_guard, serf_guard
 from moot.gossip.swim.events import MergeRefused
 from moot.gossip.swim.members import Member
-from moot.gossip.swim.port_unreachable import PAUSE
 from tests.support.serf import SerfDriver, push_pull
 from tests.support.swim import address, alive, member
 
@@ -76,10 +76,8 @@ def test_a_serf_pool_refuses_pools_of_servers(name: str, tags: dict[str, str], i
 def test_closed_ports_prove_no_crash_of_a_consul_agent(role: str, is_proven: bool) -> None:
     node, meta = SerfDriver(), encode_tags({"role": role})
     node.receive(alive("b", at=address(2), meta=meta))
-    node.receive(alive("b", 2, at=address(3), meta=meta))  # a new address starts a check as well
-    for _ in range(2):
+    for _ in range(LAN.crash_evidence_intervals + 1):
         node.serf.on_refused(node.now, address(2), "packet")
         node.serf.on_refused(node.now, address(2), "stream")
-        node.run(PAUSE)
+        node.run(LAN.probe_interval)
     assert node.serf.counters.crashes_proven == is_proven
-    assert node.member("b").address == (address(3) if is_proven else address(2))

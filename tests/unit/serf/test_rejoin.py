@@ -39,6 +39,12 @@ def known(*names: str) -> dict[str, Address]:
     return {name: member(name).address for name in names}
 
 
+def test_stale_addresses_in_a_snapshot_do_not_delay_the_others_by_a_timeout(node: SerfDriver) -> None:
+    node.serf.rejoin(node.now, MANY, {})
+    node.run(2.0)
+    assert sorted(stream.to for stream in tried(node)) == sorted(MANY.values())
+
+
 def test_several_members_at_a_time_are_tried_until_one_answers(node: SerfDriver) -> None:
     node.serf.rejoin(0.0, MANY, {})
     first = tried(node)
@@ -120,6 +126,11 @@ OTHER = member("me", 3, at=address(77))
 """Another member with the local name."""
 
 
+def name_checks(node: SerfDriver) -> list[Opened]:
+    """The pings that decide whether the agent exits. Those that only check a conflict have a shorter timeout."""
+    return [ping for ping in node.opened(Ping) if ping.timeout == LAN.stream_timeout]
+
+
 def push_pull_with(node: SerfDriver, *members: Member, join: bool = True) -> None:
     """The agent joins a pool with these members, or has its periodic push/pull."""
     if join:
@@ -133,21 +144,23 @@ def push_pull_with(node: SerfDriver, *members: Member, join: bool = True) -> Non
 def test_an_agent_exits_if_the_pool_has_a_running_member_of_its_name(mode: str, exits: bool, conflicts: int) -> None:
     node = SerfDriver(config=SerfConfig(conflict=mode))
     push_pull_with(node, member("b"), OTHER)
-    (ping,) = node.opened(Ping)
+    (ping,) = name_checks(node)
     assert ping.to == OTHER.address
     assert node.request(ping.first) is None  # the ping may reach the agent itself at a former address
     assert node.request(Ping(1, "me")) == Ack(1)
     assert node.take(NameInUse) == []
     node.reply(ping, Ack(1))
     assert node.take(NameInUse) == [NameInUse(OTHER.address)] * exits
+    node.receive(*(Ack(ping.seq) for to, ping in node.sent(Ping) if to == OTHER.address))
+    node.run(LAN.probe_timeout)
     assert len(node.take(NameConflict)) == conflicts
 
 
 @pytest.mark.parametrize("status", [Status.ALIVE, Status.DEAD, Status.LEFT])
 def test_an_agent_replaces_a_member_of_its_name_that_is_gone(node: SerfDriver, status: Status) -> None:
     push_pull_with(node, member("b"), replace(OTHER, status=status))
-    assert len(node.opened(Ping)) == (status is Status.ALIVE)
-    for ping in node.opened(Ping):
+    assert len(name_checks(node)) == (status is Status.ALIVE)
+    for ping in name_checks(node):
         node.fail(ping)
     assert node.take(NameInUse) == []
     assert node.serf.swim.me.incarnation == 4
@@ -158,8 +171,7 @@ def test_only_members_that_the_agent_joins_can_make_it_exit() -> None:
     node.receive(Alive(OTHER))
     node.sync(push_pull(), [member("b"), OTHER], join=True)
     push_pull_with(node, member("b"), OTHER, join=False)
-    assert node.opened(Ping) == []
-    assert len(node.take(NameConflict)) == 3
+    assert name_checks(node) == []
 
 
 def test_the_reply_to_a_reconnect_cannot_make_an_agent_exit_during_a_join(node: SerfDriver) -> None:
@@ -168,7 +180,7 @@ def test_the_reply_to_a_reconnect_cannot_make_an_agent_exit_during_a_join(node: 
     node.run(SerfConfig().reconnect_interval)
     (stream,) = [stream for stream in node.opened(PushPull) if stream.to != PEER]
     node.reply(stream, PushPull(True, (member("invented"), OTHER), push_pull()))
-    assert node.opened(Ping) == []
+    assert name_checks(node) == []
 
 
 @pytest.mark.parametrize("joins", [True, False])
@@ -179,12 +191,12 @@ def test_only_the_first_pool_can_make_an_agent_exit(node: SerfDriver, joins: boo
     else:
         node.sync(push_pull(), [member("b")], join=True)
     push_pull_with(node, member("b"), OTHER)
-    assert node.opened(Ping) == []
+    assert name_checks(node) == []
 
 
 def test_a_name_check_that_ends_after_a_leave_does_not_revive_the_agent(node: SerfDriver) -> None:
     push_pull_with(node, member("b"), OTHER)
-    (ping,) = node.opened(Ping)
+    (ping,) = name_checks(node)
     node.serf.leave(node.now)
     node.run(1.0)
     node.fail(ping)

@@ -65,7 +65,9 @@ def test_the_sender_receives_its_own_query_too(node: SerfDriver) -> None:
     query = send(node, QueryParams("load", ack=True))
     send(node, QueryParams("_serf_ping", ack=True))
     assert [event.query for event in node.take(QueryReceived)] == [query]
-    assert [packet.to for packet in node.packets] == [address(1)] * 2
+    node.run(0.0)
+    assert [event.sender for event in node.take(QueryAcked)] == ["me"] * 2
+    assert node.packets == [], "behind NAT, a member may be unable to reach its own address"
 
 
 def test_replies_are_reported_once_per_member() -> None:

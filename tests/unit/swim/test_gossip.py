@@ -10,13 +10,15 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from moot.gossip.config import LAN
+from moot.gossip.config import LAN, WireConfig
 from moot.gossip.errors import ConfigError
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.gossip import BroadcastQueue
 from moot.gossip.swim.members import Status
 from moot.gossip.swim.messages import Alive, Dead, Ping, Suspect
 from moot.gossip.wire.codec import size_of
+from moot.gossip.wire.keyring import Keyring
+from moot.gossip.wire.packet import CRC_SIZE, PacketCodec
 from tests.support.swim import BroadcastFinished, SwimDriver, alive, member
 from tests.support.vectors import load
 
@@ -125,7 +127,24 @@ def test_packets_stay_within_their_budget() -> None:
     node.receive(*(alive(f"n{number}") for number in range(50)))
     node.run(3.0)
     fullest = max(sum(2 + size_of(message) for message in packet.messages) for packet in node.packets)
-    assert 400 - 2 - 29 - 60 < fullest <= 400 - 2 - 29
+    assert 400 - 2 - 29 - CRC_SIZE - 60 < fullest <= 400 - 2 - 29 - CRC_SIZE
+
+
+def test_default_packets_fit_the_smallest_ipv6_path() -> None:
+    codec = PacketCodec(WireConfig(label=b"moot"), Keyring([bytes(32)], lambda: bytes(12)))
+    node = SwimDriver(packet_overhead=codec.overhead)
+    node.receive(*(alive("n" * length) for length in range(1, 100)))
+    node.run(10.0)
+    headers = 40 + 8
+    assert 1270 < headers + max(len(codec.encode(packet.messages, packet.crc)) for packet in node.packets) <= 1280
+
+
+def test_a_message_above_the_packet_size_is_sent_alone() -> None:
+    node, large = SwimDriver(*"bcdef", packet_size_max=512), alive("large", meta=bytes(512))
+    node.receive(large)
+    node.run(3.0)
+    packets = [packet.messages for packet in node.packets if large in packet.messages]
+    assert packets == [(large,)] * LAN.retransmit_mult
 
 
 def test_a_ping_carries_broadcasts() -> None:

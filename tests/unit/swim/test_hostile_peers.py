@@ -100,7 +100,7 @@ def test_pings_from_unknown_hosts_do_not_use_up_gossip() -> None:
     node = SwimDriver(*"bcdef")
     node.receive(Dead(1, "b", "x"))
     for seq in range(20):
-        node.receive(Ping(seq, "me", member("c").address, "c"))
+        node.receive(Ping(seq, "me", PEER, "c"))
     assert node.packets == [Sent(PEER, (Ack(seq),), False) for seq in range(20)]
     node.run(1.0, Timer.GOSSIP)
     assert len(node.sent(Dead)) == LAN.retransmit_mult

@@ -3,7 +3,6 @@
 import pytest
 from msgspec.structs import replace
 
-from moot.gossip.config import LAN
 from moot.gossip.record import MAPPED_IPV4, Address
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import (
@@ -11,7 +10,6 @@ from moot.gossip.swim.events import (
     MemberJoined,
     MemberSuspected,
     MemberUpdated,
-    NameConflict,
     Refutation,
     SuspicionLifted,
 )
@@ -99,14 +97,6 @@ def test_each_change_of_a_member_is_an_event() -> None:
         node.receive(message)
         assert list(map(type, node.events)) == [event]
     assert (node.status("b"), node.swim.counters.suspicions) == (L, 1)
-
-
-def test_a_name_conflict_is_reported_and_changes_nothing() -> None:
-    node = SwimDriver("b")
-    node.receive(alive("b", 9, at=MOVED))
-    node.run(LAN.probe_timeout)  # the old address is silent, but refuses nothing
-    assert node.take(NameConflict) == [NameConflict(member("b"), member("b", 9, at=MOVED))]
-    assert node.member("b") == member("b")
 
 
 def test_a_dead_members_name_is_free_only_after_the_reclaim_time() -> None:

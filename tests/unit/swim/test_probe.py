@@ -162,21 +162,37 @@ def test_every_member_is_probed_once_per_pass() -> None:
 B = member("b").address
 
 
+FULL, SHORT = Ack(7, b"coordinate"), Ack(7)
+
+
 @pytest.mark.parametrize(
-    ("ping", "source", "acks"),
+    ("ping", "source", "plain", "encrypted"),
     [
-        (Ping(7, "me", B, "b"), Address(B.ip, 1), [Ack(7, b"coordinate")]),
-        (Ping(7, "", None, "b"), B, [Ack(7, b"coordinate")]),
-        (Ping(7, "me", B, "b"), PEER, [Ack(7)]),
-        (Ping(7, "me"), PEER, [Ack(7)]),
-        (Ping(7, ""), PEER, []),
-        (Ping(7, "other"), PEER, []),
+        (Ping(7, "me", B, "b"), B, [(B, FULL)], [(B, FULL)]),
+        (Ping(7, "", None, "b"), B, [(B, FULL)], [(B, FULL)]),
+        (Ping(7, "me", B, "b"), PEER, [(B, FULL), (PEER, SHORT)], [(B, FULL), (PEER, FULL)]),
+        (Ping(7, "me", address(9), "b"), PEER, [(PEER, SHORT)], [(PEER, FULL)]),
+        (Ping(7, "me"), PEER, [(PEER, SHORT)], [(PEER, FULL)]),
+        (Ping(7, ""), PEER, [], [(PEER, FULL)]),
+        (Ping(7, "other"), PEER, [], []),
     ],
+    ids=["member", "no address", "behind NAT", "forged address", "stranger", "no names", "another name"],
 )
-def test_acks_go_to_the_sender_and_only_members_get_a_payload(ping: Ping, source: Address, acks: list[Ack]) -> None:
-    node = SwimDriver("b", delegate=Payloads)
-    node.receive(ping, source=source)
-    assert node.packets == [Sent(source, (ack,), False) for ack in acks]
+def test_without_encryption_only_a_members_own_address_gets_a_payload(
+    ping: Ping, source: Address, plain: list[tuple[Address, Ack]], encrypted: list[tuple[Address, Ack]]
+) -> None:
+    for validates, expected in ((True, plain), (False, encrypted)):
+        node = SwimDriver("b", delegate=Payloads, validate_addresses=validates)
+        node.swim.gossip.validation.mark_valid(0.0, B)
+        node.receive(ping, source=source)
+        assert node.sent(Ack) == expected
+
+
+def test_a_relay_answers_a_member_at_the_address_that_it_advertises() -> None:
+    node = SwimDriver("b", "far")
+    node.receive(IndirectPing(40, address(60), "far", True, B, "b"), source=PEER)
+    node.receive(Ack(node.sent(Ping)[-1][1].seq))
+    assert node.sent(Ack) == [(B, Ack(40))]
 
 
 def test_a_tcp_ping_for_another_name_is_ignored() -> None:

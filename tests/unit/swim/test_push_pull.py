@@ -10,7 +10,7 @@ from moot.gossip.swim.delegate import Delegate
 from moot.gossip.swim.events import JoinDone, MergeRefused, PushPullFailed
 from moot.gossip.swim.members import Member, Status
 from moot.gossip.swim.messages import Ack, Dead, ErrorReply, PushPull
-from moot.gossip.swim.push_pull import versions_conflict
+from moot.gossip.swim.push_pull import JOIN_STREAMS_MAX, versions_conflict
 from moot.gossip.swim.state import Contact
 from tests.support.swim import ME, PEER, SwimDriver, address, member
 
@@ -157,3 +157,14 @@ def test_extra_push_pulls_are_rate_limited() -> None:
             node.reply(node.streams.pop(), PushPull(False, [member(f"forged-{second}")]))
         node.run(1.0)
     assert 2 * minutes < node.swim.counters.push_pulls <= 3 * (minutes + 1)
+
+
+def test_stale_addresses_of_a_join_cost_about_one_timeout_in_all() -> None:
+    node = SwimDriver()
+    node.swim.join(0.0, [address(2, port) for port in range(1, 1001)])
+    assert len(node.streams) == node.swim.config.join_parallel_max
+    node.run(1.5)
+    assert len(node.streams) == JOIN_STREAMS_MAX
+    node.run(8.0)
+    node.fail(*node.streams[:10])
+    assert len(node.streams) == JOIN_STREAMS_MAX + 10

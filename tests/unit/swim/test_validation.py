@@ -6,8 +6,9 @@ from moot.gossip.record import Address
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.member_state import UNENCRYPTED_NAME_MAX
 from moot.gossip.swim.messages import Ack, Alive, Dead, Ping, PushPull, User
+from moot.gossip.swim.validation import STREAM_PINGS_MAX
 from moot.gossip.wire.codec import size_of
-from tests.support.swim import SwimDriver, alive, member
+from tests.support.swim import PEER, SwimDriver, alive, member
 
 THIRD_PARTY = Address(bytes((10, 0, 0, 9)), 80)
 B = member("b", at=THIRD_PARTY)
@@ -22,19 +23,40 @@ def test_forged_members_receive_few_bytes_and_no_indirect_pings() -> None:
     assert sum(size_of(ping) for _, ping in node.sent(Ping)) < 2 * sum(map(size_of, forged))
 
 
-def test_gossip_and_answers_follow_when_the_member_has_answered() -> None:
+@pytest.mark.parametrize("source", [THIRD_PARTY, PEER], ids=["from its address", "through NAT"])
+def test_gossip_and_answers_follow_when_the_member_has_answered(source: Address) -> None:
     node = SwimDriver(validate_addresses=True)
     node.receive(alive("b", at=THIRD_PARTY))
     node.swim.send_user(0.0, B, User("answer"))
     ((_, ping),) = node.sent(Ping)
     node.receive(Ack(ping.seq + 1), source=THIRD_PARTY)
     assert len(node.packets) == 1
-    node.receive(Ack(ping.seq), source=THIRD_PARTY)
+    node.receive(Ack(ping.seq), source=source)
     answer, gossip = node.packets[1:]
     assert answer.messages == (User("answer"),)
     assert alive("b", at=THIRD_PARTY) in gossip.messages
     node.swim.send_user(0.0, B, User("second"))
     assert node.packets[-1].messages == (User("second"),)
+
+
+def test_a_host_whose_ack_is_lost_is_validated_over_tcp() -> None:
+    node = SwimDriver(validate_addresses=True, probe_interval=1e6)
+    node.receive(Alive(B))
+    node.swim.send_user(0.0, B, User("answer"))
+    node.run(node.swim.config.probe_timeout)
+    (stream,) = node.opened(Ping)
+    assert isinstance(stream.first, Ping)
+    assert node.sent(User) == []
+    node.reply(stream, Ack(stream.first.seq))
+    assert node.sent(User) == [(THIRD_PARTY, User("answer"))]
+
+
+def test_forged_hosts_cause_few_connections() -> None:
+    node = SwimDriver(validate_addresses=True, probe_interval=1e6)
+    for number in range(200):
+        node.swim.send_user(0.0, member("b", at=Address(bytes((10, 1, 0, number)), 80)), User("answer"))
+    node.run(3.0)
+    assert len(node.opened(Ping)) == STREAM_PINGS_MAX
 
 
 @pytest.mark.parametrize(("after", "valid"), [(0.1, True), (0.6, False)])

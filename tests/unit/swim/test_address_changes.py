@@ -1,0 +1,160 @@
+"""When a name moves to another address, when it stays, and when two members are in conflict."""
+
+from collections.abc import Mapping
+from typing import Literal, TypeAlias
+
+import pytest
+
+from moot.gossip.config import LAN
+from moot.gossip.record import Address
+from moot.gossip.swim.address_changes import ATTEMPTS, CHECKS_MAX, RECHECK_INTERVAL, REFUTE_TIME
+from moot.gossip.swim.effects import Timer
+from moot.gossip.swim.events import NameConflict
+from moot.gossip.swim.members import Status
+from moot.gossip.swim.messages import Ack, Dead, Ping
+from tests.support.swim import ME, SwimDriver, alive, member
+
+OLD, NEW, NEWER = (Address.parse(f"10.0.0.{number}", 7946) for number in (2, 3, 4))
+Behaviour: TypeAlias = Literal["silent", "udp", "tcp", "stalls"]
+SOON = 2 * LAN.probe_timeout
+
+
+class Pool(SwimDriver):
+    """Knows `b` at OLD, with incarnation 5. Only the timers of address changes run."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.receive(alive("b", 5, at=OLD))
+        self.dialled: list[Address] = []
+
+    def wait(self, seconds: float, hosts: Mapping[Address, Behaviour]) -> None:
+        """Let time pass while these addresses answer over one transport, or stall. All others are silent."""
+        for _ in range(round(10 * seconds)):
+            pings, self.packets = self.sent(Ping), []
+            self.receive(*(Ack(ping.seq) for to, ping in pings if hosts.get(to) == "udp"))
+            streams, self.streams = self.streams, []
+            for stream in streams:
+                assert isinstance(stream.first, Ping)
+                self.dialled.append(stream.to)
+                if hosts.get(stream.to) == "stalls":
+                    self.swim.on_stalled(self.now, stream.to)
+                if hosts.get(stream.to) == "tcp":
+                    self.reply(stream, Ack(stream.first.seq))
+                else:
+                    self.fail(stream)
+            self.run(0.1, Timer.ADDRESS_CHANGE)
+
+    def address(self) -> Address:
+        return self.swim.members["b"].address
+
+
+@pytest.fixture
+def node() -> Pool:
+    return Pool()
+
+
+@pytest.mark.parametrize("transport", ["udp", "tcp"])
+@pytest.mark.parametrize("failure_after", [0.0, 0.2, 4.0, 35.0])
+def test_a_replacement_gets_the_name_soon_after_the_old_member_fails(
+    node: Pool, transport: Behaviour, failure_after: float
+) -> None:
+    node.receive(alive("b", at=NEW))
+    node.wait(failure_after, {NEW: transport})
+    assert node.member("b") == member("b", 5, at=OLD)
+    node.receive(Dead(5, "b", "c"))
+    node.wait(SOON + 0.2, {NEW: transport})
+    assert node.member("b") == member("b", at=NEW)
+    assert node.take(NameConflict) == []
+
+
+def test_a_replacement_is_made_to_outrank_the_dead_message(node: Pool) -> None:
+    node.receive(Dead(5, "b", "c"), alive("b", at=NEW))
+    assert (NEW, Dead(5, "b", "me")) in node.sent(Dead)
+    node.receive(alive("b", 6, at=NEW))
+    node.wait(SOON, {NEW: "udp"})
+    node.receive(Dead(5, "b", "c"))
+    assert node.member("b") == member("b", 6, at=NEW)
+
+
+def test_the_latest_of_two_replacements_gets_the_name(node: Pool) -> None:
+    node.receive(alive("b", at=NEW))
+    node.wait(SOON, {NEW: "udp"})
+    assert node.swim.address_changes.successor("b") == member("b", at=NEW)
+    node.receive(alive("b", at=NEWER), Dead(5, "b", "c"))
+    node.wait(2 * SOON, {NEWER: "udp"})
+    assert node.address() == NEWER
+
+
+@pytest.mark.parametrize("has_failed", [False, True])
+def test_a_paused_member_keeps_its_name(node: Pool, has_failed: bool) -> None:
+    node.receive(alive("b", 9, at=NEW), *[Dead(5, "b", "c")] * has_failed)
+    node.wait(25.0, {OLD: "stalls", NEW: "udp"})
+    assert (node.address(), node.swim.address_changes.successor("b")) == (OLD, None)
+    assert node.take(NameConflict) == []
+
+
+@pytest.mark.parametrize(("old", "new", "conflicts"), [("udp", "tcp", 1), ("tcp", "udp", 1), ("udp", "silent", 0)])
+def test_a_conflict_needs_answers_from_both_addresses(
+    node: Pool, old: Behaviour, new: Behaviour, conflicts: int
+) -> None:
+    node.receive(alive("b", 9, at=NEW))
+    node.wait(RECHECK_INTERVAL, {OLD: old, NEW: new})
+    assert node.take(NameConflict) == [NameConflict(member("b", 5, at=OLD), member("b", 9, at=NEW))] * conflicts
+    assert node.address() == OLD
+
+
+def test_a_conflict_ends_with_a_move_when_the_old_member_shuts_down(node: Pool) -> None:
+    node.receive(alive("b", at=NEW))
+    node.wait(2.0, {OLD: "udp", NEW: "udp"})
+    node.receive(Dead(5, "b", "b"))
+    node.wait(SOON, {NEW: "udp"})
+    assert node.address() == NEW
+
+
+@pytest.mark.parametrize(("other", "conflicts"), [("tcp", 1), ("silent", 0)])
+def test_our_own_name_is_in_conflict_only_if_the_other_address_answers(
+    node: Pool, other: Behaviour, conflicts: int
+) -> None:
+    node.receive(alive("me", 9, at=NEW))
+    node.wait(5.0, {NEW: other})
+    assert (len(node.take(NameConflict)), node.swim.me) == (conflicts, ME)
+
+
+def test_we_do_not_answer_for_a_former_address_of_our_own(node: Pool) -> None:
+    node.receive(alive("me", 9, at=NEW))
+    ((_, ping),), (stream,) = node.sent(Ping), node.streams
+    node.receive(ping)
+    assert (node.sent(Ack), node.request(stream.first)) == ([], None)
+
+
+def test_an_outdated_message_does_not_revive_a_dead_member(node: Pool) -> None:
+    node.receive(Dead(5, "b", "c"), alive("b", 9, at=NEW))
+    node.wait(30.0, {})
+    assert (node.status("b"), node.dialled.count(NEW)) == (Status.DEAD, ATTEMPTS)
+
+
+def test_a_member_that_left_moves_without_an_answer(node: Pool) -> None:
+    node.receive(Dead(5, "b", "b"), alive("b", at=NEW))
+    node.wait(SOON, {OLD: "stalls"})
+    assert node.member("b") == member("b", at=NEW)
+
+
+@pytest.mark.parametrize("source", ["b", "c"], ids=["left", "dead"])
+@pytest.mark.parametrize("refutes", [True, False])
+def test_an_old_address_that_answers_keeps_the_name_only_by_refuting(node: Pool, source: str, refutes: bool) -> None:
+    node.receive(Dead(5, "b", source), alive("b", at=NEW))
+    assert (OLD, Dead(5, "b", "b" if source == "b" else "me")) in node.sent(Dead)
+    node.wait(REFUTE_TIME, {OLD: "udp", NEW: "udp"})
+    assert node.address() == OLD
+    node.receive(*[alive("b", 6, at=OLD)] * refutes)
+    node.wait(2 * SOON, {OLD: "udp", NEW: "udp"})
+    assert (node.address(), len(node.take(NameConflict))) == ((OLD, 1) if refutes else (NEW, 0))
+
+
+def test_forged_messages_open_a_limited_number_of_connections(node: Pool) -> None:
+    names = [f"n{number}" for number in range(2000)]
+    node.receive(*(alive(name, at=OLD) for name in names))
+    node.receive(*(alive(name, at=Address(NEW.ip, port)) for name in names for port in (1, 2, 3)))
+    assert len(node.streams) == 2 * CHECKS_MAX
+    node.wait(30.0, {})
+    assert not any(timer.kind is Timer.ADDRESS_CHANGE for timer in node.timers)
