@@ -33,17 +33,13 @@ class BroadcastQueues:
         Deviation: a message that does not fit into any packet is not queued; Serf keeps it without sending it. A
         queue never exceeds twice its limit; Serf checks the limit only every 30 s, so a flood can fill its memory.
         """
-        if not self._context.swim.gossip.fits(user):
-            if done is not None:
-                done(now)
-            return
         body = type(user.body)
         queue = self.events if body is UserEvent else self.queries if body is Query else self.intents
-        queue.put(now, user, self._context.swim.gossip.queued_size(user), name, done)
+        if not self._context.swim.gossip.enqueue(now, queue, user, name, done) and done is not None:
+            done(now)
         limit = self._context.config.queue_depth_max
         if len(queue) >= 2 * limit:
             queue.prune(now, limit)
-        self._context.swim.gossip.schedule(now)
 
     def get_broadcasts(self, now: float, overhead: int, limit: int) -> list[User]:
         """Return messages for one packet: at most `limit` bytes, counting `overhead` extra bytes per message."""

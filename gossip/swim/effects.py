@@ -48,6 +48,7 @@ class Timer(enum.IntEnum):
     VALIDATION = 13
     JOIN = 14
     LOCAL_DELIVERY = 15
+    LATE_COPY = 16
 
     REAP = 32
     RECONNECT = 33

@@ -8,6 +8,7 @@ from typing import Generic, NamedTuple, TypeVar
 from moot.gossip.rate_limit import RateLimiter
 from moot.gossip.record import Address
 from moot.gossip.swim.effects import Action, Timer
+from moot.gossip.swim.late_copies import LateCopies
 from moot.gossip.swim.members import Member, Status
 from moot.gossip.swim.messages import PacketMessage, StateMessage, User
 from moot.gossip.swim.state import SwimState
@@ -27,6 +28,7 @@ ROUNDS_PER_INTERVAL_MAX = 10
 """Rounds are at least a tenth of the interval apart, so that messages which arrive in between share a packet."""
 
 M = TypeVar("M")
+P = TypeVar("P", bound=PacketMessage)
 
 
 def retransmit_limit(mult: int, n: int) -> int:
@@ -167,14 +169,11 @@ class Gossip:
         self._limiter = RateLimiter(1 / config.gossip_interval, config.gossip_burst)
         self.queue: BroadcastQueue[StateMessage] = BroadcastQueue(config.retransmit_mult, lambda: len(state.members))
         self.validation = Validation(state, self._on_valid)
+        self._late_copies = LateCopies(state, self.validation, self._room)
 
     def fits(self, message: PacketMessage) -> bool:
         """Whether a message is short enough to be gossiped."""
         return COMPOUND_OVERHEAD + size_of(message) <= self._room_for_one
-
-    def queued_size(self, message: PacketMessage) -> int:
-        """The size to queue a message with, in bytes. An oversized one counts as exactly one full packet."""
-        return min(size_of(message), self._room - COMPOUND_OVERHEAD)
 
     def broadcast(self, now: float, message: StateMessage, about: str, done: Action | None = None) -> None:
         """Queue a message, replacing any older message about the same member.
@@ -184,13 +183,23 @@ class Gossip:
         Deviation: a message that is too long for a packet is not queued, and travels by push/pull only. memberlist
         keeps it in the queue without ever sending it.
         """
-        if self.fits(message):
-            self.queue.put(now, message, self.queued_size(message), about, done)
-            self.schedule(now)
-        else:
+        if not self.enqueue(now, self.queue, message, about, done):
             self.queue.drop(now, about)
             if done is not None:
                 done(now)
+
+    def enqueue(
+        self, now: float, queue: BroadcastQueue[P], message: P, name: str | None, done: Action | None
+    ) -> bool:
+        """Put a message into our queue or one of the delegate's, and start gossiping. False if it is too long."""
+        size = COMPOUND_OVERHEAD + size_of(message)
+        if size > self._room_for_one:
+            return False
+        size = min(size, self._room)  # an oversized message counts as exactly one full packet, so it is sent alone
+        self._late_copies.add(now, message, size, name if queue is self.queue else None)
+        queue.put(now, message, size - COMPOUND_OVERHEAD, name, done)
+        self.schedule(now)
+        return True
 
     def schedule(self, now: float) -> None:
         """Schedule a gossip round unless one is pending. Call this after queueing a message."""

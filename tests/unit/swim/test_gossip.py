@@ -14,6 +14,7 @@ from moot.gossip.config import LAN, WireConfig
 from moot.gossip.errors import ConfigError
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.gossip import BroadcastQueue
+from moot.gossip.swim.late_copies import COPIES_MAX
 from moot.gossip.swim.members import Status
 from moot.gossip.swim.messages import Alive, Dead, Ping, Suspect
 from moot.gossip.wire.codec import size_of
@@ -95,9 +96,29 @@ def test_gossip_starts_immediately_and_stops_at_the_retransmit_limit(idle: SwimD
     idle.alive("b", inc=2)
     idle.run(0.0)
     assert len(idle.sent(Alive)) == LAN.gossip_nodes
-    idle.run(10.0)
+    idle.run(1.0)
     assert len(idle.sent(Alive)) == LAN.retransmit_mult
     assert not any(timer.kind is Timer.GOSSIP for timer in idle.timers)
+
+
+def test_the_successor_gets_a_late_copy_of_the_latest_message(idle: SwimDriver) -> None:
+    idle.alive("b", inc=2)
+    idle.alive("b", inc=3)
+    idle.run(1.0)
+    idle.packets.clear()
+    idle.run(10.0)
+    successor = idle.swim.members.after("me", 1)
+    assert successor is not None
+    assert idle.sent(object) == [(successor.address, alive("b", 3))]
+    assert not any(timer.kind is Timer.LATE_COPY for timer in idle.timers)
+
+
+def test_late_copies_of_a_flood_are_limited_and_paced(idle: SwimDriver) -> None:
+    idle.alive(*(f"n{number}" for number in range(5000)))
+    idle.run(3.0, Timer.LATE_COPY)
+    assert len(idle.packets) <= 2.0 / LAN.gossip_interval
+    idle.run(60.0, Timer.LATE_COPY)
+    assert len(idle.sent(Alive)) == COPIES_MAX
 
 
 def test_constant_changes_cause_one_round_per_interval(idle: SwimDriver) -> None:
@@ -144,7 +165,7 @@ def test_a_message_above_the_packet_size_is_sent_alone() -> None:
     node.receive(large)
     node.run(3.0)
     packets = [packet.messages for packet in node.packets if large in packet.messages]
-    assert packets == [(large,)] * LAN.retransmit_mult
+    assert packets == [(large,)] * (LAN.retransmit_mult + 1)  # and the late copy
 
 
 def test_a_ping_carries_broadcasts() -> None:
