@@ -20,7 +20,14 @@ from moot.agent import config
 from moot.agent.client_mode import ClientMode
 from moot.agent.config import Config
 from moot.agent.config.description import nomad_config, startup_banner, statistics, summary
-from moot.agent.config.identity import advertised_address, http_names, listen_error, lock_directory, node_id
+from moot.agent.config.identity import (
+    advertised_address,
+    clean_directory,
+    http_names,
+    listen_error,
+    lock_directory,
+    node_id,
+)
 from moot.agent.config.tls import TlsContexts, build_contexts
 from moot.agent.logs import Logs
 from moot.agent.nomad_rpc.client import NomadRpcClient
@@ -28,6 +35,7 @@ from moot.agent.nomad_rpc.server import NomadRpcServer, RpcLimits
 from moot.agent.pool_member import PoolMember
 from moot.gossip.counters import Counters, RpcCounters
 from moot.gossip.errors import CommandError, ConfigError, GossipError, LeaveUnderWay
+from moot.gossip.net.disk_thread import DiskThread
 from moot.gossip.net.node import Node
 from moot.gossip.net.sockets import Zones, listen_socket
 from moot.gossip.record import Address
@@ -51,6 +59,8 @@ SIGNALS: Final = {signal.SIGINT: "interrupt", signal.SIGTERM: "terminated", sign
 class Agent:
     """A running agent. Implements `moot.http.agent.ApiAgent` for the HTTP and Nomad RPC handlers.
 
+    The constructor reads and writes files, so call it before the event loop starts.
+
     `reread` loads the configuration again on SIGHUP, and may raise ConfigError. `gate` is a pipe that acts as a
     startup barrier in a local cluster: each agent closes its write end once it is listening, and waits for EOF.
     """
@@ -67,6 +77,7 @@ class Agent:
         self._gate = gate
         self._tls = self._read_tls(settings)
         self._descriptors_warning = increase_file_limit()
+        clean_directory(settings.state_dir)
         self.node_id = node_id(settings.state_dir)
         self.identity = Identity(
             node_name=settings.name,
@@ -101,6 +112,7 @@ class Agent:
         self.started_at = time.monotonic()
         self._serving = trio.Event()
         self._reloading = trio.Lock()
+        self._disk = DiskThread()
         self._ended = trio.Event()
         self._exit_code = 1
         self._failure: GossipError | None = None
@@ -116,8 +128,9 @@ class Agent:
 
     async def run(self) -> int:
         """Run until the agent is stopped, leaves or fails. Returns the exit code. Raises GossipError at startup."""
-        with contextlib.ExitStack() as lock, trio.open_signal_receiver(*SIGNALS) as signals:
-            lock.enter_context(lock_directory(self.settings.state_dir))
+        lock = contextlib.ExitStack()
+        lock.enter_context(lock_directory(self.settings.state_dir))  # if this blocks, signals still end the process
+        with lock, trio.open_signal_receiver(*SIGNALS) as signals:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._handle_signals, signals, nursery)
                 async with trio.open_nursery() as scripts:
@@ -252,8 +265,8 @@ class Agent:
         async with self._reloading:
             self._print("Reloading configuration...")
             try:
-                fresh = await trio.to_thread.run_sync(self._reread)  # a large file may take a second
-                tls = self._read_tls(fresh)
+                fresh = await self._disk.run(self._reread)
+                tls = await self._disk.run(self._read_tls, fresh)
                 if self.member is not None:
                     await self.member.reload_tags(self.settings.moot.tags, fresh.moot.tags)
             except ConfigError as error:
@@ -316,6 +329,10 @@ class Agent:
             "rpc": self.rpc_server.counters if self.rpc_server else RpcCounters(),
             "ipc": self.member.ipc_counters if self.member else RpcCounters(),
         }
+
+    @property
+    def dropped_log_lines(self) -> int:
+        return self.logs.dropped
 
     stats = statistics
     nomad_config = nomad_config

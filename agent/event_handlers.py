@@ -310,8 +310,7 @@ async def run_script(
                 await _terminate(process)
             await stdin.aclose()
             await stdout.aclose()
-    assert process.returncode is not None
-    return ScriptResult(process.returncode, bytes(output), written_count, scope.cancelled_caught)
+    return ScriptResult(await process.wait(), bytes(output), written_count, scope.cancelled_caught)
 
 
 async def _terminate(process: trio.Process) -> None:
@@ -324,7 +323,8 @@ async def _terminate(process: trio.Process) -> None:
         how = os.WEXITED | os.WNOWAIT
         await trio.to_thread.run_sync(os.waitid, os.P_PID, process.pid, how, abandon_on_cancel=True)
     os.killpg(process.pid, signal.SIGKILL)
-    await process.wait()
+    with trio.move_on_after(END_TIMEOUT):  # even SIGKILL does not end a process that waits for a frozen disk
+        await process.wait()
 
 
 class _Worker:

@@ -7,7 +7,6 @@ Because peers can trigger warnings, each distinct warning or error is limited to
 next line that is logged says how many repeats were suppressed.
 """
 
-import contextlib
 import json
 import sys
 import time
@@ -18,6 +17,7 @@ from typing import Final, TextIO
 
 import trio
 
+from moot.agent.output import QueuedOutput
 from moot.gossip.counters import Counters
 from moot.gossip.net.event_feed import EventsLost, SnapshotNote, StreamRefused
 from moot.gossip.rate_limit import per_subject
@@ -86,7 +86,10 @@ class Log:
 
 
 class Logs:
-    """The log of one agent. `levels` overrides the level for individual modules."""
+    """The log of one agent. `levels` overrides the level for individual modules.
+
+    `stream` defaults to standard output, which `run_with_queued_output` keeps from blocking or failing.
+    """
 
     def __init__(
         self,
@@ -102,9 +105,20 @@ class Logs:
         self.written = Counter(dict.fromkeys(LEVELS, 0))
         """The number of lines written at each level."""
         self._stream = stream or sys.stdout
+        if isinstance(self._stream, QueuedOutput):
+            self._stream.describe_loss = self._describe_loss
         self._clock = clock
         self._limiter_for = per_subject(REPEATS_MAX / REPEAT_AFTER, REPEATS_MAX)
         self._followers: list[tuple[Callable[[str], None], int, bool]] = []
+
+    @property
+    def dropped(self) -> int:
+        """How many lines the output has dropped."""
+        return self._stream.dropped if isinstance(self._stream, QueuedOutput) else 0
+
+    def _describe_loss(self, count: int) -> str:
+        text = "log lines were dropped because the output was blocked"
+        return _format(self.as_json, "warn", "agent", text, {"count": count})
 
     def set_level(self, level: str, levels: Mapping[str, str] = MappingProxyType({})) -> None:
         self._rank = LEVELS.index(level)
@@ -123,13 +137,8 @@ class Logs:
         return lambda: self._followers.remove(follower)
 
     def write(self, text: str) -> None:
-        """Write text to the output as is, without log formatting.
-
-        Write errors are ignored, because an agent must survive a full disk or a closed pipe.
-        """
-        with contextlib.suppress(OSError):
-            self._stream.write(text + "\n")
-            self._stream.flush()
+        """Write text to the output as is, without log formatting."""
+        self._stream.write(text + "\n")
 
     def add(self, level: str, module: str, text: str, fields: Mapping[str, object]) -> None:
         """Pass a line to the sinks registered with `follow`, and write it if its level is high enough."""

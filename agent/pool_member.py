@@ -1,5 +1,6 @@
 """An agent's pool membership: its gossip node, keys, event handlers and Serf RPC server."""
 
+import importlib
 import secrets
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -16,6 +17,7 @@ from moot.agent.keyring import PoolKeys
 from moot.agent.logs import EventLog, Logs
 from moot.gossip.counters import RpcCounters
 from moot.gossip.errors import CommandError, ConfigError, GossipError, NameTaken
+from moot.gossip.net.disk_thread import DiskThread
 from moot.gossip.net.event_feed import PeerUnreadable, StreamRefused
 from moot.gossip.net.node import Node
 from moot.gossip.record import Address
@@ -108,7 +110,8 @@ class PoolMember:
         settings = self._settings
         if not settings.moot.ipc_addr:
             return
-        # imported on demand to speed up startup
+        # imported on demand to speed up startup, and in a thread because the node is already running
+        await DiskThread().run(importlib.import_module, "moot.agent.serf_rpc.server")
         from moot.agent.serf_rpc.server import RpcServer
         from moot.agent.serf_rpc.session import LogHistory, ServedAgent
 

@@ -33,6 +33,7 @@ FALSE: Final = frozenset({"0", "f", "F", "FALSE", "false", "False"})
 PERMISSION_DENIED: Final = "Permission denied"
 TOKEN_NOT_FOUND: Final = "ACL token not found"
 SURROGATE: Final = re.compile("[\ud800-\udfff]")
+HTML_ESCAPES: Final = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&quot;", "'": "&#x27;"})
 SET_BY_SERVER: Final = frozenset(
     {"connection", "content-encoding", "content-length", "content-type", "date", "transfer-encoding", "vary"}
 )
@@ -202,10 +203,13 @@ def redirect(request: Request) -> Response | None:
     location += f"?{request.query.text}" if request.query.text else ""
     if request.method not in ("GET", "HEAD"):
         return Response(status=status, headers=(("Location", location),))
-    from html import escape  # imported on demand, because it uses 0.4 MB of memory
-
-    body = f'<a href="{escape(location)}">{reason}</a>.\n\n'.encode()
+    body = f'<a href="{escape_html(location)}">{reason}</a>.\n\n'.encode()
     return Response(body, HTML, status, (("Location", location),))
+
+
+def escape_html(text: str) -> str:
+    """Like `html.escape`, whose module would use 0.4 MB of memory."""
+    return text.translate(HTML_ESCAPES)
 
 
 def clean_path(path: str) -> str:

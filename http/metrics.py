@@ -104,7 +104,9 @@ class Metrics(Collector):
                     yield _counter(name, text, labels[0], value)
                 else:
                     yield CounterMetricFamily(f"moot_{name}", text, value)
-        yield _counter("log_lines", "Lines written to the log.", "level", self._agent.log_lines)
+        yield _counter("log_lines", "Lines logged, including dropped ones.", "level", self._agent.log_lines)
+        text = "Log lines dropped because the output was blocked or closed."
+        yield CounterMetricFamily("moot_dropped_log_lines", text, self._agent.dropped_log_lines)
         if self._agent.identity.is_server:
             yield from self._pool()
         yield _gauge("build_info", "The version, as a label.", "version", {__version__: 1})

@@ -24,7 +24,7 @@ from moot.gossip.serf.received_queries import FILTERS_MAX
 from moot.gossip.swim.state import Contact
 from moot.http.agent import ApiAgent, KeyOperation
 from moot.http.agent_api import values_of
-from moot.http.app import encode, read_body, read_switch
+from moot.http.app import encode, escape_html, read_body, read_switch
 from moot.http.event_stream import payload_facts, timestamp
 from moot.http.messages import HTML, JSON, LINES, HttpError, Request, Response, Send, Stream
 from moot.http.situations import explain
@@ -89,12 +89,11 @@ class MootApi:
     def __init__(self, agent: ApiAgent) -> None:
         self._agent = agent
         self._view_lock = trio.Lock()
+        self._refuted_note = explain("forced")  # reads a file, which a request must not do
 
     async def page(self, request: Request) -> Response:
         """Show a small HTML page with links to the API."""
-        from html import escape
-
-        name = escape(self._agent.identity.gossip_name)
+        name = escape_html(self._agent.identity.gossip_name)
         return Response(PAGE.format(name=name).encode("utf-8", "replace"), HTML)
 
     async def agent(self, request: Request) -> object:
@@ -158,7 +157,7 @@ class MootApi:
             )
         done = after == GONE or (after == "left" and not prune)
         if not (note or done):
-            note = explain("forced") if after == "alive" else f"it is still {after}; check again in a moment"
+            note = self._refuted_note if after == "alive" else f"it is still {after}; check again in a moment"
         result.update(before=before, after=after, done=done, note=note)
 
     def _status(self, name: str) -> str:

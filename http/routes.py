@@ -1,5 +1,6 @@
 """The agent's route table, which also drives request checks and the OpenAPI document."""
 
+import importlib
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final
@@ -7,6 +8,7 @@ from typing import Final
 import msgspec
 
 from moot import __version__
+from moot.gossip.net.disk_thread import DiskThread
 from moot.http.agent import ApiAgent
 from moot.http.agent_api import LEADER_TIMEOUT, AgentApi, Regions
 from moot.http.app import GET, PUT, App, Route
@@ -36,7 +38,7 @@ def build_app(agent: ApiAgent, log: Callable[..., None] | None = None, leader_ti
         status("/v1/status/leader", nomad.leader, parameters="region"),
         status("/v1/status/peers", nomad.peers, parameters="region"),
         status("/v1/regions", nomad.regions),
-        public("/v1/metrics", partial(metrics, agent), parameters="format"),
+        public("/v1/metrics", partial(metrics, agent, DiskThread()), parameters="format"),
         # moot's own endpoints
         Route(GET, "/v1/moot/agent", moot.agent),
         Route(PUT, "/v1/moot/leave", moot.leave),
@@ -58,9 +60,11 @@ def build_app(agent: ApiAgent, log: Callable[..., None] | None = None, leader_ti
     return App(agent, routes, log)
 
 
-async def metrics(agent: ApiAgent, request: Request) -> Response:
+async def metrics(agent: ApiAgent, disk: DiskThread, request: Request) -> Response:
     """Show the metrics, as JSON or for Prometheus."""
-    from moot.http.metrics import respond  # prometheus_client takes 40 ms to load, and few agents need it
+    # prometheus_client takes 40 ms to load, and few agents need it
+    await disk.run(importlib.import_module, "moot.http.metrics")
+    from moot.http.metrics import respond
 
     return respond(agent, request)
 

@@ -21,7 +21,8 @@ from moot.agent.agent import Agent
 from moot.agent.config.files import load
 from moot.agent.history import SAMPLE_INTERVAL, Record, Recorder, Sample, encode_record
 from moot.agent.logs import Logs
-from moot.gossip.errors import CommandError, GossipError
+from moot.agent.output import run_with_queued_output
+from moot.gossip.errors import CommandError
 from moot.gossip.faults.model import Faults
 from moot.gossip.net.faulty import FaultInjector
 from moot.gossip.net.node import Node
@@ -59,7 +60,8 @@ def run_agent(
     `settings` holds configuration values, and `engine` overrides SwimConfig and SerfConfig fields. `channel` connects
     to the supervisor. `gate` is a pipe that reaches EOF once all agents in the same batch are listening.
     """
-    try:
+
+    def run() -> int:
         channel.recv(1, socket.MSG_PEEK)  # wait for the first FaultUpdate, which is sent after all agents are forked
         injector = FaultInjector(name)
         config = load(options=settings)
@@ -67,9 +69,8 @@ def run_agent(
         logs = Logs(level=config.log_level.general, levels=config.log_level.modules, as_json=config.log_json)
         agent = Agent(config, logs, reread=lambda: config, gate=(gate[0], gate[1]))
         return trio.run(_run, agent, injector, channel)
-    except GossipError as error:
-        print(f"moot: {error}", file=sys.stderr)
-        return 1
+
+    return run_with_queued_output(run)
 
 
 async def _run(agent: Agent, injector: FaultInjector, channel: socket.socket) -> int:

@@ -18,6 +18,7 @@ from moot.agent.config.identity import ignored_keyring, overruled_key
 from moot.agent.config.tls import build_contexts
 from moot.agent.config.values import Secret
 from moot.agent.logs import Logs
+from moot.agent.output import run_with_queued_output
 
 
 class AgentCommand(click.Command):
@@ -68,10 +69,14 @@ def agent(paths: tuple[Path, ...], dev: bool, **values: Any) -> int:
     options = {name: list(value) if isinstance(value, tuple) else value for name, value in options.items() if value}
     reread = partial(load, paths, options, dev=dev, environment=dict(os.environ))
     settings = reread()
-    logs = Logs(level=settings.log_level.general, levels=settings.log_level.modules, as_json=settings.log_json)
     for secret in SECRETS:  # event handlers must not inherit secrets
         os.environ.pop(secret, None)
-    return trio.run(Agent(settings, logs, reread=reread).run)
+
+    def run() -> int:
+        logs = Logs(level=settings.log_level.general, levels=settings.log_level.modules, as_json=settings.log_json)
+        return trio.run(Agent(settings, logs, reread=reread).run)
+
+    return run_with_queued_output(run)
 
 
 @click.group("config")

@@ -13,7 +13,7 @@ from moot.agent.config import Config, Service
 from moot.agent.keyring import key_id
 from moot.gossip.config import WireConfig
 from moot.gossip.errors import ConfigError
-from moot.gossip.net.files import load_keys, replace_file
+from moot.gossip.net.files import load_keys, remove_leftovers, replace_file
 from moot.gossip.net.interfaces import advertised
 from moot.gossip.net.node import NodeSettings
 from moot.gossip.record import Address
@@ -42,6 +42,13 @@ def node_id(state_dir: Path | None) -> str:
     except ValueError:
         raise ConfigError(f"{path} contains no UUID; remove the file to get a new one") from None
     return created
+
+
+def clean_directory(state_dir: Path | None) -> None:
+    """Remove the temporary files of a killed agent, including those of files that this agent does not use."""
+    if state_dir is not None:
+        for name in ("node-id", "local.keyring", "local.snapshot"):
+            remove_leftovers(state_dir / name)
 
 
 @contextlib.contextmanager

@@ -4,8 +4,10 @@ Keyring files have Serf's format: a JSON array of base64 keys, the primary one f
 """
 
 import errno
+import fcntl
 import json
 import os
+import re
 import stat
 from base64 import b64decode, b64encode
 from contextlib import suppress
@@ -22,18 +24,21 @@ KEYRING_SIZE_MAX = 64 * 1024
 def replace_file(path: Path, content: bytes, mode: int = 0o600) -> None:
     """Replace a file atomically, so that a crash leaves either the old or the new contents.
 
-    Follows symbolic links. On OSError, the file is unchanged.
+    Follows symbolic links. On OSError, the file is unchanged. A crash can also leave the temporary file
+    `NAME.PID.new` behind, so call `remove_leftovers` at startup.
     """
     path = Path(os.path.realpath(path))
     temporary = path.with_name(f"{path.name}.{os.getpid()}.new")
     try:
         handle = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW | os.O_CLOEXEC, mode)
         with os.fdopen(handle, "wb") as file:
+            with suppress(OSError):  # the file system may not support locks
+                fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)  # shows `remove_leftovers` that the file is in use
             os.fchmod(file.fileno(), mode)
             file.write(content)
             file.flush()
             os.fsync(file.fileno())
-        os.replace(temporary, path)
+            os.replace(temporary, path)
     except OSError:
         with suppress(OSError):
             temporary.unlink()
@@ -44,6 +49,33 @@ def replace_file(path: Path, content: bytes, mode: int = 0o600) -> None:
             os.fsync(handle)
         finally:
             os.close(handle)
+
+
+def remove_leftovers(path: Path) -> None:
+    """Remove the temporary files of processes that were killed in `replace_file(path)`. Errors are ignored.
+
+    Links, directories, files of other users and files that are still being written are left alone.
+    """
+    path = Path(os.path.realpath(path))
+    temporary_name = re.compile(rf"{re.escape(path.name)}\.[1-9][0-9]{{0,6}}\.new")  # a pid has at most 7 digits
+    with suppress(OSError):
+        for name in filter(temporary_name.fullmatch, os.listdir(path.parent)):
+            with suppress(OSError):
+                if _is_abandoned(path.parent / name):
+                    (path.parent / name).unlink()
+
+
+def _is_abandoned(path: Path) -> bool:
+    """Whether this is a regular file of the current user that no process has locked. Raises OSError."""
+    status = path.lstat()
+    if not stat.S_ISREG(status.st_mode) or status.st_uid != os.geteuid():
+        return False
+    with open_regular(path) as file, suppress(OSError):  # the file system may not support locks
+        try:
+            fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        except BlockingIOError:
+            return False
+    return True
 
 
 def open_regular(path: Path) -> BinaryIO:

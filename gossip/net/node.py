@@ -34,6 +34,7 @@ from moot.gossip.net.event_feed import (
     SnapshotNote,
 )
 from moot.gossip.net.interfaces import advertised
+from moot.gossip.net.keyring_writer import KeyringWriter
 from moot.gossip.net.message_queue import MessageQueue
 from moot.gossip.net.settings import NodeSettings as NodeSettings
 from moot.gossip.net.streams import Streams, count_messages
@@ -110,6 +111,7 @@ class Node:
         self._feed = EventFeed(self.counters)
         self._unreadable = ErrorReports(self._feed.publish)
         self._keyring = settings.keyring()
+        self._keyring_writer = KeyringWriter(settings.keyring_file) if settings.keyring_file else None
         self._wire = pool_wire(settings.pool, settings.wire)
         self._codec = PacketCodec(self._wire, self._keyring)
         self._timers = settings.timers(self._on_timer)
@@ -354,6 +356,8 @@ class Node:
                     if snapshotter is not None:
                         self._drive(serf.rejoin, snapshotter.restored.alive, snapshotter.restored.failed)
                         self._nursery.start_soon(snapshotter.run)
+                    if self._keyring_writer is not None:
+                        self._nursery.start_soon(self._keyring_writer.run, self._on_keys_saved)
                     if self.settings.swim.crash_evidence != "off":
                         transport.report_refusals(lambda to: self._drive(serf.on_refused, to, "packet"))
                     self._nursery.start_soon(transport.receive_packets, self._on_packet, timers)
@@ -395,6 +399,7 @@ class Node:
             counters=self.counters,
             # Key commands are disabled while plaintext is accepted, because any host could send them.
             keyring=self._keyring if self.encrypted else None,
+            save_keys=self._keyring_writer.save if self._keyring_writer else None,
             contacts=self.contacts,
         )
 
@@ -421,6 +426,9 @@ class Node:
 
     def _on_timer(self, kind: Timer, token: int) -> None:
         self._drive(self.serf.on_timer, kind, token)
+
+    def _on_keys_saved(self, error: str | None) -> None:
+        self._drive(self.serf.key_changes.on_saved, error)
 
     async def _serve(self, stream: ByteStream) -> None:
         await self._streams.serve(stream, self._answer)

@@ -8,9 +8,9 @@ from pathlib import Path
 
 from moot.gossip.config import LAN, SerfConfig, SwimConfig, WireConfig
 from moot.gossip.counters import Counters
-from moot.gossip.errors import ConfigError, KeyringError
+from moot.gossip.errors import ConfigError
 from moot.gossip.net.faulty import FaultInjector, FaultyTransport
-from moot.gossip.net.files import load_keys, save_keys
+from moot.gossip.net.files import load_keys, remove_leftovers, save_keys
 from moot.gossip.net.snapshotter import Snapshotter
 from moot.gossip.net.timers import Timers
 from moot.gossip.net.transport import Transport
@@ -70,26 +70,18 @@ class NodeSettings:
     def keyring(self) -> Keyring | None:
         """Load or create the keyring, if encryption is on. Raises ConfigError for an unusable keyring file.
 
-        Changes are saved in the file before they take effect, so that acknowledged changes survive a crash.
+        This blocks on the disk, so an agent creates its node before it starts the event loop.
         """
         keys, path = self.keys, self.keyring_file
         if path is None:
             return Keyring(keys, functools.partial(os.urandom, NONCE_SIZE)) if keys else None
+        remove_leftovers(path)
         try:
             if keys and not path.exists():
                 save_keys(path, list(keys))
         except OSError as error:
             raise ConfigError(f"keyring file {path}: {error.strerror}") from error
-
-        def save(changed: list[bytes]) -> None:
-            try:
-                save_keys(path, changed)
-            except OSError as error:
-                raise KeyringError(f"keyring file not written: {error.strerror}") from error
-
-        keyring = Keyring(load_keys(path), functools.partial(os.urandom, NONCE_SIZE))
-        keyring.save = save
-        return keyring
+        return Keyring(load_keys(path), functools.partial(os.urandom, NONCE_SIZE))
 
     def snapshotter(self, report: Callable[[str], None]) -> Snapshotter | None:
         """Create the snapshotter, if a snapshot file is set. It calls `report` with messages for the log."""

@@ -8,6 +8,9 @@ information from the first member that answers.
 After a failed append the file may end with an incomplete line, so nothing more is appended. Instead the file is
 compacted, that is, rewritten from the current state. A failed compaction is retried every 30 s.
 
+A thread does all the reading and writing. If the disk stalls, the agent keeps running, and the file is compacted once
+the disk responds again. A leave or a shutdown waits for the disk for only a second.
+
 Deviation: Serf does not start if it cannot read its snapshot. Here the agent reports the problem, starts without
 the snapshot, and leaves the file unchanged.
 """
@@ -17,14 +20,14 @@ import functools
 import math
 import os
 import stat
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import BinaryIO
 
 import trio
 
-from moot.gossip.net.files import open_regular, replace_file
+from moot.gossip.net.disk_thread import DiskThread
+from moot.gossip.net.files import open_regular, remove_leftovers, replace_file
 from moot.gossip.serf.snapshot import Restored, SnapshotRecorder, replay
 
 READ_SIZE = 64 * 1024
@@ -39,6 +42,12 @@ CLOCK_INTERVAL = 10.0
 """How often the Lamport clocks are saved when there is nothing else to write, in seconds."""
 COMPACT_INTERVAL = 30.0
 """Minimum number of seconds between attempts to compact the file."""
+PENDING_MAX = 1024 * 1024
+"""How many bytes of lines may wait for the disk. Further lines are dropped, and the file is compacted instead."""
+APPEND_TIMEOUT = 10.0
+"""Seconds after which an append is reported as failed."""
+WAIT_MAX = 1.0
+"""How long a write may delay the agent's start, leave or shutdown, in seconds."""
 
 
 class Snapshotter:
@@ -67,15 +76,15 @@ class Snapshotter:
         self._report: Callable[[str], None] = lambda text: report(f"snapshot {path}: {text}")
         self._is_full = is_full
         self._recorder = SnapshotRecorder()
-        self._file: BinaryIO | None = None
+        self._disk = DiskThread()
         self._size = 0
         self._pending = bytearray()
         self._has_pending = trio.Event()
         self._lock = trio.Lock()
-        """Held while a thread may be using the file."""
+        """Held while the file is being brought up to date."""
         self._is_open = False
         self._broken = False
-        """Whether lines are missing from the file, so that it must be compacted."""
+        """Whether lines may be missing from the file, so that it must be compacted."""
         self._needs_compaction = False
         self._tried_at = -math.inf
         self._last_error = ""
@@ -84,7 +93,7 @@ class Snapshotter:
         """Read or create the file, and set `restored`."""
         notes: list[str] = []
         try:
-            await trio.to_thread.run_sync(self._read, notes)
+            await self._disk.run(self._read, notes)
         except OSError as error:
             notes.append(f"cannot be read, so nothing is restored and the file is left as it is: {error.strerror}")
         else:
@@ -93,39 +102,14 @@ class Snapshotter:
         for note in (*notes, *self.restored.warnings):
             self._report(note)
         if self._is_open:
-            try:
-                self._open_for_append(self.restored.torn_size)
-            except OSError as error:
-                self._fail("written", error)
-
-    def _read(self, notes: list[str]) -> None:
-        """Read the file if it exists. Raises OSError. Runs in a thread."""
-        compacted = self._path.with_name(f"{self._path.name}.compact")
-        if compacted.is_file() and not os.path.lexists(self._path):
-            # a Serf agent crashed between deleting the old file and renaming the new one
-            os.replace(compacted, self._path)
-            notes.append(f"was missing; using {compacted.name}, which a crash left behind")
-        with suppress(FileNotFoundError), open_regular(self._path) as file:
-            size = os.fstat(file.fileno()).st_size
-            if size > READ_MAX:
-                file.seek(-READ_MAX, os.SEEK_END)
-                notes.append(f"has {size} bytes, of which only the last {READ_MAX} were read")
-            chunks = iter(functools.partial(file.read, READ_SIZE), b"")
-            self.restored = replay(chunks, rejoin_after_leave=self._rejoin_after_leave)
-            self._recorder = SnapshotRecorder(self.restored)
-
-    def _open_for_append(self, torn_size: int = 0) -> None:
-        """Open or create the file, and remove an incomplete last line of `torn_size` bytes. Raises OSError."""
-        self._close_file()
-        self._file = open(self._path, "ab", opener=functools.partial(os.open, mode=MODE))  # noqa: SIM115  # it stays open
-        self._size = self._file.tell() - torn_size
-        self._file.truncate(self._size)
+            with self._writing(WAIT_MAX):
+                self._size = await self._disk.run(self._prepare, self.restored.torn_size)
 
     def record(self, event: object) -> None:
         """Record a Serf event without accessing the disk."""
         if self._is_open:
             lines = self._recorder.record(event, self.clocks()[0])
-            if lines:
+            if lines and len(self._pending) <= PENDING_MAX:
                 self._pending += lines
                 self._has_pending.set()
 
@@ -141,62 +125,117 @@ class Snapshotter:
 
     async def leave(self) -> None:
         """Record that the agent is leaving, and sync the file. After that, only the member clock is recorded."""
-        async with self._lock:
-            if not self._is_open:
-                return
-            self._pending += self._recorder.advance(*self.clocks()) + self._recorder.leave()
-            self._tried_at = -math.inf
-            await self._save()
-            if not self._broken:
-                assert self._file is not None
-                try:
-                    await trio.to_thread.run_sync(os.fsync, self._file.fileno())
-                except OSError as error:
-                    self._fail("written", error)
+        if not self._is_open:
+            return
+        self._pending += self._recorder.advance(*self.clocks()) + self._recorder.leave()
+        self._has_pending.set()  # if the disk is too slow now, `run` writes the lines later
+        with self._time_limit(WAIT_MAX):
+            async with self._lock:
+                self._tried_at = -math.inf
+                await self._save(sync=True)
 
     async def close(self) -> None:
-        """Write the remaining lines and close the file, even if cancelled."""
-        with trio.CancelScope(shield=True):
+        """Write the remaining lines, even if cancelled, and record no more."""
+        if not self._is_open:
+            return
+        self._is_open = False
+        with trio.CancelScope(shield=True), self._time_limit(WAIT_MAX):
             async with self._lock:
-                if self._is_open:
-                    self._append()
-                    if self._broken:
-                        await self._compact()
-                    self._is_open = False
-                    self._close_file()
+                await self._append()
+                if self._broken:
+                    await self._compact()
 
-    async def _save(self) -> None:
+    async def _save(self, *, sync: bool = False) -> None:
         """Append the pending lines, then compact the file if it is incomplete or too large."""
-        self._append()
+        await self._append(sync=sync)
         is_needed = self._broken or self._needs_compaction or self._size > self._recorder.size_max
         if is_needed and trio.current_time() - self._tried_at >= COMPACT_INTERVAL:
             await self._compact()
 
-    def _append(self) -> None:
+    async def _append(self, *, sync: bool = False) -> None:
+        if len(self._pending) > PENDING_MAX:  # `record` has been dropping lines
+            self._broken = True
         lines = self._pending + self._recorder.advance(*self.clocks())
         self._pending.clear()
-        if lines and not self._broken:
-            assert self._file is not None
-            try:
-                self._check_space()
-                self._file.write(lines)
-                self._file.flush()
+        if (lines or sync) and not self._broken:
+            with self._writing(APPEND_TIMEOUT):
+                await self._disk.run(self._write, lines, sync)
                 self._size += len(lines)
-            except OSError as error:
-                self._fail("written", error)
 
     async def _compact(self) -> None:
         self._tried_at = trio.current_time()
+        content = self._recorder.content()
         try:
             # lines that arrive in the meantime are appended to the new file
-            await trio.to_thread.run_sync(self._replace, self._recorder.content())
+            await self._disk.run(self._replace, content)
         except OSError as error:
-            self._fail("compacted", error)
+            self._fail("compacted", error.strerror)
             return
+        self._size = len(content)
         self._broken = self._needs_compaction = False
         if self._last_error:
             self._last_error = ""
             self._report("is complete again")
+
+    @contextmanager
+    def _writing(self, timeout: float) -> Iterator[None]:
+        """Mark the file as broken unless the block succeeds, and report an error or a timeout."""
+        self._broken = True
+        with self._time_limit(timeout):
+            try:
+                yield
+            except OSError as error:
+                self._fail("written", error.strerror)
+            else:
+                self._broken = False
+
+    @contextmanager
+    def _time_limit(self, seconds: float) -> Iterator[None]:
+        """Cancel the block and report it if it takes too long."""
+        with trio.move_on_after(seconds) as scope:
+            yield
+        if scope.cancelled_caught:
+            self._fail("written", "the disk does not respond")
+
+    def _fail(self, action: str, reason: str | None) -> None:
+        """Report a failed write or compaction, unless the last error was the same."""
+        text = f"could not be {action}: {reason}"
+        if text != self._last_error:
+            self._last_error = text
+            self._report(text)
+
+    # These methods run in the thread, and raise OSError.
+
+    def _read(self, notes: list[str]) -> None:
+        """Read the file if it exists."""
+        compacted = self._path.with_name(f"{self._path.name}.compact")
+        if compacted.is_file() and not os.path.lexists(self._path):
+            # a Serf agent crashed between deleting the old file and renaming the new one
+            os.replace(compacted, self._path)
+            notes.append(f"was missing; using {compacted.name}, which a crash left behind")
+        with suppress(FileNotFoundError), open_regular(self._path) as file:
+            size = os.fstat(file.fileno()).st_size
+            if size > READ_MAX:
+                file.seek(-READ_MAX, os.SEEK_END)
+                notes.append(f"has {size} bytes, of which only the last {READ_MAX} were read")
+            chunks = iter(functools.partial(file.read, READ_SIZE), b"")
+            self.restored = replay(chunks, rejoin_after_leave=self._rejoin_after_leave)
+            self._recorder = SnapshotRecorder(self.restored)
+
+    def _prepare(self, torn_size: int) -> int:
+        """Create the file, or remove an incomplete last line of `torn_size` bytes. Returns the file's size."""
+        remove_leftovers(self._path)
+        with open(self._path, "ab", opener=functools.partial(os.open, mode=MODE)) as file:
+            return file.truncate(file.tell() - torn_size)
+
+    def _write(self, lines: bytes, sync: bool) -> None:
+        self._check_space()
+        # If the file has been deleted, this fails, and a compaction restores all of it.
+        with open(os.open(self._path, os.O_WRONLY | os.O_APPEND), "ab") as file:
+            file.write(lines)
+            file.flush()
+            if sync:
+                os.fsync(file.fileno())
 
     def _replace(self, content: bytes) -> None:
         self._check_space()
@@ -204,22 +243,7 @@ class Snapshotter:
         with suppress(FileNotFoundError):
             mode = stat.S_IMODE(self._path.stat().st_mode) & MODE_KEPT
         replace_file(self._path, content, mode)
-        self._broken = True  # in case the new file cannot be opened
-        self._open_for_append()
 
     def _check_space(self) -> None:
         if self._is_full():
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
-
-    def _close_file(self) -> None:
-        if self._file is not None:
-            with suppress(OSError):  # an earlier write has reported this error
-                self._file.close()
-
-    def _fail(self, action: str, error: OSError) -> None:
-        """Report a failed write or compaction, unless the last error was the same."""
-        self._broken = self._broken or action == "written"
-        text = f"could not be {action}: {error.strerror}"
-        if text != self._last_error:
-            self._last_error = text
-            self._report(text)

@@ -11,6 +11,7 @@ from moot.gossip.pack import check_text
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.context import SerfContext, SerfState
 from moot.gossip.serf.events import CommandDone
+from moot.gossip.serf.key_changes import KeyChanges, SaveKeys
 from moot.gossip.serf.members import SerfMember, SerfTable, decode_tags, encode_tags
 from moot.gossip.serf.membership import Membership
 from moot.gossip.serf.messages import (
@@ -58,8 +59,8 @@ class Serf(Delegate):
     """A member of a Serf pool. Takes the same inputs as Swim, and implements its `Delegate`.
 
     `guard` decides which members may join the pool. Key queries act on `keyring`, which is None without
-    encryption. Commands return a ticket immediately. A later JoinDone, CommandDone, QueryDone or KeysDone event
-    carries the same ticket.
+    encryption; with `save_keys`, each change waits until the driver has saved it. Commands return a ticket
+    immediately. A later JoinDone, CommandDone, QueryDone or KeysDone event carries the same ticket.
     """
 
     def __init__(
@@ -77,6 +78,7 @@ class Serf(Delegate):
         name_index: NameIndex | None = None,
         counters: Counters | None = None,
         keyring: Keyring | None = None,
+        save_keys: SaveKeys | None = None,
         contacts: Contacts | None = None,
         serf_name_index: NameIndex | None = None,
     ) -> None:
@@ -99,7 +101,8 @@ class Serf(Delegate):
         self._encrypted = keyring is not None
         self.membership = Membership(context)
         self.user_events = UserEvents(context)
-        self.received_queries = ReceivedQueries(context, keyring)
+        self.key_changes = KeyChanges(keyring, save_keys)
+        self.received_queries = ReceivedQueries(context, self.key_changes)
         self.sent_queries = SentQueries(context, self.received_queries)
         self._rejoin = Rejoin(context)
         self._name_check = NameCheck(context)

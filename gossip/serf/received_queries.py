@@ -1,15 +1,15 @@
 """Received queries: duplicates, filters, responses and relays, and Serf's internal queries."""
 
-from base64 import b64encode
 from collections.abc import Sequence
 from math import inf
 
-from moot.gossip.errors import CommandError, KeyringError, WireError
+from moot.gossip.errors import CommandError, WireError
 from moot.gossip.expressions import COST_MAX, ExpressionError, cost
 from moot.gossip.expressions import compile as compile_expression
 from moot.gossip.rate_limit import RateLimiter
 from moot.gossip.serf.context import SerfContext
 from moot.gossip.serf.events import QueryReceived
+from moot.gossip.serf.key_changes import KeyChanges, apply_key_operation
 from moot.gossip.serf.lamport import RecentMessages
 from moot.gossip.serf.members import MemberStatus, decode_tags
 from moot.gossip.serf.messages import (
@@ -28,7 +28,6 @@ from moot.gossip.serf.messages import (
 )
 from moot.gossip.swim.members import Member
 from moot.gossip.swim.messages import User
-from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.serf_codec import decode_filter, decode_serf, encode_serf
 
 BUDGET_BYTES = 1024 * 1024
@@ -69,14 +68,6 @@ CONFLICT_DELAY = 1.0
 new address, and the delay leaves time to check both addresses. A Serf agent waits at least 1.6 s for the
 responses, and exits if they report its old address or do not know its name.
 """
-KEY_CHANGES_RATE = 4.0
-"""Average number of keyring changes per second that other members may request.
-
-Deviation: Serf has no limit. A keyring file is written to disk before a change takes effect, which blocks the agent
-for some milliseconds, and one datagram can request 255 changes.
-"""
-KEY_CHANGES_BURST = 10
-"""Number of changes allowed in a burst; a key rotation needs three."""
 
 
 def decode_payload(data: bytes) -> object:
@@ -87,37 +78,19 @@ def decode_payload(data: bytes) -> object:
         return data
 
 
-def apply_key_operation(keyring: Keyring | None, operation: str, key: bytes) -> KeyResponse:
-    """Run a key operation on the local keyring and return the response (Serf's internal_query.go)."""
-    if keyring is None:
-        if operation == "list":
-            return KeyResponse(False, "Keyring is empty (encryption not enabled)")
-        return KeyResponse(False, "No keyring to modify (encryption not enabled)")
-    if operation == "list":
-        keys = [b64encode(key).decode() for key in keyring.keys]
-        return KeyResponse(True, "", keys, keys[0])
-    change = {"install": keyring.add, "use": keyring.use, "remove": keyring.remove}[operation]
-    try:
-        change(key)
-    except KeyringError as error:
-        return KeyResponse(False, str(error))
-    return KeyResponse(True)
-
-
 class ReceivedQueries:
     """The query clock, the buffer of recent queries, and the responses of this member."""
 
-    def __init__(self, context: SerfContext, keyring: Keyring | None) -> None:
+    def __init__(self, context: SerfContext, key_changes: KeyChanges) -> None:
         config = context.config
         # queries are not sent in push/pulls, so a single slot may use the buffer's whole budget
         self.recent: RecentMessages[int] = RecentMessages(
             config.query_buffer, BUDGET_BYTES, BUDGET_BYTES // COST_BYTES, BUDGET_BYTES
         )
         self._context = context
-        self._keyring = keyring
+        self._key_changes = key_changes
         self._replies = RateLimiter(config.reply_rate, config.reply_burst)
         self._effort = RateLimiter(EFFORT_RATE, COST_MAX)
-        self._key_changes = RateLimiter(KEY_CHANGES_RATE, KEY_CHANGES_BURST)
         self._deadlines: dict[tuple[int, int], float | None] = {}
         """The response deadline of each query, by Lamport time and ID; None once the program has responded."""
 
@@ -284,16 +257,13 @@ class ReceivedQueries:
 
     def _answer_key_operation(self, now: float, query: Query, operation: str) -> None:
         if operation == "list":  # the payload is ignored, as in Serf
-            self._answer_key_list(now, query, apply_key_operation(self._keyring, operation, b""))
+            self._answer_key_list(now, query, apply_key_operation(self._key_changes.keyring, operation, b""))
             return
         request = decode_payload(query.payload)
-        if not isinstance(request, KeyRequest):
-            response = KeyResponse(False)
-        elif not self._key_changes.allow(now):
-            response = KeyResponse(False, "too many key changes at once; try again in a moment")
+        if isinstance(request, KeyRequest):
+            self._key_changes.request(now, operation, request.key, lambda at, answer: self._answer(at, query, answer))
         else:
-            response = apply_key_operation(self._keyring, operation, request.key)
-        self._answer(now, query, response)
+            self._answer(now, query, KeyResponse(False))
 
     def _answer_key_list(self, now: float, query: Query, response: KeyResponse) -> None:
         """Respond with all keys, or with as many as fit."""

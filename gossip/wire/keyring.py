@@ -27,9 +27,6 @@ class Keyring:
     nonce must never repeat under the same key. The error messages match memberlist's.
     """
 
-    save: Callable[[list[bytes]], None] | None = None
-    """A callback that saves the keys before a change takes effect. It can raise KeyringError to abort the change."""
-
     def __init__(self, keys: Sequence[bytes], nonce: Callable[[], bytes]) -> None:
         if not keys:
             raise KeyringError("a keyring needs at least one key")
@@ -52,6 +49,10 @@ class Keyring:
         """The key that encrypts outgoing messages."""
         return next(iter(self._ciphers))
 
+    def copy(self) -> "Keyring":
+        """A keyring with the same keys, which can be changed without affecting this one."""
+        return Keyring(self.keys, self._nonce)
+
     def add(self, key: bytes) -> None:
         """Install a key. If it is installed already, its position does not change."""
         if len(key) not in KEY_SIZES:
@@ -59,24 +60,19 @@ class Keyring:
         if key not in self._ciphers:
             if len(self._ciphers) >= KEYS_MAX:
                 raise KeyringError(f"the keyring is full ({KEYS_MAX} keys)")
-            self._replace({**self._ciphers, key: self._new_cipher(key)})
+            self._ciphers[key] = self._new_cipher(key)
 
     def use(self, key: bytes) -> None:
         """Make an installed key the primary one."""
         if key not in self._ciphers:
             raise KeyringError("Requested key is not in the keyring")
-        self._replace({key: self._ciphers[key], **self._ciphers})
+        self._ciphers = {key: self._ciphers[key], **self._ciphers}
 
     def remove(self, key: bytes) -> None:
         """Remove a key. Does nothing if it is not installed. The primary key cannot be removed."""
         if key == self.primary:
             raise KeyringError("Removing the primary key is not allowed")
-        self._replace({other: cipher for other, cipher in self._ciphers.items() if other != key})
-
-    def _replace(self, ciphers: "dict[bytes, AESGCM]") -> None:
-        if self.save is not None:
-            self.save(list(ciphers))
-        self._ciphers = ciphers
+        self._ciphers.pop(key, None)
 
     def encrypt(self, plaintext: bytes, aad: bytes = b"", version: int = 1) -> bytes:
         """Encrypt with the primary key.

@@ -18,7 +18,7 @@ from moot.gossip.record import Address
 from moot.gossip.serf.events import KeyReport
 from moot.gossip.serf.members import MemberStatus, SerfMember, encode_tags
 from moot.gossip.serf.messages import KeyResponse, QueryParams
-from moot.gossip.serf.received_queries import apply_key_operation
+from moot.gossip.serf.key_changes import apply_key_operation
 from moot.gossip.serf.sent_queries import key_report
 from moot.gossip.swim.members import Member, Status
 from moot.gossip.wire.keyring import Keyring
@@ -154,6 +154,7 @@ class FakeApiAgent:
             "ipc": RpcCounters(),
         }
         self.log_lines = {"info": 3}
+        self.dropped_log_lines = 0
         self.followers: list[tuple[Callable[[str], None], str, bool]] = []
 
     def follow_log(self, sink: Callable[[str], None], *, level: str, as_json: bool) -> Callable[[], None]:

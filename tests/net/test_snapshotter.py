@@ -82,7 +82,7 @@ def file(tmp_path: Path) -> Snapshot:
 def clock(monkeypatch: pytest.MonkeyPatch) -> MockClock:
     """Virtual time. Disk operations take none, because the clock would jump while a thread is working."""
 
-    async def run_sync(work: Callable[..., object], *args: Any) -> object:
+    async def run_sync(work: Callable[..., object], *args: Any, **_: object) -> object:
         return work(*args)
 
     monkeypatch.setattr("trio.to_thread.run_sync", run_sync)
@@ -288,7 +288,7 @@ async def test_an_error_while_syncing_a_leave_is_reported(file: Snapshot, monkey
     with monkeypatch.context() as patched:
         patched.setattr(os, "fsync", Mock(side_effect=OSError(errno.EIO, "Input/output error")))
         await file.writer.leave()
-    assert file.reports == ["could not be written: Input/output error"]
+    assert file.reports == [f"could not be {action}: Input/output error" for action in ("written", "compacted")]
     await file.writer.close()
     assert "leave" in file.lines
 

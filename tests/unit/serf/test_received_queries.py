@@ -8,6 +8,7 @@ import pytest
 from moot.gossip.config import SerfConfig
 from moot.gossip.errors import CommandError
 from moot.gossip.serf.events import QueryReceived
+from moot.gossip.serf.key_changes import KEY_CHANGES_BURST, KEY_CHANGES_RATE
 from moot.gossip.serf.members import MemberStatus, encode_tags
 from moot.gossip.serf.messages import (
     QUERY_ACK,
@@ -26,8 +27,6 @@ from moot.gossip.serf.messages import (
 from moot.gossip.serf.received_queries import (
     CONFLICT_DELAY,
     FILTERS_MAX,
-    KEY_CHANGES_BURST,
-    KEY_CHANGES_RATE,
     PENDING_MAX,
 )
 from moot.gossip.swim.messages import User

@@ -1,0 +1,22 @@
+"""Keeps file operations off the event loop, because any of them can block for as long as a disk stalls."""
+
+from collections.abc import Callable
+from typing import TypeVar
+
+import trio
+
+T = TypeVar("T")
+
+
+class DiskThread:
+    """Runs blocking functions in a thread, one at a time and in order.
+
+    A cancelled call returns at once. If its function has started, it continues, and later calls wait for it. A stalled
+    disk thus occupies one thread, and delays neither the exit of the process nor other users of trio's threads.
+    """
+
+    def __init__(self) -> None:
+        self._limiter = trio.CapacityLimiter(1)
+
+    async def run(self, work: Callable[..., T], *args: object) -> T:
+        return await trio.to_thread.run_sync(work, *args, abandon_on_cancel=True, limiter=self._limiter)
