@@ -15,6 +15,7 @@ import os
 import re
 import signal
 import subprocess
+import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
@@ -51,6 +52,10 @@ SERF_VARIABLE_PREFIXES: Final = ("SERF_EVENT", "SERF_SELF_", "SERF_TAG_", "SERF_
 these variables still describe that agent and its event."""
 
 Event: TypeAlias = MemberEvents | UserEventReceived | QueryReceived
+
+if sys.version_info < (3, 11, 5):
+    # With vfork, these versions stop all threads until the shell has been loaded from disk (CPython's gh-104372).
+    subprocess._USE_VFORK = False  # type: ignore[misc]  # documented as a switch, but annotated as Final
 
 
 # ---- filters

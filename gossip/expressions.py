@@ -26,6 +26,8 @@ import re
 from collections.abc import Iterable
 from typing import Any, NamedTuple
 
+import re2
+
 from moot.gossip.errors import GossipError
 
 COST_MAX = 8_000_000
@@ -91,8 +93,6 @@ def _compiled(text: str) -> Expression | str:
         return "invalid UTF-8"
     if rb"\C" in _ESCAPE.findall(encoded):
         return r"invalid escape sequence: \C"
-    import re2  # imported late because it takes a megabyte of memory and most agents never need it
-
     options = re2.Options()
     options.max_mem = MEMORY_MAX
     options.log_errors = False

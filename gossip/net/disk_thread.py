@@ -11,8 +11,8 @@ T = TypeVar("T")
 class DiskThread:
     """Runs blocking functions in a thread, one at a time and in order.
 
-    A cancelled call returns at once. If its function has started, it continues, and later calls wait for it. A stalled
-    disk thus occupies one thread, and delays neither the exit of the process nor other users of trio's threads.
+    A cancelled call returns at once. If its function has started, it continues, and later calls wait for it. A
+    stalled disk thus occupies one thread, and delays neither the exit nor other users of trio's threads.
     """
 
     def __init__(self) -> None:

@@ -11,7 +11,7 @@ from moot.gossip.errors import CryptoError, KeyringError
 from moot.gossip.wire.limits import KEY_SIZES, KEYS_MAX, TRIED_BYTES_MAX
 
 if TYPE_CHECKING:
-    from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+    pass
 
 NONCE_SIZE: Final = 12
 TAG_SIZE: Final = 16

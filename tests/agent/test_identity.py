@@ -13,6 +13,7 @@ from moot.agent.config import Config
 from moot.agent.config.files import load
 from moot.agent.config.identity import (
     advertised_address,
+    clean_directory,
     ignored_keyring,
     keyring_file,
     node_id,
@@ -140,6 +141,13 @@ def test_a_keyring_outside_the_agents_folder_is_reported_but_not_used(tmp_path: 
     save_keys(tmp_path / "serf" / "local.keyring", [OLD])
     assert f"move it to {tmp_path}/moot/local.keyring" in str(ignored_keyring(config))
     assert keyring_file(config) is None
+
+
+def test_temporary_files_are_removed_from_the_agents_folder(tmp_path: Path) -> None:
+    for name in ("node-id", "local.keyring", "local.snapshot", "notes"):
+        (tmp_path / f"{name}.123.new").touch()
+    clean_directory(tmp_path)
+    assert [path.name for path in tmp_path.iterdir()] == ["notes.123.new"]
 
 
 def test_a_keyring_file_overrules_the_configured_key(tmp_path: Path) -> None:

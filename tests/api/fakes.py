@@ -16,9 +16,9 @@ from moot.gossip.net.node import Node
 from moot.gossip.net.targets import JoinOutcome
 from moot.gossip.record import Address
 from moot.gossip.serf.events import KeyReport
+from moot.gossip.serf.key_changes import apply_key_operation
 from moot.gossip.serf.members import MemberStatus, SerfMember, encode_tags
 from moot.gossip.serf.messages import KeyResponse, QueryParams
-from moot.gossip.serf.key_changes import apply_key_operation
 from moot.gossip.serf.sent_queries import key_report
 from moot.gossip.swim.members import Member, Status
 from moot.gossip.wire.keyring import Keyring

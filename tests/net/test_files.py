@@ -1,13 +1,15 @@
 """Files are replaced completely or not at all."""
 
 import os
+import subprocess
+import sys
 from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
 
-from moot.gossip.errors import ConfigError, KeyringError
-from moot.gossip.net.files import load_keys, replace_file, save_keys
+from moot.gossip.errors import ConfigError
+from moot.gossip.net.files import load_keys, remove_leftovers, replace_file, save_keys
 from moot.gossip.net.settings import NodeSettings
 from moot.gossip.wire.keyring import Keyring
 
@@ -33,18 +35,47 @@ def test_replacing_a_link_replaces_its_target(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("step", ["fchmod", "fsync", "replace"])
-def test_a_change_that_cannot_be_saved_changes_neither_file_nor_keyring(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, step: str
-) -> None:
-    keyring = keyring_at(tmp_path / "keyring")
-    keyring.add(NEW)
-    monkeypatch.setattr(os, step, Mock(side_effect=OSError(28, "No space left on device")))
-    for change in (keyring.use, keyring.remove):
-        with pytest.raises(KeyringError, match="keyring file not written: No space left on device"):
-            change(NEW)
-    monkeypatch.undo()
-    assert keyring.keys == load_keys(tmp_path / "keyring") == [OLD, NEW]
+def test_a_failed_write_leaves_only_the_old_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, step: str) -> None:
+    save_keys(tmp_path / "keyring", [OLD])
+    with monkeypatch.context() as patched:
+        patched.setattr(os, step, Mock(side_effect=OSError(28, "No space left on device")))
+        with pytest.raises(OSError, match="No space left on device"):
+            save_keys(tmp_path / "keyring", [NEW])
+    assert load_keys(tmp_path / "keyring") == [OLD]
     assert os.listdir(tmp_path) == ["keyring"]
+
+
+def test_the_temporary_file_of_a_killed_process_is_removed_at_the_next_start(tmp_path: Path) -> None:
+    (tmp_path / "data").mkdir()
+    link = tmp_path / "link"
+    link.symlink_to("data/keyring")
+    save_keys(link, [OLD])
+    code = "import os, moot.gossip.net.files as files\nos.fsync = lambda _: os.kill(os.getpid(), 9)\n"
+    subprocess.run([sys.executable, "-c", f"{code}files.save_keys('{link}', [bytes(32)])"], check=False)
+    assert len(os.listdir(tmp_path / "data")) == 2
+    assert keyring_at(link).keys == [OLD]
+    assert os.listdir(tmp_path / "data") == ["keyring"]
+
+
+def test_similar_files_are_not_removed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("a.b.new", "a.b.old.new", "a.b.20261224.new", "a.b.1.new.bak", "axb.1.new", "ba.b.1.new"):
+        (tmp_path / name).touch()
+    (tmp_path / "a.b.2.new").mkdir()
+    (tmp_path / "a.b.3.new").symlink_to("a.b.new")
+    before = set(tmp_path.iterdir())
+    remove_leftovers(tmp_path / "a.b")
+    assert set(tmp_path.iterdir()) == before
+
+    (tmp_path / "a.b.4.new").touch()
+    monkeypatch.setattr(os, "geteuid", lambda: os.getuid() + 1)
+    remove_leftovers(tmp_path / "a.b")
+    assert (tmp_path / "a.b.4.new").exists()
+
+
+def test_a_file_that_is_being_written_is_not_removed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(os, "fsync", lambda _: remove_leftovers(tmp_path / "keyring"))
+    save_keys(tmp_path / "keyring", [NEW])
+    assert load_keys(tmp_path / "keyring") == [NEW]
 
 
 def test_a_folder_that_cannot_be_read_does_not_matter(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

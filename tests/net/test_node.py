@@ -3,10 +3,12 @@
 import contextlib
 import dataclasses
 import json
+import os
 import signal
 import socket
 import subprocess
 import sys
+import threading
 import time
 from base64 import b64encode
 from collections.abc import AsyncIterator
@@ -191,6 +193,25 @@ async def test_keys_are_changed_on_all_nodes_and_saved(tmp_path: Path) -> None:
         assert path.stat().st_mode & 0o777 == 0o600
     # a keyring file replaces the keys in the settings
     assert list(Node(settings_of("a", keys=(KEY,), keyring_file=files["a"])).keys) == [NEW]
+
+
+async def test_a_member_whose_disk_stalls_keeps_responding_and_changes_its_keys_afterwards(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    path, resume = tmp_path / "keyring", threading.Event()
+    async with joined(settings_of("a", keys=(KEY,)), settings_of("b", keys=(KEY,), keyring_file=path)) as pool:
+        monkeypatch.setattr(os, "fsync", lambda _: resume.wait(30))
+        try:
+            assert "b" in (await pool["a"].change_keys("install", NEW)).silent
+            assert (await PoolKeys(pool["a"]).ask("list")).answers["b"].keys == [text(KEY)]
+        finally:
+            resume.set()
+        await until(lambda: list(pool["b"].keys) == [KEY, NEW])
+        assert json.loads(path.read_text()) == [text(KEY), text(NEW)]
+
+        monkeypatch.setattr(os, "fsync", Mock(side_effect=OSError(28, "No space left on device")))
+        report = await PoolKeys(pool["a"]).ask("remove", NEW)
+        assert report.answers["b"].text == "keyring file not written: No space left on device"
 
 
 async def test_keys_are_not_sent_while_unencrypted_messages_are_accepted() -> None:

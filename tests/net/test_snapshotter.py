@@ -206,6 +206,21 @@ async def test_the_new_file_of_a_serf_agent_that_crashed_while_compacting_is_use
     assert file.reports == ["was missing; using snapshot.compact, which a crash left behind"]
 
 
+async def test_the_temporary_file_of_a_killed_agent_is_removed(file: Snapshot, clock: MockClock) -> None:
+    file.path.with_name("snapshot.123.new").touch()
+    await file.writer.open()
+    assert os.listdir(file.path.parent) == ["snapshot"]
+
+
+async def test_a_deleted_file_is_restored(file: Snapshot, clock: MockClock) -> None:
+    async with file.running():
+        file.record(joined("a"))
+        await trio.sleep(TICK)
+        file.path.unlink()
+        file.record(joined("b"))
+    assert list(file.content().alive) == ["a", "b"]
+
+
 # errors
 
 
@@ -356,6 +371,7 @@ async def test_events_during_a_slow_compaction_are_appended_to_the_new_file(
 
 
 async def test_closing_waits_for_a_leave(file: Snapshot, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(snapshotter, "WAIT_MAX", 30)
     await file.writer.open()
     file.record(joined("a"))
     called, resume = slow_disk(monkeypatch)
@@ -370,3 +386,52 @@ async def test_closing_waits_for_a_leave(file: Snapshot, monkeypatch: pytest.Mon
             resume.set()
     assert file.lines == [ALIVE_A, "leave"]
     assert file.reports == []
+
+
+# a stalled disk
+
+
+@pytest.fixture
+def stalled(file: Snapshot, monkeypatch: pytest.MonkeyPatch) -> Iterator[threading.Event]:
+    """Block all appends and compactions until the event is set."""
+    resume = threading.Event()
+    monkeypatch.setattr(file.writer, "_is_full", lambda: not resume.wait(30))
+    monkeypatch.setattr(snapshotter, "FLUSH_INTERVAL", 0.01)
+    yield resume
+    resume.set()
+
+
+async def test_a_stalled_disk_is_reported_and_the_file_catches_up(
+    file: Snapshot, stalled: threading.Event, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(snapshotter, "APPEND_TIMEOUT", 0.05)
+    async with file.running():
+        file.record(joined("a"))
+        await until(lambda: file.reports == ["could not be written: the disk does not respond"])
+        monkeypatch.setattr(snapshotter, "APPEND_TIMEOUT", 30)
+        file.record(joined("b"), member_event(MemberChange.FAILED, "a"))
+        stalled.set()
+        await until(lambda: file.content() == Restored(alive={"b": HERE}, failed={"a": HERE}))
+    assert file.reports[1:] == ["is complete again"]
+
+
+async def test_leaving_and_closing_do_not_wait_for_a_stalled_disk(
+    file: Snapshot, stalled: threading.Event, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with file.running():
+        monkeypatch.setattr(snapshotter, "WAIT_MAX", 0.05)
+        file.record(joined("a"))
+        await file.writer.leave()
+    assert file.lines == []
+    assert file.reports == ["could not be written: the disk does not respond"]
+
+
+async def test_lines_beyond_the_limit_are_replaced_by_a_compaction(
+    file: Snapshot, clock: MockClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(snapshotter, "PENDING_MAX", 100)
+    names = [f"m{number}" for number in range(50)]
+    async with file.running():
+        file.record(*map(joined, names))
+        assert len(file.writer._pending) < 200
+    assert list(file.content().alive) == names
