@@ -305,6 +305,8 @@ class MemberStates:
         member = message.member
         state.members.put(now, member)
         self.suspicions.pop(member.name, None)
+        if known is not None and known.address != member.address and state.contacts is not None:
+            state.contacts.forget(member.name)  # they describe the old address
         if is_versioned(member):
             # Deviation: memberlist also gossips about members that have no protocol versions. Depending on
             # the release, it then either crashes or can no longer push/pull.

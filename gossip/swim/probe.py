@@ -221,6 +221,8 @@ class Prober:
         state, probe = self._state, self._probe
         assert probe is not None
         self._end()
+        if (known := state.members.get(probe.target.name)) and known.address != probe.target.address:
+            return  # the member has moved meanwhile
         self._record_contact(now, probe.target.name, None)
         if probe.stream_answered:
             state.change_health(-1)

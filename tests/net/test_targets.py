@@ -85,7 +85,7 @@ async def test_a_link_local_target_keeps_its_zone() -> None:
 
 async def test_each_address_is_joined_once_and_as_soon_as_it_is_known(autojump_clock: MockClock) -> None:
     trio.socket.set_custom_hostname_resolver(ScriptedResolver({"pool": ["10.0.0.1", "10.0.0.2", "10.0.0.3"]}))
-    contacted = []
+    contacted: list[tuple[str, float]] = []
 
     async def join(addresses: Sequence[Address]) -> JoinDone:
         contacted.extend((address.host, trio.current_time()) for address in addresses)

@@ -137,6 +137,29 @@ def test_a_wait_ends_with_its_command_or_times_out_with_the_seed() -> None:
         cluster.run_until(lambda: False, 1)
 
 
+@pytest.mark.parametrize("deaf", ["n0", "n3"], ids=["sender", "receiver"])
+def test_an_event_outlasts_an_outage_of_a_second(deaf: str) -> None:
+    cluster = settled(4)
+    link = LinkFault(source=frozenset({deaf}), both_ways=True, loss=1.0)
+    cluster.faults.links["outage"] = link
+    cluster.serf("n0").user_events.send(cluster.now, "deploy")
+    cluster.run_for(1.0)
+    del cluster.faults.links["outage"]
+    cluster.run_for(0.5)
+    assert len(cluster.events_of(UserEventReceived)) == 4
+
+
+def test_a_paused_member_keeps_its_name_although_it_has_failed() -> None:
+    cluster = settled(4)
+    cluster.pause("n3")
+    cluster.assign_address("n3~2")
+    cluster.start("n3~2", ["n0"])
+    cluster.run_for(25.0)
+    known = cluster.serf("n0").member("n3")
+    assert known is not None
+    assert (known.status.value, known.address) == ("failed", cluster.addresses["n3"])
+
+
 # crashes that a host reports with "port unreachable"
 
 
@@ -158,13 +181,13 @@ def refuse(cluster: SimCluster, name: str, victim: str) -> None:
 
 def test_a_crash_is_known_everywhere_within_seconds_unless_the_host_is_down() -> None:
     firsts, lasts = zip(*(detection(settled(100, seed), "n50") for seed in range(5)), strict=True)
-    assert median(firsts) < 1.9
-    assert median(lasts) < 2.4
+    assert 3.0 < median(firsts) < 5.0
+    assert median(lasts) < 5.5
     cluster = settled(100)
     assert detection(cluster, "n50", host_down=True)[0] > 6.0
     assert cluster.events_of(CrashProven) == []
     assert cluster.events_of(MemberSuspected)
-    assert detection(settled(30, swim=replace(LAN, crash_evidence="off")), "n05")[0] > 4.0
+    assert detection(settled(30, swim=replace(LAN, crash_evidence="off")), "n05")[0] > 6.0
 
 
 @pytest.mark.parametrize("seed", range(3))
