@@ -199,7 +199,7 @@ class History(Struct, tag_field="moot-history", tag=FORMAT):
             f"{seen.at:.6f} {seen.observer} {seen.subject} {seen.status} {seen.incarnation}\n"
             for seen in self.of(Seen)
         )
-        return blake2b("".join(lines).encode(), digest_size=8).hexdigest()
+        return blake2b("".join(lines).encode(errors="surrogatepass"), digest_size=8).hexdigest()
 
     def dump(self) -> Iterator[str]:
         """Yield the lines of the history file, without trailing newlines."""

@@ -283,6 +283,8 @@ class _File:
         except (tomllib.TOMLDecodeError, RecursionError) as error:
             line = re.search(r"at line (\d+)", str(error))
             raise ConfigError(f"{name}:{line[1] if line else len(self._lines)}: {error}") from None
+        except ValueError:  # Python refuses to convert more than 4,300 digits
+            raise ConfigError(f"{name}: a number has too many digits") from None
 
     def read(self, kind: type[T], value: object, *path: str | int) -> T:
         """Convert the value at a path to `kind`. Raises ConfigError."""

@@ -3,6 +3,7 @@
 Each built-in scenario reproduces a reported problem, or covers a rule of the protocol.
 """
 
+import os
 import re
 from collections.abc import Iterable
 from difflib import get_close_matches
@@ -33,10 +34,10 @@ def names() -> list[str]:
 def text(name: str) -> str:
     """Read a scenario file or a built-in scenario. Raises ConfigError."""
     path = Path(name)
-    if path.suffix or path.is_file():
+    if path.suffix or os.path.isfile(path):  # unlike Path.is_file, this accepts names of any length
         try:
             return path.read_text()
-        except (OSError, UnicodeDecodeError) as error:
+        except (OSError, ValueError) as error:
             raise ConfigError(f"{name}: {getattr(error, 'strerror', None) or error}") from None
     if name not in names():
         close = get_close_matches(name, names(), n=1)
@@ -90,7 +91,7 @@ def history_of(file: Path, lines_max: int | None = None) -> History:
 
 def logs_beside(file: Path) -> dict[str, Path]:
     """The log files that a report stores next to a history file, keyed by agent name."""
-    return {path.stem: path for path in sorted((file.parent / "logs" / file.stem).glob("*.log"))}
+    return {path.stem: path for path in sorted((file.parent / "logs" / file.stem).glob("*.log")) if path.is_file()}
 
 
 def judge_file(file: Path, by: str | None = None) -> Result:

@@ -4,6 +4,7 @@ import datetime
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -56,6 +57,7 @@ def log_lines(began: float, logs: Mapping[str, Path]) -> Iterator[str]:
         with path.open(errors="replace") as lines:
             for line in lines:
                 if time := TIME.match(line):
-                    at = datetime.datetime.fromisoformat(time[0].replace("/", "-")).timestamp() - began
+                    with suppress(ValueError, OverflowError):  # an impossible date counts as no date
+                        at = datetime.datetime.fromisoformat(time[0].replace("/", "-")).timestamp() - began
                 entries.append((round(at, 3), printable(line.rstrip("\n"))[:LINE_LENGTH_MAX]))
         yield json.dumps({"t": "log", "agent": agent, "lines": entries[-LINES_MAX:]})

@@ -73,4 +73,5 @@ def numbered(numbers: Sequence[int]) -> str:
 
 def natural(name: str) -> list[tuple[int, str]]:
     """A sort key that puts node-2 before node-10."""
-    return [(int(digits or -1), text) for digits, text in re.findall(r"([0-9]+)|([^0-9]+)", name)]
+    parts = re.findall(r"([0-9]{1,100})|([^0-9]+)", name)  # `int` refuses very long numbers
+    return [(int(digits or -1), text) for digits, text in parts]

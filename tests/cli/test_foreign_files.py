@@ -1,0 +1,51 @@
+"""Scenarios, histories and configurations may come from other people."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from tests.cli.commands import moot
+
+HEADER = {"moot-history": 1, "scenario": "dark-host"}
+
+
+@pytest.fixture(autouse=True)
+def in_own_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+
+
+def history(*lines: object) -> str:
+    return "".join(f"{json.dumps(line)}\n" for line in lines)
+
+
+@pytest.mark.parametrize(
+    ("command", "name", "text"),
+    [
+        ("lab check", "a.toml", 'name = "x"\n[cluster]\nsize = ' + "9" * 5000),
+        ("config check", "a.toml", "ports.http = " + "9" * 5000),
+        ("config check", "a.hcl", "ports { http = " + "9" * 5000 + " }"),
+        *(("lab judge", "a.jsonl", history(HEADER | {"scenario": name})) for name in ("\0.x", "\ud800.x", "x" * 300)),
+    ],
+    ids=range(6),
+)
+def test_an_invalid_file_is_named(command: str, name: str, text: str) -> None:
+    Path(name).write_text(text)
+    done = moot(*command.split(), name)
+    assert done.returncode != 0
+    assert name in done.stderr
+
+
+@pytest.mark.parametrize("name", ["\udcff", "\ud800", "9" * 5000], ids=["not UTF-8", "surrogate", "digits"])
+def test_a_history_can_have_any_member_name(name: str) -> None:
+    seen = {"t": "seen", "at": 1, "observer": "a", "subject": name, "before": "none", "status": "alive"}
+    fault = {"t": "fault-began", "at": 2, "words": "partition 1 2"}
+    Path("a.jsonl").write_text(history(HEADER | {"names": ["a", name]}, seen, fault))
+    assert "digest" in moot("lab", "judge", "a.jsonl", "--report", "report").stdout
+
+
+def test_a_report_is_written_despite_odd_logs() -> None:
+    Path("a.jsonl").write_text(history(HEADER))
+    Path("logs/a/folder.log").mkdir(parents=True)
+    Path("logs/a/moot-1.log").write_text("2026-13-01T00:00:00Z no month\n0001-01-01T00:00:00 too early\n")
+    assert "report: report/" in moot("lab", "judge", "a.jsonl", "--report", "report").stderr
