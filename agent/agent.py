@@ -351,7 +351,7 @@ class Agent:
         if not self.logs.as_json:
             facts = startup_banner(self)
             width = max(map(len, facts)) + 4
-            lines = [f"{title:>{width}}: {value}" for title, value in facts.items()]
+            lines = [f"{title:>{width}}: {printable(value)}" for title, value in facts.items()]
             self.logs.write("\n".join(["==> moot agent configuration:", "", *lines, ""]))
         warnings = [*config.warnings(settings), *(member.warnings() if member else ())]
         for warning in (*warnings, *filter(None, [self._descriptors_warning]), *self._tls.warnings):

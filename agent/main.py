@@ -15,6 +15,7 @@ import click
 
 from moot import __version__
 from moot.gossip.errors import GossipError
+from moot.gossip.text import printable_lines
 
 INTERRUPTED = 130
 
@@ -132,5 +133,5 @@ def run(arguments: Sequence[str] | None = None) -> int:
 
 
 def _fail(message: str, code: int = 1) -> int:
-    click.echo(f"moot: {message}", err=True)
+    click.echo(f"moot: {printable_lines(message)}", err=True)  # errors quote files and responses
     return code

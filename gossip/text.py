@@ -29,6 +29,11 @@ def printable(text: str) -> str:
     return "".join(char if char.isprintable() else ascii(char)[1:-1] for char in text)
 
 
+def printable_lines(text: str) -> str:
+    """Like `printable`, but keep line feeds and tabs."""
+    return re.sub(r"[^\n\t]+", lambda match: printable(match[0]), text)
+
+
 def address_of(member: Mapping[str, Any]) -> str:
     """Format the gossip address in an entry of /v1/agent/members as `ip:port`."""
     host = member["Addr"]

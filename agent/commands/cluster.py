@@ -157,7 +157,7 @@ def exit_code_of(command: tuple[str, ...], variables: Mapping[str, str]) -> int:
             command[0], command, os.environ | variables, setsigmask=before, setsigdef=IGNORED_BY_PYTHON
         )
     except OSError as error:
-        click.echo(f"moot: {command[0]} cannot be started: {error.strerror}", err=True)
+        echo(f"moot: {command[0]} cannot be started: {error.strerror}", err=True)
         return 127 if isinstance(error, FileNotFoundError) else 126
     while True:
         received = signal.sigwaitinfo(watched)
@@ -298,7 +298,7 @@ def save(file: Path, name: str | None) -> None:
         file.write_text(cluster.history())
     else:
         raise click.UsageError("FILE must end with .toml for a scenario, or with .jsonl for a history")
-    click.echo(f"cluster {cluster.name}: saved {file}")
+    echo(f"cluster {cluster.name}: saved {file}")
 
 
 def _variables(agent: ClusterAgent) -> dict[str, str]:

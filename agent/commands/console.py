@@ -200,7 +200,7 @@ def print_json(value: object) -> None:
 
 
 def echo(line: str, *, err: bool = False) -> None:
-    """Print a line with its control characters escaped, because names and payloads come from the network."""
+    """Print a line with its control characters escaped, because text comes from the network and from files."""
     click.echo(printable(line), err=err)
 
 
@@ -216,7 +216,7 @@ def print_wrapped(prefix: str, text: str) -> None:
 
 def print_table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> None:
     """Print aligned columns. On a terminal, statuses are coloured and the last column wraps."""
-    table = [head, *([printable(cell) for cell in row] for row in rows)]
+    table = [[printable(cell) for cell in row] for row in (head, *rows)]
     widths = [max(map(len, column)) + 2 for column in zip(*table, strict=True)]
 
     def pad(cell: str, width: int) -> str:

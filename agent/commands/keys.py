@@ -167,7 +167,7 @@ def rotate_command(new: str | None, keep_old: bool, force: bool, client: ApiClie
         is_final = 400 <= error.status < 500 and not rotation.id
         raise KeyChangeFailed(str(error), () if is_final else rotation.recovery_hints()) from None
     except KeyboardInterrupt:
-        click.echo("\n  - ".join(["moot: interrupted", *rotation.recovery_hints()]), err=True)
+        click.echo("\n  - ".join(["moot: interrupted", *map(printable, rotation.recovery_hints())]), err=True)
         raise
     finally:
         if as_json:

@@ -180,7 +180,7 @@ def _report(results: Iterable[Result], folder: Path | None, *, as_json: bool) ->
     elif len(codes) > 1:
         click.echo(f"{codes.count(0)} of {len(codes)} runs as expected")
     if folder is not None:
-        click.echo(f"report: {write_report(finished, folder)}", err=True)
+        echo(f"report: {write_report(finished, folder)}", err=True)
     return 1 if 1 in codes else max(codes)
 
 
@@ -241,7 +241,7 @@ def list_(as_json: bool) -> None:
 @scenario_argument
 def show(name: str) -> None:
     """Show a scenario file: its description, references and steps."""
-    click.echo(library.text(name).removesuffix("\n"))
+    click.echo(text.printable_lines(library.text(name).removesuffix("\n")))
 
 
 @lab.command("check")

@@ -120,8 +120,8 @@ def _report_violation(scenario: Scenario, failures: Sequence[tuple[int, Finding]
     more = f" and {text.count(len(others), 'other')}" if others else ""
     echo(f"   violated  {finding.check}: {finding.summary} (seed {seed}{more})")
     echo(f"             {finding.evidence}")
-    click.echo(f"  reproduce  {_command('run', '--sim', str(file), seed=seed)}")
-    click.echo(f"     shrink  {_command('shrink', str(file), '--check', finding.check, seed=seed)}")
+    echo(f"  reproduce  {_command('run', '--sim', str(file), seed=seed)}")
+    echo(f"     shrink  {_command('shrink', str(file), '--check', finding.check, seed=seed)}")
 
 
 def _command(*arguments: str, seed: int) -> str:
@@ -163,8 +163,8 @@ def shrink(name: str, seed: int, check: str | None, out: Path | None, jobs: int,
 
         for smallest in chain([start], smaller_trials(start, first_failing)):
             file.write_text(dump(smallest.scenario), encoding="utf-8")
-    click.echo(f"{file}: {size_of(smallest.scenario)}")
-    click.echo(f"reproduce  {_command('run', '--sim', str(file), seed=smallest.seed)}")
+    echo(f"{file}: {size_of(smallest.scenario)}")
+    echo(f"reproduce  {_command('run', '--sim', str(file), seed=smallest.seed)}")
 
 
 def _fails_the_same_way(finding: Finding, trial: Trial) -> bool:

@@ -1,4 +1,4 @@
-"""Scenarios, histories and configurations may come from other people."""
+"""Scenarios, histories and configurations may come from other people: no tracebacks, no control sequences."""
 
 import json
 from pathlib import Path
@@ -49,3 +49,26 @@ def test_a_report_is_written_despite_odd_logs() -> None:
     Path("logs/a/folder.log").mkdir(parents=True)
     Path("logs/a/moot-1.log").write_text("2026-13-01T00:00:00Z no month\n0001-01-01T00:00:00 too early\n")
     assert "report: report/" in moot("lab", "judge", "a.jsonl", "--report", "report").stderr
+
+
+@pytest.mark.parametrize("sequence", ["\x1b]0;title\x07", "\x9b2J", "\u202e"], ids=["title", "C1", "right-to-left"])
+@pytest.mark.parametrize(
+    ("command", "name", "text"),
+    [
+        ("lab judge", "a.jsonl", history(HEADER | {"scenario": "SEQUENCE"})),
+        ("lab judge", "a.jsonl", history(HEADER, {"t": "ended", "at": 1, "SEQUENCE": 1})),
+        ("lab judge --report RAW", "a.jsonl", history(HEADER)),
+        ("lab run", "a.toml", 'name = "x"\n"SEQUENCE" = 1'),
+        ("lab show", "a.toml", 'name = "x"\n# RAW'),
+        ("config check", "a.json", '{"moot": {"SEQUENCE": 1}}'),
+        ("config check", "RAW.json", "{"),
+        ("ui", "RAW.jsonl", "{"),
+    ],
+    ids=range(8),
+)
+def test_control_sequences_do_not_reach_the_terminal(command: str, name: str, text: str, sequence: str) -> None:
+    file = Path(name.replace("RAW", sequence))
+    file.write_text(text.replace("RAW", sequence).replace("SEQUENCE", json.dumps(sequence)[1:-1]))
+    done = moot(*command.replace("RAW", sequence).split(), str(file))
+    assert sequence[0] not in done.stdout + done.stderr
+    assert ascii(sequence)[1:-1] in done.stdout + done.stderr
