@@ -16,7 +16,7 @@ import re
 import signal
 import subprocess
 import sys
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Final, TypeAlias
@@ -24,6 +24,7 @@ from typing import Final, TypeAlias
 import trio
 from msgspec import Struct
 
+from moot.agent.inherited import without_secrets
 from moot.agent.logs import Log
 from moot.gossip.errors import CommandError, ConfigError
 from moot.gossip.net.node import Node
@@ -197,8 +198,8 @@ class Delivery:
 # ---- script input
 
 
-def environment(name: str, tags: Mapping[str, str], event: Event) -> dict[str, str]:
-    """The agent's environment plus the SERF_* variables. `name` and `tags` belong to the local member.
+def environment(name: str, tags: Mapping[str, str], event: Event, secrets: Collection[str] = ()) -> dict[str, str]:
+    """The agent's environment without secrets, plus the SERF_* variables. `name` and `tags` belong to the local member.
 
     NUL bytes are replaced with `\\0`, since variables cannot hold them. Deviation: Serf skips the script instead.
     """
@@ -213,7 +214,8 @@ def environment(name: str, tags: Mapping[str, str], event: Event) -> dict[str, s
         added |= {"SERF_USER_EVENT": event_name, "SERF_USER_LTIME": str(event.event.ltime)}
     elif isinstance(event, QueryReceived):
         added |= {"SERF_QUERY_NAME": event_name, "SERF_QUERY_LTIME": str(event.query.ltime)}
-    inherited = {key: value for key, value in os.environ.items() if not key.startswith(SERF_VARIABLE_PREFIXES)}
+    public = without_secrets(os.environ, secrets)
+    inherited = {key: value for key, value in public.items() if not key.startswith(SERF_VARIABLE_PREFIXES)}
     # decode the same way as os.environ, so that the script gets the same bytes in every locale
     return inherited | {key: os.fsdecode(_encode(value.replace("\0", r"\0"))) for key, value in added.items()}
 
@@ -348,9 +350,17 @@ class _Worker:
 
 class Handlers:
     def __init__(
-        self, node: Node, delivery: Delivery, log: Log, handlers: Sequence[Handler], timeout: float = TIMEOUT
+        self,
+        node: Node,
+        delivery: Delivery,
+        log: Log,
+        handlers: Sequence[Handler],
+        timeout: float = TIMEOUT,
+        secrets: Callable[[], set[str]] = set,
     ) -> None:
-        """A `timeout` of 0 means no limit."""
+        """A `timeout` of 0 means no limit. `secrets` returns the agent's current keys and tokens."""
+        self._secrets = secrets
+        self._first_secrets = secrets()  # the environment keeps them after a reload or a key change
         self.handlers = tuple(handlers)
         self._node = node
         self._delivery = delivery
@@ -410,7 +420,7 @@ class Handlers:
     async def _handle(self, script: str, event: Event) -> None:
         kind, name = kind_and_name(event)
         fields = {"script": script, "on": f"{kind}:{name}" if name else kind}
-        variables = environment(self._node.settings.name, self._node.tags, event)
+        variables = environment(self._node.settings.name, self._node.tags, event, self._first_secrets | self._secrets())
         on_slow = partial(self._log.warn, "event handler is slow", **fields)
         try:
             try:

@@ -3,13 +3,15 @@
 import importlib
 import secrets
 import time
+from base64 import b64encode
 from collections.abc import Callable, Mapping, Sequence
+from operator import attrgetter
 from typing import Final
 
 import trio
 
 from moot.agent.address_watch import AddressWatch
-from moot.agent.config import NOMAD_TAGS, Config
+from moot.agent.config import NOMAD_TAGS, SECRET_KEYS, Config
 from moot.agent.config.identity import ignored_keyring, listen_error, node_settings, overruled_key, reloaded_tags
 from moot.agent.event_handlers import Delivery, Handlers, parse_handler
 from moot.agent.joining import Joiner
@@ -75,13 +77,20 @@ class PoolMember:
         self._delivery = Delivery(Coalescer(), self._log)
         self.node.listen(self._delivery.publish)
         handlers = [parse_handler(spec) for spec in settings.moot.event_handlers]
-        self._handlers = Handlers(self.node, self._delivery, self._log, handlers, settings.moot.handler_timeout)
+        self._handlers = Handlers(
+            self.node, self._delivery, self._log, handlers, settings.moot.handler_timeout, self._secrets
+        )
         self.joining = Joiner(self.node, self._log)
         self.address_watch = AddressWatch()
         """Watches the gossip addresses once the node has started."""
         self._node_scope = trio.CancelScope()
         self._may_log = trio.Event()
         self._logged = trio.Event()
+
+    def _secrets(self) -> set[str]:
+        """The agent's tokens, and its gossip keys in base64."""
+        configured = {attrgetter(key)(self._settings) for key in SECRET_KEYS} - {""}
+        return configured | {b64encode(key).decode() for key in self.node.keys}
 
     # ---- start
 

@@ -16,6 +16,8 @@ from urllib.parse import quote, urlencode, urlsplit
 
 import httptools
 
+from moot.gossip.credentials import redacted
+
 if TYPE_CHECKING:
     import ssl
 
@@ -125,7 +127,7 @@ class ApiClient:
         except ValueError:
             host = ""
         if parts.scheme not in ("http", "https") or not host:
-            raise ValueError(f"{url!r} is not a valid agent address; expected http://HOST:PORT")
+            raise ValueError(f"{redacted(url)!r} is not a valid agent address; expected http://HOST:PORT")
         if not (token.isascii() and token.isprintable()):
             raise ValueError("the token must be printable ASCII")
         self.product = product

@@ -35,7 +35,7 @@ from moot.agent.scenario import Goal
 from moot.gossip.counters import Counters
 from moot.gossip.errors import CommandError, ConfigError, GossipError
 from moot.gossip.faults.model import Faults
-from moot.gossip.faults.operations import PROCESS_VERBS, Operation, active, apply
+from moot.gossip.faults.operations import PROCESS_VERBS, Operation, active, apply, without_key
 from moot.gossip.faults.selectors import CLONE, select, select_one
 from moot.gossip.net.faulty import FaultInjector, FaultyTransport
 from moot.gossip.record import Address
@@ -127,8 +127,8 @@ class Supervisor:
             agents, result = await self._run_operation(operation)
             undo = str(operation.inverse or "")
         now = self.records.now()
-        self.records.add(Command(now, text, "", now - began, "", result))
-        return OperationResult(did=text, agents=agents, faults=self.faults(), result=result, undo=undo)
+        self.records.add(Command(now, without_key(text), "", now - began, "", result))
+        return OperationResult(did=without_key(text), agents=agents, faults=self.faults(), result=result, undo=undo)
 
     def begin(self, text: str) -> None:
         """Run an operation in the background, and record its result when it finishes."""
@@ -141,7 +141,7 @@ class Supervisor:
             await self.do(text)
         except GossipError as error:
             now = self.records.now()
-            self.records.add(Command(now, text, "", now - began, str(error)))
+            self.records.add(Command(now, without_key(text), "", now - began, str(error)))
         self._in_background -= 1
 
     async def wait(self, goal: Goal, within: float, *, starting: bool = False) -> float | None:

@@ -12,24 +12,29 @@ import trio
 
 from moot.agent.agent import Agent
 from moot.agent.commands.console import echo, pairs_of, print_json
-from moot.agent.config import KEYS, OPTIONS, SECRETS, warnings
+from moot.agent.config import ADDRESS_LISTS, KEYS, OPTIONS, warnings
 from moot.agent.config.files import load
 from moot.agent.config.identity import ignored_keyring, overruled_key
 from moot.agent.config.tls import build_contexts
 from moot.agent.config.values import Secret
 from moot.agent.logs import Logs
 from moot.agent.output import run_with_queued_output
+from moot.gossip.credentials import redacted, split_addresses
 
 
 class AgentCommand(click.Command):
     """A command whose options may also start with a single dash, as in Nomad."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        return super().parse_args(ctx, [re.sub("^-(?=[a-z][a-z])", "--", arg) for arg in args])
+        ctx.allow_extra_args = True  # Click's error would print them, and they may be parts of a cloud lookup
+        extra = super().parse_args(ctx, [re.sub("^-(?=[a-z][a-z])", "--", arg) for arg in args])
+        if extra and not ctx.resilient_parsing:
+            ctx.fail(f"unexpected argument {redacted(' '.join(extra))}; put quotes around values with spaces")
+        return extra
 
 
 def split_commas(_ctx: click.Context, _param: click.Parameter, values: tuple[str, ...]) -> tuple[str, ...]:
-    return tuple(part.strip() for value in values for part in value.split(",") if part.strip())
+    return tuple(address for value in values for address in split_addresses(value))
 
 
 def option_of(name: str, key: str) -> click.Option:
@@ -43,7 +48,7 @@ def option_of(name: str, key: str) -> click.Option:
     elif get_origin(kind) is dict:
         attributes = {"multiple": True, "metavar": "NAME=VALUE", "callback": pairs_of}
     elif get_origin(kind) is list:
-        attributes = {"multiple": True, "callback": split_commas if kind == list[str] else None}
+        attributes = {"multiple": True, "callback": split_commas if key in ADDRESS_LISTS else None}
     return click.Option([name, key.replace(".", "__")], help=f"{summary[0].upper()}{summary[1:]}.", **attributes)
 
 
@@ -69,8 +74,6 @@ def agent(paths: tuple[Path, ...], dev: bool, **values: Any) -> int:
     options = {name: list(value) if isinstance(value, tuple) else value for name, value in options.items() if value}
     reread = partial(load, paths, options, dev=dev, environment=dict(os.environ))
     settings = reread()
-    for secret in SECRETS:  # event handlers must not inherit secrets
-        os.environ.pop(secret, None)
 
     def run() -> int:
         logs = Logs(level=settings.log_level.general, levels=settings.log_level.modules, as_json=settings.log_json)

@@ -89,7 +89,7 @@ def _add_verb(verb: str, help_text: str) -> None:
         elif outcome.undo or verb in ("heal", "clear"):
             echo(f"faults: {'; '.join(outcome.faults)}" if outcome.faults else "no faults")
         else:
-            echo(f"{operation}: {outcome.result or 'done'}")
+            echo(f"{outcome.did}: {outcome.result or 'done'}")
         if outcome.undo not in ("", operation):
             undo_command = shlex.join(["moot", "chaos", *outcome.undo.split(), *(["--name", name] if name else [])])
             echo(f"undo: {undo_command}")

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from moot.agent.cluster.directory import running_clusters
+from moot.gossip.credentials import redacted
 from moot.gossip.errors import ConfigError
 from moot.gossip.text import printable
 from moot.http.client import DEFAULT_URL, ApiClient, ApiError, Product
@@ -73,7 +74,7 @@ def connected(address: str | None, *, changes: bool = False) -> Iterator[ApiClie
     if address is None:
         address, source = find_agent()
         if changes and source:
-            click.echo(f"agent: {address} ({source})", err=True)
+            click.echo(f"agent: {redacted(address)} ({source})", err=True)
     with inspected(address, CHANGE_TIMEOUT) as client:
         if client.product != "moot":
             raise click.ClickException(
@@ -89,7 +90,7 @@ def inspected(address: str | None, timeout: float = READ_TIMEOUT) -> Iterator[Ap
     if address is None:
         address, source = find_agent()
         if source == "MOOT_ADDR" and os.environ.get("NOMAD_ADDR", address) != address:
-            click.echo(f"agent: {address} (MOOT_ADDR, which overrides NOMAD_ADDR)", err=True)
+            click.echo(f"agent: {redacted(address)} (MOOT_ADDR, which overrides NOMAD_ADDR)", err=True)
     with api_errors("moot"):
         try:
             client = identify(address, timeout)

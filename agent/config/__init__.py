@@ -284,8 +284,7 @@ VARIABLES: Final = {f"MOOT_{key.removeprefix('moot.').replace('.', '_').upper()}
 }
 """Maps environment variables to keys."""
 SECRET_KEYS: Final = ("server.encrypt", "moot.token", "moot.ipc_auth")
-SECRETS: Final = [name for name, key in VARIABLES.items() if key in SECRET_KEYS]
-"""Environment variables that child processes must not inherit."""
+ADDRESS_LISTS: Final = ("server.start_join", "server.retry_join", "client.servers", "client.retry_join")
 OPTIONS: Final = {
     "--node": "name",
     "--region": "region",

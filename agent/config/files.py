@@ -16,8 +16,9 @@ from typing import Any, Final, TypeAlias, get_args, get_origin
 import msgspec
 from msgspec.inspect import type_info
 
-from moot.agent.config import DEV, KEYS, NOMAD, NOMAD_TAGS, OPTIONS, SECRET_KEYS, VARIABLES, Config
+from moot.agent.config import ADDRESS_LISTS, DEV, KEYS, NOMAD, NOMAD_TAGS, OPTIONS, SECRET_KEYS, VARIABLES, Config
 from moot.agent.config.values import Directory, Ip, Ips, Name, allowed
+from moot.gossip.credentials import UNSUPPORTED, may_hold_credentials, redacted, split_addresses
 from moot.gossip.errors import ConfigError
 from moot.gossip.net.files import open_regular
 from moot.gossip.serf.members import encode_tags
@@ -85,6 +86,7 @@ def load(
         config.server.enabled = not config.client.enabled
     if unknown:
         config.notices.append(f"ignored settings: {', '.join(sorted(unknown))}")
+    _remove_credentials(config)
     _validate(config)
     if "bind_addr" not in tree:
         _bind_all_interfaces(config)
@@ -92,7 +94,7 @@ def load(
 
 
 def _validate(config: Config) -> None:
-    """Check the merged configuration, and drop unsupported client mode and cloud lookups. Raises ConfigError."""
+    """Check the merged configuration, and drop client mode where it is unsupported. Raises ConfigError."""
     moot = config.moot
     config.client.enabled = config.client.enabled and config.in_nomad_pool
     if not (config.server.enabled or config.client.enabled):
@@ -110,11 +112,18 @@ def _validate(config: Config) -> None:
     encode_tags(moot.tags)
     configured_headers(config.http_api_response_headers)
     config.protocol()
-    for block in (config.server, config.client):
-        lookups = [text for text in block.retry_join if "=" in text]
-        if lookups:
-            block.retry_join = [text for text in block.retry_join if text not in lookups]
-            config.notices.append(f"retry_join: cloud lookups are not supported: {', '.join(lookups)}")
+
+
+def _remove_credentials(config: Config) -> None:
+    """Remove cloud lookups and addresses with passwords from all lists of addresses, and warn about them."""
+    for key in ADDRESS_LISTS:
+        addresses = [redacted(address) for address in attrgetter(key)(config)]
+        unsupported = [address for address in addresses if may_hold_credentials(address)]
+        if unsupported:
+            config.notices.append(f"{key}: {UNSUPPORTED}: {', '.join(unsupported)}")
+        if key != "server.start_join":  # the agent must still exit if it can join none of these
+            addresses = [address for address in addresses if address not in unsupported]
+        config.set(key, addresses)
 
 
 def _bind_all_interfaces(config: Config) -> None:
@@ -176,6 +185,8 @@ def _from_text(key: str, text: str) -> object:
     try:
         if text.startswith(("[", "{")):
             return json.loads(text)
+        if key in ADDRESS_LISTS:
+            return split_addresses(text)
         return parts if kind is list else dict(part.split("=", 1) for part in parts)
     except ValueError:
         return text  # validation will reject it and name the variable

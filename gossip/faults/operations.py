@@ -8,11 +8,12 @@ WAY names links: `a>b` for one direction, `a<>b` for both, or `a` for all links 
 import re
 from base64 import b64decode
 from collections.abc import Callable, Mapping, Sequence
-from hashlib import blake2b
+from hashlib import blake2b, sha256
 from typing import Any, Final, TypeVar
 
 from msgspec.structs import replace
 
+from moot.gossip.credentials import UNSUPPORTED, may_hold_credentials
 from moot.gossip.errors import ConfigError
 from moot.gossip.faults.amounts import seconds, seconds_text, share, share_text
 from moot.gossip.faults.model import TRUE_CLOCK, Clock, Faults, LinkFault
@@ -198,13 +199,23 @@ def key_of(name: str) -> bytes:
 
     If the name is a base64-encoded key of 16, 24 or 32 bytes, that key is returned instead.
     """
+    return _literal_key(name) or blake2b(name.encode(), digest_size=32, person=b"moot lab key").digest()
+
+
+def _literal_key(word: str) -> bytes | None:
     try:
-        key = b64decode(name, validate=True)
+        key = b64decode(word, validate=True)
     except ValueError:
-        key = b""
-    if len(key) in (16, 24, 32):
-        return key
-    return blake2b(name.encode(), digest_size=32, person=b"moot lab key").digest()
+        return None
+    return key if len(key) in (16, 24, 32) else None
+
+
+def without_key(operation: str) -> str:
+    """The text of an operation for a record. A key in base64 is replaced with a name, such as `key-531350a7`."""
+    match operation.split():
+        case ["key", _, word, *_] if key := _literal_key(word):
+            return operation.replace(word, f"key-{sha256(key).hexdigest()[:8]}")  # the id that `moot keys` shows
+    return operation
 
 
 def _fault(operation: Operation, names: Sequence[str]) -> LinkFault:
@@ -306,13 +317,20 @@ def _ends(way: str) -> tuple[str, str, bool]:
     return check(source), check(to), arrow in ("<>", "↔")
 
 
+def _targets(text: str) -> None:
+    if may_hold_credentials(text):
+        raise ConfigError(f"{UNSUPPORTED}; name members or addresses")
+    check(text)
+
+
 def _groups(text: str) -> None:
     for group in text.split():
         check(group)
 
 
 _CHECKS: Final[Mapping[str, Callable[[str], object]]] = {
-    **dict.fromkeys(("MEMBERS", "MEMBER", "TARGETS", "VIA", "BY"), check),
+    **dict.fromkeys(("MEMBERS", "MEMBER", "VIA", "BY"), check),
+    "TARGETS": _targets,
     "GROUPS": _groups,
     "WAY": _ends,
     "PERCENT": share,

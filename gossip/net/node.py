@@ -14,6 +14,7 @@ from typing import Any, TypeAlias, TypeVar, cast
 import trio
 
 from moot.gossip.counters import Counters
+from moot.gossip.credentials import redacted
 from moot.gossip.errors import (
     CommandError,
     ConfigError,
@@ -206,6 +207,7 @@ class Node:
         addresses of live members, including the local one, count as joined without being contacted. Raises
         CommandError during and after a leave, and when the node stops.
         """
+        targets = [redacted(target) for target in targets]
         port, timeout = self.bind_address.port, self.settings.swim.stream_timeout
         assert self._transport is not None
         zones = self._transport.zones

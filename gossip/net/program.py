@@ -11,6 +11,7 @@ from weakref import WeakSet
 
 import trio
 
+from moot.gossip.credentials import redacted
 from moot.gossip.errors import CommandError, ConfigError, JoinRefused
 from moot.gossip.net.node import Node, NodeSettings
 from moot.gossip.net.targets import ResolveError, parse_target
@@ -145,7 +146,7 @@ def _with_port(target: str, default: int) -> str:
     try:
         host, port = parse_target(target, default)
     except ResolveError as error:
-        raise ConfigError(f"join: {target!r}: {error}") from None
+        raise ConfigError(f"join: {redacted(target)!r}: {error}") from None
     return f"[{host}]:{port}"
 
 

@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 import trio
 from msgspec import Struct
 
+from moot.gossip.credentials import UNSUPPORTED, may_hold_credentials
 from moot.gossip.errors import CommandError
 from moot.gossip.net.sockets import Zones, interface_index
 from moot.gossip.record import Address
@@ -52,6 +53,8 @@ def parse_target(text: str, default_port: int) -> tuple[str, int]:
 
     A `name/` prefix is ignored. Raises ResolveError.
     """
+    if may_hold_credentials(text):
+        raise ResolveError(UNSUPPORTED)
     name, slash, rest = text.rpartition("/")
     if slash and not name:
         raise ResolveError("empty node name provided")

@@ -15,7 +15,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from moot.agent.agent import http_limits, increase_file_limit, rpc_limits
-from moot.agent.config import KEYS, SECRETS, VARIABLES, Config, warnings
+from moot.agent.config import KEYS, VARIABLES, Config, warnings
 from moot.agent.config.files import BYTES_MAX, config_files, load
 from moot.agent.main import run
 from moot.gossip.config import LAN, LOCAL, WAN
@@ -330,7 +330,6 @@ def test_secrets_can_be_in_files_of_their_own(tmp_path: Path) -> None:
 
 
 def test_secrets_are_not_shown(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
-    assert set(SECRETS) == {"MOOT_ENCRYPT", "MOOT_SERVER_ENCRYPT", "MOOT_IPC_AUTH", "MOOT_TOKEN"}
     for name in ("MOOT_ENCRYPT", "MOOT_IPC_AUTH", "MOOT_TOKEN"):
         monkeypatch.setenv(name, KEY)
     assert KEY not in repr(load(environment=os.environ))

@@ -1,0 +1,39 @@
+"""Keeps credentials that are part of an address out of logs, errors and responses.
+
+Nomad's lists of addresses may contain cloud lookups, such as `provider=aws secret_access_key=KEY`, and a URL may
+contain `user:password@`. moot supports neither, so it removes the credentials wherever an address enters the program.
+"""
+
+import re
+from typing import Final
+
+UNSUPPORTED: Final = "passwords and cloud lookups are not supported"
+HIDDEN: Final = "***"
+
+
+def may_hold_credentials(address: str) -> bool:
+    """Whether an address is a cloud lookup, or has a user or parameters. No host name contains `=` or `@`."""
+    return "=" in address or "@" in address
+
+
+def redacted(address: str) -> str:
+    """An address as it may be shown, such as `provider=aws ***` or `***@host`. Plain addresses are unchanged.
+
+    `may_hold_credentials` is still true for a redacted address, so that it is never looked up.
+    """
+    if "=" in address:  # every provider has its own keys, so hide them all
+        provider = re.match(r"\s*provider=[a-z0-9]+\b", address)
+        return f"{provider[0].strip()} {HIDDEN}" if provider else f"{HIDDEN}={HIDDEN}"
+    if "@" in address:
+        return f"{HIDDEN}@{address.rpartition('@')[2]}"
+    return address
+
+
+def split_addresses(text: str) -> list[str]:
+    """Split a comma-separated list of addresses. Credentials may contain commas too, and stay in one piece."""
+    addresses, unsupported = list[str](), list[str]()
+    for part in filter(None, map(str.strip, text.split(","))):
+        may_be_secret = "@" in text or "=" in part or bool(unsupported)
+        is_ipv4 = re.fullmatch(r"\d+(\.\d+){3}(:\d+)?", part)
+        (unsupported if may_be_secret and not is_ipv4 else addresses).append(part)
+    return [*addresses, ",".join(unsupported)] if unsupported else addresses
