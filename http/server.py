@@ -1,4 +1,4 @@
-"""HTTP/1.1 server on trio, with httptools as the parser.
+"""HTTP/1.1 server on trio.
 
 The server shares its event loop with the failure detector. So each connection is one task that serves one request at
 a time, every buffer has a limit, and every wait for the client has a deadline.
@@ -9,12 +9,11 @@ import math
 import os
 import resource
 import ssl
-from collections import Counter, deque
+from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Final, Literal
 
-import httptools
 import trio
 from msgspec import Struct
 
@@ -27,14 +26,13 @@ from moot.http.messages import (
     Stream,
     accepts_gzip,
     head_of,
-    parse_target,
     text_response,
 )
+from moot.http.request_parser import RequestParser
 from moot.http.tls import HandshakeFailed, TlsStream
 
 BACKLOG: Final = 1024
 RECEIVE_SIZE: Final = 65_536
-PIPELINED_REQUESTS_MAX: Final = 64
 LINGER_SIZE: Final = 4 * 1024 * 1024
 """How many bytes of a rejected request to read and discard. Closing a socket with unread data would reset it."""
 SHED_BATCH: Final = 16
@@ -211,7 +209,7 @@ class HttpServer:
 
 
 class HttpConnection:
-    """A connection from a client. httptools calls the `on_...` methods while it parses."""
+    """A connection from a client."""
 
     def __init__(self, server: HttpServer, stream: trio.SocketStream, client: str) -> None:
         self.scope = trio.CancelScope()
@@ -224,17 +222,7 @@ class HttpConnection:
         self._transport = stream
         self._stream: trio.SocketStream | TlsStream = stream
         self._secure = False
-        self._parser = httptools.HttpRequestParser(self)
-        self._requests: deque[Request] = deque()
-        """Parsed requests waiting to be served. There are several if the client uses pipelining."""
-        self._error: HttpError | None = None
-        """An error to send once the queued requests have been served. The connection is then closed."""
-        # State of the request being parsed:
-        self._in_request = self._expects_continue = False
-        self._url = b""
-        self._headers: dict[str, str] = {}
-        self._header_bytes = 0
-        self._body = bytearray()
+        self._parser = RequestParser(client, self._limits.header_bytes_max, self._limits.body_bytes_max)
 
     async def run(self) -> None:
         """Serve requests until the client disconnects, sends an invalid request or is too slow."""
@@ -292,95 +280,34 @@ class HttpConnection:
 
     async def _next_request(self) -> Request | None:
         """Wait for the next request. Returns None on disconnect or server shutdown. Raises HttpError."""
-        if self._requests:
+        if self._parser.requests:
             await trio.lowlevel.checkpoint()  # a pipelining client must not starve the others
-        elif self._error is None and not self._server.stopping:
+        elif self._parser.error is None and not self._server.stopping:
             await self._receive()
         self._enter("serving")
-        if self._requests:
+        if self._parser.requests:
             self._server.counters.requests += 1
-            return self._requests.popleft()
-        if self._error is not None:
-            raise self._error
+            return self._parser.requests.popleft()
+        if self._parser.error is not None:
+            raise self._parser.error
         return None
 
     async def _receive(self) -> None:
         """Receive until a request is complete or invalid, or the client has disconnected."""
-        if self._in_request:
+        if self._parser.in_request:
             self._enter("receiving", self._limits.request_timeout)
         else:
             self._enter("idle", self._limits.idle_timeout)
-        while not self._requests and self._error is None:
+        while not self._parser.requests and self._parser.error is None:
             data = await self._stream.receive_some(RECEIVE_SIZE)
             if not data:
                 return
-            self._parse(data)
-            if self.phase == "idle" and not self._requests:
+            self._parser.feed(data, secure=self._secure)
+            if self.phase == "idle" and not self._parser.requests:
                 self._enter("receiving", self._limits.request_timeout)
-            if self._expects_continue and self._error is None:
-                self._expects_continue = False
+            if self._parser.expects_continue and self._parser.error is None:
+                self._parser.expects_continue = False
                 await self._stream.send_all(b"HTTP/1.1 100 Continue\r\n\r\n")
-
-    def _parse(self, data: bytes | bytearray) -> None:
-        self._header_bytes += len(data)  # trailers count as headers
-        try:
-            self._parser.feed_data(data)
-        except httptools.HttpParserUpgrade:  # serve the request, but ignore the protocol upgrade
-            if self._requests:
-                self._requests[-1].keep_alive = False
-        except httptools.HttpParserInvalidMethodError:
-            is_http = b" HTTP/1." in data
-            self._fail(405 if is_http else 400, "Invalid method" if is_http else "this is not an HTTP request")
-        except httptools.HttpParserError as error:
-            self._fail(400, str(error))
-        if self._header_bytes > self._limits.header_bytes_max:
-            self._fail(431, "the request headers are too large")
-
-    def _fail(self, status: int, text: str) -> None:
-        self._error = self._error or HttpError(status, text)
-
-    def on_message_begin(self) -> None:
-        self._in_request = True
-
-    def on_url(self, url: bytes) -> None:
-        self._url += url
-
-    def on_header(self, name: bytes, value: bytes) -> None:
-        key = name.decode("latin-1").lower()
-        if key == "host" and key in self._headers:
-            self._fail(400, "the request has two Host headers")
-        self._headers.setdefault(key, value.decode("latin-1"))
-
-    def on_headers_complete(self) -> None:
-        self._header_bytes = 0
-        if "host" not in self._headers and self._parser.get_http_version() == "1.1":
-            self._fail(400, "the request has no Host header")
-        self._check_body(int(self._headers.get("content-length") or 0))
-        self._expects_continue = self._headers.get("expect", "").lower() == "100-continue"
-
-    def on_body(self, data: bytes) -> None:
-        self._header_bytes = 0
-        self._body += data
-        self._check_body(len(self._body))
-
-    def _check_body(self, size: int) -> None:
-        if size > self._limits.body_bytes_max:
-            self._fail(413, f"the body must not exceed {self._limits.body_bytes_max} bytes")
-
-    def on_message_complete(self) -> None:
-        self._header_bytes = 0
-        if len(self._requests) == PIPELINED_REQUESTS_MAX:
-            self._fail(429, f"more than {PIPELINED_REQUESTS_MAX} requests at once")
-        try:
-            path, query = parse_target(self._url)
-        except ValueError:
-            self._fail(400, "invalid escape in the path")
-        if self._error is None:
-            method, keep_alive = self._parser.get_method().decode(), self._parser.should_keep_alive()
-            connection = (self.client, self._secure, keep_alive)
-            self._requests.append(Request(method, path, query, self._headers, bytes(self._body), *connection))
-        self._in_request = self._expects_continue = False
-        self._url, self._headers, self._body = b"", {}, bytearray()
 
     # ---- sending
 
@@ -443,7 +370,7 @@ class HttpConnection:
 
         Chunked encoding lets the client detect truncation, but is not available in HTTP/1.0.
         """
-        chunked = self._parser.get_http_version() != "1.0"
+        chunked = self._parser.version != "1.0"
 
         async def send(piece: bytes) -> None:
             if piece:

@@ -13,6 +13,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from moot.http.messages import JSON, Parameters, Request, Response, Send, Stream, accepts_gzip, parse_target
+from moot.http.request_parser import RequestParser
 from moot.http.routes import build_app
 from moot.http.server import HttpServer, Limits
 from tests.api.fakes import dev_agent
@@ -68,6 +69,19 @@ async def test_the_last_response_is_complete_when_the_connection_ends(sent: byte
     assert [head.startswith(b"HTTP/1.1 200 OK\r\n") for head in heads] == [True] * responses
     assert (b"\r\nConnection: close" in heads[0]) is (responses == 1)
     assert body.startswith(b"GET /")
+
+
+@pytest.mark.parametrize("piece", [1, 70, 1000])
+def test_a_request_that_offers_an_upgrade_keeps_its_body(piece: int) -> None:
+    head = b"PUT / HTTP/1.1\r\nHost: x\r\nConnection: Upgrade, HTTP2-Settings\r\nUpgrade: h2c\r\n"
+    bodies = (b"Content-Length: 3\r\n\r\nabc", b"Transfer-Encoding: chunked\r\n\r\n2\r\nde\r\n0\r\n\r\n", b"\r\n")
+    sent = b"".join(head + body for body in bodies) + GET
+    parser = RequestParser("127.0.0.1", 1000, 1000)
+    for start in range(0, len(sent), piece):
+        parser.feed(sent[start : start + piece], secure=False)
+    assert [request.body for request in parser.requests] == [b"abc", b"de", b"", b""]
+    assert parser.error is None
+    assert all(request.keep_alive for request in parser.requests)
 
 
 async def test_bodies_are_read_in_chunks_and_after_a_continue() -> None:
