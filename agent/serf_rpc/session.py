@@ -153,6 +153,8 @@ class Session:
                             await self._serve_request()
                     except (Disconnect, WireError, trio.TooSlowError) as reason:
                         log.warn("connection closed", client=client, reason=str(reason) or "incomplete request")
+                    for scope in self._streams.values():  # nothing may be sent after EOF
+                        scope.cancel()
                     await self._connection.close()
                     self._nursery.cancel_scope.cancel()
             except* (trio.EndOfChannel, trio.BrokenResourceError, trio.ClosedResourceError):

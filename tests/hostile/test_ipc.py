@@ -215,6 +215,20 @@ async def test_clients_that_disconnect_at_any_point_leave_nothing_behind(monkeyp
         assert "internal error" not in str(agent.log.lines)
 
 
+async def test_streams_end_before_a_connection_is_closed() -> None:
+    agent = FakeAgent()
+    streams = request("monitor", 2, LogLevel="debug"), request("stream", 3, Type="*")
+    async with served(agent) as (rpc, port):
+        async with await trio.open_tcp_stream("127.0.0.1", port) as stream:
+            await stream.send_all(b"".join((HELLO, *streams, request("members-filtered", 4, Name="("))))
+            await read_to_end(stream)
+            agent.served.delivery.publish(user_event("late"))
+            await trio.testing.wait_all_tasks_blocked()
+            assert rpc.open_count == 1  # the server still waits for the client to close its end
+        await until(lambda: rpc.open_count == 0)
+    assert "internal error" not in str(agent.log.lines)
+
+
 async def test_a_bug_ends_one_connection_and_is_logged() -> None:
     agent = FakeAgent()
     agent.statistics = {"members": object()}  # type: ignore[dict-item]  # it cannot be encoded
