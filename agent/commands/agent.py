@@ -10,13 +10,14 @@ import click
 import msgspec
 import trio
 
-from moot.agent.agent import Agent
+from moot.agent.agent import SIGNALS, Agent
 from moot.agent.commands.console import echo, pairs_of, print_json
 from moot.agent.config import ADDRESS_LISTS, KEYS, OPTIONS, warnings
 from moot.agent.config.files import load
 from moot.agent.config.identity import ignored_keyring, overruled_key
 from moot.agent.config.tls import build_contexts
 from moot.agent.config.values import Secret
+from moot.agent.container import fork_if_init
 from moot.agent.logs import Logs
 from moot.agent.output import run_with_queued_output
 from moot.gossip.credentials import redacted, split_addresses
@@ -70,6 +71,7 @@ def agent(paths: tuple[Path, ...], dev: bool, **values: Any) -> int:
 
     The exit code is 0 after a graceful leave, 2 for an unknown option, and 1 otherwise.
     """
+    fork_if_init(SIGNALS)
     options = {name: values[key.replace(".", "__")] for name, key in OPTIONS.items()}
     options = {name: list(value) if isinstance(value, tuple) else value for name, value in options.items() if value}
     reread = partial(load, paths, options, dev=dev, environment=dict(os.environ))
