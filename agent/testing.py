@@ -104,7 +104,11 @@ class BlockingCluster:
         agent = self.agent(member)
         if not agent.url:
             raise ConfigError(f"{agent.name} is a real serf agent, which has no HTTP API")
-        return ApiClient(agent.url, timeout=timeout)
+        return ApiClient(agent.url, token=self.token(member), timeout=timeout)
+
+    def token(self, member: str | int = 1) -> str:
+        """The access token for a running agent's HTTP API or RPC. It is empty unless the cluster is encrypted."""
+        return self.cluster.token_for(self.agent(member).rpc)
 
     def log(self, member: str | int) -> str:
         """The log of an agent."""

@@ -59,6 +59,10 @@ class Cluster:
     def status(self) -> ClusterStatus:
         return convert(self._request("status"), ClusterStatus)
 
+    def token_for(self, address: str) -> str:
+        """The token for a running agent's HTTP or RPC address (`ip:port`). Empty without encryption."""
+        return str(self._request("token", address=address))
+
     def do(self, operation: str) -> OperationResult:
         """Run an operation such as `kill 3` or `loss 10%`, and return once it has taken effect."""
         return convert(self._request("do", operation=str(operation)), OperationResult)

@@ -22,6 +22,8 @@ NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,39}")
 SOCKET = "supervisor.sock"
 LOG = "supervisor.log"
 """The supervisor's error log, which is kept after a crash."""
+IP_PREFIXES = ("127.77.", "127.78.")
+"""How the addresses of all cluster agents begin."""
 
 
 def clusters_directory() -> Path:

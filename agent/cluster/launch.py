@@ -2,6 +2,7 @@
 
 import contextlib
 import itertools
+import json
 import shutil
 import socket
 from base64 import b64decode
@@ -9,16 +10,18 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final
 
+from moot.agent.cluster.directory import IP_PREFIXES
 from moot.agent.cluster.model import ClusterAgent, ClusterConfig, Kind
 from moot.gossip.errors import ConfigError
 from moot.gossip.faults.selectors import CLONE
-from moot.gossip.net.files import save_keys
+from moot.gossip.net.files import replace_file, save_keys
 
 LOCAL_TIMING: Final = {"retransmit_mult": 4, "push_pull_interval": "5s"}
 """With memberlist's local profile, a member gossips an update to only two others. One member in five misses it, and
 waits up to 15 s for the next push/pull. These settings send more messages, which is cheap on one machine."""
 RETRY_INTERVAL: Final = "1s"
-NETWORKS: Final = [f"127.{77 + number // 250}.{number % 250}" for number in range(500)]
+SERF_CONFIG: Final = "serf.json"
+NETWORKS: Final = [f"{prefix}{number}" for prefix in IP_PREFIXES for number in range(250)]
 PORTS: Final = ((4646, 4647, 4648), (24646, 24647, 24648))
 """Ports for HTTP, RPC and gossip. The second set is a fallback if a port in the first is taken."""
 ATTACKER_HOST: Final = 253
@@ -42,12 +45,17 @@ def write_keyring(directory: Path, agent: ClusterAgent, config: ClusterConfig) -
         save_keys(path, [b64decode(key) for key in config.keys])
 
 
+def write_serf_config(directory: Path, token: str) -> None:
+    """Give real serf agents the cluster's token in a private file, because `ps` would show an option."""
+    replace_file(directory / SERF_CONFIG, json.dumps({"rpc_auth": token}).encode())
+
+
 def agent_settings(
-    directory: Path, agent: ClusterAgent, config: ClusterConfig, join: Sequence[str]
+    directory: Path, agent: ClusterAgent, config: ClusterConfig, join: Sequence[str], token: str
 ) -> dict[str, Any]:
     """The configuration of a moot agent. `join` lists the peers of a member, or the servers of a client."""
     ports = {"ports.http": agent.http_port, "ports.rpc": agent.rpc_port, "ports.serf": agent.gossip_port}
-    common = {"name": agent.name.partition(CLONE)[0], "bind_addr": agent.host, **ports}
+    common = {"name": agent.name.partition(CLONE)[0], "bind_addr": agent.host, "moot.token": token, **ports}
     if agent.kind == "client":
         return common | {"server.enabled": False, "client.enabled": True, "client.servers": list(join)}
     timing = config.timing if config.timing is not None else LOCAL_TIMING if config.profile == "local" else {}
@@ -79,7 +87,7 @@ def serf_command(directory: Path, agent: ClusterAgent, config: ClusterConfig, jo
         "retry-interval": RETRY_INTERVAL,
     }
     if config.keys:
-        options["keyring-file"] = keyring_path(directory, agent)
+        options |= {"keyring-file": keyring_path(directory, agent), "config-file": directory / SERF_CONFIG}
     repeated = [("retry-join", address) for address in join] + [("tag", "=".join(tag)) for tag in config.tags.items()]
     return [serf_program(), "agent", *(f"-{name}={value}" for name, value in [*options.items(), *repeated])]
 

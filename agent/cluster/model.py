@@ -35,7 +35,7 @@ class ClusterConfig(Struct, kw_only=True, omit_defaults=True):
     profile: Literal["local", "lan", "wan"] = "local"
     pool: Literal["nomad", "serf"] = "nomad"
     keys: list[str] = []
-    """Gossip keys in base64, the primary one first."""
+    """Gossip keys in base64, the primary one first. With keys, the agents also require an access token."""
     label: str = ""
     tags: dict[str, str] = {}
     timing: dict[str, Any] | None = None
@@ -90,9 +90,14 @@ class ClusterAgent(Struct):
         return f"{self.host}:{self.rpc_port}"
 
     @property
+    def http(self) -> str:
+        """The address of the agent's HTTP port, `ip:port`."""
+        return f"{self.host}:{self.http_port}"
+
+    @property
     def url(self) -> str:
         """The base URL of the agent's HTTP API; empty for a real serf agent, which has none."""
-        return "" if self.kind == "serf" else f"http://{self.host}:{self.http_port}"
+        return "" if self.kind == "serf" else f"http://{self.http}"
 
 
 class ClusterStatus(Struct, kw_only=True):

@@ -24,20 +24,20 @@ HTTP_GRACE_PERIOD: Final = 15.0
 """How long a new agent has to start responding, in seconds. Until then, unanswered requests are not recorded."""
 
 
-def run_command(agent: ClusterAgent, operation: Operation) -> str:
+def run_command(agent: ClusterAgent, operation: Operation, token: str) -> str:
     """Run an operation on an agent, and block until it returns a result.
 
     The operation's MEMBER must already be resolved to a member name, and its TARGETS to addresses. If the operation
     fails, this raises CommandError with the agent's message.
     """
     try:
-        return _over_rpc(agent, operation) if agent.kind == "serf" else _over_http(agent, operation)
+        return _over_rpc(agent, operation, token) if agent.kind == "serf" else _over_http(agent, operation, token)
     except (ApiError, GossipError, OSError) as error:
         raise CommandError(str(error)) from error
 
 
-def _over_http(agent: ClusterAgent, operation: Operation) -> str:
-    api, parts = ApiClient(agent.url, timeout=TIMEOUT), operation.parts
+def _over_http(agent: ClusterAgent, operation: Operation, token: str) -> str:
+    api, parts = ApiClient(agent.url, token=token, timeout=TIMEOUT), operation.parts
     match operation.verb:
         case "leave":
             api.leave(timeout=TIMEOUT)
@@ -62,9 +62,9 @@ def _over_http(agent: ClusterAgent, operation: Operation) -> str:
     return ""
 
 
-def _over_rpc(agent: ClusterAgent, operation: Operation) -> str:
+def _over_rpc(agent: ClusterAgent, operation: Operation, token: str) -> str:
     parts = operation.parts
-    with RpcClient(agent.rpc, timeout=TIMEOUT) as client:
+    with RpcClient(agent.rpc, token, timeout=TIMEOUT) as client:
         match operation.verb:
             case "leave":
                 client.call("leave")
@@ -97,7 +97,7 @@ def _check_missing(names: Iterable[str]) -> None:
         raise CommandError(f"not confirmed by {missing}")
 
 
-async def measure_http(agents: Mapping[str, ClusterAgent], records: Records) -> None:
+async def measure_http(agents: Mapping[str, ClusterAgent], records: Records, token: str) -> None:
     """Poll each running agent once a second, and record its response time."""
     starting: dict[int, float] = {}
     """The time of the first request to each pid, or minus infinity once the process has responded."""
@@ -106,16 +106,16 @@ async def measure_http(agents: Mapping[str, ClusterAgent], records: Records) -> 
             await trio.sleep(HTTP_INTERVAL)
             for agent in agents.values():
                 if agent.kind != "serf" and agent.state == "running":
-                    nursery.start_soon(_measure, agent, records, starting)
+                    nursery.start_soon(_measure, agent, records, token, starting)
 
 
-async def _measure(agent: ClusterAgent, records: Records, starting: dict[int, float]) -> None:
+async def _measure(agent: ClusterAgent, records: Records, token: str, starting: dict[int, float]) -> None:
     began, pid, seconds = records.now(), agent.pid, UNANSWERED
     starting.setdefault(pid, began)
     with suppress(OSError, trio.BrokenResourceError), trio.move_on_after(HTTP_TIMEOUT):
         async with await trio.open_tcp_stream(agent.host, agent.http_port) as stream:
-            request = f"GET /v1/agent/members HTTP/1.1\r\nHost: {agent.host}\r\nConnection: close\r\n\r\n"
-            await stream.send_all(request.encode())
+            headers = f"Host: {agent.host}\r\nX-Nomad-Token: {token}\r\nConnection: close\r\n"
+            await stream.send_all(f"GET /v1/agent/members HTTP/1.1\r\n{headers}\r\n".encode())
             if await stream.receive_some():
                 seconds = records.now() - began
                 starting[pid] = -inf

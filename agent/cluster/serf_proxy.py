@@ -102,7 +102,7 @@ Report = Callable[[Record], None]
 """A callback for each new record. It is called from the worker thread that observes the agent."""
 
 
-def observe_members(agent: ClusterAgent, keyring: Path, report: Report) -> None:
+def observe_members(agent: ClusterAgent, token: str, keyring: Path, report: Report) -> None:
     """Report what a real serf agent sees. Blocks until the agent exits.
 
     Serf reports neither incarnations nor suspicions. The agent's keys are read from its keyring file, if it has one.
@@ -114,7 +114,7 @@ def observe_members(agent: ClusterAgent, keyring: Path, report: Report) -> None:
     while not agent.has_ended:
         with (
             contextlib.suppress(OSError, GossipError),  # the agent is starting, is paused, or has exited
-            RpcClient(agent.rpc, timeout=RPC_TIMEOUT) as client,
+            RpcClient(agent.rpc, token, timeout=RPC_TIMEOUT) as client,
         ):
             while not agent.has_ended:
                 now = time.monotonic()
@@ -138,10 +138,10 @@ def observe_members(agent: ClusterAgent, keyring: Path, report: Report) -> None:
         time.sleep(POLL_INTERVAL)
 
 
-def observe_events(agent: ClusterAgent, report: Report) -> None:
+def observe_events(agent: ClusterAgent, token: str, report: Report) -> None:
     """Report the user events that a real serf agent delivers. Blocks until the agent exits."""
     while not agent.has_ended:
-        with contextlib.suppress(OSError, GossipError), RpcClient(agent.rpc, timeout=RPC_TIMEOUT) as client:
+        with contextlib.suppress(OSError, GossipError), RpcClient(agent.rpc, token, timeout=RPC_TIMEOUT) as client:
             for event in client.events("user"):
                 payload = event.payload.decode(errors="replace")
                 report(EventDelivered(time.monotonic(), agent.name, event.name, payload, event.ltime))

@@ -68,6 +68,8 @@ class ControlServer:
                 await supervisor.start_all()
             case {"call": "status"}:
                 return supervisor.status()
+            case {"call": "token", "address": str(address)}:
+                return supervisor.token_for(address)
             case {"call": "do", "operation": str(operation)}:
                 return await supervisor.do(operation)
             case {"call": "begin", "operation": str(operation)}:

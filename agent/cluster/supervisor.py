@@ -2,6 +2,7 @@
 
 import os
 import re
+import secrets
 import shutil
 import signal
 import socket
@@ -61,6 +62,7 @@ class Supervisor:
         self.agents: dict[str, ClusterAgent] = {}
         self.records = Records()
         self.processes = Processes(control, self.agents, self.records)
+        self._token = secrets.token_hex(16) if config.keys else ""
         self._recorder = Recorder(self.records.add)
         self._nursery = nursery
         self._addresses = launch.AddressAllocator()
@@ -75,7 +77,7 @@ class Supervisor:
         self._threads = trio.CapacityLimiter(4 * AGENTS_MAX)
         self._create_agents()
         if config.measure_http:
-            nursery.start_soon(measure_http, self.agents, self.records)
+            nursery.start_soon(measure_http, self.agents, self.records, self._token)
 
     # client requests
 
@@ -94,6 +96,14 @@ class Supervisor:
             age=self.records.now(),
             busy=self._in_background > 0,
         )
+
+    def token_for(self, address: str) -> str:
+        """The access token of the agent that listens at an HTTP or RPC address, written as `ip:port`.
+
+        The token is empty without encryption. It is also empty after the agent's exit, when any user can take the port.
+        """
+        listening = [agent for agent in self.agents.values() if agent.state in ("running", "stopped")]
+        return self._token if any(address in (agent.http, agent.rpc) for agent in listening) else ""
 
     @property
     def members(self) -> list[ClusterAgent]:
@@ -220,7 +230,7 @@ class Supervisor:
         await self.processes.until(lambda: all(agent.state != "new" for agent in agents))
 
     async def _start_moot(self, agent: ClusterAgent, join: Sequence[str], gate: Sequence[int]) -> None:
-        settings = launch.agent_settings(self.directory, agent, self.config, join)
+        settings = launch.agent_settings(self.directory, agent, self.config, join, self._token)
         request = ForkRequest(
             name=agent.name, log=str(self.log_path(agent)), settings=settings, engine=self.config.engine
         )
@@ -233,6 +243,8 @@ class Supervisor:
         )
 
     async def _start_serf(self, agent: ClusterAgent, join: Sequence[str]) -> None:
+        if self._token:
+            launch.write_serf_config(self.directory, self._token)
         command = launch.serf_command(self.directory, agent, self.config, join)
         await self.processes.until(lambda: agent.name not in self._proxies)  # the old proxy must release the port
         injector = FaultInjector(agent.name, is_proxy=True)
@@ -248,8 +260,8 @@ class Supervisor:
             trio.from_thread.run_sync(self.records.add_observed, record)
 
         keyring = launch.keyring_path(self.directory, agent)
-        self._nursery.start_soon(self._run_in_thread, observe_members, agent, keyring, report)
-        self._nursery.start_soon(self._run_in_thread, observe_events, agent, report)
+        self._nursery.start_soon(self._run_in_thread, observe_members, agent, self._token, keyring, report)
+        self._nursery.start_soon(self._run_in_thread, observe_events, agent, self._token, report)
 
     def _record_start(self, agent: ClusterAgent) -> None:
         self.records.views.pop(agent.name, None)
@@ -337,12 +349,15 @@ class Supervisor:
                     operation = operation.with_parts(MEMBER=self.agents[name].member if name in self.agents else name)
                 if operation.verb == "event":
                     self.records.add(EventSent(self.records.now(), by, parts["NAME"], parts["PAYLOAD"]))
-                return [], await self._run_in_thread(run_command, self.agents[by], operation)
+                return [], await self._run_command(self.agents[by], operation)
             case "flood":
                 await self._flood(select(parts["MEMBERS"], self._member_names), on=not parts["off"])
             case _:
                 await self._change_faults(operation)
         return [], ""
+
+    async def _run_command(self, agent: ClusterAgent, operation: Operation) -> str:
+        return await self._run_in_thread(run_command, agent, operation, self.token_for(agent.rpc))
 
     async def _join(self, operation: Operation) -> str:
         names, results = self._member_names, []
@@ -354,7 +369,7 @@ class Supervisor:
             except ConfigError:  # the target is an address outside this cluster
                 targets = [operation.parts["TARGETS"]]
             single = operation.with_parts(MEMBERS=name, TARGETS=",".join(targets))
-            results.append(await self._run_in_thread(run_command, self.agents[name], single))
+            results.append(await self._run_command(self.agents[name], single))
         return "; ".join(results)
 
     async def _change_faults(self, operation: Operation) -> None:
@@ -415,7 +430,7 @@ class Supervisor:
             raise ClusterError(f"{agent.name} is not running")
         self.records.add(Life(self.records.now(), agent.name, "leaving"))
         self.processes.expect([agent], "left")
-        await self._run_in_thread(run_command, agent, Operation(f"leave {agent.name}"))
+        await self._run_command(agent, Operation(f"leave {agent.name}"))
         await self.processes.until(lambda: agent.state == "ended")
 
     async def _restart(self, operation: Operation, agents: Sequence[ClusterAgent]) -> list[str]:

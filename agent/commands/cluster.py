@@ -83,7 +83,7 @@ def cluster() -> None:
 )
 @click.option("--with-serf", type=click.IntRange(min=0), default=0, metavar="K", help="Add K real serf agents.")
 @click.option("--clients", type=click.IntRange(0, CLIENTS_MAX), default=0, metavar="K", help="Add K client agents.")
-@click.option("--encrypt", is_flag=True, help="Create a key, and encrypt all gossip with it.")
+@click.option("--encrypt", is_flag=True, help="Encrypt all gossip with a new key, and require an access token.")
 @click.option("--label", default="", show_default=False, help="Label all messages.  [default: moot in nomad pools]")
 @click.option(
     "--tag", "tags", metavar="K=V", multiple=True, callback=pairs_of, help="A tag for every agent; repeatable."
@@ -130,8 +130,8 @@ def up(timeout: float | None, in_browser: bool, detach: bool, as_json: bool, **o
 def run(timeout: float | None, command: tuple[str, ...], **options: Any) -> int:
     """Run COMMAND with a temporary cluster, and exit with its code.
 
-    NOMAD_ADDR and MOOT_ADDR are set to the address of the first agent. Messages about the cluster go to
-    stderr. SIGINT, SIGTERM and SIGHUP are passed on to COMMAND.
+    COMMAND gets the variables of `moot cluster env`, such as NOMAD_ADDR and MOOT_ADDR. Messages about the cluster
+    go to stderr. SIGINT, SIGTERM and SIGHUP are passed on to COMMAND.
 
     The exit code is 128 + the signal number when a signal ended COMMAND, 127 when COMMAND does not exist, 126 when it
     cannot be executed, and 1 when the cluster does not become ready.
@@ -141,7 +141,7 @@ def run(timeout: float | None, command: tuple[str, ...], **options: Any) -> int:
         status = cluster.status()
         agents = text.count(len(status.agents), "agent")
         click.echo(f"cluster {cluster.name} is ready: {agents}, {elapsed:.1f} s", err=True)
-        return exit_code_of(command, _variables(status.agents[0]))
+        return exit_code_of(command, _variables(cluster, status.agents[0]))
 
 
 def exit_code_of(command: tuple[str, ...], variables: Mapping[str, str]) -> int:
@@ -301,9 +301,12 @@ def save(file: Path, name: str | None) -> None:
     echo(f"cluster {cluster.name}: saved {file}")
 
 
-def _variables(agent: ClusterAgent) -> dict[str, str]:
-    """The environment variables that point API clients to this agent."""
-    return {"NOMAD_ADDR": agent.url, "MOOT_ADDR": agent.url}
+def _variables(cluster: Cluster, agent: ClusterAgent) -> dict[str, str]:
+    """The environment variables that point API clients to this agent, with the token of an encrypted cluster."""
+    variables = {"NOMAD_ADDR": agent.url, "MOOT_ADDR": agent.url}
+    if token := cluster.token_for(agent.http):
+        variables |= {"NOMAD_TOKEN": token, "MOOT_TOKEN": token, "SERF_RPC_AUTH": token}
+    return variables
 
 
 @cluster.command("env")
@@ -311,13 +314,14 @@ def _variables(agent: ClusterAgent) -> dict[str, str]:
 def env(name: str | None) -> None:
     """Print a shell command that sets NOMAD_ADDR and MOOT_ADDR.
 
-    Both variables point to the first running agent. In sh, bash or zsh, run: eval "$(moot cluster env)"
+    Both variables point to the first running agent. For an encrypted cluster, the command also sets NOMAD_TOKEN,
+    MOOT_TOKEN and SERF_RPC_AUTH. In sh, bash or zsh, run: eval "$(moot cluster env)"
     """
     cluster = find(name)
     agent = next((agent for agent in cluster.status().members if agent.url and agent.state == "running"), None)
     if agent is None:
         raise click.ClickException(f"no agent of cluster {cluster.name} is running; try `moot chaos start 1`")
-    click.echo(f"export {' '.join(f'{key}={value}' for key, value in _variables(agent).items())}")
+    click.echo(f"export {' '.join(f'{key}={value}' for key, value in _variables(cluster, agent).items())}")
 
 
 @cluster.command("down")

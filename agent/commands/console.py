@@ -15,13 +15,13 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from moot.agent.cluster.directory import running_clusters
+from moot.agent.cluster.access import connect, reachable_clusters
 from moot.gossip.credentials import redacted
 from moot.gossip.errors import ConfigError
 from moot.gossip.text import printable
 from moot.http.client import DEFAULT_URL, ApiClient, ApiError, Product
 from moot.http.environment import TOKEN_VARIABLES, with_standard_port
-from moot.http.inspection import identify, member_list
+from moot.http.inspection import member_list
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
@@ -93,7 +93,7 @@ def inspected(address: str | None, timeout: float = READ_TIMEOUT) -> Iterator[Ap
             click.echo(f"agent: {redacted(address)} (MOOT_ADDR, which overrides NOMAD_ADDR)", err=True)
     with api_errors("moot"):
         try:
-            client = identify(address, timeout)
+            client = connect(address, timeout)
         except ConfigError:  # also a ValueError, but not a usage error
             raise
         except ValueError as error:
@@ -121,7 +121,7 @@ def find_agent() -> tuple[str, str]:
         return address, "MOOT_ADDR"
     if address := os.environ.get("NOMAD_ADDR"):
         return with_standard_port(address), "NOMAD_ADDR"
-    if running := running_clusters():
+    if running := reachable_clusters():
         from moot.agent.cluster.client import find  # imported on demand, because it loads msgspec
 
         if len(running) > 1:
@@ -166,7 +166,7 @@ def complete_member(ctx: click.Context, _param: click.Parameter, incomplete: str
     from click.shell_completion import CompletionItem
 
     with contextlib.suppress(ApiError, ConfigError, ValueError):
-        members = member_list(identify(ctx.params.get("address") or find_agent()[0], timeout=1.0)).members
+        members = member_list(connect(ctx.params.get("address") or find_agent()[0], timeout=1.0)).members
         return [
             CompletionItem(member["Name"], help=member["Status"])
             for member in members

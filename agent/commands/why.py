@@ -10,6 +10,7 @@ from typing import Final
 import click
 from msgspec.structs import replace
 
+from moot.agent.cluster.access import cluster_token
 from moot.agent.commands.console import (
     address_option,
     complete_member,
@@ -152,8 +153,9 @@ def _ask_serf(address: str, error: Unreachable) -> Facts:
     """Fetch a serf agent's name and members. Reports `error` if no serf agent is at the address."""
     from moot.agent.serf_rpc.client import RpcClient, RpcError
 
+    key = cluster_token(address) or os.environ.get("SERF_RPC_AUTH", "")
     try:
-        with RpcClient(address, os.environ.get("SERF_RPC_AUTH", ""), timeout=5.0) as serf:
+        with RpcClient(address, key, timeout=5.0) as serf:
             name, members = serf.stats()["agent"]["name"], serf.members()
     except RpcError as refusal:
         raise click.ClickException(f"{address}: {refusal}; set SERF_RPC_AUTH to the agent's RPC key") from None

@@ -72,7 +72,7 @@ class LivePage:
         tags: dict[str, str] = {}
 
         async def ask(observer: ClusterAgent, *, with_tags: bool) -> None:
-            api = ApiClient(observer.url, timeout=1.0)
+            api = ApiClient(observer.url, token=self._supervisor.token_for(observer.http), timeout=1.0)
             with suppress(ApiError):
                 for member in (await trio.to_thread.run_sync(api.view, abandon_on_cancel=True))["members"]:
                     if member["name"] == subject.member:

@@ -9,13 +9,14 @@ from typing import Any, Final
 
 import trio
 
+from moot.agent.cluster.access import connect
 from moot.agent.cluster.records import Records
 from moot.agent.history import Life, Seen
 from moot.agent.page.server import records_handlers
 from moot.gossip.errors import ConfigError
 from moot.gossip.text import address_of
 from moot.http.client import ApiClient, ApiError, EventFollower
-from moot.http.inspection import MemberList, identify, member_list
+from moot.http.inspection import MemberList, member_list
 
 TIMEOUT: Final = 5.0
 """How long an agent may take to respond, in seconds."""
@@ -55,7 +56,7 @@ class RemotePool:
         """Record an agent's view whenever the agent responds. Never returns."""
         while True:
             with suppress(ApiError, ConfigError):  # not only Unreachable: a restarted agent may refuse our token
-                self._follow_until_error(identify(address, TIMEOUT))
+                self._follow_until_error(connect(address, TIMEOUT))
             time.sleep(POLL_INTERVAL)
 
     def _follow_until_error(self, client: ApiClient) -> None:

@@ -18,15 +18,17 @@ import click
 import pytest
 from msgspec import convert
 
+from moot.agent.cluster.access import cluster_token, connect
 from moot.agent.cluster.client import Cluster, find
 from moot.agent.cluster.directory import claim, clusters_directory, running_clusters
 from moot.agent.cluster.model import ClusterAgent, ClusterConfig, ClusterStatus, Kind, State
 from moot.agent.commands.cluster_tables import majority, matrix, status_json, table
 from moot.agent.scenario import Step, load
+from moot.agent.serf_rpc.client import RpcClient, RpcError
 from moot.gossip.errors import ConfigError
-from moot.http.client import ApiClient
+from moot.http.client import ApiClient, ApiError
 from tests.cli.commands import moot
-from tests.support.agents import run_cluster
+from tests.support.agents import KEY, run_agent, run_cluster
 from tests.support.processes import MOOT, TIMEOUT, Piped, is_running, until
 
 pytestmark = pytest.mark.usefixtures("own_runtime_dir")
@@ -156,7 +158,7 @@ def detached(*options: str) -> dict[str, Any]:
 def test_a_detached_cluster_serves_the_documented_endpoints_at_every_address() -> None:
     agents = detached("2", "--clients", "1", "--encrypt", "--tag", "rack=7")["agents"]
     assert [agent["view"] for agent in agents] == [{"moot-1": "alive", "moot-2": "alive"}] * 2 + [None]
-    *members, client = (ApiClient(agent["http"]) for agent in agents)
+    *members, client = (connect(agent["http"], TIMEOUT) for agent in agents)
     servers = [agent["rpc"] for agent in agents[:2]]
 
     def knows_servers(api: ApiClient) -> bool:
@@ -188,12 +190,40 @@ def test_with_two_clusters_a_command_needs_a_name(serf_binary: str) -> None:
     assert [agent["kind"] for agent in first["agents"]] == ["moot", "moot", "serf"]
     keys = json.loads(moot("keys", "list", "--json", "--address", first["agents"][0]["http"]).stdout)
     assert [key["lacking"] for key in keys["keys"]] == [[]]
-    assert all(member["Tags"]["a"] == "b=c" for member in ApiClient(first["agents"][0]["http"]).members()["Members"])
+    members = connect(first["agents"][0]["http"], TIMEOUT).members()["Members"]
+    assert all(member["Tags"]["a"] == "b=c" for member in members)
     detached("2", "--name", "y")
     assert "need a serf pool" in moot("cluster", "add", "--serf", "--name", "y").stderr
     assert "2 clusters are running; choose one with --name: x, y" in moot("chaos", "kill", "1").stderr
     assert moot("chaos", "kill", "1", "--name", "y").stdout == "killed y-1\nundo: moot chaos start 1 --name y\n"
     assert moot("cluster", "down", "--all").stdout == "cluster x: 3 agents ended\ncluster y: 1 agent ended\n"
+
+
+@pytest.mark.live
+def test_only_its_owner_can_use_an_encrypted_cluster(serf_binary: str) -> None:
+    with run_cluster(size=3, serf=1, pool="serf", keys=[KEY]) as cluster:
+        first, second, serf = cluster.status().agents
+        with pytest.raises(ApiError, match="403"):
+            ApiClient(first.url).keys(show=True)
+        with RpcClient(serf.rpc) as rpc, pytest.raises(RpcError, match="Authentication required"):
+            rpc.call("list-keys")
+        assert moot("keys", "list", NOMAD_TOKEN="another").returncode == 0
+        assert moot("why", "--address", serf.rpc).stdout.startswith("moot-3 sees 3 members")
+        cluster.do(f"key install {KEY} by 3")
+        token = cluster_token(second.url)
+        assert f" NOMAD_TOKEN={token} MOOT_TOKEN={token} SERF_RPC_AUTH={token}" in moot("cluster", "env").stdout
+        public = [cluster.history(), repr(cluster.status()), Path(f"/proc/{serf.pid}/cmdline").read_text()]
+        assert [text for text in public if token in text or KEY in text] == []
+        cluster.do("kill 2")  # now any user could listen at its address
+        assert cluster_token(second.url) == cluster_token(f"{first.host}:1") == ""
+
+
+@pytest.mark.live
+def test_commands_work_where_no_cluster_can_run(monkeypatch: pytest.MonkeyPatch) -> None:
+    with run_agent() as agent:
+        monkeypatch.setattr("moot.agent.commands.console.DEFAULT_URL", agent.url)
+        assert "sees 1 alive" in moot("members", XDG_RUNTIME_DIR="/proc/none").stdout
+    assert "set XDG_RUNTIME_DIR" in moot("cluster", "up", "1", XDG_RUNTIME_DIR="/proc/none").stderr
 
 
 @pytest.fixture
