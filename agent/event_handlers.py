@@ -199,7 +199,7 @@ class Delivery:
 
 
 def environment(name: str, tags: Mapping[str, str], event: Event, secrets: Collection[str] = ()) -> dict[str, str]:
-    """The agent's environment without secrets, plus the SERF_* variables. `name` and `tags` belong to the local member.
+    """The agent's environment without secrets, plus the SERF_* variables. `name` and `tags` are the agent's own.
 
     NUL bytes are replaced with `\\0`, since variables cannot hold them. Deviation: Serf skips the script instead.
     """
@@ -420,7 +420,9 @@ class Handlers:
     async def _handle(self, script: str, event: Event) -> None:
         kind, name = kind_and_name(event)
         fields = {"script": script, "on": f"{kind}:{name}" if name else kind}
-        variables = environment(self._node.settings.name, self._node.tags, event, self._first_secrets | self._secrets())
+        variables = environment(
+            self._node.settings.name, self._node.tags, event, self._first_secrets | self._secrets()
+        )
         on_slow = partial(self._log.warn, "event handler is slow", **fields)
         try:
             try:

@@ -75,7 +75,7 @@ class RequestParser:
         httptools skips the body of a request that offers another protocol, as Java and `curl --http2` do.
         """
         request_line = b"%b %b HTTP/%b" % (self._parser.get_method(), self._url, self.version.encode())
-        head = b"%b\r\n%b\r\n" % (request_line, self._header_lines)
+        head = b"%b\r\n%b\r\n" % (request_line, bytes(self._header_lines))
         self._parser = httptools.HttpRequestParser(self)
         self._reset()
         return head

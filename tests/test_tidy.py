@@ -48,7 +48,7 @@ THIRD_PARTY = {
     "gossip.net": {"trio", "msgspec", "ifaddr"},
     "gossip.sim": {"msgspec"},
     "http": {"trio", "httptools", "msgspec", "prometheus_client"},
-    "agent": {"trio", "click", "msgpack", "msgspec", "cryptography", "hcl2", "lark"},
+    "agent": {"trio", "click", "msgpack", "msgspec", "cryptography", "lark"},
     "agent.testing": {"anyio"},
     "agent.pytest_plugin": {"pytest"},
 }

@@ -100,7 +100,7 @@ class Supervisor:
     def token_for(self, address: str) -> str:
         """The access token of the agent that listens at an HTTP or RPC address, written as `ip:port`.
 
-        The token is empty without encryption. It is also empty after the agent's exit, when any user can take the port.
+        It is empty without encryption, and after the agent's exit, when any user can take the port.
         """
         listening = [agent for agent in self.agents.values() if agent.state in ("running", "stopped")]
         return self._token if any(address in (agent.http, agent.rpc) for agent in listening) else ""

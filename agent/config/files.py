@@ -160,7 +160,9 @@ def _drop_unknown(tree: Tree, unknown: list[str], prefix: str = "") -> Tree:
     for name, value in tree.items():
         key = prefix + name
         is_block = any(known.startswith(f"{key}.") for known in KEYS)
-        if not (is_block or key in KEYS):
+        if "." in name:
+            unknown.append(f"{key} (write blocks instead of dots)")
+        elif not (is_block or key in KEYS):
             siblings = {known.removeprefix(prefix).partition(".")[0] for known in KEYS if known.startswith(prefix)}
             misplaced = [known for known in KEYS if known.endswith(f".{key}")]
             unknown.append(key + (f" (did you mean {misplaced[0]}?)" if misplaced else _hint(name, siblings)))
@@ -289,29 +291,9 @@ def _join_blocks(tree: Tree) -> Tree:
 
 def _read_hcl(text: str) -> object:
     """Parse an HCL file. Raises ValueError."""
-    # imported on demand, because loading the grammar takes 0.1 s
-    from hcl2 import SerializationOptions, loads
-    from lark.exceptions import UnexpectedInput
+    from moot.agent.config import hcl  # imported on demand, because loading the parser takes 0.1 s
 
-    options = SerializationOptions(with_comments=False, explicit_blocks=False, preserve_heredocs=False)
-    try:
-        return _unquote(loads(text, serialization_options=options))
-    except UnexpectedInput as error:  # its message quotes the input, which may be secret
-        advice = "write KEY = VALUE or BLOCK { … }, with matching braces and no commas in between"
-        raise ValueError(f"line {error.line}, column {error.column}: {advice}") from None
-
-
-def _unquote(value: object, key: str = "") -> object:
-    """Strip HCL's quotes and escapes from a value. Raises ValueError for an expression."""
-    from hcl2.utils import process_escape_sequences
-
-    if isinstance(value, dict):
-        return {name.strip('"'): _unquote(inner, f"{key}.{name}".lstrip(".")) for name, inner in value.items()}
-    if isinstance(value, list):
-        return [_unquote(item, key) for item in value]
-    if not isinstance(value, str):
-        return value
-    literal = value.replace("$${", "").replace("%%{", "")
-    if not value.startswith('"') or "${" in literal or "%{" in literal:
-        raise ValueError(key + ": expressions are not supported; quote strings, and write $${ for ${ and %%{ for %{")
-    return process_escape_sequences(value[1:-1]).replace("$${", "${").replace("%%{", "%{")
+    tree = hcl.parse(text)
+    used = _drop_unknown(_join_blocks(tree), [])  # Nomad substitutes variables in some settings that moot ignores
+    hcl.refuse_interpolations(used)
+    return tree

@@ -100,5 +100,5 @@ def test_handlers_inherit_no_old_token_new_token_or_key(tmp_path: Path, monkeypa
     with run_agent(*options, config={"moot": {"token": "canary-1"}}) as agent:
         agent.reload({"moot": {"token": "canary-2"}})
         ApiClient(agent.url, token="canary-2").event("deploy")
-        until(lambda: seen.exists() and seen.read_text(), "the handler's output")
+        until(lambda: seen.exists() and seen.stat().st_size > 0, "the handler's output")
     assert seen.read_text() == "TESTED_KEPT=\n"

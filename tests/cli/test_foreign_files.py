@@ -36,7 +36,7 @@ def test_an_invalid_file_is_named(command: str, name: str, text: str) -> None:
     assert name in done.stderr
 
 
-@pytest.mark.parametrize("name", ["\udcff", "\ud800", "9" * 5000], ids=["not UTF-8", "surrogate", "digits"])
+@pytest.mark.parametrize("name", ["\udcff", "\ud800 alone", "9" * 5000], ids=["not UTF-8", "surrogate", "digits"])
 def test_a_history_can_have_any_member_name(name: str) -> None:
     seen = {"t": "seen", "at": 1, "observer": "a", "subject": name, "before": "none", "status": "alive"}
     fault = {"t": "fault-began", "at": 2, "words": "partition 1 2"}

@@ -222,7 +222,7 @@ async def test_streams_end_before_a_connection_is_closed() -> None:
         async with await trio.open_tcp_stream("127.0.0.1", port) as stream:
             await stream.send_all(b"".join((HELLO, *streams, request("members-filtered", 4, Name="("))))
             await read_to_end(stream)
-            agent.served.delivery.publish(user_event("late"))
+            agent.monitored.info("a late line")
             await trio.testing.wait_all_tasks_blocked()
             assert rpc.open_count == 1  # the server still waits for the client to close its end
         await until(lambda: rpc.open_count == 0)

@@ -1,0 +1,147 @@
+"""Reads HCL 1, the syntax of Nomad's agent files. It has blocks, lists and literals, but no expressions.
+
+Unlike HCL 2, it allows quotes around any key, and commas between items. The grammar is small enough to be compiled
+on every start, so nothing is cached on disk.
+"""
+
+import codecs
+import re
+from functools import cache
+from textwrap import dedent
+from typing import Any, Final
+
+from lark import Lark, Token, Tree, UnexpectedCharacters, UnexpectedToken
+
+GRAMMAR: Final = r"""
+    body: (item ","?)*
+    item: _key ("=" | ":") _value | _key+ _block
+    _key: NAME | STRING | NULL
+    _block: "{" body "}"
+    _value: _block | list | STRING | HEREDOC | NUMBER | TRUE | FALSE | NULL
+    list: "[" (_value ("," _value)* ","?)? "]"
+
+    TRUE: "true"
+    FALSE: "false"
+    NULL: "null"
+    NAME: /[^\W\d][\w.-]*/
+    NUMBER: /-?(0[xX][0-9a-fA-F]{1,16}|([0-9]{1,30}(\.[0-9]*)?|\.[0-9]+)([eE][+-]?[0-9]+)?)(?![\w.:])/
+    // quotes within ${...} do not end a string
+    STRING: /"(\$\$\{|\$\{[^{}\n]*\}|\\.|[^"\\\n])*+"/
+    HEREDOC: /<<-?(?P<marker>\w+)\n(.*\n)*?[ \t]*(?P=marker)$/m
+
+    %ignore /\s+/
+    %ignore /(#|\/\/).*/
+    %ignore /\/\*.*?\*\//s
+"""
+ESCAPE: Final = re.compile(r'\\([abfnrtv"\\]|[0-3][0-7]{2}|x[0-9a-fA-F]{2}|u[0-9a-fA-F]{4}|U000[0-9a-fA-F]{5})')
+DEPTH_MAX: Final = 32
+KEYWORDS: Final = {"TRUE": True, "FALSE": False, "NULL": None}
+NO_EXPRESSIONS: Final = "expressions are not supported; put strings in double quotes"
+UNFINISHED: Final = {
+    '"': "the string has no closing quote on this line",
+    "<<": "the heredoc has no line with its closing marker",
+    "/*": "the comment has no closing */",
+}
+"""Errors for text that is no token, by how the text begins."""
+
+
+class Interpolation(str):
+    """A string that contains `${` or `%{`. Its author may expect a substitution, which does not happen."""
+
+
+def parse(text: str) -> dict[str, Any]:
+    """Parse a file. Each block becomes a list of dicts, because blocks can be repeated.
+
+    Raises ValueError with the position and the cause. The message quotes no input, which may be secret.
+    """
+    text = text.replace("\r\n", "\n")
+    try:
+        return _body(_parser().parse(text), depth=0)
+    except UnexpectedCharacters as error:
+        causes = (cause for start, cause in UNFINISHED.items() if text.startswith(start, error.pos_in_stream))
+        raise ValueError(f"line {error.line}, column {error.column}: {next(causes, NO_EXPRESSIONS)}") from None
+    except UnexpectedToken as error:
+        raise ValueError(f"line {error.line}, column {error.column}: {_cause_of(error)}") from None
+
+
+@cache
+def _parser() -> Lark:
+    return Lark(GRAMMAR, start="body", parser="lalr", lexer="basic")
+
+
+def _cause_of(error: UnexpectedToken) -> str:
+    found, expected = error.token.type, error.accepts
+    if "NUMBER" in expected:
+        return NO_EXPRESSIONS if found == "NAME" else "a value is missing"
+    if "RSQB" in expected:
+        return "a comma or a closing ] is missing"
+    if "LBRACE" in expected:
+        return "a key must be followed by = VALUE, or by a block in braces"
+    if found == "$END":
+        return "a closing } is missing at the end of the file"
+    return "this } closes no block" if found == "RBRACE" else "a key is missing"
+
+
+def _body(body: Tree[Token], depth: int) -> dict[str, Any]:
+    found: dict[str, Any] = {}
+    for item in body.children:
+        assert isinstance(item, Tree)
+        *keys, node = item.children
+        name, *labels = (_unescape(key[1:-1]) if key.startswith('"') else key for key in map(str, keys))
+        value = _value(node, depth + len(keys))
+        for label in reversed(labels):  # `a "b" { … }` is short for `a { b { … } }`
+            value = {label: value}
+        value = [value] if isinstance(value, dict) else value
+        if isinstance(value, list) and isinstance(found.get(name), list):
+            found[name] += value
+        else:
+            found[name] = value
+    return found
+
+
+def _value(node: Tree[Token] | Token, depth: int) -> object:
+    if depth > DEPTH_MAX:
+        raise ValueError("the blocks are nested too deeply")
+    if isinstance(node, Tree):
+        return _body(node, depth) if node.data == "body" else [_value(item, depth + 1) for item in node.children]
+    match node.type:
+        case "STRING":
+            return _string(_unescape(node[1:-1]))
+        case "HEREDOC":
+            content = "\n".join(node.split("\n")[1:-1])  # without the last line feed, which would spoil a key or name
+            return _string(dedent(content) if node.startswith("<<-") else content)
+        case "NUMBER":
+            return _number(node)
+    return KEYWORDS[node.type]
+
+
+def _unescape(text: str) -> str:
+    return ESCAPE.sub(lambda escape: codecs.decode(escape[0], "unicode_escape"), text)
+
+
+def _string(text: str) -> str:
+    if re.search(r"(?<!\$)\$\{|(?<!%)%\{", text):
+        return Interpolation(text)
+    return text.replace("$${", "${").replace("%%{", "%{")
+
+
+def _number(text: str) -> int | float:
+    if re.fullmatch("-?0[0-7]+", text):
+        return int(text, 8)
+    try:
+        return int(text, 0)
+    except ValueError:
+        return float(text)
+
+
+def refuse_interpolations(value: object, key: str = "") -> None:
+    """Raises ValueError if a parsed value contains an Interpolation. `token = "${TOKEN}"` would be easy to guess."""
+    if isinstance(value, Interpolation):
+        advice = "quote strings, and write $${ for ${ and %%{ for %{"
+        raise ValueError(f"{key}: expressions are not supported; {advice}")
+    if isinstance(value, dict):
+        for name, inner in value.items():
+            refuse_interpolations(inner, f"{key}.{name}" if key else name)
+    elif isinstance(value, list):
+        for item in value:
+            refuse_interpolations(item, key)
