@@ -17,6 +17,7 @@ import msgspec
 from msgspec.inspect import type_info
 
 from moot.agent.config import ADDRESS_LISTS, DEV, KEYS, NOMAD, NOMAD_TAGS, OPTIONS, SECRET_KEYS, VARIABLES, Config
+from moot.agent.config.templates import expand_templates
 from moot.agent.config.values import Directory, Ip, Ips, Name, allowed
 from moot.gossip.credentials import UNSUPPORTED, may_hold_credentials, redacted, split_addresses
 from moot.gossip.errors import ConfigError
@@ -87,6 +88,7 @@ def load(
     if unknown:
         config.notices.append(f"ignored settings: {', '.join(sorted(unknown))}")
     _remove_credentials(config)
+    _expand_address_lists(config)
     _validate(config)
     if "bind_addr" not in tree:
         _bind_all_interfaces(config)
@@ -124,6 +126,15 @@ def _remove_credentials(config: Config) -> None:
         if key != "server.start_join":  # the agent must still exit if it can join none of these
             addresses = [address for address in addresses if address not in unsupported]
         config.set(key, addresses)
+
+
+def _expand_address_lists(config: Config) -> None:
+    """Replace the address templates in all lists of addresses. Raises ConfigError."""
+    for key in ADDRESS_LISTS:
+        try:
+            config.set(key, [expand_templates(address) for address in attrgetter(key)(config)])
+        except ValueError as error:
+            raise ConfigError(f"{key}: {error}") from None
 
 
 def _bind_all_interfaces(config: Config) -> None:

@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 import trio
-from msgspec.structs import replace
 from trio.testing import MockClock
 
 from moot.agent.pool_member import EventRecorder
@@ -306,13 +305,14 @@ async def test_a_members_life_is_reported_from_its_join_until_it_is_forgotten() 
 
         await until(lambda: first.contacts.get("b", "packet") is not None)
         assert (await observer.view("b"))["udp"]["state"] == "answers"
-        elsewhere = replace(pool["b"].serf.swim.me, address=first.address)
-        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as stranger:
-            packet = PacketCodec(WireConfig(), None).encode([Alive(elsewhere)], False)
-            stranger.sendto(packet, (first.address.host, first.address.port))
-        await until(lambda: observer.has("conflict", "b"))
+        async with open_pool(settings_of("b")) as other:
+            namesake = other["b"].serf.swim.me
+            with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as stranger:
+                packet = PacketCodec(WireConfig(), None).encode([Alive(namesake)], False)
+                stranger.sendto(packet, (first.address.host, first.address.port))
+            await until(lambda: observer.has("conflict", "b"))
         conflict = observer.events("conflict")[0]
-        assert (conflict["member"]["address"], conflict["other"]) == (str(pool["b"].address), str(first.address))
+        assert (conflict["member"]["address"], conflict["other"]) == (str(pool["b"].address), str(namesake.address))
 
         pool.kill("b")
         await until(lambda: observer.has("failed", "b"))

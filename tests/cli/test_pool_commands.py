@@ -310,7 +310,8 @@ def test_a_paused_member_and_a_wrong_key_are_found() -> None:
         os.kill(second.process.pid, signal.SIGSTOP)  # the other agent suspects it only later
         done = moot("why", "--address", first.url)
         os.kill(second.process.pid, signal.SIGCONT)
-        assert "127.0.0.1: using another key" in done.stdout
+        assert "127.0.0.1: contacting this agent, but is not a member" in done.stdout
+        assert "Evidence: no installed key decrypts" in done.stdout
         assert "n2.global: alive, but not answering" in done.stdout
         until(lambda: "no problem with n2" in moot("why", "n2", "--address", first.url).stdout, "an answer")
         with run_agent("--client", "--servers", first.started["rpc"]) as client:  # it has only the member list
