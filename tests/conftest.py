@@ -8,6 +8,7 @@ import signal
 import sys
 from collections.abc import Generator, Iterator
 from pathlib import Path
+from typing import NoReturn
 
 import pytest
 from hypothesis import HealthCheck, settings
@@ -83,7 +84,11 @@ def require_tool(name: str, source: str) -> str:
     """Return the path of a program. If it is missing, skip the test, or fail it if MOOT_REQUIRE_PEERS=1."""
     if path := shutil.which(name):
         return path
-    reason = f"{name} is not installed ({source})"
+    skip_or_fail(f"{name} is not installed ({source})")
+
+
+def skip_or_fail(reason: str) -> NoReturn:
+    """Skip a test that this machine cannot run, or fail it if MOOT_REQUIRE_PEERS=1."""
     if os.environ.get("MOOT_REQUIRE_PEERS") == "1":
         pytest.fail(reason)
     pytest.skip(reason)

@@ -1,0 +1,1 @@
+"""moot on real networks, with firewalls, NAT, DNS and small MTUs."""
