@@ -1,7 +1,7 @@
 # Each of these targets creates the virtual environment first, and accepts the variables in parentheses.
 #   make demo       run a real pool and watch a member fail and leave
 #   make test       run the test suite (PYTEST_ARGS)
-#   make test-slow  run the slow tests, with clusters of real Nomad, Consul and Alertmanager (PYTEST_ARGS)
+#   make test-slow  run the slow tests: real networks, and clusters of real Nomad, Consul and Alertmanager (PYTEST_ARGS)
 #   make lab        run all scenarios on real agents (LAB_ARGS)
 #   make lab-quick  run their quick versions, with two seeds each
 #   make explore    search for violations for half an hour (EXPLORE_SEEDS, EXPLORE_EXAMPLES)
@@ -45,7 +45,7 @@ test: env
 	    -m "not slow" $(PYTEST_ARGS)
 
 test-slow: env
-	$(BIN)/python -m pytest -n 3 --dist loadfile -m slow $(PYTEST_ARGS)
+	$(BIN)/python -m pytest -n 4 --dist loadfile -m slow $(PYTEST_ARGS)
 
 lab: env
 	$(BIN)/moot lab run --all $(LAB_ARGS)
@@ -54,7 +54,7 @@ lab: env
 lab-quick: env
 	$(BIN)/moot lab run --all --quick --repeat 2 $(LAB_ARGS)
 
-# about 40 minutes on two idle cores; BENCH_ARGS=--quick takes 5 minutes
+# about 50 minutes on two idle cores; BENCH_ARGS=--quick takes 5 minutes, and BENCH_ARGS="--only networks" 10
 bench: env
 	$(BIN)/python -m bench --write $(BENCH_ARGS)
 

@@ -16,7 +16,7 @@ from typing import Literal
 
 from tests.support.processes import TIMEOUT
 
-INIT_PROCESS = Path(__file__).with_name("init_process.py")
+INIT_PROCESS = str(Path(__file__).with_name("init_process.py"))
 IS_ROOT = os.geteuid() == 0
 
 # A private /run holds the host's files, and hides the real machine's name service daemons.
@@ -85,6 +85,14 @@ class HostProcess:
                 command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, env=_environment(), process_group=0
             )
 
+    @property
+    def pid(self) -> int:
+        """The program's pid as this process sees it. Raises ProcessLookupError if the program has exited."""
+        parent = self._nsenter.pid
+        if self.is_running() and (children := Path(f"/proc/{parent}/task/{parent}/children").read_text()):
+            return int(children)
+        raise ProcessLookupError("the program is not running")
+
     def is_running(self) -> bool:
         return self._nsenter.poll() is None
 
@@ -96,12 +104,8 @@ class HostProcess:
 
     def kill(self) -> None:
         """Kill the program, and wait until its ports are closed."""
-        if not self.is_running():
-            return
-        pid = self._nsenter.pid
-        for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split():
-            with suppress(ProcessLookupError):
-                os.kill(int(child), signal.SIGKILL)
+        with suppress(ProcessLookupError):
+            os.kill(self.pid, signal.SIGKILL)
         self.resume()
         self._nsenter.wait(TIMEOUT)
 
@@ -127,7 +131,12 @@ class Host:
         command = [*_unshare(sibling), "sh", "-ec", SET_UP + 'exec "$@"', "sh", sys.executable, "-IS", INIT_PROCESS]
         with other_end:
             self._init = subprocess.Popen(
-                command, stdin=other_end, stderr=subprocess.PIPE, text=True, env=_environment(), process_group=0
+                command,
+                stdin=other_end.fileno(),
+                stderr=subprocess.PIPE,
+                text=True,
+                env=_environment(),
+                process_group=0,
             )
         if not (reported_pid := self._init_socket.recv(64)):
             self._init_socket.close()
