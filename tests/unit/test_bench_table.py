@@ -1,14 +1,18 @@
 """The comparison with serf: goals, the table, and one small run."""
 
 import math
+import shutil
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
+from bench.networks.table import CASES, Comparison
+from bench.networks.trial import Figure, Outcome
+from bench.peer import main
 from bench.peer.gossip import time_between
-from bench.peer.main import BEGIN, END, PAGE
+from bench.peer.main import BEGIN, BEGIN_NETWORKS, END, PAGE, PrintedTable
 from bench.peer.table import BenchGoal, Row, number
 
 ROOT = Path(__file__).parents[2]
@@ -44,9 +48,33 @@ def test_a_row_shows_median_range_and_timeouts() -> None:
     assert [number(value) for value in (0.0, 0.01234, 1234.5)] == ["0", "0.0123", "1,234"]
 
 
-def test_the_page_has_markers_for_the_table() -> None:
-    text = PAGE.read_text()
-    assert 0 <= text.find(BEGIN) < text.find(END)
+@pytest.mark.parametrize("begin", [BEGIN, BEGIN_NETWORKS])
+def test_writing_a_table_keeps_the_rest_of_the_page(
+    begin: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    before, rest = PAGE.read_text().split(begin)
+    after = rest.split(END, 1)[1]
+    monkeypatch.setattr(main, "PAGE", Path(shutil.copy(PAGE, tmp_path)))
+    main.write_page(begin, "A note.", PrintedTable("| new |\n"))
+    written = main.PAGE.read_text()
+    assert written.startswith(before + begin)
+    assert written.endswith(f"A note.\n\n| new |\n{END}{after}")
+    assert written.count(END) == 2
+
+
+@pytest.mark.parametrize(
+    ("moot", "met"),
+    [
+        (Outcome(1, 9, 1, [Figure("healed, s", 30.0)]), True),
+        (Outcome(2, 0, 0, [Figure("healed, s", 1.0)]), False),
+        (Outcome(0, 2, 2, [Figure("healed, s", 1.0)]), False),
+        (Outcome(0, 0, 0, [Figure("healed, s", math.inf)]), False),
+        (Outcome(0, 0, 0, [Figure("healed, s", 6.0, BenchGoal(0.5, ratio=True))]), False),
+    ],
+)
+def test_on_a_hostile_network_moot_must_do_no_worse_than_serf(moot: Outcome, met: bool) -> None:
+    serf = Outcome(false_failures=1, late_events=1, lost_events=1, figures=[Figure("healed, s", 10.0)])
+    assert Comparison(CASES["crash"], moot, serf).is_met() is met
 
 
 @pytest.mark.live

@@ -1,0 +1,1 @@
+"""The table of hostile networks: moot and serf meet the same faults on networks made of namespaces."""
