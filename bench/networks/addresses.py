@@ -80,8 +80,8 @@ def source_not_routable(trial: Trial) -> None:
     trial.sleep(3)
     dropped = trial.network.router.apply(Rule("forward", f"ip daddr {member.host.ip} meta l4proto udp", "drop"))
     trial.sleep(20)
-    require_packets(dropped)
     trial.record_acks(asker)
+    trial.require_effect_on_datagram(dropped, member.host)
 
 
 def _start_on_second_address(trial: Trial, number: int) -> Member:

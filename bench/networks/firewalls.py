@@ -147,19 +147,19 @@ def full_backlog(trial: Trial) -> None:
 
 
 def forged_icmp(trial: Trial) -> None:
-    """An attacker forges 20 "port unreachable" messages per second about a member, for 15 s."""
+    """An attacker sends 20 fake "port unreachable" messages per second about a member, for 15 s."""
     observer, *_, subject = trial.start_pool(ENCRYPTED)
     _forge_refusals(trial, observer, subject, per_second=20)
 
 
 def forged_icmp_flood(trial: Trial) -> None:
-    """An attacker forges 2,000 such messages per second."""
+    """An attacker sends 2,000 such messages per second."""
     observer, *_, subject = trial.start_pool(ENCRYPTED)
     _forge_refusals(trial, observer, subject, per_second=2000)
 
 
 def forged_icmp_tcp_closed(trial: Trial) -> None:
-    """An attacker forges 20 such messages per second about a member whose firewall rejects TCP."""
+    """An attacker sends 20 such messages per second about a member whose firewall rejects TCP."""
     observer, *_, subject = trial.start_pool(ENCRYPTED)
     subject.host.apply(Rule("input", GOSSIP_TCP, RESET))
     require_effect(not observer.host.can_connect(subject.host.ip, GOSSIP_PORT))

@@ -10,7 +10,6 @@ from tests.support.processes import GOSSIP_PORT
 
 RESTORE_ROUTE = f"ip route replace default via {gateway(2)}"
 LINK_DOWN, LINK_UP = "ip link set eth0 down", f"ip link set eth0 up; {RESTORE_ROUTE}"
-DISCARD_PORT = 9
 
 
 def link_down_2s(trial: Trial) -> None:
@@ -86,14 +85,11 @@ def mtu_black_hole(trial: Trial) -> None:
 
 
 def _burst_of_events(trial: Trial, too_large: AppliedRules) -> None:
-    sender, *_, receiver = trial.members
+    receiver = trial.members[-1]
     names = {trial.send_event(b"deploy version 1.2.3 to service web; " * 11) for _ in range(40)}
     trial.sleep(LATE_AFTER)
     trial.record("late, of the 40", len(names - receiver.events()), BenchGoal(1, ratio=True))
-
-    # a program that sends only small packets never meets the limit, so show that it exists
-    sender.host.send_datagram(receiver.host.ip, DISCARD_PORT, bytes(1400))
-    require_packets(too_large)
+    trial.require_effect_on_datagram(too_large, receiver.host)
 
 
 CASES = (

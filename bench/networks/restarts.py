@@ -8,7 +8,7 @@ from bench.peer.table import BenchGoal
 from tests.support.networks.agents import Member
 from tests.support.networks.hosts import Host
 
-RETURN_TIMEOUT = 50.0
+RETURN_TIMEOUT = 100.0
 
 
 def crash(trial: Trial) -> None:

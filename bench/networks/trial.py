@@ -15,6 +15,7 @@ from tests.support.networks.hosts import AppliedRules, Host
 from tests.support.networks.network import Network
 from tests.support.processes import GOSSIP_PORT
 
+DISCARD_PORT = 9
 EVENT_INTERVAL = 1.0
 POLL_INTERVAL = 0.1
 QUERY_TIMEOUT = 2.0
@@ -173,6 +174,14 @@ class Trial:
     def record_healing(self) -> None:
         """Record the seconds until all members see each other as alive."""
         self.record("healed, s", self.time_until(lambda: all_agree(self.members), AGREEMENT_TIMEOUT))
+
+    def require_effect_on_datagram(self, applied: AppliedRules, destination: Host) -> None:
+        """Raise InvalidTrial unless rules match a large datagram from the first member's host.
+
+        This verifies faults that a program may avoid, for example by sending only small packets.
+        """
+        self.members[0].host.send_datagram(destination.ip, DISCARD_PORT, bytes(1400))
+        require_packets(applied)
 
     def finish(self) -> Outcome:
         """Wait for the last events, and return the measurements. Raises InvalidTrial."""
