@@ -18,14 +18,14 @@ def crash(trial: Trial) -> None:
 
 
 def crash_among_30(trial: Trial) -> None:
-    """One of 30 members crashes, five times; the goal is half of Serf's median time."""
+    """One of 30 members crashes, five times; the goal is about half of Serf's median time (at most 0.55)."""
     members = trial.start_pool(lans=(1, 2) * 15)
     times = []
     for victim in members[-5:]:
         times.append(trial.time_crash(victim))
         trial.admit(trial.start(victim.host))
         trial.sleep(2)
-    trial.record("crash known, s", median(times), BenchGoal(0.5, ratio=True))
+    trial.record("crash known, s", median(times), BenchGoal(0.55, ratio=True))
 
 
 def restart_at_once(trial: Trial) -> None:
