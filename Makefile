@@ -4,7 +4,8 @@
 #   make test-slow  run the slow tests: real networks, and clusters of real Nomad, Consul and Alertmanager (PYTEST_ARGS)
 #   make lab        run all scenarios on real agents (LAB_ARGS)
 #   make lab-quick  run their quick versions, with two seeds each
-#   make explore    search for violations for half an hour (EXPLORE_SEEDS, EXPLORE_EXAMPLES)
+#   make explore    search for violations and crashes for 40 minutes (EXPLORE_SEEDS, EXPLORE_EXAMPLES, FUZZ_SECONDS)
+#   make fuzz       run only the fuzzers, for 10 minutes (FUZZ_SECONDS for each of the FUZZ_TARGETS)
 #   make bench      compare moot with serf and write docs/benchmarks.md (BENCH_ARGS)
 PYTHON ?= python3
 VENV   ?= .venv
@@ -13,8 +14,9 @@ BIN    := $(VENV)/bin
 TEST_JOBS ?= 6
 EXPLORE_SEEDS ?= 450
 EXPLORE_EXAMPLES ?= 10000
+FUZZ_SECONDS ?= 60
 
-.PHONY: demo test test-slow lab lab-quick bench explore lint env lock clean docs
+.PHONY: demo test test-slow lab lab-quick bench explore fuzz lint env lock clean docs
 
 # the stamp is written last, so that an interrupted install restarts from scratch
 env: $(VENV)/.stamp
@@ -58,12 +60,16 @@ lab-quick: env
 bench: env
 	$(BIN)/python -m bench --write $(BENCH_ARGS)
 
-# for nightly runs: every scenario with many seeds, then a long Hypothesis search
+# for nightly runs: every scenario with many seeds, a long Hypothesis search, and the fuzzers
 explore: env
 	@status=0; \
 	$(BIN)/moot lab explore --all --seeds $(EXPLORE_SEEDS) --keep-going --out explored || status=1; \
 	MOOT_EXAMPLES=$(EXPLORE_EXAMPLES) $(BIN)/python -m pytest -q --timeout 0 tests/property/test_pool_machine.py || status=1; \
+	$(BIN)/python -m tests.fuzz --seconds $(FUZZ_SECONDS) || status=1; \
 	exit $$status
+
+fuzz: env
+	$(BIN)/python -m tests.fuzz --seconds $(FUZZ_SECONDS) $(FUZZ_TARGETS)
 
 lint: env
 	$(BIN)/ruff check .

@@ -1,0 +1,69 @@
+"""Both sides of Nomad's RPC.
+
+The parts of the input are a datagram that the agent receives beforehand, a client's requests, and the response that
+the agent gets when it calls another server. An agent that is only a client asks for the members of its region.
+"""
+
+from contextlib import suppress
+from typing import Any, cast
+
+import trio
+
+from moot.agent.agent import Agent
+from moot.agent.nomad_rpc import Header, Mode, encode_request
+from moot.agent.nomad_rpc.server import METHODS
+from moot.gossip.pack import pack
+from moot.http.agent_api import MembersResponse, Regions
+from moot.http.app import encode
+from moot.http.messages import HttpError
+from tests.api.fakes import server_tags
+from tests.fuzz import inputs, mutations
+from tests.fuzz.agent import TOKEN, Options, ScriptedStream, gossip_seed, run_agent
+from tests.golden.test_nomad_rpc import ANSWERS, PLAIN
+from tests.support.rpc import unpack_all
+
+MUTATIONS = (mutations.replace_packed_value, mutations.replace_word)
+SETUPS: tuple[Options, ...] = ({"moot.token": TOKEN}, {"client.enabled": True, "client.servers": ["127.0.0.2"]})
+MODE = bytes([Mode.RPC])
+
+
+def check(data: bytes) -> None:
+    options, parts = inputs.split(data, SETUPS)
+    gossip, requests, *response = *parts, b""
+
+    async def client(agent: Agent) -> None:
+        if agent.client is not None:
+            for _ in range(2):  # the second call goes to the servers that the first response listed
+                await agent.client.refresh()
+            with suppress(HttpError):
+                encode(await Regions(agent).ask("Status.Members", MembersResponse))
+            return
+        await _exchange(agent, requests)
+        *_, listing = unpack_all(
+            await _exchange(agent, MODE + encode_request("Status.Members", 1, {"AuthToken": TOKEN}))
+        )
+        assert listing["Members"], "the agent does not answer the next client"
+
+    run_agent(options, client, gossip=gossip, response=response)
+
+
+async def _exchange(agent: Agent, requests: bytes) -> bytes:
+    stream = ScriptedStream([requests])
+    assert agent.rpc_server is not None
+    await agent.rpc_server._accept(cast(trio.SocketStream, stream))
+    return bytes(stream.received)
+
+
+def seeds() -> list[bytes]:
+    gossip = gossip_seed("nomad")
+    found = [inputs.join(0, gossip, PLAIN, ANSWERS[1]), inputs.join(0, b"", b"GET / HTTP/1.1\r\n\r\n")]
+    peers = Header("Status.Peers", 1).encode() + pack(["127.0.0.2:4647"])
+    for method in sorted(METHODS):
+        for region in ("global", "mars"):
+            arguments = {"AllowStale": False, "AuthToken": TOKEN, "Forwarded": False, "Region": region}
+            response = peers if method == "Status.Peers" else ANSWERS[1]
+            found.append(inputs.join(0, gossip, MODE + encode_request(method, 1, arguments), response))
+    server = {"Addr": b"\x7f\0\0\3", "Name": "s3", "Status": "alive", "Tags": server_tags(rpc_addr="127.0.0.3")}
+    listing: dict[str, Any] = {"Members": [server], "ServerDC": "dc1", "ServerName": "s3", "ServerRegion": "global"}
+    responses = [*ANSWERS, peers, Header("Status.Members", 1).encode() + pack(listing)]
+    return found + [inputs.join(1, b"", b"", response) for response in responses]

@@ -1,0 +1,67 @@
+"""Scenario files. A valid scenario is also written and read again, and a short version of it is simulated."""
+
+import re
+
+from msgspec.structs import replace
+
+from moot.agent import history, scenario
+from moot.agent.lab import library, simulation
+from moot.agent.scenario import AnyStep, RandomFaults, Scenario, Wait
+from tests.fuzz import inputs, mutations
+from tests.fuzz.commands import run_command
+from tests.fuzz.sandbox import sandbox
+from tests.test_docs import CLUSTER, blocks, spans
+
+MUTATIONS = (mutations.replace_text_value, mutations.replace_word, mutations.splice_lines)
+FILE = "fuzzed.toml"
+LONG_STORY = re.compile('""".*?"""', re.DOTALL)
+"""Seeds omit it, because mutations of prose find nothing."""
+SIZE_MAX, STEPS_MAX = 5, 6
+STEP_TIME = 0.2
+"""The longest delay or duration in a shortened scenario, in seconds."""
+
+
+def check(data: bytes) -> None:
+    _, (content, *_) = inputs.split(data, [FILE])
+    with sandbox() as folder:
+        (folder / FILE).write_bytes(content)
+        checked = run_command("lab", "check", FILE)
+        if checked.returncode != 0:
+            assert FILE in checked.stderr, f"the error does not name the file: {checked.stderr}"
+            return
+        run_command("lab", "show", FILE)
+        loaded = library.scenario(FILE)
+    text = scenario.dump(loaded)
+    assert scenario.dump(scenario.load(text)) == text, "the scenario changes when it is saved"
+    if _is_cheap(loaded):
+        recorded = simulation.run(shortened(loaded)).history
+        history.load(recorded.dump())
+
+
+def _is_cheap(loaded: Scenario) -> bool:
+    """Whether the pool is small, and no setting asks for millions of timers or for days of waiting."""
+    numbers = [value for value in (loaded.cluster.settings or {}).values() if not isinstance(value, str)]
+    return loaded.cluster.size <= SIZE_MAX and all(number == 0 or 0.05 <= number <= 100 for number in numbers)
+
+
+def shortened(loaded: Scenario) -> Scenario:
+    """The first steps of a scenario, in quick succession."""
+    return replace(loaded, settle=STEP_TIME, steps=tuple(map(_shortened_step, loaded.steps[:STEPS_MAX])))
+
+
+def _shortened_step(step: AnyStep) -> AnyStep:
+    step = step.with_delay(min(step.delay, STEP_TIME))
+    if isinstance(step, Wait):
+        return replace(step, within=min(step.within, STEP_TIME))
+    if isinstance(step, RandomFaults):
+        return replace(step, lasts=min(step.lasts, 5 * STEP_TIME), every=STEP_TIME)
+    return replace(step, lasts=step.lasts and min(step.lasts, STEP_TIME))
+
+
+def seeds() -> list[bytes]:
+    texts = [library.text(name) for name in library.names()] + [text for _, _, text in blocks("toml")]
+    for row in re.findall(r"^\| `.*?\|", CLUSTER.read_text(), re.MULTILINE):  # the table of operations
+        operations = [span.replace("'", "") for span in spans(row) if "--" not in span]
+        steps = "".join(f'[[step]]\nafter = "1s"\ndo = "{operation}"\nfor = "1s"\n' for operation in operations)
+        texts.append(f'name = "operations"\n[cluster]\nsize = 5\nkeys = ["first"]\n{steps}')
+    return [inputs.join(0, LONG_STORY.sub('"A story."', text).encode()) for text in texts]
