@@ -5,6 +5,7 @@ import errno
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from io import StringIO
+from itertools import cycle
 from pathlib import Path
 from random import Random
 from typing import Any, Final, TypeAlias
@@ -50,7 +51,7 @@ class ScriptedStream(trio.abc.HalfCloseableStream):
     def __init__(self, segments: Sequence[bytes]) -> None:
         self.socket = self
         self.received = bytearray()
-        """What the peer has received."""
+        """The bytes that the peer has received."""
         self._segments = [segment for segment in segments if segment]
 
     async def receive_some(self, max_bytes: int | None = None) -> bytes:
@@ -112,11 +113,11 @@ def run_agent(
     client: Callable[[Agent], Awaitable[None]],
     *,
     gossip: bytes = b"",
-    response: Sequence[bytes] = (),
+    responses: Sequence[bytes] = (b"",),
 ) -> None:
     """Start an agent, let it receive the datagram `gossip`, and run `client`. The agent must log no internal error.
 
-    When the agent calls another server over Nomad's RPC, that server sends `response`.
+    The agent's calls to other servers over Nomad's RPC get the `responses` in turn.
     """
     transport, errors = SilentTransport(), list[str]()
 
@@ -134,7 +135,7 @@ def run_agent(
                 await client(agent)
                 nursery.cancel_scope.cancel()
 
-    with sandbox(Path("/proc")), _in_memory(transport, response):  # the metrics come from /proc
+    with sandbox(Path("/proc")), _in_memory(transport, cycle(responses)):  # the metrics come from /proc
         settings = load(options={**COMMON, **options})
         logs = Logs(level="error", as_json=False, stream=StringIO())
         logs.follow(errors.append, level="error", as_json=False)
@@ -166,11 +167,11 @@ def _wrap(content: bytes, agent: Agent) -> bytes:
 
 
 @contextmanager
-def _in_memory(transport: SilentTransport, response: Sequence[bytes]) -> Iterator[None]:
+def _in_memory(transport: SilentTransport, responses: Iterator[bytes]) -> Iterator[None]:
     """Replace the agent's sockets, and fix the random choices of the node and of trio's scheduler."""
 
     async def connect(*_: Any) -> ScriptedStream:
-        return ScriptedStream(response)
+        return ScriptedStream([next(responses)])
 
     with (
         patch.object(NodeSettings, "transport", lambda *_: transport),

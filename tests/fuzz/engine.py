@@ -25,6 +25,9 @@ NAME: Final = "n1"
 PEERS: Final = {"node-a": address(2), "node-b": address(3), "node-c": address(4)}
 RECORDED_KEYS: Final = (b"0123456789abcdef", b"1234567890abcdef")
 """The keys of the captured packets and streams."""
+SWIM: Final = replace(LOCAL, gossip_interval=0.5, gossip_burst=2, retransmit_mult=2)
+SERF: Final = SerfConfig(reap_interval=2.0, reconnect_interval=2.0, tombstone_timeout=3.0, event_buffer=8)
+"""Little gossip and a small buffer make each run cheap. Short timeouts let members expire within a run."""
 SENT_BYTES_MAX: Final = 1024 * 1024
 """How much the core may send in packets because of one input, which is at most 16 KiB."""
 
@@ -46,9 +49,10 @@ SETUPS: Final = (
     Setup(PLAIN, RECORDED_KEYS),
     Setup(replace(BLUE, verify_incoming=False), RECORDED_KEYS),
     Setup(PLAIN, wraps=True),
+    Setup(BLUE, RECORDED_KEYS, wraps=True),
     Setup(replace(BLUE, compress=True), RECORDED_KEYS, wraps=True),
 )
-RAW_PLAIN, RAW_ENCRYPTED, RAW_LABELLED, WRAPPED_PLAIN, WRAPPED_SECURE = range(len(SETUPS))
+RAW_PLAIN, RAW_ENCRYPTED, RAW_LABELLED, WRAPPED_PLAIN, WRAPPED_ENCRYPTED, WRAPPED_COMPRESSED = range(len(SETUPS))
 
 
 class Engine(SerfDriver):
@@ -65,8 +69,8 @@ class Engine(SerfDriver):
         super().__init__(
             name=NAME,
             tags={"role": "web"},
-            swim_config=replace(LOCAL, packet_overhead=self.codec.overhead, validate_addresses=not setup.keys),
-            config=SerfConfig(reap_interval=2.0, reconnect_interval=2.0, tombstone_timeout=3.0),
+            swim_config=replace(SWIM, packet_overhead=self.codec.overhead, validate_addresses=not setup.keys),
+            config=SERF,
             keyring=self.keyring,
             guard=serf_guard,
         )

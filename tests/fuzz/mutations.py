@@ -15,15 +15,13 @@ from tests.fuzz.inputs import SEPARATOR
 Mutation: TypeAlias = Callable[[bytes, bytes, Random], bytes]
 
 NUMBERS: Final = (0, 1, 2, 3, -1, 255, 256, 65_535, 65_536, 2**31, 2**32 - 1, 2**32, 2**63 - 1, -(2**63), 2**64 - 1)
-PACKED_VALUES: Final = [
-    msgpack.packb(value, use_bin_type=False)
-    for value in (
-        *NUMBERS,
-        *(None, True, False, 0.5, 1e308, float("inf"), float("nan")),
-        *(b"", b"\0", b"\xff", b"\x1b[2J", b"(", b".*", b"[", b":", b"9" * 30, b"x" * 600, bytes(4), bytes(16)),
-        *([], [None], [b""], [[]], [0.0] * 8, {}, {b"": b""}, {b"\xff": b"\xff"}, {1: 2}, msgpack.ExtType(1, b"")),
-    )
-]
+VALUES: Final[tuple[object, ...]] = (
+    *NUMBERS,
+    *(None, True, False, 0.5, 1e308, float("inf"), float("nan")),
+    *(b"", b"\0", b"\xff", b"\x1b[2J", b"(", b".*", b"[", b":", b"9" * 30, b"x" * 600, bytes(4), bytes(16)),
+    *([], [None], [b""], [[]], [0.0] * 8, {}, {b"": b""}, {b"\xff": b"\xff"}, {1: 2}, msgpack.ExtType(1, b"")),
+)
+PACKED_VALUES: Final = [msgpack.packb(value, use_bin_type=False) for value in VALUES]
 TEXT_VALUES: Final = rb"""
     true false null 0 -1 0.5 1e308 -1e308 1e999 1e-320 nan inf NaN 2026-01-01 [] [[]] [1] [""] [{}] {} {"":""} {a=1}
     "" "\u0000" "\udcff" "\u001b[2J" "\n" "${a}" "(" "/" "::" "*" "all" "0s" "9999999999h"
@@ -35,8 +33,8 @@ WORDS: Final = [
     *("\N{SUPERSCRIPT TWO}".encode(), "\N{ARABIC-INDIC DIGIT THREE}".encode(), "\N{LINE SEPARATOR}".encode()),
 ]
 
-PACKED_KEY: Final = re.compile(rb"[\xa2-\xaf][A-Z][A-Za-z]+")
-"""The name of a field of a Go structure, in MessagePack."""
+PACKED_KEY: Final = re.compile(rb"[\xa2-\xaf][A-Za-z_]{2}")
+"""The start of a field's or a tag's name in MessagePack."""
 TEXT_VALUE: Final = re.compile(rb'(?<=[:=]) ?("[^"\n]*"|\[[^]\n]*\]|\{[^{}]*\}|[\w.+-]+)')
 """The value of a key in JSON, TOML or HCL."""
 WORD: Final = re.compile(rb"[A-Za-z_][\w-]*|[\d.]+")
@@ -55,7 +53,7 @@ def replace_text_value(data: bytes, other: bytes, rng: Random) -> bytes:
 
 
 def replace_word(data: bytes, other: bytes, rng: Random) -> bytes:
-    """Replace a word or a number with an extreme one, or with one from the other input."""
+    """Replace a name or a number with an extreme one, or with one from the other input."""
     spans = [found.span() for found in WORD.finditer(data, 1)]
     return _replace(data, spans, rng.choice((WORDS, WORD.findall(other))), rng)
 

@@ -105,6 +105,7 @@ def main(name: str, corpus: str, seconds: str) -> None:
         options = {
             "max_total_time": seconds,
             "max_len": INPUT_MAX,
+            "mutate_depth": 2,  # more changes at once rarely leave an input valid
             "timeout": STUCK_SECONDS,
             "report_slow_units": STUCK_SECONDS,
             "artifact_prefix": f"{fuzzer.folder}/",

@@ -1,7 +1,7 @@
 """Both sides of Nomad's RPC.
 
-The parts of the input are a datagram that the agent receives beforehand, a client's requests, and the response that
-the agent gets when it calls another server. An agent that is only a client asks for the members of its region.
+The parts of the input are a datagram that the agent receives beforehand, a client's requests, and the responses that
+the agent gets when it calls other servers. An agent that is only a client asks for the members of its region.
 """
 
 from contextlib import suppress
@@ -10,11 +10,11 @@ from typing import Any, cast
 import trio
 
 from moot.agent.agent import Agent
-from moot.agent.nomad_rpc import Header, Mode, encode_request
+from moot.agent.nomad_rpc import EMPTY, Header, Mode, encode_request
 from moot.agent.nomad_rpc.server import METHODS
 from moot.gossip.pack import pack
 from moot.http.agent_api import MembersResponse, Regions
-from moot.http.app import encode
+from moot.http.app import PERMISSION_DENIED, encode
 from moot.http.messages import HttpError
 from tests.api.fakes import server_tags
 from tests.fuzz import inputs, mutations
@@ -22,14 +22,14 @@ from tests.fuzz.agent import TOKEN, Options, ScriptedStream, gossip_seed, run_ag
 from tests.golden.test_nomad_rpc import ANSWERS, PLAIN
 from tests.support.rpc import unpack_all
 
-MUTATIONS = (mutations.replace_packed_value, mutations.replace_word)
+MUTATIONS = (mutations.replace_packed_value, mutations.splice_parts)
 SETUPS: tuple[Options, ...] = ({"moot.token": TOKEN}, {"client.enabled": True, "client.servers": ["127.0.0.2"]})
 MODE = bytes([Mode.RPC])
 
 
 def check(data: bytes) -> None:
     options, parts = inputs.split(data, SETUPS)
-    gossip, requests, *response = *parts, b""
+    gossip, requests, *responses = parts + [b""] * (3 - len(parts))
 
     async def client(agent: Agent) -> None:
         if agent.client is not None:
@@ -44,7 +44,7 @@ def check(data: bytes) -> None:
         )
         assert listing["Members"], "the agent does not answer the next client"
 
-    run_agent(options, client, gossip=gossip, response=response)
+    run_agent(options, client, gossip=gossip, responses=responses)
 
 
 async def _exchange(agent: Agent, requests: bytes) -> bytes:
@@ -66,4 +66,6 @@ def seeds() -> list[bytes]:
     server = {"Addr": b"\x7f\0\0\3", "Name": "s3", "Status": "alive", "Tags": server_tags(rpc_addr="127.0.0.3")}
     listing: dict[str, Any] = {"Members": [server], "ServerDC": "dc1", "ServerName": "s3", "ServerRegion": "global"}
     responses = [*ANSWERS, peers, Header("Status.Members", 1).encode() + pack(listing)]
-    return found + [inputs.join(1, b"", b"", response) for response in responses]
+    found += [inputs.join(1, b"", b"", response) for response in responses]
+    refusal = Header("Status.Members", 1, PERMISSION_DENIED).encode() + EMPTY
+    return [*found, inputs.join(1, b"", b"", refusal, peers)]

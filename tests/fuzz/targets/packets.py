@@ -42,10 +42,10 @@ def seeds() -> list[bytes]:
     for capture in load("captured_udp")["scenarios"]:
         setup = engine.RAW_ENCRYPTED if capture["keys_hex"] else engine.RAW_PLAIN
         found += _in_groups(setup, [bytes.fromhex(item["hex"]) for item in capture["packets"]])
-    for setup in (engine.WRAPPED_PLAIN, engine.WRAPPED_SECURE):
+    for setup in (engine.WRAPPED_PLAIN, engine.WRAPPED_ENCRYPTED):
         found += _in_groups(setup, list(_recorded_messages()))
         found += _in_groups(setup, [codec.encode(message) for message in _messages_for(Engine(SETUPS[setup]))])
-    return found
+    return [*found, inputs.join(engine.WRAPPED_COMPRESSED, codec.encode(alive("new")))]
 
 
 def _in_groups(setup: int, datagrams: list[bytes]) -> list[bytes]:

@@ -86,10 +86,10 @@ def seeds() -> list[bytes]:
         for sent in capture["streams"]:
             request, reply = bytes.fromhex(sent["dialer_sent_hex"]), bytes.fromhex(sent["listener_sent_hex"])
             found.append(inputs.join(setup, request, reply))
-    for setup in (engine.WRAPPED_PLAIN, engine.WRAPPED_SECURE):
+    for setup in (engine.WRAPPED_PLAIN, engine.WRAPPED_ENCRYPTED):
         for content in _contents():
             found += [inputs.join(setup, content), inputs.join(setup, b"", content)]
-    return found
+    return [*found, inputs.join(engine.WRAPPED_COMPRESSED, content, content)]
 
 
 def _contents() -> Iterator[bytes]:
@@ -98,6 +98,7 @@ def _contents() -> Iterator[bytes]:
         yield from (
             bytes.fromhex(sent["tcp_stream_hex"]) for sent in step.get("send", ()) if "tcp_stream_hex" in sent
         )
+    yield from (codec.encode(Ping(1, NAME)), codec.encode(Ack(1)), codec.encode(ErrorReply("no")))
     names = (NAME, *PEERS, "failed", "left")
     state = serf.push_pull(
         dict.fromkeys(names, 9), left=names[-2:], ltime=10, events=[None, EventSlot(2, [("a", b"b")])], event_ltime=3
@@ -105,4 +106,3 @@ def _contents() -> Iterator[bytes]:
     for status in Status:
         members = [swim.member(name, 2, status, at=PEERS.get(name)) for name in names]
         yield codec.encode(PushPull(status is Status.ALIVE, members, state))
-    yield from map(codec.encode, (Ping(1, NAME), Ack(1), ErrorReply("no")))
