@@ -138,6 +138,8 @@ def decode_result(body: bytes, kind: type[T]) -> T:
         result = msgspec.convert([] if value is None else value, kind)  # Go sends an empty list as nil
     except msgspec.ValidationError as error:
         raise WireError("field", str(error)) from None
+    except UnicodeEncodeError:  # msgspec encodes each key, and each text that stands in place of another type
+        raise WireError("field", "unexpected text that is not UTF-8") from None
     if isinstance(result, MembersResponse):
         for member in result.members:  # the IP comes as 4 or 16 bytes
             member.addr = Address((member.addr or "").encode("utf-8", "surrogateescape"), 0).host
