@@ -18,6 +18,7 @@ from moot.agent.agent import Agent
 from moot.agent.config.files import load
 from moot.agent.logs import Logs
 from moot.gossip.net.node import Node, NodeSettings
+from moot.gossip.net.sockets import Zones
 from moot.gossip.net.transport import PacketHandler
 from moot.gossip.record import Address
 from moot.gossip.serf.members import encode_tags
@@ -35,7 +36,7 @@ Options: TypeAlias = Mapping[str, object]
 KEY: Final = "cg8StVXbQJ0gPvMd9o7yrg=="
 TOKEN: Final = "token-of-the-agent"
 COMMON: Final[Options] = {"name": "moot-1", "moot.profile": "lan", "telemetry.prometheus_metrics": True}
-OWN, CLIENT = address(1, 4648), address(9, 50_000)
+OWN, HTTP, CLIENT = address(1, 4648), address(1, 4646), address(9, 50_000)
 PEERS: Final = {"moot-2.global": "global", "moot-3.global": "global", "moot-4.mars": "mars"}
 """The region of each member. The last member of the agent's region has failed."""
 PAUSE: Final = 0.1
@@ -89,9 +90,12 @@ class ScriptedStream(trio.abc.HalfCloseableStream):
 class SilentTransport:
     """Takes the place of a node's sockets. Packets are lost, and connections are refused."""
 
-    address = OWN
     deliver: PacketHandler
     """Passes a datagram to the node."""
+
+    def __init__(self) -> None:
+        self.address = OWN
+        self.zones = Zones()
 
     async def receive_packets(self, handle: PacketHandler, *_: object) -> None:
         self.deliver = handle
@@ -123,7 +127,7 @@ def run_agent(
 
     async def main(agent: Agent) -> None:
         trio.socket.set_custom_hostname_resolver(ScriptedResolver({"server": ["127.0.0.2", "::1"]}))
-        agent.http = [address(1, 4646)]
+        agent.http, agent.http_address = [HTTP], HTTP
         with trio.fail_after(DEADLINE):
             async with trio.open_nursery() as nursery:
                 if agent.member is not None:
