@@ -17,6 +17,7 @@ import trio.testing
 from moot.agent.agent import Agent
 from moot.agent.config.files import load
 from moot.agent.logs import Logs
+from moot.agent.page.bundle import ASSETS
 from moot.gossip.net.node import Node, NodeSettings
 from moot.gossip.net.sockets import Zones
 from moot.gossip.net.transport import PacketHandler
@@ -139,7 +140,7 @@ def run_agent(
                 await client(agent)
                 nursery.cancel_scope.cancel()
 
-    with sandbox(Path("/proc")), _in_memory(transport, cycle(responses)):  # the metrics come from /proc
+    with sandbox(ASSETS, Path("/proc")), _in_memory(transport, cycle(responses)):  # the metrics come from /proc
         settings = load(options={**COMMON, **options})
         logs = Logs(level="error", as_json=False, stream=StringIO())
         logs.follow(errors.append, level="error", as_json=False)
@@ -172,12 +173,16 @@ def _wrap(content: bytes, agent: Agent) -> bytes:
 
 @contextmanager
 def _in_memory(transport: SilentTransport, responses: Iterator[bytes]) -> Iterator[None]:
-    """Replace the agent's sockets, and fix the random choices of the node and of trio's scheduler."""
+    """Replace the agent's sockets and threads, and fix the random choices of the node and of trio's scheduler."""
 
     async def connect(*_: Any) -> ScriptedStream:
         return ScriptedStream([next(responses)])
 
+    async def run_without_thread(work: Callable[..., object], *arguments: object, **_: object) -> object:
+        return work(*arguments)  # virtual time would not wait for a thread
+
     with (
+        patch("trio.to_thread.run_sync", run_without_thread),
         patch.object(NodeSettings, "transport", lambda *_: transport),
         patch("moot.agent.agent._listen_rpc", lambda _: (ScriptedStream(()), address(1, 4647))),
         patch("trio.open_tcp_stream", connect),
