@@ -334,11 +334,12 @@ def versions_valid(versions: bytes) -> bool:
 def versions_compatible(remote: bytes, local: bytes) -> bool:
     """Whether two members can communicate: each understands the current version of the other, in both protocols.
 
-    Incomplete version lists are accepted.
+    The remote member must also understand its own current version. Incomplete version lists are accepted.
     """
     if remote == local or len(remote) < 6 or len(local) < 6:
         return True
     return all(
-        remote[low] <= local[current] <= remote[high] and local[low] <= remote[current] <= local[high]
+        reader[low] <= writer[current] <= reader[high]
+        for reader, writer in ((remote, local), (local, remote), (remote, remote))
         for low, high, current in ((0, 1, 2), (3, 4, 5))
     )
