@@ -133,13 +133,15 @@ class NomadRpcClient:
 
 def decode_result(body: bytes, kind: type[T]) -> T:
     """Decode a result as `kind`. Raises WireError if it has a different type."""
-    value = _decode_strings(decode(body, CONTAINERS_MAX))
     try:
+        value = _decode_strings(decode(body, CONTAINERS_MAX))
         result = msgspec.convert([] if value is None else value, kind)  # Go sends an empty list as nil
     except msgspec.ValidationError as error:
         raise WireError("field", str(error)) from None
     except UnicodeEncodeError:  # msgspec encodes each key, and each text that stands in place of another type
         raise WireError("field", "unexpected text that is not UTF-8") from None
+    except RecursionError:
+        raise WireError("depth", "the result is nested too deeply") from None
     if isinstance(result, MembersResponse):
         for member in result.members:  # the IP comes as 4 or 16 bytes
             member.addr = Address((member.addr or "").encode("utf-8", "surrogateescape"), 0).host

@@ -39,6 +39,8 @@ WORDS: Final = [
 
 PACKED_KEY: Final = re.compile(rb"[\xa2-\xaf][A-Za-z_]{2}")
 """The start of a field's or a tag's name in MessagePack."""
+PACKED_TEXT: Final = re.compile(b"|".join(b"%c[ -~]{%d}" % (0xA0 + size, size) for size in range(1, 32)))
+"""A short string in MessagePack."""
 TEXT_VALUE: Final = re.compile(rb'(?<=[:=]) ?("[^"\n]*"|\[[^]\n]*\]|\{[^{}]*\}|[\w.+-]+)')
 """The value of a key in JSON, TOML or HCL."""
 WORD: Final = re.compile(rb"[A-Za-z_][\w-]*|[\d.]+")
@@ -48,6 +50,16 @@ def replace_packed_value(data: bytes, other: bytes, rng: Random) -> bytes:
     """Give a field of a MessagePack structure an extreme value, or a value from the other input."""
     borrowed = [other[start:end] for start, end in _packed_values(other)]
     return _replace(data, _packed_values(data), rng.choice((PACKED_VALUES, borrowed)), rng)
+
+
+def replace_packed_text(data: bytes, other: bytes, rng: Random) -> bytes:
+    """Replace a name or a number inside a MessagePack string, and correct the string's length."""
+    texts = [found for found in PACKED_TEXT.finditer(data) if not found[0][1:2].isupper()]  # all but field names
+    if not texts:
+        return data
+    text = rng.choice(texts)
+    changed: bytes = msgpack.packb(replace_word(text[0], other, rng)[1:], use_bin_type=False)
+    return data[: text.start()] + changed + data[text.end() :]
 
 
 def replace_text_value(data: bytes, other: bytes, rng: Random) -> bytes:

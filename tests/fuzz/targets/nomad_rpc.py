@@ -22,7 +22,7 @@ from tests.fuzz.agent import TOKEN, Options, ScriptedStream, gossip_seed, run_ag
 from tests.golden.test_nomad_rpc import ANSWERS, PLAIN
 from tests.support.rpc import unpack_all
 
-MUTATIONS = (mutations.replace_packed_value, mutations.splice_parts)
+MUTATIONS = (mutations.replace_packed_value, mutations.replace_packed_text, mutations.splice_parts)
 SETUPS: tuple[Options, ...] = ({"moot.token": TOKEN}, {"client.enabled": True, "client.servers": ["127.0.0.2"]})
 MODE = bytes([Mode.RPC])
 
@@ -68,4 +68,5 @@ def seeds() -> list[bytes]:
     responses = [*ANSWERS, peers, Header("Status.Members", 1).encode() + pack(listing)]
     found += [inputs.join(1, b"", b"", response) for response in responses]
     refusal = Header("Status.Members", 1, PERMISSION_DENIED).encode() + EMPTY
-    return [*found, inputs.join(1, b"", b"", refusal, peers)]
+    regions = Header("Region.List", 1).encode() + pack(["global"])
+    return [*found, inputs.join(1, b"", b"", refusal, regions, peers)]

@@ -16,7 +16,7 @@ from tests.golden.wire_vectors import vectors
 from tests.support.swim import PEER, alive
 from tests.support.vectors import load
 
-MUTATIONS = (mutations.replace_packed_value, mutations.splice_parts)
+MUTATIONS = (mutations.replace_packed_value, mutations.replace_packed_text, mutations.splice_parts)
 
 
 def check(data: bytes) -> None:

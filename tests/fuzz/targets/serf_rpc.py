@@ -17,7 +17,7 @@ from tests.fuzz.agent import CLIENT, KEY, TOKEN, Options, ScriptedStream, gossip
 from tests.golden.ipc_conversations import conversations
 from tests.support.rpc import request, unpack_all
 
-MUTATIONS = (mutations.replace_packed_value, mutations.splice_parts)
+MUTATIONS = (mutations.replace_packed_value, mutations.replace_packed_text, mutations.splice_parts)
 SETUPS: tuple[Options, ...] = (
     {"moot.pool": "serf", "server.encrypt": KEY},
     {"moot.pool": "nomad", "moot.ipc_auth": TOKEN},

@@ -16,7 +16,7 @@ from tests.golden.wire_vectors import vectors
 from tests.support import serf, swim
 from tests.support.vectors import load
 
-MUTATIONS = (mutations.replace_packed_value, mutations.splice_parts)
+MUTATIONS = (mutations.replace_packed_value, mutations.replace_packed_text, mutations.splice_parts)
 SEGMENT_SIZE = 61
 """Small and odd, so that the parser has to pause in the middle of all kinds of values."""
 
