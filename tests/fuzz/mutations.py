@@ -41,8 +41,10 @@ PACKED_KEY: Final = re.compile(rb"[\xa2-\xaf][A-Za-z_]{2}")
 """The start of a field's or a tag's name in MessagePack."""
 PACKED_TEXT: Final = re.compile(b"|".join(b"%c[ -~]{%d}" % (0xA0 + size, size) for size in range(1, 32)))
 """A short string in MessagePack."""
-TEXT_VALUE: Final = re.compile(rb'(?<=[:=]) ?("[^"\n]*"|\[[^]\n]*\]|\{[^{}]*\}|[\w.+-]+)')
+TEXT_VALUE: Final = re.compile(rb'(?:": ?| = )("[^"\n]*"|\[[^]\n]*\]|\{[^{}]*\}|[\w.+-]+)')
 """The value of a key in JSON, TOML or HCL."""
+PARAMETER: Final = re.compile(rb"(?<=[=,])[^&,\s]*")
+"""A value in the query of a URL, or in an environment variable."""
 WORD: Final = re.compile(rb"[A-Za-z_][\w-]*|[\d.]+")
 
 
@@ -66,6 +68,12 @@ def replace_text_value(data: bytes, other: bytes, rng: Random) -> bytes:
     """Give a key in JSON, TOML or HCL an extreme value, or a value from the other input."""
     spans = [found.span(1) for found in TEXT_VALUE.finditer(data)]
     return _replace(data, spans, rng.choice((TEXT_VALUES, TEXT_VALUE.findall(other))), rng)
+
+
+def replace_parameter(data: bytes, other: bytes, rng: Random) -> bytes:
+    """Give a query parameter or an environment variable an extreme value, or a value from the other input."""
+    spans = [found.span() for found in PARAMETER.finditer(data)]
+    return _replace(data, spans, rng.choice((WORDS, TEXT_VALUES, PARAMETER.findall(other))), rng)
 
 
 def replace_word(data: bytes, other: bytes, rng: Random) -> bytes:

@@ -35,10 +35,13 @@ class Fuzzer:
     def mutate(self, data: bytes, size_max: int, seed: int) -> bytes:
         """Apply one of the target's mutations or, one time in four, one of libFuzzer's."""
         rng = Random(seed)
-        changed = rng.choice(self._target.MUTATIONS)(data, rng.choice([data, rng.choice(self.seeds)]), rng)
-        if changed == data or len(changed) > size_max or rng.random() < 0.25:
-            changed = atheris.Mutate(data, size_max)
-        return changed
+        if rng.random() < 0.75:
+            other = rng.choice([data, rng.choice(self.seeds)])
+            for mutation in rng.sample(self._target.MUTATIONS, len(self._target.MUTATIONS)):
+                changed = mutation(data, other, rng)
+                if changed != data and len(changed) <= size_max:
+                    return changed
+        return bytes(atheris.Mutate(data, size_max))
 
     def try_input(self, data: bytes) -> None:
         failure = self._failure(data)

@@ -4,26 +4,30 @@ The first part of the input is the configuration. The second is the file `extra`
 a keyring or a certificate.
 """
 
-import functools
 import json
 import re
 from pathlib import Path
 
 from moot.agent.config import KEYS, VARIABLES
-from moot.agent.config.files import load
 from tests.fuzz import inputs, mutations
 from tests.fuzz.commands import run_command
 from tests.fuzz.sandbox import sandbox
 from tests.support.agents import KEY
 from tests.test_docs import blocks
 
-MUTATIONS = (mutations.replace_text_value, mutations.replace_word, mutations.splice_lines)
+MUTATIONS = (
+    mutations.replace_text_value,
+    mutations.replace_parameter,
+    mutations.replace_word,
+    mutations.splice_lines,
+)
 FORMATS = ("hcl", "json", "toml", "environment")
 FIXTURES = Path(__file__).parents[2] / "fixtures" / "nomad"
 SETTING = re.compile("|".join(key.rpartition(".")[2] for key in KEYS))
 EXAMPLES: dict[str, object] = {
     "name": "a",
     "bind_addr": "127.0.0.1",
+    "advertise.rpc": '{{ GetInterfaceIP "lo" }}:4647',
     "log_level": "info,serf=debug",
     "addresses.http": "127.0.0.1 ::1",
     "advertise.serf": "[::1]:4648",
@@ -50,7 +54,6 @@ EXAMPLES: dict[str, object] = {
 def check(data: bytes) -> None:
     kind, parts = inputs.split(data, FORMATS)
     content, extra, *_ = *parts, b""
-    _load_hcl_parser()
     with sandbox() as folder:
         (folder / "extra").write_bytes(extra)
         (folder / f"agent.{kind}").write_bytes(content)
@@ -64,12 +67,6 @@ def check(data: bytes) -> None:
             sources = (*paths, *variables, "extra")
             names_cause = any(source in checked.stderr for source in sources) or SETTING.search(checked.stderr)
             assert names_cause, f"the error names neither a file nor a setting: {checked.stderr}"
-
-
-@functools.cache
-def _load_hcl_parser() -> None:
-    """Read an HCL file outside the sandbox, because the parser first has to read its grammar."""
-    load([FIXTURES / "client.hcl"])
 
 
 def _variables(content: bytes) -> dict[str, str]:

@@ -18,8 +18,8 @@ from tests.fuzz.agent import KEY, TOKEN, Options, ScriptedStream, gossip_seed, r
 from tests.support.vectors import load
 
 MUTATIONS = (
-    *(mutations.replace_word, mutations.replace_text_value, mutations.replace_packed_value),
-    *(mutations.splice_lines, mutations.splice_parts),
+    *(mutations.replace_word, mutations.replace_text_value, mutations.replace_parameter),
+    *(mutations.replace_packed_text, mutations.splice_lines, mutations.splice_parts),
 )
 SETUPS: tuple[Options, ...] = (
     {"server.enabled": True, "client.enabled": True, "server.encrypt": KEY},
@@ -106,5 +106,6 @@ def _other_requests() -> Iterator[bytes]:
         yield _request("GET", "/v1/moot/events", headers={name: value})
     yield _request("GET", "/v1/metrics?format=prometheus")
     yield _request("PUT", "/v1/moot/query", QUERY)
+    yield _request("PUT", "/v1/moot/event", b'{"name": "deploy", "payload": "YQ==", "coalesce": true}')
     chunked = b"Transfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n\r\n"
     yield _request("PUT", "/v1/moot/tags").replace(AUTOMATIC_LENGTH, chunked)
