@@ -103,7 +103,8 @@ class NomadRpcClient:
                 return decode_result(body, kind)
         except trio.TooSlowError:
             raise NoResponse(f"failed to get conn: dial tcp {address}: i/o timeout") from None
-        except (OSError, OverflowError, trio.BrokenResourceError, WireError) as error:
+        except (OSError, OverflowError, ValueError, trio.BrokenResourceError, WireError) as error:
+            # OverflowError and ValueError mean that a peer has announced an invalid host, port or region
             raise NoResponse(f"failed to get conn: dial tcp {address}: {_reason(error)}") from error
         raise NomadRpcError(header.error)
 

@@ -22,14 +22,12 @@ VALUES: Final[tuple[object, ...]] = (
     *([], [None], [b""], [[]], [0.0] * 8, {}, {b"": b""}, {b"\xff": b"\xff"}, {1: 2}, msgpack.ExtType(1, b"")),
 )
 PACKED_VALUES: Final = [msgpack.packb(value, use_bin_type=False) for value in VALUES] + [b"\x91" * 1000 + b"\0"]
-DEEP_LIST: Final = b"[" * 2000 + b"]" * 2000
-TEXT_VALUES: Final = (
-    [DEEP_LIST]
-    + rb"""
-    true false null 0 -1 0.5 1e308 -1e308 1e999 1e-320 nan inf NaN 2026-01-01 [] [[]] [1] [""] [{}] {} {"":""} {a=1}
-    "" "\u0000" "\udcff" "\u001b[2J" "\n" "${a}" "(" "/" "::" "*" "all" "0s" "9999999999h"
-""".split()
-)
+TEXT_VALUES: Final = [
+    *b"true false null 0 -1 0.5 1e308 -1e308 1e999 1e-320 nan inf NaN 2026-01-01".split(),
+    *b'[] [[]] [1] [""] [{}] {} {"":""} {a=1}'.split(),
+    *rb'"" "\u0000" "\udcff" "\u001b[2J" "\n" "${a}" "(" "/" "::" "*" "all" "0s" "9999999999h"'.split(),
+    b"[" * 2000 + b"]" * 2000,
+]
 WORDS: Final = [
     *(b"%d" % number for number in NUMBERS),
     *(b"", b"9" * 400, b"9" * 5000, b"1e308", b"1e999", b"nan", b"inf", b"x" * 300),
