@@ -201,7 +201,7 @@ def _from_text(key: str, text: str) -> object:
         if key in ADDRESS_LISTS:
             return split_addresses(text)
         return parts if kind is list else dict(part.split("=", 1) for part in parts)
-    except ValueError:
+    except (ValueError, RecursionError):
         return text  # validation will reject it and name the variable
 
 

@@ -28,6 +28,8 @@ BOOT_SPREAD: Final = 1.0
 """Member start times are spread over this many seconds."""
 RETRY_JOIN: Final = 5.0
 """The delay before a member retries a failed join, in seconds. Real agents retry too."""
+COMMAND_TIMEOUT: Final = 120.0
+"""How long the end of a run waits for a command, in seconds, as with real agents. A paused member never finishes."""
 PEERS_MAX: Final = 3
 """How many peers a starting member joins, unless the operation names them."""
 ATTACKER: Final = Address(bytes((10, 255, 255, 254)), 7946)
@@ -114,6 +116,9 @@ class Simulation:
 
     def end(self) -> History:
         """Take a final sample, record the end of the run, and return the history."""
+        for command in self._commands:
+            if command.operation:
+                self._record(command.operation, command.host.name, command.began, "the command did not finish")
         self._sample()
         self.history.add(Ended(self.now))
         return self.history
@@ -126,7 +131,7 @@ class Simulation:
 
     @property
     def busy(self) -> bool:
-        return bool(self._commands)
+        return any(self.now < command.began + COMMAND_TIMEOUT for command in self._commands)
 
     def is_reached(self, goal: Goal) -> bool:
         paused = self.cluster.faults.paused

@@ -26,7 +26,7 @@ TEXT_VALUES: Final = [
     *b"true false null 0 -1 0.5 1e308 -1e308 1e999 1e-320 nan inf NaN 2026-01-01".split(),
     *b'[] [[]] [1] [""] [{}] {} {"":""} {a=1}'.split(),
     *rb'"" "\u0000" "\udcff" "\u001b[2J" "\n" "${a}" "(" "/" "::" "*" "all" "0s" "9999999999h"'.split(),
-    b"[" * 2000 + b"]" * 2000,
+    *(b"[" * depth + b"]" * depth for depth in (300, 900, 2000)),  # around the recursion limit
 ]
 WORDS: Final = [
     *(b"%d" % number for number in NUMBERS),
