@@ -16,9 +16,9 @@ MUTATIONS = (mutations.replace_text_value, mutations.replace_word, mutations.spl
 FILE = "fuzzed.toml"
 LONG_STORY = re.compile('""".*?"""', re.DOTALL)
 """Seeds omit it, because mutations of prose find nothing."""
-SIZE_MAX, STEPS_MAX = 5, 6
-STEP_TIME = 0.2
-"""The longest delay or duration in a shortened scenario, in seconds."""
+SIZE_MAX, STEPS_MAX = 8, 6
+STEP_TIME, FAULT_TIME = 0.2, 1.0
+"""The longest delay and the longest fault in a shortened scenario, in seconds. Faults overlap the next steps."""
 
 
 def check(data: bytes) -> None:
@@ -54,8 +54,8 @@ def _shortened_step(step: AnyStep) -> AnyStep:
     if isinstance(step, Wait):
         return replace(step, within=min(step.within, STEP_TIME))
     if isinstance(step, RandomFaults):
-        return replace(step, lasts=min(step.lasts, 5 * STEP_TIME), every=STEP_TIME)
-    return replace(step, lasts=step.lasts and min(step.lasts, STEP_TIME))
+        return replace(step, lasts=min(step.lasts, FAULT_TIME), every=STEP_TIME)
+    return replace(step, lasts=step.lasts and min(step.lasts, FAULT_TIME))
 
 
 def seeds() -> list[bytes]:
