@@ -1,6 +1,7 @@
 """Scenario files. A valid scenario is also written and read again, and a short version of it is simulated."""
 
 import re
+from random import Random
 
 from msgspec.structs import replace
 
@@ -12,10 +13,14 @@ from tests.fuzz.commands import run_command
 from tests.fuzz.sandbox import sandbox
 from tests.test_docs import CLUSTER, blocks, spans
 
-MUTATIONS = (mutations.replace_text_value, mutations.replace_word, mutations.splice_lines)
 FILE = "fuzzed.toml"
 LONG_STORY = re.compile('""".*?"""', re.DOTALL)
 """Seeds omit it, because mutations of prose find nothing."""
+OPERATIONS = [
+    [span.replace("'", "") for span in spans(cell)]
+    for cell in re.findall(r"^\| `(?!random).*?\|", CLUSTER.read_text(), re.MULTILINE)
+]
+"""The examples in each row of the documented table of operations."""
 SIZE_MAX, STEPS_MAX = 8, 6
 STEP_TIME, FAULT_TIME = 0.2, 1.0
 """The longest delay and the longest fault in a shortened scenario, in seconds. Faults overlap the next steps."""
@@ -60,8 +65,18 @@ def _shortened_step(step: AnyStep) -> AnyStep:
 
 def seeds() -> list[bytes]:
     texts = [library.text(name) for name in library.names()] + [text for _, _, text in blocks("toml")]
-    for row in re.findall(r"^\| `.*?\|", CLUSTER.read_text(), re.MULTILINE):  # the table of operations
-        operations = [span.replace("'", "") for span in spans(row) if "--" not in span]
-        steps = "".join(f'[[step]]\nafter = "1s"\ndo = "{operation}"\nfor = "1s"\n' for operation in operations)
-        texts.append(f'name = "operations"\n[cluster]\nsize = 5\nkeys = ["first"]\n{steps}')
+    texts += [f'name = "operations"\n[cluster]\nkeys = ["first"]\n{_steps(row)}' for row in OPERATIONS]
     return [inputs.join(0, LONG_STORY.sub('"A story."', text).encode()) for text in texts]
+
+
+def prepend_steps(data: bytes, other: bytes, rng: Random) -> bytes:
+    """Begin with two operations. Some bugs need a certain pair, such as a pause and a leave."""
+    steps = _steps(rng.choices([operation for row in OPERATIONS for operation in row], k=2))
+    return data.replace(b"[[step]]", f"{steps}[[step]]".encode(), 1)
+
+
+def _steps(operations: list[str]) -> str:
+    return "".join(f'[[step]]\nafter = "1s"\ndo = "{operation}"\nfor = "1s"\n' for operation in operations)
+
+
+MUTATIONS = (mutations.replace_text_value, mutations.replace_word, mutations.splice_lines, prepend_steps)
