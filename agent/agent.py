@@ -51,6 +51,8 @@ LEAVE_TIMEOUT: Final = 5.0
 CLUSTER_TIMEOUT: Final = 10.0
 """How long to wait at startup for the other agents of a local cluster, in seconds."""
 RPC_BACKLOG: Final = 256
+THREADS_MAX: Final = 256
+"""Each name without a DNS response occupies a thread, and must not delay the other names."""
 DESCRIPTORS: Final = 4 * max(Limits().connections_max, RpcLimits().connections_max)
 """How many file descriptors the agent needs. HTTP and RPC may each use a quarter of them."""
 SIGNALS: Final = {signal.SIGINT: "interrupt", signal.SIGTERM: "terminated", signal.SIGHUP: "hangup"}
@@ -128,6 +130,7 @@ class Agent:
 
     async def run(self) -> int:
         """Run until the agent is stopped, leaves or fails. Returns the exit code. Raises GossipError at startup."""
+        trio.to_thread.current_default_thread_limiter().total_tokens = THREADS_MAX
         lock = contextlib.ExitStack()
         lock.enter_context(lock_directory(self.settings.state_dir))  # if this blocks, signals still end the process
         with lock, trio.open_signal_receiver(*SIGNALS) as signals:

@@ -22,7 +22,7 @@ TIMEOUT: Final = 5.0
 REFRESH_MIN: Final = 1.0
 REFRESH_MAX: Final = 10.0
 """Bounds of the refresh interval in seconds. The interval doubles while the server list is unchanged."""
-CALLS_MAX: Final = 64
+CALLS_MAX: Final = 256
 """Maximum number of configured addresses that are asked at a time."""
 NEVER: Final = "2562047h47m16.854775807s"
 """Go's maximum duration. Nomad reports it as `last_heartbeat` until a server has responded."""

@@ -122,7 +122,7 @@ class ApiClient:
     ) -> None:
         parts = urlsplit(url if "://" in url else f"http://{url}")
         try:
-            port, host = parts.port, parts.hostname or ""
+            port, host = parts.port, (parts.hostname or "").replace("%25", "%")  # a zone, as in RFC 6874
             host = host if host.isascii() else host.encode("idna").decode()
         except ValueError:
             host = ""

@@ -138,6 +138,7 @@ class Moot(Struct):
     packet_size: Annotated[
         int, Meta(ge=512, le=16_384), "maximum UDP payload of gossip in bytes: the path's MTU minus 48"
     ] = PACKET_SIZE
+    compress: Annotated[bool, "compress gossip and push/pulls, for slow links; costs CPU time"] = False
     crash_evidence: Annotated[CrashEvidence, "how to treat a member whose ports are closed"] = "fail"
     reclaim_after: Annotated[
         Duration, "time until a failed member's name may move to a new address without a check; 0s: never"

@@ -192,6 +192,7 @@ def node_settings(settings: Config, rpc: Address, identifier: str) -> NodeSettin
         swim=swim,
         serf=serf,
         wire=WireConfig(
+            compress=moot.compress,
             label=moot.label.encode(),
             verify_label=moot.label_verify_incoming,
             verify_incoming=moot.encrypt_verify_incoming,

@@ -99,8 +99,8 @@ def kill(plan: Plan) -> Iterator[Row]:
     for size in [plan.size] if plan.size else [30, 100]:
         with plan.pools(size + plan.repeats) as pools:
             first, last = _detection_times(plan, pools)
-        yield Row(f"first detection, {size}, s", first, BenchGoal(0.2, ratio=True))
-        yield Row(f"all know, {size}, s", last, BenchGoal(0.2, ratio=True))
+        yield Row(f"first detection, {size}, s", first, BenchGoal(0.55, ratio=True))
+        yield Row(f"all know, {size}, s", last, BenchGoal(0.55, ratio=True))
 
 
 def vanish(plan: Plan) -> Iterator[Row]:

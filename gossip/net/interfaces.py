@@ -44,26 +44,30 @@ def usable_addresses() -> list[Ip]:
     """The addresses at which other hosts can probably reach this one, the most likely first.
 
     As in Nomad, private addresses come before public ones, the default route's interface before others, and IPv4
-    before IPv6. Interfaces that are down are left out, and those of containers and virtual machines come last.
+    before IPv6. Virtual IPs and interfaces that are down are left out, and bridges for containers come last.
     """
-    entries = [entry for entry in interface_addresses() if not (entry.ip.is_loopback or entry.ip.is_link_local)]
+    everything = interface_addresses()
+    loopback = {entry.name for entry in everything if entry.ip.is_loopback}  # its other addresses are virtual IPs
+    entries = [entry for entry in everything if not entry.ip.is_loopback and not entry.ip.is_link_local]
     sources = [source_address(destination) for destination in FAR_AWAY]
     default_routes = {entry.name for entry in entries if entry.ip in sources}
 
-    def rank(entry: InterfaceAddress) -> tuple[bool, bool, bool, int]:
+    def rank(entry: InterfaceAddress) -> tuple[bool, bool, bool, int, bool]:
         has_default_route = entry.name in default_routes
         is_for_guests = GUEST_NETWORKS.match(entry.name) is not None and not has_default_route
-        return is_for_guests, entry.ip.is_global, not has_default_route, entry.ip.version
+        return is_for_guests, entry.ip.is_global, not has_default_route, entry.ip.version, entry.ip not in sources
 
-    up = default_routes | {entry.name for entry in entries if _has_route(entry, entries)}
-    return [entry.ip for entry in sorted(entries, key=rank) if entry.name in up]
+    def is_usable(entry: InterfaceAddress) -> bool:
+        return entry.ip in sources or (entry.name not in loopback and _has_route(entry, entries))
+
+    return [entry.ip for entry in sorted(filter(is_usable, entries), key=rank)]
 
 
 def _has_route(entry: InterfaceAddress, entries: list[InterfaceAddress]) -> bool:
-    """Whether the address's subnet is reached through its interface. That is not so while the interface is down."""
+    """Whether the address has a subnet that is reached through its interface. An interface that is down has none."""
     own = {other.ip for other in entries if other.name == entry.name}
-    neighbour = next((ip for ip in entry.address.network.hosts() if ip not in own), entry.ip)
-    return source_address(neighbour) in own
+    neighbour = next((ip for ip in entry.address.network.hosts() if ip not in own), None)
+    return neighbour is not None and source_address(neighbour) in own
 
 
 def source_address(destination: Ip) -> Ip | None:

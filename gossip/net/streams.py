@@ -31,6 +31,8 @@ MEMORY_MAX = 128 * 1024 * 1024
 """Maximum total size in bytes of all incomplete requests and unsent replies. The same limit applies separately to
 each reply that this node receives. A push/pull of 100,000 members needs about 96 MiB."""
 READ_SIZE = 65_536
+SLOW_REPLY_FACTOR = 6
+"""A push/pull reply that keeps arriving, as on a slow link, may take this many times the timeout."""
 RPC: Final = "an RPC port"
 GOSSIP: Final = "a gossip port"
 _SERVICES: Final = {RPC: f" is {RPC};".encode(), GOSSIP: f" is {GOSSIP};".encode(), "an HTTP port": b"HTTP/"}
@@ -105,10 +107,6 @@ class Streams:
         i/o timeout`.
         """
 
-        def check_size(size: int) -> None:
-            if size > MEMORY_MAX:
-                raise StreamError("the reply is too large")
-
         wire = self._wire if label is None else replace(self._wire, label=label)
         data = self._frame(first, wire, dialer=True)
         reader = StreamReader(wire, self._keyring, expect_label=False)
@@ -122,8 +120,7 @@ class Streams:
                 with trio.fail_after(within):
                     await stream.send_all(data)
                 step = "read"
-                with trio.fail_after(within):
-                    reply = await self._read(stream, reader, check_size)
+                reply = await self._read_reply(stream, reader, within, may_be_large=isinstance(first, PushPull))
         except trio.TooSlowError as error:
             timeout = StreamError if step == "dial" else StreamStalled
             raise timeout(f"{step} tcp {to}: i/o timeout") from error
@@ -143,6 +140,19 @@ class Streams:
         if not isinstance(reply, _REPLIES[type(first)][0]):
             raise StreamError(_unexpected(first, reader.kind, to))
         return reply
+
+    async def _read_reply(
+        self, stream: ByteStream, reader: StreamReader, within: float, *, may_be_large: bool
+    ) -> StreamMessage:
+        latest = trio.current_time() + within * (SLOW_REPLY_FACTOR if may_be_large else 1)
+
+        def on_progress(size: int) -> None:
+            if size > MEMORY_MAX:
+                raise StreamError("the reply is too large")
+            timeout.deadline = min(trio.current_time() + within, latest)
+
+        with trio.fail_at(trio.current_time() + within) as timeout:
+            return await self._read(stream, reader, on_progress)
 
     async def _read(
         self, stream: ByteStream, reader: StreamReader, track_memory: Callable[[int], None]

@@ -7,6 +7,7 @@ from moot.gossip.errors import CommandError, WireError
 from moot.gossip.expressions import COST_MAX, ExpressionError, cost
 from moot.gossip.expressions import compile as compile_expression
 from moot.gossip.rate_limit import RateLimiter
+from moot.gossip.record import Address
 from moot.gossip.serf.context import SerfContext
 from moot.gossip.serf.events import QueryReceived
 from moot.gossip.serf.key_changes import KeyChanges, apply_key_operation
@@ -26,7 +27,7 @@ from moot.gossip.serf.messages import (
     Relay,
     TagFilter,
 )
-from moot.gossip.swim.members import Member
+from moot.gossip.swim.members import Member, Status
 from moot.gossip.swim.messages import User
 from moot.gossip.wire.serf_codec import decode_filter, decode_serf, encode_serf
 
@@ -63,10 +64,10 @@ KEY_QUERIES = {
 KEY_OPERATIONS = {query: operation for operation, query in KEY_QUERIES.items()}
 TRUNCATED_MAX = 40
 """A key list that is too large for a response is cut to this many keys, then shortened further until it fits."""
-CONFLICT_DELAY = 1.0
-"""Delay in seconds before answering a conflict query about the sender's own name. The sender may have restarted at a
-new address, and the delay leaves time to check both addresses. A Serf agent waits at least 1.6 s for the
-responses, and exits if they report its old address or do not know its name.
+CONFLICT_DELAY = 0.5
+"""Seconds to wait, on top of the probe timeout, before answering a conflict query about the sender's own name. The
+sender may have restarted at a new address, and the delay leaves time to check both addresses. A Serf agent waits for
+at least 16 gossip intervals, and exits if the responses report its old address or do not know its name.
 """
 
 
@@ -127,7 +128,7 @@ class ReceivedQueries:
 
     def forward(self, now: float, relay: Relay) -> None:
         """Forward a relayed message if its destination is a known member."""
-        destination = self._context.swim.members.find(relay.destination_name, relay.destination)
+        destination = self._member_at(relay.destination_name, relay.destination)
         if relay.inner and destination is not None:
             # the message is decoded for simulated networks, which carry messages instead of bytes
             self._send(now, destination, User(decode_payload(relay.inner), relay.inner))
@@ -196,7 +197,17 @@ class ReceivedQueries:
 
         Deviation: Serf responds to any address, so one forged query makes the whole pool flood a victim.
         """
-        return self._context.swim.members.find(query.source_node, query.source)
+        return self._member_at(query.source_node, query.source)
+
+    def _member_at(self, name: str, address: Address) -> Member | None:
+        """The member with this name and address, or the one that is about to take over the name there."""
+        swim = self._context.swim
+        if not name:  # before Serf 0.9, messages name only an address, which must then be on a member's host
+            return Member("", address, 1, Status.ALIVE) if swim.gossip.validation.has_answered(address) else None
+        successor = swim.address_changes.successor(name)
+        if successor is not None and successor.address.plain == address.plain:
+            return successor
+        return swim.members.find(name, address)
 
     def _reply(self, now: float, query: Query, response: QueryResponse) -> None:
         sender = self._sender(query)
@@ -239,7 +250,8 @@ class ReceivedQueries:
             if name == self._context.name:
                 return
             if name == query.source_node:
-                self._context.timers.set(CONFLICT_DELAY, lambda at: self._answer_conflict(at, query, name))
+                delay = self._context.swim.config.probe_timeout + CONFLICT_DELAY
+                self._context.timers.set(delay, lambda at: self._answer_conflict(at, query, name))
             else:
                 self._answer_conflict(now, query, name)
         elif query.name in KEY_OPERATIONS:

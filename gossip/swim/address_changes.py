@@ -33,7 +33,7 @@ CHANGES_MAX = 1024
 CHECKS_MAX = 128
 """Maximum number of changes that are checked at a time. Each check opens two connections."""
 ATTEMPTS = 3
-"""A change is dropped after this many checks in which the new address did not answer."""
+"""A change is dropped after this many checks without an answer from the new address. Each doubles the timeout."""
 RECHECK_INTERVAL = 10.0
 """Seconds between checks while the new address is waiting for the name."""
 REFUTE_TIME = 3.0
@@ -57,6 +57,7 @@ class Check:
     new_address: Address
     old_seq: int
     new_seq: int
+    timeout: float
     ends_at: float
     old: Response = Response.NONE
     new: Response = Response.NONE
@@ -138,7 +139,8 @@ class AddressChanges:
         """Ping both addresses. The check waits for the TCP ping to the old address, which shows whether it stalls."""
         state = self._state
         state.timers.cancel(change.timer)
-        known, timeout = state.members.get(change.claim.name), state.config.probe_timeout
+        known = state.members.get(change.claim.name)
+        timeout = state.config.probe_timeout * 2 ** (ATTEMPTS - change.attempts_left)
         if known is None or known.address == change.claim.address:  # there is no longer anything to decide
             self._accept(change, now)
             return
@@ -146,19 +148,19 @@ class AddressChanges:
             self._after(timeout, change, partial(self._begin, change))
             return
         old_seq, new_seq = state.rng.getrandbits(32), state.rng.getrandbits(32)
-        check = change.check = Check(known, change.claim.address, old_seq, new_seq, now + timeout)
+        check = change.check = Check(known, change.claim.address, old_seq, new_seq, timeout, now + timeout)
         self._checks[old_seq] = self._checks[new_seq] = check
-        self._ping(known, check.new_address, new_seq)
+        self._ping(check, check.new_address, new_seq)
         if known.name == state.name:
             check.old = Response.ACK
             self._end_later(change, check, now)
         elif known.status is Status.LEFT:
-            self._ping(known, known.address, old_seq)
+            self._ping(check, known.address, old_seq)
             self._end_later(change, check, now)
         else:
-            self._ping(known, known.address, old_seq, partial(self._end_later, change, check))
+            self._ping(check, known.address, old_seq, partial(self._end_later, change, check))
 
-    def _ping(self, known: Member, address: Address, seq: int, done: Action = lambda now: None) -> None:
+    def _ping(self, check: Check, address: Address, seq: int, done: Action = lambda now: None) -> None:
         """Ping an address over both transports, and call `done` when the TCP ping has ended."""
 
         def on_end(now: float, reply: StreamMessage | None, reason: str) -> None:
@@ -166,7 +168,7 @@ class AddressChanges:
                 self.on_ack(Ack(seq))
             done(now)
 
-        state = self._state
+        state, known = self._state, check.known
         if known.is_live:
             state.send(address, short_ping(seq, known.name))
         else:
@@ -174,7 +176,7 @@ class AddressChanges:
             # gets an incarnation that outranks the dead messages which other members are still gossiping.
             source = known.name if known.status is Status.LEFT else state.name
             state.send(address, short_ping(seq, known.name), Dead(known.incarnation, known.name, source))
-        state.open_stream(address, Ping(seq, known.name), state.config.probe_timeout, on_end)
+        state.open_stream(address, Ping(seq, known.name), check.timeout, on_end)
 
     def _end_later(self, change: AddressChange, check: Check, now: float) -> None:
         """End the check as soon as the UDP pings have timed out, too."""

@@ -92,6 +92,9 @@ class Swim(SwimState):
                     self._on_suspect_or_dead(now, message)
                 case User():
                     self.delegate.on_user(now, message)
+        match messages:
+            case (Ping(), Dead(node=self.name, source=accuser)):
+                self._refute_directly(now, accuser)
 
     def on_timer(self, now: float, kind: Timer, token: int) -> None:
         """Handle a timer that was set with `Effects.set_timer`."""
@@ -224,6 +227,12 @@ class Swim(SwimState):
             self.prober.last_responder = None
             self.send(responder.address, Alive(self.me))
         self.member_states.apply_remote(now, message)
+
+    def _refute_directly(self, now: float, accuser: str) -> None:
+        """Send our refutation to a member that is checking our address, because gossip may not reach it in time."""
+        peer = self.members.get(accuser)
+        if peer is not None and accuser != self.name and not self.leaving and self.gossip.validation.check(now, peer):
+            self.send(peer.address, Alive(self.me))
 
     def _await_broadcast(self, timeout: float, done: OnBroadcastEnd, wait: bool = True) -> Action:
         """Start a timeout and return a completion callback for a broadcast. Whichever fires first calls `done`.

@@ -73,6 +73,8 @@ class Suspicion:
         self.sources = [source]
         """Names of the members that reported this suspicion, in order of arrival."""
         self.started = now
+        self.was_extended = False
+        self._grace = config.probe_timeout
         self.due = now + (self._longest if self.wanted else self._shortest)
 
     @property
@@ -81,12 +83,16 @@ class Suspicion:
         return len(self.sources) - 1
 
     def confirm(self, now: float, source: str) -> bool:
-        """Count a confirmation. Returns False if `source` was already counted, or enough have confirmed."""
+        """Count a confirmation. Returns False if `source` was already counted, or enough have confirmed.
+
+        Deviation: in memberlist, a late confirmation ends the suspicion at once. After an outage, such a confirmation
+        is often an echo of our own suspicion, and the refutation is right behind it. We wait one probe timeout.
+        """
         if self.confirmed >= self.wanted or source in self.sources:
             return False
         self.sources.append(source)
         left = suspicion_remaining(self.confirmed, self.wanted, now - self.started, self._shortest, self._longest)
-        self.due = now + max(0.0, left)
+        self.due = max(now + left, min(self.due, now + self._grace))
         return True
 
 
@@ -274,9 +280,13 @@ class MemberStates:
     def extend_suspicions(self, now: float, seconds: float) -> None:
         """Extend all suspicions after a pause of this process.
 
-        Each suspect gets at least one more probe interval, so that missed refutations can arrive again.
+        Each suspect gets at least one more probe interval, so that missed refutations can arrive again. A suspicion
+        is extended only once, so that it also ends in a process that is constantly starved of CPU.
         """
         for suspicion in self.suspicions.values():
+            if suspicion.was_extended:
+                continue
+            suspicion.was_extended = True
             suspicion.started += seconds
             suspicion.due = max(suspicion.due + seconds, now + self._state.config.probe_interval)
 

@@ -48,6 +48,9 @@ class Probe:
     nacks_expected: int = 0
     nacks_received: int = 0
     stream_answered: bool = False
+    is_repeat: bool = False
+    """Whether this probe replaces one that was discarded after a pause."""
+    was_paused: bool = False
 
 
 class Prober:
@@ -63,6 +66,8 @@ class Prober:
         """The requester, request and timer of each relayed ping, by our sequence number."""
         self._urgent: dict[str, None] = {}
         """Names of members to probe next, in this order."""
+        self._interrupted: str | None = None
+        """The target of a probe that was discarded after a pause, and must be repeated."""
         self.last_responder: Member | None = None
         """The last member that acked a probe directly."""
         self.tick_due = inf
@@ -90,16 +95,28 @@ class Prober:
             self._end()
 
     def discard(self) -> None:
-        """Discard our probe and all relayed pings after a pause: acks may be unread, and requesters have given up."""
-        self._end()
+        """Discard our probe and all relayed pings after a pause: acks may be unread, and requesters have given up.
+
+        The probe is repeated, and the repetition counts even if it is paused too. Otherwise a process that is
+        constantly starved of CPU would never detect a failure.
+        """
+        probe = self._probe
+        if probe is not None and probe.is_repeat:
+            probe.was_paused = True
+        elif probe is not None:
+            self._end()
+            self._interrupted = probe.target.name
         self._relays.clear()
         self.overdue_at = inf
 
     def on_tick(self, now: float) -> None:
         """Start the next probe, unless a poor health score has kept the previous one running."""
         if self._probe is None:
-            target = self._next_target(now)
-            if target is not None:
+            interrupted = self._state.members.get(self._interrupted) if self._interrupted else None
+            self._interrupted = None
+            if interrupted is not None and interrupted.is_live:
+                self._begin(now, interrupted, is_repeat=True)
+            elif target := self._next_target(now):
                 self._begin(now, target)
         self._schedule(now, self._state.config.probe_interval)
 
@@ -124,7 +141,8 @@ class Prober:
             if sender.address.plain == source.plain:
                 return
         # A member behind NAT or with several addresses gets a second ack, because only one of the two may arrive.
-        if not state.config.validate_addresses:
+        is_old_member = ping.source is None and not ping.source_node and self._gossip.validation.has_answered(source)
+        if is_old_member or not state.config.validate_addresses:  # before memberlist 0.2, pings name no sender
             state.send(source, *full)
         elif ping.node:
             state.send(source, Ack(ping.seq))
@@ -169,6 +187,8 @@ class Prober:
                 self._gossip.validation.on_ack(now, ack)
             return
         self._end()
+        if probe.was_paused:  # the ack may have waited, so it says nothing about the round-trip time
+            return
         rtt = now - probe.sent_at
         was_relayed = probe.indirect and source != probe.target.address
         self._record_contact(now, probe.target.name, None if was_relayed else rtt)
@@ -245,7 +265,7 @@ class Prober:
         self.overdue_at = self.tick_due + self._state.config.probe_timeout
         self._state.timers.set(after, self.on_tick, Timer.PROBE)
 
-    def _begin(self, now: float, target: Member) -> None:
+    def _begin(self, now: float, target: Member, *, is_repeat: bool = False) -> None:
         state, config = self._state, self._state.config
         seq = state.next_seq()
         duration = config.probe_interval * (state.health_score + 1)
@@ -261,7 +281,7 @@ class Prober:
         # the health score does not extend this timeout, because late acks still count and indirect pings are cheap
         timeout = state.timers.set(config.probe_timeout, self.on_timeout, Timer.PROBE_TIMEOUT)
         deadline = state.timers.set(duration, self.on_deadline, Timer.PROBE_DEADLINE)
-        self._probe = Probe(target, seq, now, now + duration, (timeout, deadline))
+        self._probe = Probe(target, seq, now, now + duration, (timeout, deadline), is_repeat=is_repeat)
 
     def _end(self) -> None:
         if self._probe is not None:

@@ -44,9 +44,13 @@ class Validation:
 
     def is_valid(self, member: Member) -> bool:
         """Whether the member's host has answered, or is our own."""
+        return self.has_answered(member.address)
+
+    def has_answered(self, address: Address) -> bool:
+        """Whether a member on this host has answered, or the host is our own. Always true in encrypted pools."""
         if not self._state.config.validate_addresses:
             return True
-        ip = member.address.plain.ip
+        ip = address.plain.ip
         return self._retry_at.get(ip) == inf or ip == self._state.me.address.plain.ip
 
     def check(self, now: float, member: Member) -> bool:

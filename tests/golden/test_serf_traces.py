@@ -52,7 +52,7 @@ def test_members_are_listed_as_in_real_agents_after_each_step() -> None:
             agent.packet(hexed)
         while agent.streams:  # moot checks the addresses before it moves a name, and none of them answers
             agent.fail(agent.streams.pop())
-            agent.run(LAN.probe_timeout, Timer.ADDRESS_CHANGE)
+            agent.run(4 * LAN.probe_timeout, Timer.ADDRESS_CHANGE)
         assert agent.listing(step["member"]) == step["expect"], step["step"]
     for hexed in steps[-1]["send_udp_hex"]:  # a leave intent about n1 with Lamport time 100
         agent.packet(hexed)

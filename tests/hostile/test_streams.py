@@ -6,13 +6,15 @@ import struct
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from random import Random
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 import trio
+from trio.testing import MockClock, memory_stream_pair
 
 from moot.gossip.config import WireConfig
 from moot.gossip.counters import Counters
-from moot.gossip.errors import CryptoError, StreamError
+from moot.gossip.errors import CryptoError, StreamError, StreamStalled
 from moot.gossip.net import streams as streams_module
 from moot.gossip.net.event_feed import NodeEvent, StreamRefused
 from moot.gossip.net.streams import Streams
@@ -315,4 +317,26 @@ async def test_requests_to_other_servers_fail_with_the_cause(
         with contextlib.closing(client.transport), pytest.raises(StreamError) as error:
             await client.streams.request(to, request_, PATIENCE if data is not None else 0.2)
         assert str(error.value) == cause.format(to=to)
+        nursery.cancel_scope.cancel()
+
+
+@pytest.mark.parametrize(("pieces", "arrives"), [(5, True), (9, False)])
+async def test_a_slow_reply_gets_more_time_while_it_keeps_arriving(
+    autojump_clock: MockClock, pieces: int, arrives: bool
+) -> None:
+    members = [Member(f"m{number}", Address(bytes(4), 1), 1, Status.ALIVE) for number in range(9)]
+    data = frame(PushPull(True, members), WIRE, None, dialer=False)
+    ours, theirs = memory_stream_pair()
+    transport = Mock(dial=AsyncMock(return_value=ours))
+    streams = Streams(transport, wire=WIRE, keyring=None, timeout=10.0, counters=Counters(), publish=print)
+
+    async def dribble() -> None:
+        for number in range(pieces):
+            await trio.sleep(9.0)
+            await theirs.send_all(data[number * len(data) // pieces : (number + 1) * len(data) // pieces])
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(dribble)
+        with contextlib.nullcontext() if arrives else pytest.raises(StreamStalled):
+            await streams.request(Address(bytes(4), 1), JOIN, 10.0)
         nursery.cancel_scope.cancel()

@@ -51,6 +51,8 @@ def configure(monkeypatch: pytest.MonkeyPatch) -> Configure:
         ("eth0 fd00::4/64 default, eth0 10.0.0.2/24 default", "10.0.0.2"),
         ("eth0 11.0.0.2/24 default, eth1 10.0.0.2/24", "10.0.0.2"),
         ("docker0 172.17.0.1/16, eth0 2600::2/64 default", "2600::2"),
+        ("kube-ipvs0 10.96.0.1/32 down, lo 10.9.0.1/24, eth0 11.0.0.2/24 default", "11.0.0.2"),
+        ("eth0 10.0.0.100/32, eth0 10.0.0.2/24 default", "10.0.0.2"),
         ("docker0 172.17.0.1/16", "172.17.0.1"),
     ],
 )

@@ -1,12 +1,15 @@
 """Received queries: filters, responses, relays, and the answers to other agents."""
 
+import dataclasses
 from base64 import b64encode
 from collections.abc import Sequence
 
 import pytest
+from msgspec.structs import replace
 
-from moot.gossip.config import SerfConfig
+from moot.gossip.config import LAN, SerfConfig
 from moot.gossip.errors import CommandError
+from moot.gossip.record import Address
 from moot.gossip.serf.events import QueryReceived
 from moot.gossip.serf.key_changes import KEY_CHANGES_BURST, KEY_CHANGES_RATE
 from moot.gossip.serf.members import MemberStatus, encode_tags
@@ -29,7 +32,7 @@ from moot.gossip.serf.received_queries import (
     FILTERS_MAX,
     PENDING_MAX,
 )
-from moot.gossip.swim.messages import User
+from moot.gossip.swim.messages import Ack, Ping, User
 from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.serf_codec import decode_serf, encode_filter, encode_serf
 from tests.support.serf import ORIGIN, Responder, SerfDriver
@@ -284,6 +287,30 @@ def test_a_conflict_query_is_answered_with_the_known_member(status: MemberStatus
     assert response.member.status == number
 
 
+def test_a_serf_agent_that_replaces_a_silent_member_gets_our_vote() -> None:
+    node = SerfDriver()
+    node.receive(alive("origin", at=address(5)), alive("origin", at=ORIGIN))
+    node.receive(*(Ack(ping.seq) for to, ping in node.sent(Ping) if to == ORIGIN))
+    node.fail(*node.opened(Ping))
+    node.receive_serf(query(name="_serf_conflict", payload=b"origin", flags=0))
+    node.run(LAN.probe_timeout + CONFLICT_DELAY)
+    (response,) = [message for message in responses(node) if isinstance(message, QueryResponse)]
+    vote = decode_serf(response.payload)
+    assert isinstance(vote, ConflictResponse)
+    assert vote.member is not None
+    assert vote.member.address == ORIGIN
+
+
+def test_an_old_serf_agent_that_gives_no_name_is_answered_once_its_host_is_validated() -> None:
+    node = SerfDriver(swim_config=dataclasses.replace(LAN, validate_addresses=True))
+    elsewhere = Address.parse("10.0.0.9", 7946)
+    for number, expected in ((1, []), (2, [elsewhere])):
+        node.packets.clear()
+        node.receive_serf(replace(query(number=number), source=elsewhere, source_node=""))
+        assert [to for to, _ in node.sent(User)] == expected
+        node.serf.swim.gossip.validation.mark_valid(node.now, elsewhere)
+
+
 def test_a_conflict_query_about_an_unknown_name_or_the_local_member() -> None:
     node = Responder()
     assert conflict(node, b"\xff\xfe") == ConflictResponse(None)
@@ -293,7 +320,7 @@ def test_a_conflict_query_about_an_unknown_name_or_the_local_member() -> None:
     assert conflict(node, b"n" * 500) is None  # too large
     # The answer about the sender is delayed, so that gossip about its new address can arrive first.
     assert conflict(node, b"origin") is None
-    node.run(CONFLICT_DELAY)
+    node.run(LAN.probe_timeout + CONFLICT_DELAY)
     assert len([message for message in responses(node) if isinstance(message, QueryResponse)]) == 1
 
 

@@ -11,7 +11,7 @@ from moot.gossip.swim.address_changes import ATTEMPTS, CHECKS_MAX, RECHECK_INTER
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import NameConflict
 from moot.gossip.swim.members import Status
-from moot.gossip.swim.messages import Ack, Dead, Ping
+from moot.gossip.swim.messages import Ack, Alive, Dead, Ping
 from tests.support.swim import ME, SwimDriver, alive, member
 
 OLD, NEW, NEWER = (Address.parse(f"10.0.0.{number}", 7946) for number in (2, 3, 4))
@@ -74,6 +74,23 @@ def test_a_replacement_is_made_to_outrank_the_dead_message(node: Pool) -> None:
     node.wait(SOON, {NEW: "udp"})
     node.receive(Dead(5, "b", "c"))
     assert node.member("b") == member("b", 6, at=NEW)
+
+
+def test_a_replacement_sends_its_refutation_straight_to_the_checker(node: Pool) -> None:
+    node.receive(Ping(7, "me"), Dead(5, "me", "b"), source=OLD)
+    assert node.sent(Alive) == [(OLD, Alive(node.swim.me))]
+    assert node.swim.me.incarnation == 6
+
+
+def test_a_distant_replacement_gets_more_time(node: Pool) -> None:
+    node.receive(Dead(5, "b", "c"), alive("b", at=NEW))
+    node.wait(0.1, {})
+    node.run(LAN.probe_timeout, Timer.ADDRESS_CHANGE)
+    (seq,) = [ping.seq for to, ping in node.sent(Ping) if to == NEW]
+    node.wait(0.7, {})  # longer than the probe timeout
+    node.receive(Ack(seq))
+    node.wait(0.5, {})
+    assert node.address() == NEW
 
 
 def test_probes_of_the_old_address_say_nothing_about_the_new_one(node: Pool) -> None:
@@ -166,5 +183,5 @@ def test_forged_messages_open_a_limited_number_of_connections(node: Pool) -> Non
     node.receive(*(alive(name, at=OLD) for name in names))
     node.receive(*(alive(name, at=Address(NEW.ip, port)) for name in names for port in (1, 2, 3)))
     assert len(node.streams) == 2 * CHECKS_MAX
-    node.wait(30.0, {})
+    node.wait(60.0, {})
     assert not any(timer.kind is Timer.ADDRESS_CHANGE for timer in node.timers)

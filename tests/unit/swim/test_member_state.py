@@ -3,6 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
+from moot.gossip.config import LAN
 from moot.gossip.record import MAPPED_IPV4, Address
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import (
@@ -129,7 +130,9 @@ def test_with_lifeguard_a_suspicion_lasts_longer_until_it_is_confirmed(lifeguard
     node.run(0.2)
     assert node.status("b") is (S if lifeguard else D)
     node.receive(Suspect(1, "b", "y"), Suspect(1, "b", "y"), Suspect(1, "b", "z"))
-    node.run(0.0)
+    node.run(LAN.probe_timeout - 0.01)
+    assert node.status("b") is (S if lifeguard else D), "the refutation may be right behind a late confirmation"
+    node.run(0.02)
     assert node.status("b") is D
 
 

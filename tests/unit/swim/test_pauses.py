@@ -56,6 +56,18 @@ def test_suspicions_are_extended(after: float, refutes: bool) -> None:
     assert bool(node.take(MemberGone)) is not refutes
 
 
+def test_a_starved_process_detects_a_failure_and_suspects_no_healthy_member() -> None:
+    node = SwimDriver("healthy", "dark")
+    for _ in range(10):
+        node.run(0.4)
+        pings, node.packets = node.sent(Ping), []
+        node.now += 1.6
+        node.receive(*(Ack(ping.seq) for _, ping in pings if ping.node == "healthy"))
+    assert node.status("dark") is Status.DEAD
+    assert [event.member.name for event in node.take(MemberSuspected)] == ["dark"]
+    assert sum(node.swim.counters.probe_rtts.counts) == 0
+
+
 def test_a_sleep_counts_even_if_the_clock_stood_still(node: SwimDriver) -> None:
     node.run(0.7)
     node.swim.on_slept(node.now, 3600.0)

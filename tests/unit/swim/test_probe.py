@@ -172,11 +172,21 @@ FULL, SHORT = Ack(7, b"coordinate"), Ack(7)
         (Ping(7, "", None, "b"), B, [(B, FULL)], [(B, FULL)]),
         (Ping(7, "me", B, "b"), PEER, [(B, FULL), (PEER, SHORT)], [(B, FULL), (PEER, FULL)]),
         (Ping(7, "me", address(9), "b"), PEER, [(PEER, SHORT)], [(PEER, FULL)]),
+        (Ping(7, "me"), B, [(B, FULL)], [(B, FULL)]),
         (Ping(7, "me"), PEER, [(PEER, SHORT)], [(PEER, FULL)]),
         (Ping(7, ""), PEER, [], [(PEER, FULL)]),
         (Ping(7, "other"), PEER, [], []),
     ],
-    ids=["member", "no address", "behind NAT", "forged address", "stranger", "no names", "another name"],
+    ids=[
+        "member",
+        "no address",
+        "behind NAT",
+        "forged address",
+        "old memberlist",
+        "stranger",
+        "no names",
+        "another name",
+    ],
 )
 def test_without_encryption_only_a_members_own_address_gets_a_payload(
     ping: Ping, source: Address, plain: list[tuple[Address, Ack]], encrypted: list[tuple[Address, Ack]]
