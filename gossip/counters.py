@@ -62,7 +62,7 @@ class Counters:
     refusals: int = 0
     """Refused packets and connections that triggered a check for a crashed member."""
     crashes_proven: int = 0
-    """Members declared crashed because their host refused both UDP and TCP."""
+    """Members declared crashed because their host kept refusing both UDP and TCP."""
     pauses: int = 0
     """How often this process was paused for so long that its probes were discarded."""
     flaps: int = 0

@@ -44,7 +44,7 @@ COUNTERS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
         "suspicions": ("gossip_suspicions", "Times a member was suspected."),
         "refutations": ("gossip_refutations", "Times this agent refuted a suspicion."),
         "refusals": ("gossip_refusals", "Crash checks triggered by a refused packet or connection."),
-        "crashes_proven": ("gossip_proven_crashes", "Members whose host refused packets and connections twice."),
+        "crashes_proven": ("gossip_proven_crashes", "Members whose host kept refusing packets and connections."),
         "pauses": ("gossip_pauses", "Times this agent was paused for so long that it discarded its probes."),
         "flaps": ("member_flaps", "Members that came back soon after they failed."),
         "gossip_rounds": ("gossip_rounds", "Gossip rounds in which there were messages to send."),

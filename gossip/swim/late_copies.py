@@ -1,8 +1,12 @@
-"""Late copies: about a second after a broadcast, each member sends it once more, to its successor on the ring.
+"""Late copies: about a second after a broadcast, each member sends it again, to two peers.
 
 Deviation: memberlist's gossip is spread over about a second, so it outlasts a brief outage, such as a firewall reload
 or a Wi-Fi handover. Ours is over within milliseconds. Without the late copy, a member that is cut off at that moment
 would have to wait for a push/pull. The late copy also reaches members that gossip missed during a backlog.
+
+One of the two peers is our successor on the ring, so that every member gets a copy. The other is random, in case the
+successor cannot be reached. A suspicion that is still unrefuted also goes to the suspect, which a firewall may have
+cut off from most of the pool.
 """
 
 from collections import OrderedDict
@@ -10,7 +14,8 @@ from collections.abc import Hashable
 from typing import NamedTuple
 
 from moot.gossip.swim.effects import Timer
-from moot.gossip.swim.messages import PacketMessage
+from moot.gossip.swim.members import Member
+from moot.gossip.swim.messages import PacketMessage, Suspect
 from moot.gossip.swim.state import SwimState
 from moot.gossip.swim.validation import Validation
 
@@ -18,6 +23,8 @@ DELAY = 6
 """Time from a broadcast to its late copy, in gossip intervals."""
 COPIES_MAX = 512
 """Maximum number of waiting copies. The oldest are dropped."""
+REMINDERS = 16
+"""About how many members send a suspect its suspicion, however large the pool is."""
 
 
 class Copy(NamedTuple):
@@ -28,7 +35,7 @@ class Copy(NamedTuple):
 
 
 class LateCopies:
-    """Sends at most one packet per gossip interval, with up to `room` bytes of messages."""
+    """Sends at most one packetful of copies, `room` bytes, per gossip interval."""
 
     def __init__(self, state: SwimState, validation: Validation, room: int) -> None:
         self._state = state
@@ -59,6 +66,27 @@ class LateCopies:
             self._copies.popitem(last=False)
             messages.append(copy.message)
             room -= copy.size
+        if not messages:
+            return
+        for peer in self._peers():
+            state.send(peer.address, *messages)
+        for message in messages:
+            if isinstance(message, Suspect):
+                self._remind(message)
+
+    def _peers(self) -> list[Member]:
+        state = self._state
         successor = state.members.after(state.name, 1)
-        if messages and successor is not None and self._validation.is_valid(successor):
-            state.send(successor.address, *messages)
+        if successor is None:
+            return []
+        others = state.members.choose(
+            state.rng, 1, lambda peer: peer.is_live and peer.name not in (state.name, successor.name)
+        )
+        return [peer for peer in (successor, *others) if self._validation.is_valid(peer)]
+
+    def _remind(self, suspicion: Suspect) -> None:
+        state = self._state
+        suspect = state.members.get(suspicion.node)
+        is_our_turn = state.rng.random() * state.members.live_count < REMINDERS
+        if is_our_turn and suspect is not None and self._validation.is_valid(suspect):
+            state.send(suspect.address, suspicion)

@@ -101,7 +101,7 @@ def test_gossip_starts_immediately_and_stops_at_the_retransmit_limit(idle: SwimD
     assert not any(timer.kind is Timer.GOSSIP for timer in idle.timers)
 
 
-def test_the_successor_gets_a_late_copy_of_the_latest_message(idle: SwimDriver) -> None:
+def test_the_successor_and_one_other_peer_get_a_late_copy_of_the_latest_message(idle: SwimDriver) -> None:
     idle.alive("b", inc=2)
     idle.alive("b", inc=3)
     idle.run(1.0)
@@ -109,16 +109,25 @@ def test_the_successor_gets_a_late_copy_of_the_latest_message(idle: SwimDriver) 
     idle.run(10.0)
     successor = idle.swim.members.after("me", 1)
     assert successor is not None
-    assert idle.sent(object) == [(successor.address, alive("b", 3))]
+    first, second = idle.sent(object)
+    assert first == (successor.address, alive("b", 3))
+    assert (second[0] != successor.address, second[1]) == (True, alive("b", 3))
     assert not any(timer.kind is Timer.LATE_COPY for timer in idle.timers)
+
+
+@pytest.mark.parametrize("refutes", [True, False])
+def test_a_suspect_that_has_not_refuted_is_sent_the_suspicion(idle: SwimDriver, refutes: bool) -> None:
+    idle.receive(Suspect(1, "b", "c"), *[alive("b", 2)] * refutes)
+    idle.run(2.0, Timer.LATE_COPY)
+    assert idle.sent(Suspect)[2:] == [(member("b").address, Suspect(1, "b", "c"))] * (not refutes)
 
 
 def test_late_copies_of_a_flood_are_limited_and_paced(idle: SwimDriver) -> None:
     idle.alive(*(f"n{number}" for number in range(5000)))
     idle.run(3.0, Timer.LATE_COPY)
-    assert len(idle.packets) <= 2.0 / LAN.gossip_interval
+    assert len(idle.packets) <= 2 * 2.0 / LAN.gossip_interval
     idle.run(60.0, Timer.LATE_COPY)
-    assert len(idle.sent(Alive)) == COPIES_MAX
+    assert len(idle.sent(Alive)) == 2 * COPIES_MAX
 
 
 def test_constant_changes_cause_one_round_per_interval(idle: SwimDriver) -> None:
@@ -165,7 +174,7 @@ def test_a_message_above_the_packet_size_is_sent_alone() -> None:
     node.receive(large)
     node.run(3.0)
     packets = [packet.messages for packet in node.packets if large in packet.messages]
-    assert packets == [(large,)] * (LAN.retransmit_mult + 1)  # and the late copy
+    assert packets == [(large,)] * (LAN.retransmit_mult + 2)  # and the late copies
 
 
 def test_a_ping_carries_broadcasts() -> None:
