@@ -342,7 +342,7 @@ def test_a_scheduler_that_does_not_answer_is_an_error() -> None:
 
 
 def test_a_trace_shows_messages_between_members() -> None:
-    window = ["trace", "zombie-after-prune", "--from", "14s", "--to", "14.8s"]
+    window = ["trace", "zombie-after-prune", "--from", "12.2s", "--to", "12.5s"]
     head, *rows = lab_prints(0, *window).splitlines()
     assert head.split()[:3] == ["moot-1", "moot-2", "moot-3"]
     for marks in (("●", "▶", "Ping"), ("✗", "lost"), ("◆", "→")):
@@ -351,7 +351,7 @@ def test_a_trace_shows_messages_between_members() -> None:
     head, *fewer = lab_prints(0, *window, "--member", "2").splitlines()
     assert 0 < len(fewer) < len(rows)
     lane = head.index("moot-2") + 3
-    assert all(row[lane] in "●▶◀✗◆" and 14.0 <= float(row.partition("s")[0]) <= 14.8 for row in fewer)
+    assert all(row[lane] in "●▶◀✗◆" and 12.2 <= float(row.partition("s")[0]) <= 12.5 for row in fewer)
     assert moot("lab", "trace", "dead-seed", "--from", "900s").stderr == "nothing happened in that period\n"
     whole = moot("lab", "trace", "random-faults")
     assert len(whole.stdout.splitlines()) == 401
