@@ -18,10 +18,10 @@ def crash(trial: Trial) -> None:
 
 
 def crash_among_30(trial: Trial) -> None:
-    """One of 30 members crashes, five times; the goal is about half of Serf's median time (at most 0.55)."""
+    """One of 30 members crashes, nine times; the goal is about half of Serf's median time (at most 0.55)."""
     members = trial.start_pool(lans=(1, 2) * 15)
     times = []
-    for victim in members[-5:]:
+    for victim in members[-9:]:
         times.append(trial.time_crash(victim))
         trial.admit(trial.start(victim.host))
         trial.sleep(2)

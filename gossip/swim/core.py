@@ -93,7 +93,7 @@ class Swim(SwimState):
                 case User():
                     self.delegate.on_user(now, message)
         match messages:
-            case (Ping(), Dead(node=self.name, source=accuser)):
+            case (Ping(), Suspect(node=self.name, source=accuser) | Dead(node=self.name, source=accuser)):
                 self._refute_directly(now, accuser)
 
     def on_timer(self, now: float, kind: Timer, token: int) -> None:
@@ -229,7 +229,7 @@ class Swim(SwimState):
         self.member_states.apply_remote(now, message)
 
     def _refute_directly(self, now: float, accuser: str) -> None:
-        """Send our refutation to a member that is checking our address, because gossip may not reach it in time."""
+        """Send our refutation to a member that has attached its claim to a ping; gossip may reach it too late."""
         peer = self.members.get(accuser)
         if peer is not None and accuser != self.name and not self.leaving and self.gossip.validation.check(now, peer):
             self.send(peer.address, Alive(self.me))

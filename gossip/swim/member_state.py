@@ -27,7 +27,7 @@ from moot.gossip.swim.events import (
 )
 from moot.gossip.swim.gossip import Gossip
 from moot.gossip.swim.members import Member, Status, is_versioned
-from moot.gossip.swim.messages import Alive, Dead, Suspect
+from moot.gossip.swim.messages import Alive, Dead, Ping, Suspect
 from moot.gossip.swim.state import UINT32_MAX, SwimState
 
 UNENCRYPTED_NAME_MAX = 256
@@ -74,6 +74,8 @@ class Suspicion:
         """Names of the members that reported this suspicion, in order of arrival."""
         self.started = now
         self.was_extended = False
+        self.needs_warning = config.buddy and config.lha_suspicion
+        """Whether the suspect is due a last warning. A confirmed suspicion needs none."""
         self._grace = config.probe_timeout
         self.due = now + (self._longest if self.wanted else self._shortest)
 
@@ -81,6 +83,11 @@ class Suspicion:
     def confirmed(self) -> int:
         """Number of members that reported this suspicion, not counting the first."""
         return len(self.sources) - 1
+
+    @property
+    def next_step(self) -> float:
+        """When to send the last warning, or else when the suspicion ends."""
+        return self.due - self._grace if self.needs_warning else self.due
 
     def confirm(self, now: float, source: str) -> bool:
         """Count a confirmation. Returns False if `source` was already counted, or enough have confirmed.
@@ -91,6 +98,7 @@ class Suspicion:
         if self.confirmed >= self.wanted or source in self.sources:
             return False
         self.sources.append(source)
+        self.needs_warning = False
         left = suspicion_remaining(self.confirmed, self.wanted, now - self.started, self._shortest, self._longest)
         self.due = max(now + left, min(self.due, now + self._grace))
         return True
@@ -270,6 +278,9 @@ class MemberStates:
         suspicion = self.suspicions.get(name)
         if suspicion is None:
             return
+        if suspicion.needs_warning and suspicion.next_step <= reached:
+            suspicion.needs_warning = False
+            self._warn(self._state.members[name])
         if suspicion.due > reached:
             self._set_timer(now, name)
             return
@@ -290,11 +301,24 @@ class MemberStates:
             suspicion.started += seconds
             suspicion.due = max(suspicion.due + seconds, now + self._state.config.probe_interval)
 
+    def _warn(self, suspect: Member) -> None:
+        """Give a member a last chance to refute a suspicion that no other member has confirmed.
+
+        Deviation: in memberlist, a member that was cut off declares healthy members dead after its link has returned,
+        because its poor health score keeps it from probing them again in time.
+        """
+        state = self._state
+        if self._gossip.validation.is_valid(suspect):
+            ping = Ping(state.next_seq(), suspect.name, state.me.address, state.name)
+            state.send(suspect.address, ping, Suspect(suspect.incarnation, suspect.name, state.name))
+
     def _set_timer(self, now: float, name: str) -> None:
-        due = self.suspicions[name].due
+        due = self.suspicions[name].next_step
         if due < self._next_check.get(name, math.inf):
             self._next_check[name] = due
-            self._state.timers.set(due - now, partial(self.on_suspicion_timer, name=name, due=due), Timer.SUSPICION)
+            self._state.timers.set(
+                max(0.0, due - now), partial(self.on_suspicion_timer, name=name, due=due), Timer.SUSPICION
+            )
 
     def _is_admitted(self, received: Member) -> bool:
         state = self._state

@@ -136,6 +136,18 @@ def test_with_lifeguard_a_suspicion_lasts_longer_until_it_is_confirmed(lifeguard
     assert node.status("b") is D
 
 
+@pytest.mark.parametrize("is_confirmed", [True, False])
+def test_an_unconfirmed_suspect_gets_a_last_warning(is_confirmed: bool) -> None:
+    node = SwimDriver(*"bcdef")
+    node.swim.prober.discard()  # no probes will run, which must not look like a pause
+    node.receive(Suspect(1, "b", "x"), *[Suspect(1, "b", "y")] * is_confirmed)
+    due = node.swim.member_states.suspicions["b"].due
+    node.run(due - LAN.probe_timeout, Timer.SUSPICION)
+    assert node.sent(Suspect) == [(member("b").address, Suspect(1, "b", "me"))] * (not is_confirmed)
+    node.run(LAN.probe_timeout, Timer.SUSPICION)
+    assert node.status("b") is D
+
+
 @pytest.mark.parametrize("lifeguard", [True, False])
 def test_with_lifeguard_a_confirmation_is_gossiped_once(lifeguard: bool) -> None:
     node = SwimDriver(*"bcdef", probe_interval=1000.0, lha_suspicion=lifeguard)

@@ -91,9 +91,8 @@ def test_the_health_score_changes_only_with_lifeguard(on: bool) -> None:
     assert node.swim.health_score == (1 if on else 0)
     node.run(30.0)
     assert node.swim.health_score == (LAN.awareness_max - 1 if on else 0)
-    probed = {ping.seq for _, ping in node.sent(Ping)}
     # no ping is ever answered, so a round lasts as long as its deadline: 2, 5 and 8 seconds, or one
-    assert len(probed) == pytest.approx(5 if on else 30, abs=1)
+    assert node.swim.counters.probes == pytest.approx(5 if on else 30, abs=1)
 
 
 @pytest.mark.parametrize("direct", [True, False])
