@@ -226,6 +226,8 @@ class Gossip:
         if sent:
             self._limiter.use(now)
             interval, round_bytes = config.gossip_interval, max(1, config.gossip_nodes) * self._room
+            if 2 * sent > round_bytes:
+                self._late_copies.postpone(now)
             self._next_round = now + max(interval / ROUNDS_PER_INTERVAL_MAX, interval * sent / round_bytes)
             self.schedule(now)
 

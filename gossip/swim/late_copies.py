@@ -42,6 +42,7 @@ class LateCopies:
         self._validation = validation
         self._room = room
         self._copies: OrderedDict[Hashable, Copy] = OrderedDict()
+        self._postponed_until = 0.0
 
     def add(self, now: float, message: PacketMessage, size: int, about: str | None = None) -> None:
         """Schedule a copy of `size` bytes. It replaces the one about the same member, if `about` is given."""
@@ -54,13 +55,17 @@ class LateCopies:
         if len(self._copies) > COPIES_MAX:
             self._copies.popitem(last=False)
 
+    def postpone(self, now: float) -> None:
+        """Hold the copies back briefly, because gossip has a backlog and needs the bandwidth and the peers' CPU."""
+        self._postponed_until = now + 2 * self._state.config.gossip_interval
+
     def _send(self, now: float) -> None:
         """Send the copies that are due within the next interval, as far as they fit into one packet."""
         state, interval = self._state, self._state.config.gossip_interval
         messages, room = [], self._room
         while self._copies:
             copy = next(iter(self._copies.values()))
-            if copy.due > now + interval or copy.size > room:
+            if copy.due > now + interval or copy.size > room or now < self._postponed_until:
                 state.timers.set(max(interval, copy.due - now), self._send, Timer.LATE_COPY)
                 break
             self._copies.popitem(last=False)

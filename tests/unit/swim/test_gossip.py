@@ -122,6 +122,15 @@ def test_a_suspect_that_has_not_refuted_is_sent_the_suspicion(idle: SwimDriver, 
     assert idle.sent(Suspect)[2:] == [(member("b").address, Suspect(1, "b", "c"))] * (not refutes)
 
 
+def test_late_copies_wait_until_a_backlog_is_over(idle: SwimDriver) -> None:
+    rounds_before = idle.swim.counters.gossip_rounds
+    idle.alive(*(f"n{number}" for number in range(200)))
+    idle.run(3.0)
+    assert len(idle.packets) == (idle.swim.counters.gossip_rounds - rounds_before) * LAN.gossip_nodes
+    idle.run(60.0)
+    assert not any(timer.kind is Timer.LATE_COPY for timer in idle.timers)
+
+
 def test_late_copies_of_a_flood_are_limited_and_paced(idle: SwimDriver) -> None:
     idle.alive(*(f"n{number}" for number in range(5000)))
     idle.run(3.0, Timer.LATE_COPY)
