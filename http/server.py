@@ -18,6 +18,7 @@ import trio
 from msgspec import Struct
 
 from moot.gossip.net.sockets import listen_socket
+from moot.gossip.net.transport import to_address
 from moot.gossip.record import Address
 from moot.http.messages import (
     HttpError,
@@ -161,7 +162,7 @@ class HttpServer:
         """Serve a connection; trio closes it afterwards."""
         self.counters.connections += 1
         try:
-            client = stream.socket.getpeername()[0].removeprefix("::ffff:")
+            client = to_address(*stream.socket.getpeername()[:2]).host
         except OSError:  # the client has disconnected already
             return
         connection = HttpConnection(self, stream, client)

@@ -17,6 +17,7 @@ from moot.gossip import pack
 from moot.gossip.counters import RpcCounters
 from moot.gossip.errors import CommandError, WireError
 from moot.gossip.net.streams import RPC, refuse_protocol
+from moot.gossip.net.transport import to_address
 from moot.gossip.record import Address
 from moot.gossip.serf.members import SerfMember
 from moot.http.agent import ApiAgent
@@ -83,7 +84,7 @@ class NomadRpcServer:
     async def _accept(self, stream: trio.SocketStream) -> None:
         """Serve one connection; the caller closes it."""
         try:
-            ip: str = stream.socket.getpeername()[0].removeprefix("::ffff:")
+            ip = to_address(*stream.socket.getpeername()[:2]).host
         except OSError:  # the client has disconnected already
             return
         per_client = self._limits.connections_per_client_max
