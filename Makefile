@@ -33,7 +33,7 @@ $(VENV)/.stamp: pyproject.toml requirements.lock
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check -r requirements.lock
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps -e .
 	@# with PYTHONDONTWRITEBYTECODE set, every agent would otherwise compile its imports
-	@$(BIN)/python -m compileall -q agent gossip http src
+	@$(BIN)/python -m compileall -q agent cli gossip http lab src
 	@touch $@
 
 demo: env

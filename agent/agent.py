@@ -35,7 +35,7 @@ from moot.agent.nomad_rpc.server import NomadRpcServer, RpcLimits
 from moot.agent.pool_member import PoolMember
 from moot.gossip.counters import Counters, RpcCounters
 from moot.gossip.errors import CommandError, ConfigError, GossipError, LeaveUnderWay
-from moot.gossip.net.disk_thread import DiskThread
+from moot.gossip.net.disk.thread import DiskThread
 from moot.gossip.net.node import Node
 from moot.gossip.net.sockets import Zones, listen_socket
 from moot.gossip.record import Address

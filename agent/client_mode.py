@@ -13,8 +13,8 @@ from moot.gossip.net.node import Node
 from moot.gossip.net.targets import PortError, ResolveError, resolve_target
 from moot.gossip.record import Address
 from moot.gossip.serf.pools import is_nomad_server
-from moot.http.agent_api import MemberInfo, MembersResponse
 from moot.http.durations import duration_text
+from moot.http.handlers.agent_api import MemberInfo, MembersResponse
 
 PORT: Final = 4647
 TIMEOUT: Final = 5.0

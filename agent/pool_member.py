@@ -19,7 +19,7 @@ from moot.agent.keyring import PoolKeys
 from moot.agent.logs import EventLog, Logs
 from moot.gossip.counters import RpcCounters
 from moot.gossip.errors import CommandError, ConfigError, GossipError, NameTaken
-from moot.gossip.net.disk_thread import DiskThread
+from moot.gossip.net.disk.thread import DiskThread
 from moot.gossip.net.event_feed import PeerUnreadable, StreamRefused
 from moot.gossip.net.node import Node
 from moot.gossip.record import Address
@@ -35,7 +35,7 @@ from moot.gossip.serf.members import MemberStatus, SerfMember
 from moot.gossip.swim.events import MemberSuspected, NameConflict, Refutation, SuspicionLifted
 from moot.gossip.swim.members import Member
 from moot.gossip.text import tag_text
-from moot.http.event_stream import EventRing, payload_facts, timestamp
+from moot.http.handlers.event_stream import EventRing, payload_facts, timestamp
 
 IPC_PORT: Final = 7373
 """The default port of Serf's client RPC."""

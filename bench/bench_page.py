@@ -14,12 +14,12 @@ import trio
 
 from bench.peer.machine import cpu_seconds, pss_mib
 from bench.peer.table import number
-from moot.agent.cluster.client import Cluster
-from moot.agent.cluster.model import ClusterConfig
-from moot.agent.lab import simulation
-from moot.agent.page.bundle import ASSETS, bundled_script, one_file
-from moot.agent.scenario import ClusterSpec, Scenario, Step
-from moot.gossip.faults.operations import Operation
+from moot.lab.cluster.client import Cluster
+from moot.lab.cluster.model import ClusterConfig
+from moot.lab.model.operations import Operation
+from moot.lab.model.scenario import ClusterSpec, Scenario, Step
+from moot.lab.page.bundle import ASSETS, bundled_script, one_file
+from moot.lab.runs import simulation
 from tests.browser.chromium import Chromium, chromium
 from tests.browser.pages import until
 

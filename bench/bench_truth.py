@@ -13,11 +13,11 @@ from pathlib import Path
 from statistics import median, quantiles
 from typing import Final, TypeAlias
 
-from moot.agent.history import FaultBegan, FaultEnded, History, Life, Record, Seen, Waited
-from moot.agent.lab.processes import run_on_agents
-from moot.agent.lab.results import Result, Trial
-from moot.agent.lab.simulation import run
-from moot.agent.scenario import Scenario, load
+from moot.lab.model.history import FaultBegan, FaultEnded, History, Life, Record, Seen, Waited
+from moot.lab.model.scenario import Scenario, load
+from moot.lab.runs.processes import run_on_agents
+from moot.lab.runs.results import Result, Trial
+from moot.lab.runs.simulation import run
 
 SCENARIOS: Final = Path(__file__).parent / "truth"
 LIVE: Final = ("alive", "suspect", "leaving")

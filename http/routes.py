@@ -8,13 +8,13 @@ from typing import Final
 import msgspec
 
 from moot import __version__
-from moot.gossip.net.disk_thread import DiskThread
+from moot.gossip.net.disk.thread import DiskThread
 from moot.http.agent import ApiAgent
-from moot.http.agent_api import LEADER_TIMEOUT, AgentApi, Regions
 from moot.http.app import GET, PUT, App, Route
-from moot.http.event_stream import StreamApi
+from moot.http.handlers.agent_api import LEADER_TIMEOUT, AgentApi, Regions
+from moot.http.handlers.event_stream import StreamApi
+from moot.http.handlers.moot_api import EventBody, KeyBody, MootApi, QueryBody, TagsBody
 from moot.http.messages import Request, Response
-from moot.http.moot_api import EventBody, KeyBody, MootApi, QueryBody, TagsBody
 
 SCHEMAS: Final = "#/components/schemas/{name}"
 COMMON_PARAMETERS: Final = "stale wait index per_page"
@@ -63,8 +63,8 @@ def build_app(agent: ApiAgent, log: Callable[..., None] | None = None, leader_ti
 async def metrics(agent: ApiAgent, disk: DiskThread, request: Request) -> Response:
     """Show the metrics, as JSON or for Prometheus."""
     # prometheus_client takes 40 ms to load, and few agents need it
-    await disk.run(importlib.import_module, "moot.http.metrics")
-    from moot.http.metrics import respond
+    await disk.run(importlib.import_module, "moot.http.handlers.metrics")
+    from moot.http.handlers.metrics import respond
 
     return respond(agent, request)
 

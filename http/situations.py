@@ -5,7 +5,7 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
-FILE: Final = Path(__file__).parents[1] / "agent" / "page" / "assets" / "situations.js"
+FILE: Final = Path(__file__).parents[1] / "lab" / "page" / "assets" / "situations.js"
 """The descriptions, as JSON inside a JavaScript module: a page opened from disk cannot fetch JSON files."""
 
 

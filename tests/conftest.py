@@ -13,7 +13,7 @@ from typing import NoReturn
 import pytest
 from hypothesis import HealthCheck, settings
 
-from moot.agent import main
+from moot.cli import main
 
 # no deadlines: they would only measure the machine's load
 settings.register_profile("moot", settings.default, deadline=None, suppress_health_check=[HealthCheck.too_slow])

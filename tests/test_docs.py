@@ -15,17 +15,17 @@ import pytest
 from msgspec.inspect import type_info
 from packaging.requirements import Requirement
 
-from moot.agent import scenario
-from moot.agent.cluster.model import AGENTS_MAX
-from moot.agent.commands.agent import AgentCommand
 from moot.agent.config import KEYS, NOMAD, OPTIONS, RELOADABLE
 from moot.agent.config.files import load
 from moot.agent.config.values import allowed
-from moot.agent.main import COMMANDS, cli, load_command
-from moot.http.agent_api import LEADER_TIMEOUT
+from moot.cli.agent import AgentCommand
+from moot.cli.main import COMMANDS, cli, load_command
 from moot.http.app import Route
+from moot.http.handlers.agent_api import LEADER_TIMEOUT
 from moot.http.routes import build_app
 from moot.http.server import Limits
+from moot.lab.cluster.model import AGENTS_MAX
+from moot.lab.model import scenario
 from tests.api.fakes import FakeApiAgent, identity
 
 ROOT = Path(__file__).parents[1]

@@ -21,7 +21,7 @@ from moot.agent.config.templates import expand_templates
 from moot.agent.config.values import Directory, Ip, Ips, Name, allowed
 from moot.gossip.credentials import UNSUPPORTED, may_hold_credentials, redacted, split_addresses
 from moot.gossip.errors import ConfigError
-from moot.gossip.net.files import open_regular
+from moot.gossip.net.disk.files import open_regular
 from moot.gossip.serf.members import encode_tags
 from moot.gossip.serf.pools import check_own_tags
 from moot.http.app import configured_headers

@@ -13,7 +13,7 @@ from moot.agent.config import Config, Service
 from moot.agent.keyring import key_id
 from moot.gossip.config import WireConfig
 from moot.gossip.errors import ConfigError
-from moot.gossip.net.files import load_keys, remove_leftovers, replace_file
+from moot.gossip.net.disk.files import load_keys, remove_leftovers, replace_file
 from moot.gossip.net.interfaces import advertised
 from moot.gossip.net.node import NodeSettings
 from moot.gossip.record import Address

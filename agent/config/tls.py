@@ -17,7 +17,7 @@ from msgspec import Struct
 
 from moot.agent.config import Tls
 from moot.gossip.errors import ConfigError
-from moot.gossip.net.files import open_regular
+from moot.gossip.net.disk.files import open_regular
 
 VERSIONS: Final = {"tls12": ssl.TLSVersion.TLSv1_2, "tls13": ssl.TLSVersion.TLSv1_3}
 EXPIRY_WARNING: Final = timedelta(days=30)

@@ -14,8 +14,8 @@ from moot.gossip.errors import WireError
 from moot.gossip.net.sockets import Zones
 from moot.gossip.net.streams import wrong_port
 from moot.gossip.record import Address
-from moot.http.agent_api import MembersResponse
 from moot.http.app import PERMISSION_DENIED, TOKEN_NOT_FOUND
+from moot.http.handlers.agent_api import MembersResponse
 from moot.http.messages import HttpError
 
 RESPONSE_MAX: Final = 16 * 1024 * 1024

@@ -21,8 +21,8 @@ from moot.gossip.net.transport import to_address
 from moot.gossip.record import Address
 from moot.gossip.serf.members import SerfMember
 from moot.http.agent import ApiAgent
-from moot.http.agent_api import NO_PATH, MemberInfo, MembersResponse, Regions
 from moot.http.app import check_token
+from moot.http.handlers.agent_api import NO_PATH, MemberInfo, MembersResponse, Regions
 from moot.http.messages import HttpError
 
 REQUEST_MAX: Final = 16 * 1024

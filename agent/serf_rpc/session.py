@@ -34,7 +34,7 @@ from moot.gossip.pack import Fields, flag, i64, list_of, octets, pack_typed, tex
 from moot.gossip.serf.events import KeyReport, MemberEvents, QueryAnswered, QueryReceived, UserEventReceived
 from moot.gossip.serf.members import SerfMember
 from moot.gossip.serf.messages import Coordinate, QueryParams
-from moot.http.agent_api import multi_error
+from moot.http.handlers.agent_api import multi_error
 
 T = TypeVar("T")
 Source: TypeAlias = AbstractContextManager[AsyncIterable[T]]

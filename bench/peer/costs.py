@@ -15,14 +15,14 @@ from pathlib import Path
 from bench.peer import machine
 from bench.peer.pool import PROGRAMS, MeasuredPool, Plan
 from bench.peer.table import BenchGoal, Row
-from moot.agent.cluster.client import Cluster
-from moot.agent.cluster.model import ClusterAgent, ClusterConfig
 from moot.gossip.config import WireConfig
 from moot.gossip.record import Address
 from moot.gossip.swim.messages import Ping
 from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.packet import PacketCodec
-from moot.http.client import ApiClient, ApiError
+from moot.http.client.api import ApiClient, ApiError
+from moot.lab.cluster.client import Cluster
+from moot.lab.cluster.model import ClusterAgent, ClusterConfig
 from tests.support.processes import GOSSIP_PORT, SERF_RPC_PORT
 
 PINGS = 20_000

@@ -25,6 +25,7 @@ from moot.gossip.errors import (
     WireError,
 )
 from moot.gossip.net.admission import Admission
+from moot.gossip.net.disk.keyring_writer import KeyringWriter
 from moot.gossip.net.event_feed import (
     BUFFER,
     Answers,
@@ -35,7 +36,6 @@ from moot.gossip.net.event_feed import (
     SnapshotNote,
 )
 from moot.gossip.net.interfaces import advertised
-from moot.gossip.net.keyring_writer import KeyringWriter
 from moot.gossip.net.message_queue import MessageQueue
 from moot.gossip.net.settings import NodeSettings as NodeSettings
 from moot.gossip.net.streams import Streams, count_messages

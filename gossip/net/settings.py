@@ -9,9 +9,9 @@ from pathlib import Path
 from moot.gossip.config import LAN, SerfConfig, SwimConfig, WireConfig
 from moot.gossip.counters import Counters
 from moot.gossip.errors import ConfigError
+from moot.gossip.net.disk.files import load_keys, remove_leftovers, save_keys
+from moot.gossip.net.disk.snapshotter import Snapshotter
 from moot.gossip.net.faulty import FaultInjector, FaultyTransport
-from moot.gossip.net.files import load_keys, remove_leftovers, save_keys
-from moot.gossip.net.snapshotter import Snapshotter
 from moot.gossip.net.timers import Timers
 from moot.gossip.net.transport import Transport
 from moot.gossip.serf.pools import PoolKind

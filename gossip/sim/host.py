@@ -4,7 +4,6 @@ from collections.abc import Callable, Sequence
 from typing import TypeAlias
 
 from moot.gossip.faults.model import TRUE_CLOCK, SkewedClock
-from moot.gossip.faults.selectors import CLONE
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.core import Serf
 from moot.gossip.serf.events import CommandDone, KeysDone, QueryDone
@@ -15,6 +14,7 @@ from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import JoinDone
 from moot.gossip.swim.messages import PacketMessage, StreamMessage
 from moot.gossip.wire.keyring import Keyring
+from moot.lab.model.selectors import CLONE
 
 Done: TypeAlias = CommandDone | JoinDone | KeysDone | QueryDone
 """The events that end a command."""

@@ -7,7 +7,7 @@ from typing import NoReturn
 def main() -> NoReturn:
     # Garbage collection during the imports would account for a sixth of the run time of `moot members`.
     gc.disable()
-    from moot.agent.main import main
+    from moot.cli.main import main
 
     gc.freeze()
     gc.enable()

@@ -1,9 +1,9 @@
 """Run clusters of real agents in your own tests. Requires the `testing` extra; see docs/testing.md for examples."""
 
-from moot.agent.cluster.model import ClusterError, Views
-from moot.agent.testing import BlockingCluster, LocalCluster, NotReached
+from moot.lab.cluster.model import ClusterError, Views
+from moot.lab.testing import BlockingCluster, LocalCluster, NotReached
 from moot.gossip.errors import ConfigError, GossipError
-from moot.http.client import ApiClient, ApiError
+from moot.http.client.api import ApiClient, ApiError
 
 __all__ = [
     "ApiClient",

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from moot.agent.keyring import key_id
-from moot.http.client import ApiClient
+from moot.http.client.api import ApiClient
 from tests.cli.commands import ask, moot
 from tests.support.agents import FREE_PORTS, KEY, Agent, Pool, run_agent, run_pool, wait_until_joined
 from tests.support.processes import MOOT, TIMEOUT, Piped, until

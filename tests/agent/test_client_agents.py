@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from moot.http.client import ApiError
+from moot.http.client.api import ApiError
 from tests.cli.commands import ask, moot
 from tests.support.agents import Agent, Pool
 from tests.support.certificates import Authority

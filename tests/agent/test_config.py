@@ -17,10 +17,10 @@ from hypothesis import strategies as st
 from moot.agent.agent import http_limits, increase_file_limit, rpc_limits
 from moot.agent.config import KEYS, VARIABLES, Config, warnings
 from moot.agent.config.files import BYTES_MAX, config_files, load
-from moot.agent.main import run
+from moot.cli.main import run
 from moot.gossip.config import LAN, LOCAL, WAN
 from moot.gossip.errors import ConfigError
-from moot.gossip.net.files import save_keys
+from moot.gossip.net.disk.files import save_keys
 from moot.http.server import Limits
 
 KEY = b64encode(bytes(range(32))).decode()

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from moot.http.client import ApiClient
+from moot.http.client.api import ApiClient
 from tests.conftest import require_tool
 from tests.support.agents import FREE_PORTS
 from tests.support.processes import MOOT, TIMEOUT, Piped, is_running, until

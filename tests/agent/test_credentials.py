@@ -10,9 +10,9 @@ from moot.agent.inherited import without_secrets
 from moot.agent.serf_rpc.client import RpcClient, RpcError
 from moot.gossip.credentials import split_addresses
 from moot.gossip.errors import ConfigError
-from moot.gossip.faults.operations import Operation, without_key
-from moot.gossip.net.files import save_keys
-from moot.http.client import ApiClient, ApiError
+from moot.gossip.net.disk.files import save_keys
+from moot.http.client.api import ApiClient, ApiError
+from moot.lab.model.operations import Operation, without_key
 from tests.cli.commands import moot
 from tests.support.agents import KEY, run_agent
 from tests.support.processes import until

@@ -13,8 +13,8 @@ import pytest
 import trio
 
 from moot.gossip.errors import ConfigError
-from moot.http.client import ApiError, Unreachable
-from moot.http.environment import client_of
+from moot.http.client.api import ApiError, Unreachable
+from moot.http.client.environment import client_of
 from moot.http.messages import Request, Response
 from moot.http.routes import build_app
 from moot.http.server import App, Limits

@@ -23,7 +23,7 @@ from moot.agent.config.identity import (
 )
 from moot.agent.keyring import key_id
 from moot.gossip.errors import ConfigError
-from moot.gossip.net.files import save_keys
+from moot.gossip.net.disk.files import save_keys
 from moot.gossip.record import Address
 
 OLD, NEW = bytes(range(32)), bytes(range(100, 132))

@@ -11,8 +11,8 @@ import pytest
 import trio
 
 from moot.agent import keyring
-from moot.agent.commands.keys import TRIES, KeyChangeFailed, Rotation
 from moot.agent.keyring import ATTEMPTS, KeyHolder, PoolKeys, key_id
+from moot.cli.pool.keys import TRIES, KeyChangeFailed, Rotation
 from moot.gossip.errors import ConfigError
 from moot.gossip.net.node import Node
 from moot.gossip.serf.events import KeyReport
@@ -20,7 +20,7 @@ from moot.gossip.serf.members import MemberStatus
 from moot.gossip.serf.messages import KeyResponse
 from moot.gossip.wire.keyring import Keyring
 from moot.http.agent import KeyOperation
-from moot.http.client import KeyChangeRefused
+from moot.http.client.api import KeyChangeRefused
 from tests.api.fakes import NEW, OLD, OTHER, FakeNode, fake_member, text_of
 
 OLD_ID, NEW_ID, OTHER_ID = map(key_id, (OLD, NEW, OTHER))

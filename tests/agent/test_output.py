@@ -14,7 +14,7 @@ import pytest
 
 from moot.agent import output
 from moot.agent.output import QueuedOutput
-from moot.http.client import ApiClient
+from moot.http.client.api import ApiClient
 from tests.support.agents import FREE_PORTS, KEY, OTHER_KEY, run_agent
 from tests.support.certificates import Authority
 from tests.support.processes import TIMEOUT, until
@@ -126,7 +126,7 @@ def piped_agent(pipe: Pipe, *arguments: str) -> Iterator[tuple[subprocess.Popen[
 
 def script(setup: str) -> tuple[str, ...]:
     """A command line that runs `setup` and then `moot agent`."""
-    return (sys.executable, "-c", f"{setup}\nfrom moot.agent.main import main\nmain()", "agent")
+    return (sys.executable, "-c", f"{setup}\nfrom moot.cli.main import main\nmain()", "agent")
 
 
 def test_an_agent_with_a_full_pipe_serves_reports_dropped_lines_and_leaves(pipe: Pipe, tmp_path: Path) -> None:

@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from moot.agent.nomad_rpc.client import NomadRpcClient, NomadRpcError
-from moot.http.client import ApiClient, ApiError
+from moot.http.client.api import ApiClient, ApiError
 from tests.support.agents import NOT_RELOADED, Agent, run_agent
 from tests.support.certificates import Authority
 from tests.support.processes import TIMEOUT

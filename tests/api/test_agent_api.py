@@ -12,8 +12,8 @@ from prometheus_client.parser import text_string_to_metric_families
 from moot.gossip.counters import Durations
 from moot.gossip.serf.members import MemberStatus
 from moot.http.agent import ApiSettings
-from moot.http.agent_api import MembersResponse
-from moot.http.metrics import COUNTERS
+from moot.http.handlers.agent_api import MembersResponse
+from moot.http.handlers.metrics import COUNTERS
 from tests.api.fakes import FakeApiAgent, dev_agent, fake_member, identity, server_tags, three_servers
 from tests.api.servers import RunningServer, serving_api
 

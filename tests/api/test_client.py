@@ -7,7 +7,7 @@ from typing import TypeVar
 import pytest
 import trio
 
-from moot.http.client import ApiClient, ApiError, Unreachable
+from moot.http.client.api import ApiClient, ApiError, Unreachable
 from moot.http.messages import Request, Response
 from tests.api.fakes import FakeApiAgent, three_servers
 from tests.api.servers import RunningServer, serving, serving_api

@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 import pytest
 import trio
 
-from moot.http.client import ApiClient, ApiError, NotAnAgent
-from moot.http.environment import with_standard_port
-from moot.http.inspection import MemberList, identify, member_list
+from moot.http.client.api import ApiClient, ApiError, NotAnAgent
+from moot.http.client.environment import with_standard_port
+from moot.http.client.inspection import MemberList, identify, member_list
 from moot.http.messages import Request, Response
 from tests.api.servers import serving
 

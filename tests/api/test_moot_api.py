@@ -14,7 +14,7 @@ from moot.gossip.serf.events import QueryAcked, QueryAnswered, QueryDone
 from moot.gossip.serf.members import MemberStatus
 from moot.gossip.serf.messages import Coordinate, Query, QueryParams
 from moot.gossip.swim.messages import Suspect
-from moot.http.moot_api import MootApi
+from moot.http.handlers.moot_api import MootApi
 from moot.http.situations import situations
 from tests.api.fakes import NEW, OLD, FakeApiAgent, identity, text_of, three_servers
 from tests.api.servers import HttpResponse, RunningServer, serving_api
@@ -146,7 +146,7 @@ async def test_a_round_trip_is_the_distance_between_two_coordinates(
 async def test_a_force_leave_waits_until_the_member_has_left_or_is_gone(
     agent: FakeApiAgent, live: RunningServer, prune: bool, after: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("moot.http.moot_api.REFUTE_TIME", PATIENCE)
+    monkeypatch.setattr("moot.http.handlers.moot_api.REFUTE_TIME", PATIENCE)
     async with live.open_request("PUT", f"/v1/moot/force-leave?name=s3.global&prune={prune}") as reader:
         await until(lambda: bool(agent.fake.calls))
         agent.fake.set_status("s3.global", MemberStatus.LEFT)

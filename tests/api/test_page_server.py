@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from moot.agent.page.recorded import RecordedRuns, find_histories
-from moot.agent.page.server import Page
 from moot.gossip.errors import ConfigError
 from moot.http.messages import Request, Response, parse_target
+from moot.lab.page.recorded import RecordedRuns, find_histories
+from moot.lab.page.server import Page
 from tests.support.runs import history
 
 OWN = {"host": "127.0.0.1:4640"}

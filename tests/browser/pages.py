@@ -6,9 +6,9 @@ from pathlib import Path
 
 import trio
 
-from moot.agent.history import History
-from moot.agent.page.recorded import RecordedRuns
-from moot.agent.page.server import Page, listen
+from moot.lab.model.history import History
+from moot.lab.page.recorded import RecordedRuns
+from moot.lab.page.server import Page, listen
 from tests.browser.chromium import Chromium
 
 ERROR_EVENTS = {"Runtime.exceptionThrown", "Runtime.consoleAPICalled", "Log.entryAdded"}

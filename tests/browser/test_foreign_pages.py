@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 import pytest
 import trio
 
-from moot.http.client import ApiClient
+from moot.http.client.api import ApiClient
 from moot.http.messages import HTML, Request, Response
 from moot.http.routes import build_app
 from moot.http.server import App, HttpServer

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 import trio
 
-from moot.agent.cluster.client import Cluster
-from moot.agent.scenario import Step, load
+from moot.lab.cluster.client import Cluster
+from moot.lab.model.scenario import Step, load
 from tests.browser.chromium import Chromium
 from tests.browser.pages import ERROR_EVENTS, shows, text, until
 from tests.support.agents import run_cluster

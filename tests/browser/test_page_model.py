@@ -5,10 +5,10 @@ from collections.abc import Iterator
 from pathlib import Path
 from random import Random
 
-from moot.agent.history import FaultBegan, FaultEnded, History, Life, Seen
-from moot.agent.lab import library, simulation
-from moot.agent.lab.timeline import Timeline
-from moot.agent.page.bundle import one_file
+from moot.lab.checks.timeline import Timeline
+from moot.lab.model.history import FaultBegan, FaultEnded, History, Life, Seen
+from moot.lab.page.bundle import one_file
+from moot.lab.runs import library, simulation
 from tests.browser.chromium import Chromium
 
 STATUSES = ("none", "alive", "suspect", "leaving", "left", "failed")

@@ -5,11 +5,11 @@ from pathlib import Path
 
 import pytest
 
-from moot.agent.history import Command, FaultBegan, Life, Record, Refuted, Seen
-from moot.agent.lab import library, simulation
-from moot.agent.page.report import write_report
-from moot.agent.why import PORT_ANSWERS, Facts, find_problems
+from moot.cli.pool.diagnoses import PORT_ANSWERS, Facts, find_problems
 from moot.http.situations import situations
+from moot.lab.model.history import Command, FaultBegan, Life, Record, Refuted, Seen
+from moot.lab.page.report import write_report
+from moot.lab.runs import library, simulation
 from tests.browser.chromium import Chromium
 from tests.browser.pages import ERROR_EVENTS, recorded, shows, text, until
 from tests.support.runs import crash, fault, history, saw

@@ -6,7 +6,7 @@ from subprocess import CompletedProcess
 
 from click.testing import CliRunner
 
-from moot.agent import main
+from moot.cli import main
 from tests.interop.pools import SerfAgent
 from tests.support.agents import Agent
 

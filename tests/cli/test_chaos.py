@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from moot.agent.cluster.client import Cluster
-from moot.agent.cluster.model import ClusterError
-from moot.agent.commands.chaos import VERBS
-from moot.gossip.faults.operations import FORMS
-from moot.http.client import ApiClient
+from moot.cli.lab.chaos import VERBS
+from moot.http.client.api import ApiClient
+from moot.lab.cluster.client import Cluster
+from moot.lab.cluster.model import ClusterError
+from moot.lab.model.operations import FORMS
 from tests.cli.commands import moot
 from tests.support.agents import KEY, run_cluster
 from tests.support.processes import MOOT, TIMEOUT, Piped, until

@@ -18,15 +18,15 @@ import click
 import pytest
 from msgspec import convert
 
-from moot.agent.cluster.access import cluster_token, connect
-from moot.agent.cluster.client import Cluster, find
-from moot.agent.cluster.directory import claim, clusters_directory, running_clusters
-from moot.agent.cluster.model import ClusterAgent, ClusterConfig, ClusterStatus, Kind, State
-from moot.agent.commands.cluster_tables import majority, matrix, status_json, table
-from moot.agent.scenario import Step, load
 from moot.agent.serf_rpc.client import RpcClient, RpcError
+from moot.cli.lab.cluster_tables import majority, matrix, status_json, table
 from moot.gossip.errors import ConfigError
-from moot.http.client import ApiClient, ApiError
+from moot.http.client.api import ApiClient, ApiError
+from moot.lab.cluster.access import cluster_token, connect
+from moot.lab.cluster.client import Cluster, find
+from moot.lab.cluster.directory import claim, clusters_directory, running_clusters
+from moot.lab.cluster.model import ClusterAgent, ClusterConfig, ClusterStatus, Kind, State
+from moot.lab.model.scenario import Step, load
 from tests.cli.commands import moot
 from tests.support.agents import KEY, run_agent, run_cluster
 from tests.support.processes import MOOT, TIMEOUT, Piped, is_running, until
@@ -221,7 +221,7 @@ def test_only_its_owner_can_use_an_encrypted_cluster(serf_binary: str) -> None:
 @pytest.mark.live
 def test_commands_work_where_no_cluster_can_run(monkeypatch: pytest.MonkeyPatch) -> None:
     with run_agent() as agent:
-        monkeypatch.setattr("moot.agent.commands.console.DEFAULT_URL", agent.url)
+        monkeypatch.setattr("moot.cli.console.DEFAULT_URL", agent.url)
         assert "sees 1 alive" in moot("members", XDG_RUNTIME_DIR="/proc/none").stdout
     assert "set XDG_RUNTIME_DIR" in moot("cluster", "up", "1", XDG_RUNTIME_DIR="/proc/none").stderr
 
@@ -345,7 +345,7 @@ def test_a_command_gets_the_address_of_a_cluster_that_ends_with_it() -> None:
 
 
 EXIT_CODES = """
-from moot.agent.commands.cluster import exit_code_of
+from moot.cli.lab.cluster import exit_code_of
 for command in ("sh", "-c", "exit 7"), ("sh", "-c", "kill -9 $$"), ("no-such-command",), ("/etc/passwd",):
     print(exit_code_of(command, {}))
 """

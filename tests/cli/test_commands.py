@@ -13,11 +13,11 @@ from typing import Any
 import click
 import pytest
 
-from moot.agent import main
-from moot.agent.commands.console import STOP_SIGNALS, Interrupted, exit_on_signal
-from moot.agent.commands.events import event_line, reply_text
+from moot.cli import main
+from moot.cli.console import STOP_SIGNALS, Interrupted, exit_on_signal
+from moot.cli.pool.events import event_line, reply_text
 from moot.gossip.text import join_hint
-from moot.http.client import ApiClient
+from moot.http.client.api import ApiClient
 from tests.cli.commands import moot
 from tests.support.agents import run_agent
 from tests.support.processes import MOOT
@@ -40,7 +40,7 @@ def test_every_command_explains_itself() -> None:
 
 def test_commands_that_ask_an_agent_load_neither_the_engine_nor_large_libraries() -> None:
     code = (
-        "import sys\nfrom moot.agent.main import run\n"
+        "import sys\nfrom moot.cli.main import run\n"
         f"assert run(['members', '--json', '--address', {UNREACHABLE!r}]) == 1\n"
         f"print(sorted({NEEDLESS!r} & set(sys.modules)))\n"
     )

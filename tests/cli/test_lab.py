@@ -12,16 +12,16 @@ from typing import NoReturn
 
 import pytest
 
-from moot.agent.cluster.client import Cluster
-from moot.agent.cluster.model import AGENTS_MAX, ClusterError
-from moot.agent.lab import library, search
-from moot.agent.lab import processes as lab
-from moot.agent.lab.library import run_names
-from moot.agent.lab.simulation import run
-from moot.agent.scenario import RandomFaults, load
 from moot.gossip.errors import ConfigError
 from moot.gossip.serf.membership import Membership
 from moot.gossip.swim.core import Swim
+from moot.lab.cluster.client import Cluster
+from moot.lab.cluster.model import AGENTS_MAX, ClusterError
+from moot.lab.model.scenario import RandomFaults, load
+from moot.lab.runs import library, search
+from moot.lab.runs import processes as lab
+from moot.lab.runs.library import run_names
+from moot.lab.runs.simulation import run
 from tests.cli.commands import moot
 from tests.support.processes import MOOT, TIMEOUT, Child, Piped, is_running, start, until
 

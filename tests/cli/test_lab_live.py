@@ -7,13 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from moot.agent.cluster.client import find
-from moot.agent.cluster.directory import running_clusters
-from moot.agent.history import EventDelivered, History, KeyState, Life, Sample, Seen
-from moot.agent.lab import processes as lab
-from moot.agent.lab.library import history_of
-from moot.agent.lab.results import Trial
-from moot.agent.scenario import load
+from moot.lab.cluster.client import find
+from moot.lab.cluster.directory import running_clusters
+from moot.lab.model.history import EventDelivered, History, KeyState, Life, Sample, Seen
+from moot.lab.model.scenario import load
+from moot.lab.runs import processes as lab
+from moot.lab.runs.library import history_of
+from moot.lab.runs.results import Trial
 from tests.cli.commands import moot
 from tests.support.processes import MOOT, Piped, is_running, until
 

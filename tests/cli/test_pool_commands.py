@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from moot.agent.cluster.client import find
 from moot.agent.keyring import key_id
+from moot.lab.cluster.client import find
 from tests.cli.commands import ask, moot
 from tests.support.agents import KEY, OTHER_KEY, Agent, Pool, run_agent, run_pool
 from tests.support.processes import MOOT, TIMEOUT, Piped, until

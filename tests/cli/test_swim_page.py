@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from moot.agent.cluster.client import find
+from moot.lab.cluster.client import find
 from tests.cli.commands import moot
 from tests.cli.test_terminal import on_terminal
 from tests.support.processes import TIMEOUT, until

@@ -41,11 +41,11 @@ def test_the_examples_of_the_page_run_unchanged(tmp_path: Path) -> None:
 
 
 def test_the_plugin_is_found_and_costs_nothing_until_it_is_used() -> None:
-    assert [point.value for point in entry_points(group="pytest11", name="moot")] == ["moot.agent.pytest_plugin"]
-    code = "import sys, pytest, moot.agent.pytest_plugin; print([name for name in sys.modules if 'moot' in name])"
+    assert [point.value for point in entry_points(group="pytest11", name="moot")] == ["moot.lab.pytest_plugin"]
+    code = "import sys, pytest, moot.lab.pytest_plugin; print([name for name in sys.modules if 'moot' in name])"
     assert (
         subprocess.check_output([sys.executable, "-c", code], text=True)
-        == "['moot', 'moot.agent', 'moot.agent.pytest_plugin']\n"
+        == "['moot', 'moot.agent', 'moot.lab.pytest_plugin']\n"
     )
 
 

@@ -17,7 +17,6 @@ import trio.testing
 from moot.agent.agent import Agent
 from moot.agent.config.files import load
 from moot.agent.logs import Logs
-from moot.agent.page.bundle import ASSETS
 from moot.gossip.net.node import Node, NodeSettings
 from moot.gossip.net.sockets import Zones
 from moot.gossip.net.transport import PacketHandler
@@ -25,6 +24,7 @@ from moot.gossip.record import Address
 from moot.gossip.serf.members import encode_tags
 from moot.gossip.swim.messages import Dead, PacketMessage
 from moot.gossip.wire import codec, packet
+from moot.lab.page.bundle import ASSETS
 from tests.api.fakes import server_tags
 from tests.fuzz.sandbox import sandbox
 from tests.support.pool import ScriptedResolver

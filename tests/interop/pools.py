@@ -13,7 +13,7 @@ from typing import Any
 
 from moot.agent.serf_rpc.client import RpcClient, RpcError
 from moot.gossip.errors import GossipError
-from moot.http.client import ApiClient
+from moot.http.client.api import ApiClient
 from tests.support.processes import (
     GOSSIP_PORT,
     HTTP_PORT,

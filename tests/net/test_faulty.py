@@ -14,16 +14,16 @@ import trio
 import trio.testing
 from trio.testing import MockClock
 
-from moot.agent.cluster import serf_proxy
-from moot.agent.cluster.member import dialling_process
-from moot.agent.cluster.serf_proxy import SerfProxy
 from moot.gossip.counters import Counters
 from moot.gossip.faults.model import RETRY_FIRST, Faults, LinkFault
-from moot.gossip.faults.operations import Operation, apply
 from moot.gossip.net.event_feed import SnapshotNote
 from moot.gossip.net.faulty import DelayLine, FaultInjector, FaultyStream, FaultyTransport
 from moot.gossip.net.transport import ByteStream, Transport, to_address
 from moot.gossip.record import Address
+from moot.lab.model.operations import Operation, apply
+from moot.lab.programs import serf_proxy
+from moot.lab.programs.moot_process import dialling_process
+from moot.lab.programs.serf_proxy import SerfProxy
 from tests.support.pool import PATIENCE, open_pool, settings_of, until
 
 

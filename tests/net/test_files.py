@@ -9,7 +9,7 @@ from unittest.mock import Mock
 import pytest
 
 from moot.gossip.errors import ConfigError
-from moot.gossip.net.files import load_keys, remove_leftovers, replace_file, save_keys
+from moot.gossip.net.disk.files import load_keys, remove_leftovers, replace_file, save_keys
 from moot.gossip.net.settings import NodeSettings
 from moot.gossip.wire.keyring import Keyring
 
@@ -50,7 +50,7 @@ def test_the_temporary_file_of_a_killed_process_is_removed_at_the_next_start(tmp
     link = tmp_path / "link"
     link.symlink_to("data/keyring")
     save_keys(link, [OLD])
-    code = "import os, moot.gossip.net.files as files\nos.fsync = lambda _: os.kill(os.getpid(), 9)\n"
+    code = "import os, moot.gossip.net.disk.files as files\nos.fsync = lambda _: os.kill(os.getpid(), 9)\n"
     subprocess.run([sys.executable, "-c", f"{code}files.save_keys('{link}', [bytes(32)])"], check=False)
     assert len(os.listdir(tmp_path / "data")) == 2
     assert keyring_at(link).keys == [OLD]

@@ -16,8 +16,8 @@ import trio
 import trio.testing
 from trio.testing import MockClock
 
-from moot.gossip.net import snapshotter
-from moot.gossip.net.snapshotter import CLOCK_INTERVAL, COMPACT_INTERVAL, FLUSH_INTERVAL, Snapshotter
+from moot.gossip.net.disk import snapshotter
+from moot.gossip.net.disk.snapshotter import CLOCK_INTERVAL, COMPACT_INTERVAL, FLUSH_INTERVAL, Snapshotter
 from moot.gossip.record import Address
 from moot.gossip.serf import snapshot
 from moot.gossip.serf.events import MemberChange, MemberEvent, RejoinAbandoned

@@ -10,15 +10,15 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 from msgspec.structs import replace
 
-from moot.agent.history import Life
-from moot.agent.lab.results import judge
-from moot.agent.lab.runner import READY_WITHIN, ScenarioRunner
-from moot.agent.lab.simulation import Simulation
-from moot.agent.lab.verdicts import Outcome
-from moot.agent.scenario import AnyStep, ClusterSpec, Expect, Goal, Scenario, Step, Wait, dump
 from moot.gossip.errors import GossipError
-from moot.gossip.faults.operations import FORMS, Operation
 from moot.gossip.serf.members import MemberStatus
+from moot.lab.checks.verdicts import Outcome
+from moot.lab.model.history import Life
+from moot.lab.model.operations import FORMS, Operation
+from moot.lab.model.scenario import AnyStep, ClusterSpec, Expect, Goal, Scenario, Step, Wait, dump
+from moot.lab.runs.results import judge
+from moot.lab.runs.runner import READY_WITHIN, ScenarioRunner
+from moot.lab.runs.simulation import Simulation
 
 EXAMPLES = int(os.environ.get("MOOT_EXAMPLES", "75"))
 SIZE_MAX = 5

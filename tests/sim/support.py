@@ -2,11 +2,11 @@
 
 from typing import Any
 
-from moot.agent.scenario import AnyStep, ClusterSpec, Expect, Scenario, Step
 from moot.gossip.config import LAN, SwimConfig
-from moot.gossip.faults.operations import Operation
 from moot.gossip.serf.events import MemberChange, MemberEvent
 from moot.gossip.sim import SimCluster
+from moot.lab.model.operations import Operation
+from moot.lab.model.scenario import AnyStep, ClusterSpec, Expect, Scenario, Step
 
 
 def settled(n: int = 5, seed: int = 1, swim: SwimConfig = LAN) -> SimCluster:

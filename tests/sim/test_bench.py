@@ -5,10 +5,10 @@ from msgspec.structs import replace
 
 from bench.anomalies import Anomalies, AnomalyResult, BlockedCluster, config_of, run_anomalies
 from bench.bench_truth import SCENARIOS, first, measure, scenarios
-from moot.agent.history import History, Life, Seen
-from moot.agent.lab.simulation import run
 from moot.gossip.sim.network import Traffic
 from moot.gossip.swim.events import MemberGone, MemberJoined
+from moot.lab.model.history import History, Life, Seen
+from moot.lab.runs.simulation import run
 
 # the anomalies of the Lifeguard paper: members whose messages wait while their clocks go on
 

@@ -6,7 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from moot.agent.history import (
+from moot.lab.checks.membership import CHECKERS
+from moot.lab.checks.verdicts import EVIDENCE_MAX, Outcome
+from moot.lab.model.history import (
     Command,
     EventDelivered,
     EventSent,
@@ -18,8 +20,6 @@ from moot.agent.history import (
     Sample,
     Waited,
 )
-from moot.agent.lab.checkers import CHECKERS
-from moot.agent.lab.verdicts import EVIDENCE_MAX, Outcome
 from tests.support.runs import crash, fault, history, outcome, prune, saw, verdict
 
 HOLDS, VIOLATED, UNKNOWN = Outcome.HOLDS, Outcome.VIOLATED, Outcome.UNKNOWN

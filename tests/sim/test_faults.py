@@ -4,9 +4,6 @@ from unittest.mock import ANY, Mock
 
 import pytest
 
-from moot.agent.history import Seen
-from moot.agent.lab.simulation import Simulation
-from moot.agent.scenario import ClusterSpec, Scenario
 from moot.gossip.faults.model import Clock, LinkFault
 from moot.gossip.serf.events import QueryDone
 from moot.gossip.serf.messages import QueryParams
@@ -14,6 +11,9 @@ from moot.gossip.sim.cluster import SimCluster
 from moot.gossip.sim.host import Disk
 from moot.gossip.swim.events import JoinDone, PushPullFailed
 from moot.gossip.swim.messages import Ack
+from moot.lab.model.history import Seen
+from moot.lab.model.scenario import ClusterSpec, Scenario
+from moot.lab.runs.simulation import Simulation
 from tests.sim.support import do, failures, joined, settled
 
 # members

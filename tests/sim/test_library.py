@@ -5,11 +5,11 @@ from pathlib import Path
 
 import pytest
 
-from moot.agent.lab import library
-from moot.agent.lab.checkers import CHECKERS, bounds_of
-from moot.agent.lab.simulation import run
-from moot.agent.scenario import ClusterSpec, dump, load
 from moot.gossip.errors import ConfigError
+from moot.lab.checks.membership import CHECKERS, bounds_of
+from moot.lab.model.scenario import ClusterSpec, dump, load
+from moot.lab.runs import library
+from moot.lab.runs.simulation import run
 from tests.support import digests
 
 ROOT = Path(__file__).resolve().parents[2]

@@ -8,9 +8,6 @@ from collections.abc import Callable, Sequence
 import pytest
 from msgspec.structs import replace
 
-from moot.agent.lab import library
-from moot.agent.lab.simulation import run
-from moot.agent.lab.verdicts import Outcome
 from moot.gossip.serf.events import UserEventReceived
 from moot.gossip.serf.lamport import RecentMessages
 from moot.gossip.serf.members import MemberStatus
@@ -22,6 +19,9 @@ from moot.gossip.swim.member_state import Decision, MemberStates, Suspicion
 from moot.gossip.swim.members import Member, Status
 from moot.gossip.swim.probe import Prober
 from moot.gossip.swim.push_pull import PushPullSync
+from moot.lab.checks.verdicts import Outcome
+from moot.lab.runs import library
+from moot.lab.runs.simulation import run
 from tests.support.digests import SEEDS
 
 Plant = Callable[[pytest.MonkeyPatch], None]

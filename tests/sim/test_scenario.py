@@ -6,16 +6,16 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from moot.agent.history import Command, FaultBegan, FaultEnded, History, Life, Waited
-from moot.agent.history import load as load_history
-from moot.agent.lab.nemesis import FAULT_GENERATORS, draw
-from moot.agent.lab.results import Result, judge
-from moot.agent.lab.runner import ScenarioRunner
-from moot.agent.lab.simulation import Simulation, run
-from moot.agent.lab.verdicts import Outcome
-from moot.agent.scenario import ClusterSpec, Expect, Goal, RandomFaults, Scenario, Step, Wait, dump, load
 from moot.gossip.errors import ConfigError
-from moot.gossip.faults.operations import Operation
+from moot.lab.checks.verdicts import Outcome
+from moot.lab.model.history import Command, FaultBegan, FaultEnded, History, Life, Waited
+from moot.lab.model.history import load as load_history
+from moot.lab.model.operations import Operation
+from moot.lab.model.scenario import ClusterSpec, Expect, Goal, RandomFaults, Scenario, Step, Wait, dump, load
+from moot.lab.runs.nemesis import FAULT_GENERATORS, draw
+from moot.lab.runs.results import Result, judge
+from moot.lab.runs.runner import ScenarioRunner
+from moot.lab.runs.simulation import Simulation, run
 from tests.sim.support import do, scenario_of
 
 FIXTURES = Path(__file__).parents[1] / "fixtures"

@@ -5,14 +5,14 @@ from collections.abc import Callable
 import pytest
 from msgspec.structs import replace
 
-from moot.agent.lab import library
-from moot.agent.lab.results import Trial
-from moot.agent.lab.shrink import findings, smaller_trials
-from moot.agent.lab.simulation import run
-from moot.agent.lab.variations import expand_random_steps, randomize, renumber, renumber_selector
-from moot.agent.scenario import ClusterSpec, Expect, Goal, RandomFaults, Scenario, Step, Wait, dump, load
-from moot.gossip.faults.selectors import numbered
 from moot.gossip.serf.membership import Membership
+from moot.lab.model.scenario import ClusterSpec, Expect, Goal, RandomFaults, Scenario, Step, Wait, dump, load
+from moot.lab.model.selectors import numbered
+from moot.lab.runs import library
+from moot.lab.runs.results import Trial
+from moot.lab.runs.shrink import findings, smaller_trials
+from moot.lab.runs.simulation import run
+from moot.lab.runs.variations import expand_random_steps, randomize, renumber, renumber_selector
 from tests.sim.support import do, scenario_of
 
 NAMES = ClusterSpec(size=5).names

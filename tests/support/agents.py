@@ -12,9 +12,9 @@ from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import Any
 
-from moot.agent.cluster.client import Cluster
-from moot.agent.cluster.model import ClusterConfig
-from moot.http.client import ApiClient
+from moot.http.client.api import ApiClient
+from moot.lab.cluster.client import Cluster
+from moot.lab.cluster.model import ClusterConfig
 from tests.api.servers import HttpResponse
 from tests.support.processes import MOOT, TIMEOUT, Net, start, until
 

@@ -7,8 +7,8 @@ A refactoring must leave the digests unchanged. After an intended change of beha
 import json
 from pathlib import Path
 
-from moot.agent.lab import library
-from moot.agent.lab.simulation import run
+from moot.lab.runs import library
+from moot.lab.runs.simulation import run
 
 FILE = Path(__file__).parents[1] / "fixtures" / "lab" / "digests.json"
 SEEDS = (1, 2, 3)

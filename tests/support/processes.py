@@ -70,7 +70,7 @@ def until(condition: Callable[[], bool], description: str) -> None:
 
 FORKS = multiprocessing.get_context("forkserver")
 """Forking an agent from a process that has imported its modules is ten times faster than starting Python."""
-FORKS.set_forkserver_preload(["moot.agent.commands.agent", "tests.support.processes"])
+FORKS.set_forkserver_preload(["moot.cli.agent", "tests.support.processes"])
 
 
 class Fork:
@@ -106,7 +106,7 @@ def _run(arguments: Sequence[str], environment: Mapping[str, str], log: Path) ->
     with log.open("ab") as output:
         for descriptor in (1, 2):
             os.dup2(output.fileno(), descriptor)
-    from moot.agent.main import main
+    from moot.cli.main import main
 
     main(arguments)
 

@@ -3,10 +3,10 @@
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-from moot.agent.history import Command, Ended, FaultBegan, FaultEnded, History, Life, Record, Seen
-from moot.agent.lab.checkers import CHECKERS, Bound
-from moot.agent.lab.timeline import Timeline
-from moot.agent.lab.verdicts import Outcome, Verdict
+from moot.lab.checks.membership import CHECKERS, Bound
+from moot.lab.checks.timeline import Timeline
+from moot.lab.checks.verdicts import Outcome, Verdict
+from moot.lab.model.history import Command, Ended, FaultBegan, FaultEnded, History, Life, Record, Seen
 
 NAMES = ("a", "b", "c")
 

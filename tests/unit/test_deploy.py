@@ -14,11 +14,11 @@ import pytest
 import yaml
 from prometheus_client.parser import text_string_to_metric_families
 
-from moot.agent.commands.agent import agent as agent_command
 from moot.agent.logs import LEVELS
+from moot.cli.agent import agent as agent_command
 from moot.gossip.counters import RpcCounters
+from moot.http.handlers.metrics import respond
 from moot.http.messages import Parameters, Request
-from moot.http.metrics import respond
 from tests.api.fakes import dev_agent
 from tests.conftest import require_tool
 

@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 from moot.gossip.errors import ConfigError
 from moot.gossip.faults.amounts import seconds, seconds_text, share, share_text
 from moot.gossip.faults.model import Faults, LinkFault
-from moot.gossip.faults.operations import Operation, active, apply
-from moot.gossip.faults.selectors import select
+from moot.lab.model.operations import Operation, active, apply
+from moot.lab.model.selectors import select
 
 NAMES = [f"moot-{number}" for number in range(1, 13)]
 

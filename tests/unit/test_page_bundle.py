@@ -7,7 +7,7 @@ from itertools import combinations
 
 import pytest
 
-from moot.agent.page.bundle import ASSETS, IMPORT, bundled_script, modules
+from moot.lab.page.bundle import ASSETS, IMPORT, bundled_script, modules
 
 LIT = "b878e7f95dec8a9b6e9b217faca6b6a11bad82ebc44c0caa77419ed83edd81f2"
 """SHA-256 of lit-html.js 3.3.3 as published."""

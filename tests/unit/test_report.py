@@ -6,12 +6,12 @@ from xml.etree import ElementTree as Xml
 
 from click.testing import CliRunner
 
-from moot.agent.history import EventSent, History
-from moot.agent.lab import library
-from moot.agent.lab.results import Result, judge
-from moot.agent.main import cli
-from moot.agent.page.report import write_report
-from moot.agent.scenario import ClusterSpec, Expect, Scenario
+from moot.cli.main import cli
+from moot.lab.model.history import EventSent, History
+from moot.lab.model.scenario import ClusterSpec, Expect, Scenario
+from moot.lab.page.report import write_report
+from moot.lab.runs import library
+from moot.lab.runs.results import Result, judge
 from tests.support.runs import crash, history, prune, saw
 
 HOSTILE = "</script><img src=x onerror=alert(1)>\x1b[31m"

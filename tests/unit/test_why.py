@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from moot.agent.why import PORT_ANSWERS, Facts, Problem, find_problems
+from moot.cli.pool.diagnoses import PORT_ANSWERS, Facts, Problem, find_problems
 from moot.http.situations import situations
 
 HOSTS = {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3", "d": "10.0.0.4"}

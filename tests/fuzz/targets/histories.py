@@ -8,10 +8,10 @@ from pathlib import Path
 from typing import NoReturn
 from xml.etree import ElementTree
 
-from moot.agent.history import Command, EventDelivered, EventSent, KeyState, Life, Record, Refuted, Sample, Waited
-from moot.agent.lab import library
-from moot.agent.lab.checkers import CHECKERS
-from moot.agent.page.bundle import ASSETS
+from moot.lab.checks.membership import CHECKERS
+from moot.lab.model.history import Command, EventDelivered, EventSent, KeyState, Life, Record, Refuted, Sample, Waited
+from moot.lab.page.bundle import ASSETS
+from moot.lab.runs import library
 from tests.fuzz import inputs, mutations
 from tests.fuzz.commands import run_command
 from tests.fuzz.sandbox import sandbox

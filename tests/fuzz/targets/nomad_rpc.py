@@ -13,8 +13,8 @@ from moot.agent.agent import Agent
 from moot.agent.nomad_rpc import EMPTY, Header, Mode, encode_request
 from moot.agent.nomad_rpc.server import METHODS
 from moot.gossip.pack import pack
-from moot.http.agent_api import MembersResponse, Regions
 from moot.http.app import PERMISSION_DENIED, encode
+from moot.http.handlers.agent_api import MembersResponse, Regions
 from moot.http.messages import HttpError
 from tests.api.fakes import server_tags
 from tests.fuzz import inputs, mutations

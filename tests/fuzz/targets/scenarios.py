@@ -5,9 +5,9 @@ from random import Random
 
 from msgspec.structs import replace
 
-from moot.agent import history, scenario
-from moot.agent.lab import library, simulation
-from moot.agent.scenario import AnyStep, RandomFaults, Scenario, Wait
+from moot.lab.model import history, scenario
+from moot.lab.model.scenario import AnyStep, RandomFaults, Scenario, Wait
+from moot.lab.runs import library, simulation
 from tests.fuzz import inputs, mutations
 from tests.fuzz.commands import run_command
 from tests.fuzz.sandbox import sandbox

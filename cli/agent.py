@@ -1,0 +1,122 @@
+"""`moot agent` runs an agent, and `moot config` checks and shows its configuration."""
+
+import os
+import re
+from functools import partial
+from pathlib import Path
+from typing import Any, Literal, get_args, get_origin
+
+import click
+import msgspec
+import trio
+
+from moot.agent.agent import SIGNALS, Agent
+from moot.agent.config import ADDRESS_LISTS, KEYS, OPTIONS, warnings
+from moot.agent.config.files import load
+from moot.agent.config.identity import ignored_keyring, overruled_key
+from moot.agent.config.tls import build_contexts
+from moot.agent.config.values import Secret
+from moot.agent.container import fork_if_init
+from moot.agent.logs import Logs
+from moot.agent.output import run_with_queued_output
+from moot.cli.console import echo, pairs_of, print_json
+from moot.gossip.credentials import redacted, split_addresses
+
+
+class AgentCommand(click.Command):
+    """A command whose options may also start with a single dash, as in Nomad."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        ctx.allow_extra_args = True  # Click's error would print them, and they may be parts of a cloud lookup
+        extra = super().parse_args(ctx, [re.sub("^-(?=[a-z][a-z])", "--", arg) for arg in args])
+        if extra and not ctx.resilient_parsing:
+            ctx.fail(f"unexpected argument {redacted(' '.join(extra))}; put quotes around values with spaces")
+        return extra
+
+
+def split_commas(_ctx: click.Context, _param: click.Parameter, values: tuple[str, ...]) -> tuple[str, ...]:
+    return tuple(address for value in values for address in split_addresses(value))
+
+
+def option_of(name: str, key: str) -> click.Option:
+    """The option for a configuration key. Flags accept a value: `--server=false`."""
+    kind, *_, summary = get_args(KEYS[key].type)
+    attributes: dict[str, Any] = {}
+    if kind is bool:
+        attributes = {"flag_value": "true", "is_flag": False, "metavar": "[=false]"}
+    elif get_origin(kind) is Literal:
+        attributes = {"metavar": "|".join(get_args(kind))}
+    elif get_origin(kind) is dict:
+        attributes = {"multiple": True, "metavar": "NAME=VALUE", "callback": pairs_of}
+    elif get_origin(kind) is list:
+        attributes = {"multiple": True, "callback": split_commas if key in ADDRESS_LISTS else None}
+    return click.Option([name, key.replace(".", "__")], help=f"{summary[0].upper()}{summary[1:]}.", **attributes)
+
+
+@click.command("agent", cls=AgentCommand, params=[option_of(name, key) for name, key in OPTIONS.items()])
+@click.option(
+    "--config",
+    "paths",
+    metavar="PATH",
+    multiple=True,
+    type=click.Path(path_type=Path),
+    help="An HCL, JSON or TOML file, or a directory of such files; repeatable.",
+)
+@click.option("--dev", is_flag=True, help="Development mode: run as both server and client, with debug logging.")
+def agent(paths: tuple[Path, ...], dev: bool, **values: Any) -> int:
+    """Run an agent. It acts as a member or a client of a gossip pool, and serves Nomad's agent API over HTTP.
+
+    Options override environment variables such as MOOT_DATA_DIR, which in turn override files. Later files override
+    earlier ones. SIGHUP reloads the files. Options may start with a single dash, as in Nomad.
+
+    The exit code is 0 after a graceful leave, 2 for an unknown option, and 1 otherwise.
+    """
+    fork_if_init(SIGNALS)
+    options = {name: values[key.replace(".", "__")] for name, key in OPTIONS.items()}
+    options = {name: list(value) if isinstance(value, tuple) else value for name, value in options.items() if value}
+    reread = partial(load, paths, options, dev=dev, environment=dict(os.environ))
+    settings = reread()
+
+    def run() -> int:
+        logs = Logs(level=settings.log_level.general, levels=settings.log_level.modules, as_json=settings.log_json)
+        return trio.run(Agent(settings, logs, reread=reread).run)
+
+    return run_with_queued_output(run)
+
+
+@click.group("config")
+def config() -> None:
+    """Check and show the configuration of an agent.
+
+    PATH is an HCL, JSON or TOML file, or a directory of such files, as for `moot agent --config`.
+    """
+
+
+@config.command("check")
+@click.argument("paths", metavar="[PATH...]", nargs=-1, type=click.Path(path_type=Path))
+@click.option("--dev", is_flag=True, help="Use the defaults of `moot agent --dev`.")
+def check_command(paths: tuple[Path, ...], dev: bool) -> None:
+    """Check that an agent would start with these files.
+
+    The check includes environment variables, certificates and secret files. The exit code is 1 if there is an error.
+    """
+    settings = load(paths, dev=dev, environment=os.environ)
+    certificates = build_contexts(settings.tls, region=settings.region, is_server=settings.server.enabled)
+    for warning in (*warnings(settings), *certificates.warnings, ignored_keyring(settings), overruled_key(settings)):
+        if warning:
+            echo(f"warning: {warning}")
+    echo(f"the configuration is valid: node {settings.name} would start as a {settings.roles}")
+
+
+@config.command("show")
+@click.argument("paths", metavar="[PATH...]", nargs=-1, type=click.Path(path_type=Path))
+@click.option("--dev", is_flag=True, help="Use the defaults of `moot agent --dev`.")
+def show_command(paths: tuple[Path, ...], dev: bool) -> None:
+    """Show the configuration from these files as JSON, without secrets. Environment variables apply, too."""
+    settings = load(paths, dev=dev, environment=os.environ)
+    names = dict.fromkeys(key.partition(".")[0] for key in KEYS)
+    print_json({name: msgspec.to_builtins(getattr(settings, name), enc_hook=_text_of) for name in names})
+
+
+def _text_of(value: object) -> str:
+    return "" if isinstance(value, Secret) else str(value)

@@ -1,0 +1,263 @@
+"""Helpers for all commands: common options, the API client, member names, output and signals."""
+
+import contextlib
+import json
+import os
+import re
+import signal
+import sys
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from functools import wraps
+from shutil import get_terminal_size
+from textwrap import wrap
+from types import FrameType
+from typing import TYPE_CHECKING, Any, Final
+
+import click
+
+from moot.gossip.credentials import redacted
+from moot.gossip.errors import ConfigError
+from moot.gossip.text import printable
+from moot.http.client.api import DEFAULT_URL, ApiClient, ApiError, Product
+from moot.http.client.environment import TOKEN_VARIABLES, with_standard_port
+from moot.http.client.inspection import member_list
+from moot.lab.cluster.access import connect, reachable_clusters
+
+if TYPE_CHECKING:
+    from click.shell_completion import CompletionItem
+
+CHANGE_TIMEOUT: Final = 40.0
+"""How long a moot agent may take to respond, in seconds. A join can take the WAN profile's full TCP timeout."""
+READ_TIMEOUT: Final = 10.0
+"""The same limit for the commands that only look at a pool."""
+COLOURS: Final = {"alive": "green", "suspect": "yellow", "leaving": "yellow", "left": "bright_black", "failed": "red"}
+STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+
+address_option = click.option("--address", metavar="URL", help="The agent to ask; see `moot --help`.")
+json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+
+
+def client_options(*, changes: bool = False) -> Callable[[Callable[..., None]], Callable[..., None]]:
+    """Add `--address` and `--json` to a command, which receives `client` (see `connected`) and `as_json`."""
+
+    def decorate(command: Callable[..., None]) -> Callable[..., None]:
+        @wraps(command)
+        def run(address: str | None, **options: object) -> None:
+            with connected(address, changes=changes) as client:
+                command(client=client, **options)
+
+        return address_option(json_option(run))
+
+    return decorate
+
+
+@contextlib.contextmanager
+def usage_errors(kind: type[click.UsageError] = click.UsageError) -> Iterator[None]:
+    """Report a ConfigError in the block as a usage error, with exit code 2."""
+    try:
+        yield
+    except ConfigError as error:
+        raise kind(str(error)) from None
+
+
+def parsed_by(parse: Callable[[str], object]) -> Callable[[str], object]:
+    """Turn a parser that raises ConfigError into the `type` of an option."""
+    return usage_errors(click.BadParameter)(parse)
+
+
+@contextlib.contextmanager
+def connected(address: str | None, *, changes: bool = False) -> Iterator[ApiClient]:
+    """Create a client for a moot agent. API errors abort the command with a message, and so do other products.
+
+    Set `changes` if the command modifies the pool, so that an automatically chosen address is printed.
+    """
+    if address is None:
+        address, source = find_agent()
+        if changes and source:
+            click.echo(f"agent: {redacted(address)} ({source})", err=True)
+    with inspected(address, CHANGE_TIMEOUT) as client:
+        if client.product != "moot":
+            raise click.ClickException(
+                f"the agent at {client.url} is real {client.product.title()}. moot only looks at it, with"
+                f" `moot members`, `moot why` and `moot ui --address`; use `{client.product}` for the rest"
+            )
+        yield client
+
+
+@contextlib.contextmanager
+def inspected(address: str | None, timeout: float = READ_TIMEOUT) -> Iterator[ApiClient]:
+    """Like `connected`, but the agent may also be real Nomad or Consul. `timeout` is in seconds."""
+    if address is None:
+        address, source = find_agent()
+        if source == "MOOT_ADDR" and os.environ.get("NOMAD_ADDR", address) != address:
+            click.echo(f"agent: {redacted(address)} (MOOT_ADDR, which overrides NOMAD_ADDR)", err=True)
+    with api_errors("moot"):
+        try:
+            client = connect(address, timeout)
+        except ConfigError:  # also a ValueError, but not a usage error
+            raise
+        except ValueError as error:
+            raise click.UsageError(str(error)) from None
+    with api_errors(client.product):
+        yield client
+
+
+@contextlib.contextmanager
+def api_errors(product: Product) -> Iterator[None]:
+    """Report an ApiError in the block with advice. The ApiError remains the `__cause__`."""
+    hints = {
+        403: f". Hint: the agent requires an access token that allows this; set {TOKEN_VARIABLES[product][0]}",
+        501: ". Hint: this agent is a client, not a member of a pool; ask one of its servers with --address",
+    }
+    try:
+        yield
+    except ApiError as error:
+        raise click.ClickException(printable(f"{error}{hints.get(error.status, '')}")) from error
+
+
+def find_agent() -> tuple[str, str]:
+    """The default for `--address`, and where it came from. Raises ConfigError."""
+    if address := os.environ.get("MOOT_ADDR"):
+        return address, "MOOT_ADDR"
+    if address := os.environ.get("NOMAD_ADDR"):
+        return with_standard_port(address), "NOMAD_ADDR"
+    if running := reachable_clusters():
+        from moot.lab.cluster.client import find  # imported on demand, because it loads msgspec
+
+        if len(running) > 1:
+            advice = 'choose one with eval "$(moot cluster env --name NAME)"'
+            raise ConfigError(f"several clusters are running ({', '.join(running)}); {advice}")
+        for agent in find().status().members:
+            if agent.url and agent.state == "running":
+                return agent.url, f"cluster {running[0]}"
+    if address := os.environ.get("CONSUL_HTTP_ADDR"):
+        return with_standard_port(address), "CONSUL_HTTP_ADDR"
+    return DEFAULT_URL, ""
+
+
+def names_of(member: Mapping[str, Any]) -> list[str]:
+    """A member's full name and, in a Nomad pool, also its name without the region."""
+    full, region = member["Name"], (member["Tags"] or {}).get("region")
+    return [full, full.removesuffix(f".{region}")] if region else [full]
+
+
+def full_names(client: ApiClient, names: Iterable[str]) -> list[str]:
+    """The full names of members. The region may be omitted from unambiguous names. Raises ClickException."""
+    listed = member_list(client)
+    return [full_name(listed.node, listed.members, name) for name in names]
+
+
+def full_name(observer: str, members: Collection[Mapping[str, Any]], name: str) -> str:
+    """Resolve a name, with or without its region, to a member's full name. Raises ClickException."""
+    matches = [member["Name"] for member in members if name in names_of(member)]
+    if name in matches or len(matches) == 1:
+        return name if name in matches else str(matches[0])
+    from difflib import get_close_matches
+
+    known = {alias: member["Name"] for member in members for alias in names_of(member)}
+    at_address = [member["Name"] for member in members if member["Addr"] in (name, name.rpartition(":")[0])]
+    close = matches or at_address or [known[alias] for alias in get_close_matches(name, known, n=1)]
+    hint = f"did you mean {' or '.join(close)}?" if close else "`moot members` lists all members"
+    raise click.ClickException(printable(f"{observer} knows no member {name}; {hint}"))
+
+
+def complete_member(ctx: click.Context, _param: click.Parameter, incomplete: str) -> "list[CompletionItem]":
+    """Offer member names for shell completion, if the agent responds within a second."""
+    from click.shell_completion import CompletionItem
+
+    with contextlib.suppress(ApiError, ConfigError, ValueError):
+        members = member_list(connect(ctx.params.get("address") or find_agent()[0], timeout=1.0)).members
+        return [
+            CompletionItem(member["Name"], help=member["Status"])
+            for member in members
+            if member["Name"].startswith(incomplete) and member["Name"].isprintable()
+        ]
+    return []
+
+
+def input_of(text: str) -> bytes:
+    """The bytes of an argument, or of standard input if it is `-`. Raises ClickException."""
+    if text != "-":
+        return os.fsencode(text)
+    if sys.stdin is None:
+        raise click.ClickException("standard input is closed")
+    return sys.stdin.buffer.read()
+
+
+def pairs_of(_ctx: click.Context, _param: click.Parameter, values: Iterable[str]) -> dict[str, str]:
+    """Parse the values of a repeatable `KEY=VALUE` option."""
+    pairs = {}
+    for text in values:
+        key, equals, value = text.partition("=")
+        if not (key and equals):
+            raise click.BadParameter(f"{text!r} must be KEY=VALUE")
+        pairs[key] = value
+    return pairs
+
+
+def print_json(value: object) -> None:
+    """Print a JSON document: indented on a terminal, otherwise on one line."""
+    click.echo(json.dumps(value, indent=2 if sys.stdout.isatty() else None))
+
+
+def echo(line: str, *, err: bool = False) -> None:
+    """Print a line with its control characters escaped, because text comes from the network and from files."""
+    click.echo(printable(line), err=err)
+
+
+def print_wrapped(prefix: str, text: str) -> None:
+    """Print text after a prefix. On a terminal, long text wraps at spaces and commas, with a hanging indent."""
+    indent = len(click.unstyle(prefix))
+    lines = [text]
+    if sys.stdout.isatty():
+        width = max(12, get_terminal_size().columns - indent)
+        lines = wrap(re.sub(r",(?=\S)", ", ", text), width, break_on_hyphens=False)
+    click.echo((prefix + f"\n{' ' * indent}".join(lines)).rstrip())
+
+
+def print_table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> None:
+    """Print aligned columns. On a terminal, statuses are coloured and the last column wraps."""
+    table = [[printable(cell) for cell in row] for row in (head, *rows)]
+    widths = [max(map(len, column)) + 2 for column in zip(*table, strict=True)]
+
+    def pad(cell: str, width: int) -> str:
+        text = click.style(cell, fg=COLOURS[cell]) if cell in COLOURS else cell
+        return text + " " * (width - len(cell))
+
+    for *cells, last in table:
+        print_wrapped("".join(map(pad, cells, widths)), last)
+
+
+class Interrupted(KeyboardInterrupt):
+    """Raised on SIGINT, SIGTERM or SIGHUP, with the signal number as its argument."""
+
+
+@contextlib.contextmanager
+def exit_on_signal(result: str) -> Iterator[None]:
+    """Raise Interrupted in the block on SIGINT, SIGTERM or SIGHUP. Unless the block catches it, the command exits.
+
+    The exit code is then 128 + the signal number, and the message includes `result`, such as "the cluster has
+    ended". Further signals are ignored so that they cannot interrupt cleanup. Under nohup, SIGHUP stays ignored.
+    """
+
+    def interrupt(number: int, _frame: FrameType | None) -> None:
+        for handled in previous:
+            signal.signal(handled, signal.SIG_IGN)
+        raise Interrupted(number)
+
+    previous = {
+        number: signal.getsignal(number)
+        for number in STOP_SIGNALS
+        if number != signal.SIGHUP or signal.getsignal(number) is not signal.SIG_IGN
+    }
+    try:
+        for number in previous:
+            signal.signal(number, interrupt)
+        yield
+    except Interrupted as error:
+        number = signal.Signals(error.args[0])
+        click.echo(f"moot: interrupted by {number.name}; {result}", err=True)
+        raise click.exceptions.Exit(128 + number) from None
+    finally:
+        for number, handler in previous.items():
+            signal.signal(number, handler)

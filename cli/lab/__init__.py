@@ -1,0 +1,1 @@
+"""Commands for experiments: local clusters, faults, scenarios and the live page."""

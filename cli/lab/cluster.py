@@ -1,0 +1,335 @@
+"""`moot cluster`: start a local cluster, inspect it, and shut it down."""
+
+import contextlib
+import os
+import signal
+import sys
+import time
+import webbrowser
+from collections import deque
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, Literal, NoReturn
+
+import click
+from click.shell_completion import CompletionItem
+
+from moot.cli.console import (
+    STOP_SIGNALS,
+    Interrupted,
+    echo,
+    exit_on_signal,
+    json_option,
+    pairs_of,
+    parsed_by,
+    print_json,
+    print_table,
+    usage_errors,
+)
+from moot.cli.lab.cluster_tables import majority, matrix, status_json, table
+from moot.cli.pool.keys import new_key
+from moot.gossip import text
+from moot.gossip.errors import ConfigError
+from moot.lab.cluster.client import Cluster, find
+from moot.lab.cluster.directory import check_name, running_clusters
+from moot.lab.cluster.model import (
+    AGENTS_MAX,
+    CLIENTS_MAX,
+    ClusterAgent,
+    ClusterConfig,
+    ClusterError,
+    ClusterStatus,
+)
+from moot.lab.model.selectors import select
+
+IGNORED_BY_PYTHON = (signal.SIGPIPE, signal.SIGXFSZ)
+POLL_INTERVAL = 1.0
+"""Seconds between status requests while a command watches a cluster."""
+
+
+def _complete_cluster(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
+    return [name for name in running_clusters() if name.startswith(incomplete)]
+
+
+name_option = click.option(
+    "--name",
+    metavar="NAME",
+    type=parsed_by(check_name),
+    shell_complete=_complete_cluster,
+    help="The cluster to use, if several are running.",
+)
+
+
+def complete_agent(ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[CompletionItem]:
+    with contextlib.suppress(ConfigError, ClusterError):
+        agents = find(ctx.params.get("name")).status().agents
+        return [CompletionItem(agent.name, help=agent.state) for agent in agents if agent.name.startswith(incomplete)]
+    return []
+
+
+@click.group("cluster")
+def cluster() -> None:
+    """Run N real agents on this machine, each with its own loopback address."""
+
+
+@cluster.command("up", context_settings={"show_default": True})
+@click.argument("size", metavar="N", type=click.IntRange(1, AGENTS_MAX))
+@click.option("--name", default="moot", metavar="NAME", type=parsed_by(check_name), help="The cluster's name.")
+@click.option("--profile", type=click.Choice(["lan", "wan", "local"]), default="local", help="Protocol timing.")
+@click.option(
+    "--pool",
+    type=click.Choice(["nomad", "serf"]),
+    help="`nomad` uses Nomad's naming; `serf` lets serf agents join.  [default: nomad; serf with --with-serf]",
+)
+@click.option("--with-serf", type=click.IntRange(min=0), default=0, metavar="K", help="Add K real serf agents.")
+@click.option("--clients", type=click.IntRange(0, CLIENTS_MAX), default=0, metavar="K", help="Add K client agents.")
+@click.option("--encrypt", is_flag=True, help="Encrypt all gossip with a new key, and require an access token.")
+@click.option("--label", default="", show_default=False, help="Label all messages.  [default: moot in nomad pools]")
+@click.option(
+    "--tag", "tags", metavar="K=V", multiple=True, callback=pairs_of, help="A tag for every agent; repeatable."
+)
+@click.option(
+    "--timeout",
+    type=click.FloatRange(min=0.1),
+    metavar="SECONDS",
+    help="Give up if the agents' views do not converge in time.  [default: 30 + N]",
+)
+@click.option("--open", "in_browser", is_flag=True, help="Open the live page in the browser.")
+@click.option("--detach", is_flag=True, help="Leave the cluster running in the background until `moot cluster down`.")
+@json_option
+def up(timeout: float | None, in_browser: bool, detach: bool, as_json: bool, **options: Any) -> None:
+    """Start N agents, and report membership changes. Ctrl-C shuts the cluster down.
+
+    The exit code is 1 if the cluster does not become ready, or 128 + the signal number if startup is interrupted.
+    """
+    with exit_on_signal("the cluster has ended"), Cluster.start(_config(**options)) as cluster:
+        elapsed = _await_ready(cluster, timeout, quiet=as_json)
+        status = cluster.status()
+        agents = text.count(len(status.agents), "agent")
+        try:
+            if as_json:
+                print_json(status_json(status) | {"ready_seconds": round(elapsed, 3), "page": cluster.page()})
+            else:
+                click.echo(f"cluster {cluster.name} is ready: {agents}, {elapsed:.1f} s")
+                print_table(*table(status))
+                click.echo(f"live page: {cluster.page()}")
+            if in_browser:
+                webbrowser.open(cluster.page())
+            if detach:
+                cluster.detach()
+            else:
+                _report_changes(cluster, status, quiet=as_json)
+        except Interrupted:
+            click.echo(f"ending {agents}", err=True)
+
+
+@cluster.command(
+    "run", params=[param for param in up.params if param.name not in ("in_browser", "detach", "as_json")]
+)
+@click.argument("command", metavar="-- COMMAND...", nargs=-1, required=True)
+def run(timeout: float | None, command: tuple[str, ...], **options: Any) -> int:
+    """Run COMMAND with a temporary cluster, and exit with its code.
+
+    COMMAND gets the variables of `moot cluster env`, such as NOMAD_ADDR and MOOT_ADDR. Messages about the cluster
+    go to stderr. SIGINT, SIGTERM and SIGHUP are passed on to COMMAND.
+
+    The exit code is 128 + the signal number when a signal ended COMMAND, 127 when COMMAND does not exist, 126 when it
+    cannot be executed, and 1 when the cluster does not become ready.
+    """
+    with exit_on_signal("the cluster has ended"), Cluster.start(_config(**options)) as cluster:
+        elapsed = _await_ready(cluster, timeout, quiet=False)
+        status = cluster.status()
+        agents = text.count(len(status.agents), "agent")
+        click.echo(f"cluster {cluster.name} is ready: {agents}, {elapsed:.1f} s", err=True)
+        return exit_code_of(command, _variables(cluster, status.agents[0]))
+
+
+def exit_code_of(command: tuple[str, ...], variables: Mapping[str, str]) -> int:
+    """Run a command, forward signals to it, and return its exit code as a shell would.
+
+    No other thread may be running, or it could receive the signals. The signals stay blocked afterwards, so
+    that they cannot interrupt the cluster's shutdown.
+    """
+    watched = {*STOP_SIGNALS, signal.SIGCHLD}
+    before = signal.pthread_sigmask(signal.SIG_BLOCK, watched)
+    try:
+        pid = os.posix_spawnp(
+            command[0], command, os.environ | variables, setsigmask=before, setsigdef=IGNORED_BY_PYTHON
+        )
+    except OSError as error:
+        echo(f"moot: {command[0]} cannot be started: {error.strerror}", err=True)
+        return 127 if isinstance(error, FileNotFoundError) else 126
+    while True:
+        received = signal.sigwaitinfo(watched)
+        if received.si_signo == signal.SIGCHLD:
+            ended, status = os.waitpid(pid, os.WNOHANG)
+            if ended:
+                code = os.waitstatus_to_exitcode(status)
+                return code if code >= 0 else 128 - code
+        elif received.si_code <= 0:  # do not forward Ctrl-C, which the terminal also sends to the command
+            os.kill(pid, received.si_signo)
+
+
+def _config(
+    size: int, pool: Literal["nomad", "serf"] | None, with_serf: int, encrypt: bool, **fields: Any
+) -> ClusterConfig:
+    """Build a cluster configuration from the options. Raises UsageError."""
+    pool = pool or ("serf" if with_serf else "nomad")
+    keys = [new_key()] if encrypt else []
+    with usage_errors():
+        return ClusterConfig(size=size + with_serf, serf=with_serf, pool=pool, keys=keys, **fields)
+
+
+def _await_ready(cluster: Cluster, timeout: float | None, *, quiet: bool) -> float:
+    """Start the agents, wait until they agree, and return the elapsed seconds. Raises ClusterError."""
+    began = time.monotonic()
+    cluster.start_agents()
+    size = len(cluster.status().members)
+    within = timeout or 30.0 + size
+    show_progress = sys.stderr.isatty() and not quiet
+    while cluster.wait("agreed", 0.2, starting=True) is None:
+        counts = [sum(seen_as == "alive" for seen_as in view.values()) for view in cluster.status().views.values()]
+        if show_progress:
+            click.echo(f"\r{counts.count(size)} of {size} agents see all others ", nl=False, err=True)
+        if time.monotonic() - began > within:
+            raise ClusterError(f"the agents do not agree after {within:g} s; they see {counts} members alive")
+    if show_progress:
+        click.echo("\r" + " " * 40 + "\r", nl=False, err=True)
+    return time.monotonic() - began
+
+
+def _report_changes(cluster: Cluster, initial: ClusterStatus, *, quiet: bool) -> NoReturn:
+    """Print a line for each member whose status changes, until a signal arrives."""
+    before = majority(initial)
+    while True:
+        time.sleep(POLL_INTERVAL)
+        status = cluster.status()
+        now = majority(status)
+        for name, (seen_as, observers) in now.items():
+            if before.get(name) != now[name] and not quiet:
+                echo(f"{time.strftime('%T')} {name}: {seen_as} (seen by {observers} of {len(status.views)})")
+        before = now
+
+
+@cluster.command("status")
+@name_option
+@json_option
+def status(name: str | None, as_json: bool) -> None:
+    """Show the running clusters: their agents, addresses and faults."""
+    statuses = [find(chosen).status() for chosen in ([name] if name else running_clusters())]
+    if as_json:
+        print_json([status_json(status) for status in statuses])
+        return
+    if not statuses:
+        click.echo("no cluster is running; `moot cluster up 3` starts one")
+    for status in statuses:
+        running = sum(agent.state != "ended" for agent in status.agents)
+        encryption = "encrypted" if status.encrypted else "not encrypted"
+        agents = f"{running} of {text.count(len(status.agents), 'agent')} running"
+        click.echo(f"cluster {status.name}: {agents}, {status.pool} pool, {status.profile} profile, {encryption}")
+        print_table(*table(status))
+        _print_faults(status)
+
+
+def _print_faults(status: ClusterStatus) -> None:
+    if status.faults:
+        echo(f"faults: {'; '.join(status.faults)}")
+
+
+@cluster.command("views")
+@name_option
+def views(name: str | None) -> None:
+    """Show each agent's view of each member. Rows are agents, and columns are members.
+
+    Agents with the same view form a group. More than one group means that the agents disagree.
+    """
+    status = find(name).status()
+    click.echo("\n".join(matrix(status)))
+    _print_faults(status)
+
+
+@cluster.command("add")
+@click.argument("count", type=click.IntRange(1, 100), metavar="[N]", default=1)
+@click.option("--serf", is_flag=True, help="Add real serf agents.")
+@name_option
+def add(count: int, serf: bool, name: str | None) -> None:
+    """Start N more agents, which join the others."""
+    cluster = find(name)
+    names = cluster.do(f"add {count}{' serf' if serf else ''}").agents
+    click.echo(f"cluster {cluster.name}: added {', '.join(names)}")
+
+
+@cluster.command("logs")
+@click.argument("members", metavar="[MEMBERS]", default="all", shell_complete=complete_agent)
+@click.option("-f", "--follow", is_flag=True, help="Follow the logs until Ctrl-C.")
+@click.option("-n", "--lines", type=click.IntRange(0, 10_000), default=20, show_default=True, help="Lines per log.")
+@name_option
+def logs(members: str, follow: bool, lines: int, name: str | None) -> None:
+    """Show the logs of agents. MEMBERS is a name, a number, a range such as 1-3, a pattern, or a list of these."""
+    status = find(name).status()
+    with usage_errors():
+        chosen = select(members, [agent.name for agent in status.agents])
+    files = {agent: (Path(status.directory) / f"{agent}.log").open(errors="replace") for agent in chosen}
+    limit: int | None = lines
+    while True:
+        for agent, file in files.items():
+            prefix = f"{agent}: " if len(chosen) > 1 else ""
+            for line in deque(file, maxlen=limit):
+                echo(prefix + line.rstrip("\n"))
+        if not follow:
+            return
+        limit = None
+        time.sleep(POLL_INTERVAL / 5)
+
+
+@cluster.command("save")
+@click.argument("file", type=click.Path(dir_okay=False, writable=True, path_type=Path))
+@name_option
+def save(file: Path, name: str | None) -> None:
+    """Save a cluster's operations or history to FILE.
+
+    If FILE ends in .toml, the operations are saved as a scenario that `moot lab run` can replay. If it ends in
+    .jsonl, the history is saved for `moot lab judge` and the live page.
+    """
+    cluster = find(name)
+    if file.suffix == ".toml":
+        file.write_text(cluster.scenario())
+    elif file.suffix == ".jsonl":
+        file.write_text(cluster.history())
+    else:
+        raise click.UsageError("FILE must end with .toml for a scenario, or with .jsonl for a history")
+    echo(f"cluster {cluster.name}: saved {file}")
+
+
+def _variables(cluster: Cluster, agent: ClusterAgent) -> dict[str, str]:
+    """The environment variables that point API clients to this agent, with the token of an encrypted cluster."""
+    variables = {"NOMAD_ADDR": agent.url, "MOOT_ADDR": agent.url}
+    if token := cluster.token_for(agent.http):
+        variables |= {"NOMAD_TOKEN": token, "MOOT_TOKEN": token, "SERF_RPC_AUTH": token}
+    return variables
+
+
+@cluster.command("env")
+@name_option
+def env(name: str | None) -> None:
+    """Print a shell command that sets NOMAD_ADDR and MOOT_ADDR.
+
+    Both variables point to the first running agent. For an encrypted cluster, the command also sets NOMAD_TOKEN,
+    MOOT_TOKEN and SERF_RPC_AUTH. In sh, bash or zsh, run: eval "$(moot cluster env)"
+    """
+    cluster = find(name)
+    agent = next((agent for agent in cluster.status().members if agent.url and agent.state == "running"), None)
+    if agent is None:
+        raise click.ClickException(f"no agent of cluster {cluster.name} is running; try `moot chaos start 1`")
+    click.echo(f"export {' '.join(f'{key}={value}' for key, value in _variables(cluster, agent).items())}")
+
+
+@cluster.command("down")
+@name_option
+@click.option("--all", "everything", is_flag=True, help="Shut down all clusters.")
+def down(name: str | None, everything: bool) -> None:
+    """Shut down a cluster and all its agents."""
+    for cluster in map(find, running_clusters()) if everything else [find(name)]:
+        running = sum(not agent.has_ended for agent in cluster.status().agents)
+        cluster.end()
+        click.echo(f"cluster {cluster.name}: {text.count(running, 'agent')} ended")

@@ -1,0 +1,141 @@
+"""The output of `moot cluster status` and `views`: tables and JSON."""
+
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import click
+
+from moot.cli.console import COLOURS
+from moot.gossip import text
+from moot.lab.cluster.model import ClusterAgent, ClusterStatus
+from moot.lab.model.selectors import CLONE, natural, numbered
+
+HEAD = ["Name", "Status", "Seen by", "Gossip", "HTTP", "Pid"]
+SYMBOLS = {"alive": "+", "suspect": "s", "leaving": "<", "left": "-", "failed": "x"}
+LEGEND = "+ alive   s suspect   < leaving   - left   x failed   . unknown"
+SPACED_MAX = 30
+"""Above this many members, the matrix omits the spaces between columns to fit the terminal."""
+NAMES_MAX = 5
+"""If a group has more agents than this, they are listed by number instead of by name."""
+
+
+def status_json(status: ClusterStatus) -> dict[str, Any]:
+    """Describe a cluster for `--json`: its agents, their views, and the groups of agents whose views match."""
+    return {
+        "cluster": status.name,
+        "pool": status.pool,
+        "profile": status.profile,
+        "encrypted": status.encrypted,
+        "faults": status.faults,
+        "agents": [
+            {
+                "name": agent.name,
+                "member": agent.member,
+                "kind": agent.kind,
+                "state": agent.state,
+                "pid": agent.pid,
+                "gossip": agent.gossip if agent.kind != "client" else None,
+                "http": agent.url or None,
+                "rpc": agent.rpc,
+                "view": status.views.get(agent.name),
+            }
+            for agent in status.agents
+        ],
+        "groups": groups(status),
+    }
+
+
+def majority(status: ClusterStatus) -> dict[str, tuple[str, int]]:
+    """For each member, the most commonly reported status and the number of agents that report it."""
+    result = {}
+    for name in _subjects(status):
+        counts = Counter(view.get(name, "unknown") for view in status.views.values())
+        result[name] = counts.most_common(1)[0] if counts else ("unknown", 0)
+    return result
+
+
+def table(status: ClusterStatus) -> tuple[Sequence[str], list[list[str]]]:
+    """The header and the rows of a table of all members, clones and clients."""
+    agents = {agent.name: agent for agent in status.agents}
+    rows = [
+        [name, seen_as, f"{observers}/{len(status.views)}", *_process_cells(agents.pop(name, None))]
+        for name, (seen_as, observers) in majority(status).items()
+    ]
+    for name, agent in agents.items():
+        rows.append([name, "client" if agent.kind == "client" else "clone", "", *_process_cells(agent)])
+    return HEAD, rows
+
+
+def _process_cells(agent: ClusterAgent | None) -> list[str]:
+    if agent is None:
+        return ["", "", ""]
+    process = str(agent.pid) if agent.state == "running" else agent.state
+    return [agent.gossip if agent.kind != "client" else "", agent.url or "(serf)", process]
+
+
+def _subjects(status: ClusterStatus) -> list[str]:
+    """The names of the cluster's own members (without clones), followed by any external members that they see."""
+    own = [agent.name for agent in status.members if CLONE not in agent.name]
+    others = {name for view in status.views.values() for name in view} - set(own)
+    return own + sorted(others, key=natural)
+
+
+def matrix(status: ClusterStatus) -> list[str]:
+    """Lines that show each agent's view of each member, and which agents agree."""
+    subjects = _subjects(status)
+    gap = " " if len(subjects) <= SPACED_MAX else ""
+    digits = len(str(len(subjects)))
+    numbers = [f"{number:>{digits}}" for number in range(1, len(subjects) + 1)]
+    names = [f"{number} {text.printable(agent.name)}" for number, agent in enumerate(status.members, 1)]
+    label = max(map(len, names))
+    lines = [f"{'':<{label}} {gap.join(row)}" for row in zip(*numbers, strict=True)]
+    for name, agent in zip(names, status.members, strict=True):
+        view = status.views.get(agent.name)
+        if view is None:
+            lines.append(f"{name:<{label}} ({agent.state})")
+            continue
+        lines.append(f"{name:<{label}} {gap.join(_cell(view.get(subject, '')) for subject in subjects)}")
+    known = {agent.name for agent in status.members}
+    outsiders = [f"{number} {text.printable(name)}" for number, name in enumerate(subjects, 1) if name not in known]
+    return [*lines, *outsiders, LEGEND, *_agreement(status)]
+
+
+def _cell(status: str) -> str:
+    symbol = SYMBOLS.get(status, ".")
+    return click.style(symbol, fg=COLOURS[status]) if status in COLOURS else symbol
+
+
+def groups(status: ClusterStatus) -> list[list[str]]:
+    """Group the agents whose views match, with the largest group first.
+
+    A view can omit a failed or left member and still match: the agent may have joined after that member was gone.
+    """
+    result: list[list[str]] = []
+    for name, view in status.views.items():
+        group = next((names for names in result if _agree(status.views[names[0]], view)), None)
+        if group is None:
+            result.append([name])
+        else:
+            group.append(name)
+    return sorted(result, key=len, reverse=True)
+
+
+def _agree(view: Mapping[str, str], other: Mapping[str, str]) -> bool:
+    pairs = [{view.get(name), other.get(name)} for name in view.keys() | other.keys()]
+    return all(len(pair) == 1 or pair in ({None, "failed"}, {None, "left"}) for pair in pairs)
+
+
+def _agreement(status: ClusterStatus) -> list[str]:
+    agreeing = groups(status)
+    if len(agreeing) == 1:
+        return [
+            f"all {len(agreeing[0])} running agents agree" if len(agreeing[0]) > 1 else "only one agent is running"
+        ]
+    numbers = {agent.name: number for number, agent in enumerate(status.members, 1)}
+    lines = []
+    for number, names in enumerate(agreeing, 1):
+        alive = sum(seen_as == "alive" for seen_as in status.views[names[0]].values())
+        agents = ", ".join(names) if len(names) <= NAMES_MAX else numbered([numbers[name] for name in names])
+        lines.append(f"group {number}: {agents}: {alive} alive")
+    return lines

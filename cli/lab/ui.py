@@ -1,0 +1,84 @@
+"""`moot ui`: shows a running cluster or recorded runs in the browser."""
+
+import signal
+import webbrowser
+from collections.abc import Sequence
+from pathlib import Path
+
+import click
+import trio
+
+from moot.cli.console import echo, inspected, json_option, print_json
+from moot.http.client.api import Unreachable
+from moot.http.client.inspection import member_list
+from moot.lab.cluster.client import find
+from moot.lab.page.recorded import RecordedRuns, find_histories
+from moot.lab.page.remote import TIMEOUT, RemotePool
+from moot.lab.page.server import Page, listen
+
+
+@click.command("ui")
+@click.argument("path", required=False, type=click.Path(exists=True, path_type=Path), metavar="[FILE|FOLDER]")
+@click.option("--name", metavar="NAME", help="The cluster to show, if several are running.")
+@click.option("--address", "addresses", metavar="URL", multiple=True, help="Follow this agent instead; repeatable.")
+@click.option("--port", type=click.IntRange(1, 65_535), help="Port to serve on.  [default: 4640 or next free]")
+@click.option("--open", "in_browser", is_flag=True, help="Open the page in the browser.")
+@json_option
+def ui(
+    path: Path | None, name: str | None, addresses: Sequence[str], port: int | None, in_browser: bool, as_json: bool
+) -> None:
+    """Show a pool in the browser: a running cluster, recorded runs from a file or folder, or remote agents.
+
+    On the page you can inject and repair faults, replay events at any speed, and see why a member has its status.
+    For remote agents, which can also be real Nomad or Consul, the page is read-only and shows only their views.
+    """
+    if sum(map(bool, (path, name, addresses))) > 1:
+        raise click.UsageError("FILE|FOLDER, --name and --address are mutually exclusive")
+    if path is not None:
+        trio.run(_serve, RecordedRuns(find_histories(path)), port or 0, in_browser, as_json)
+    elif addresses:
+        trio.run(_serve, RemotePool(addresses, _observers(addresses)), port or 0, in_browser, as_json)
+    else:
+        _show(find(name).page(port or 0), in_browser, as_json)
+
+
+def _observers(addresses: Sequence[str]) -> list[str]:
+    """The member names of the agents that respond now. Raises ClickException if none does, or if one refuses."""
+    names = []
+    unreachable = []
+    for address in addresses:
+        try:
+            with inspected(address, TIMEOUT) as client:
+                names.append(member_list(client).observer)
+        except click.ClickException as error:
+            if not isinstance(error.__cause__, Unreachable):
+                raise
+            unreachable.append(error)
+    if not names:
+        raise unreachable[0]
+    for failure in unreachable:
+        echo(f"warning: {failure.message} The page will show it when it responds.", err=True)
+    return names
+
+
+async def _serve(source: RecordedRuns | RemotePool, port: int, in_browser: bool, as_json: bool) -> None:
+    """Serve the page until SIGINT or SIGTERM."""
+    page = Page(source.handlers)
+    server, address = await listen(page, port=port)
+    with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM) as signals:
+        async with trio.open_nursery() as nursery:
+            await nursery.start(server.serve)
+            if isinstance(source, RemotePool):
+                nursery.start_soon(source.run)
+            _show(f"http://{address}/#{page.token}", in_browser, as_json)
+            async for _ in signals:
+                nursery.cancel_scope.cancel()
+
+
+def _show(url: str, in_browser: bool, as_json: bool) -> None:
+    if as_json:
+        print_json({"url": url})
+    else:
+        click.echo(url)
+    if in_browser:
+        webbrowser.open(url)

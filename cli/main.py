@@ -1,0 +1,137 @@
+"""The `moot` command. Subcommands are imported on demand, so that `moot members` loads neither trio nor the engine.
+
+Exit codes: 0 success, 1 failure, 2 wrong usage, 130 interrupted with Ctrl-C.
+"""
+
+import gc
+import importlib
+import io
+import os
+import sys
+from collections.abc import Sequence
+from typing import NoReturn
+
+import click
+
+from moot import __version__
+from moot.gossip.errors import GossipError
+from moot.gossip.text import printable_lines
+
+INTERRUPTED = 130
+
+COMMANDS: dict[str, tuple[str, str]] = {
+    "agent": ("agent", "Run an agent."),
+    "members": ("pool.members", "List the members of the pool."),
+    "why": ("pool.why", "Diagnose problems with the pool, and suggest fixes."),
+    "view": ("pool.members", "Show what one agent knows about each member."),
+    "events": ("pool.events", "Follow what happens in the pool."),
+    "monitor": ("pool.events", "Follow the log of an agent."),
+    "join": ("pool.members", "Make an agent join a pool."),
+    "leave": ("pool.members", "Make an agent leave its pool and exit."),
+    "force-leave": ("pool.members", "Mark failed members as left."),
+    "info": ("pool.members", "Show the addresses, state and counters of an agent."),
+    "event": ("pool.events", "Send a user event to the pool."),
+    "query": ("pool.events", "Send a query to the pool, and print the responses."),
+    "keys": ("pool.keys", "List and change the encryption keys of the pool."),
+    "keygen": ("pool.keys", "Generate an encryption key."),
+    "rtt": ("pool.members", "Estimate the round-trip time between two members."),
+    "tags": ("pool.members", "Show or change the tags of an agent."),
+    "config": ("agent", "Check and show the configuration of an agent."),
+    "cluster": ("lab.cluster", "Run a cluster of agents on this machine."),
+    "chaos": ("lab.chaos", "Inject faults into a running cluster, and repair them."),
+    "lab": ("lab.scenarios", "Run chaos tests on real or simulated agents."),
+    "ui": ("lab.ui", "Show a running cluster or a recorded run in the browser."),
+    "demo": ("lab.demo", "Watch a pool form, lose a member, and detect the failure."),
+}
+"""For each command, its module in `moot.cli` and a line of help."""
+
+
+class LazyGroup(click.Group):
+    """A Click group that imports a command only when it is run. Help and completion use placeholders."""
+
+    def list_commands(self, ctx: click.Context) -> list[str]:
+        return list(self.commands)  # unsorted
+
+    def resolve_command(
+        self, ctx: click.Context, args: list[str]
+    ) -> tuple[str | None, click.Command | None, list[str]]:
+        name, _, rest = super().resolve_command(ctx, args)
+        return name, load_command(name) if name else None, rest
+
+
+def load_command(name: str) -> click.Command:
+    gc.disable()  # imports create many objects, but hardly any garbage
+    try:
+        module = importlib.import_module(f"moot.cli.{COMMANDS[name][0]}")
+    finally:
+        gc.enable()
+    command: click.Command = getattr(module, name.replace("-", "_"))
+    return command
+
+
+@click.group(
+    cls=LazyGroup,
+    commands=[click.Command(name, short_help=summary) for name, (_, summary) in COMMANDS.items()],
+    context_settings={
+        "help_option_names": ["-h", "--help"],
+        "max_content_width": 100,
+        "color": False if os.environ.get("NO_COLOR") else None,
+    },
+)
+@click.version_option(__version__, prog_name="moot", message="%(prog)s %(version)s")
+def cli() -> None:
+    """A gossip-pool agent that speaks memberlist and Serf and serves Nomad's agent API.
+
+    Start with `moot demo`, or with `moot cluster up 3 --detach` and `moot members`.
+
+    Commands that call an agent take its HTTP address from --address URL, MOOT_ADDR, NOMAD_ADDR or the running local
+    cluster; the default is http://127.0.0.1:4646. MOOT_TOKEN is the access token. NOMAD_CACERT and the other
+    TLS variables work as in Nomad.
+
+    `moot members`, `moot why` and `moot ui --address` also read from real Nomad and Consul, and never change them.
+    They use NOMAD_TOKEN, CONSUL_HTTP_ADDR, CONSUL_HTTP_TOKEN and the TLS variables of each.
+    """
+
+
+def main(arguments: Sequence[str] | None = None) -> NoReturn:
+    """Run one command line, and exit with its exit code."""
+    for stream in (sys.stdout, sys.stderr):
+        if isinstance(stream, io.TextIOWrapper):
+            # names from the network may have characters that the terminal's encoding lacks
+            stream.reconfigure(errors="backslashreplace")
+    code = run(arguments)
+    gc.freeze()  # skip the final garbage collection to exit faster
+    sys.exit(code)
+
+
+def run(arguments: Sequence[str] | None = None) -> int:
+    """Run one command line, and return its exit code. Errors are printed on stderr."""
+    try:
+        result = cli.main(arguments, prog_name="moot", standalone_mode=False)
+        if sys.stdout is not None:  # None if the process was started with stdout closed
+            sys.stdout.flush()
+    except click.exceptions.NoArgsIsHelpError as error:
+        error.show()
+        return error.exit_code
+    except click.UsageError as error:
+        command = error.ctx.command_path if error.ctx else "moot"
+        return _fail(f"{error.format_message()}\nTry `{command} --help`.", error.exit_code)
+    except (click.Abort, KeyboardInterrupt):
+        return INTERRUPTED
+    except click.ClickException as error:
+        return _fail(error.format_message(), error.exit_code)
+    except GossipError as error:
+        return _fail(str(error))
+    except OSError as error:
+        if sys.stdout is not None:  # discard buffered output, or Python would try to flush it again at exit
+            os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+        if isinstance(error, BrokenPipeError):  # as with `| head`
+            return 1
+        file = f"{error.filename}: " if error.filename is not None else ""
+        return _fail(f"{file}{error.strerror or error}")
+    return result if isinstance(result, int) else 0
+
+
+def _fail(message: str, code: int = 1) -> int:
+    click.echo(f"moot: {printable_lines(message)}", err=True)  # errors quote files and responses
+    return code

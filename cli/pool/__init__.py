@@ -1,0 +1,1 @@
+"""Commands that ask or change a running pool through one of its agents."""

@@ -1,0 +1,225 @@
+"""Events, queries and logs: `moot event`, `events`, `query` and `monitor`."""
+
+import json
+import time
+from base64 import b64decode
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import closing
+from datetime import datetime
+from typing import Any
+
+import click
+
+from moot.cli.console import (
+    address_option,
+    client_options,
+    complete_member,
+    echo,
+    full_names,
+    input_of,
+    inspected,
+    json_option,
+    names_of,
+    pairs_of,
+    parsed_by,
+    print_json,
+)
+from moot.gossip.faults.amounts import seconds
+from moot.gossip.text import count, printable
+from moot.http.client.api import ApiClient, EventFollower, Unreachable
+from moot.http.client.inspection import member_list
+
+RECONNECT_INTERVAL = 1.0
+
+
+def _since(text: str) -> str:
+    if text.isdigit():
+        raise click.UsageError(f"--since needs a unit, as in {text}s or {text}m")
+    return text
+
+
+def _timeout(text: str) -> float:
+    if (timeout := seconds(text)) < 0.01:
+        raise click.UsageError("--timeout must be at least 10ms")
+    return timeout
+
+
+@click.command("event")
+@click.argument("name")
+@click.argument("payload", default="")
+@click.option("--coalesce", is_flag=True, help="Let members skip this event if a newer one has the same name.")
+@client_options(changes=True)
+def event(name: str, payload: str, coalesce: bool, client: ApiClient, as_json: bool) -> None:
+    """Send a user event to every member of the pool.
+
+    PAYLOAD is text, or - for standard input. Name and payload are limited to about 470 bytes (512 once encoded).
+    The command does not wait for delivery.
+    """
+    content = input_of(payload)
+    client.event(name, content, coalesce=coalesce)
+    if as_json:
+        print_json({"name": name, "size": len(content), "coalesce": coalesce})
+    else:
+        echo(f"event {name} sent with {count(len(content), 'byte')}")
+
+
+@click.command("events")
+@click.option("--kind", "kinds", metavar="KIND", multiple=True, help="An event kind, such as joined; repeatable.")
+@click.option(
+    "--member",
+    "members",
+    metavar="NAME",
+    multiple=True,
+    shell_complete=complete_member,
+    help="Only events about this member; repeatable.",
+)
+@click.option(
+    "--since", metavar="TIME", default="", type=_since, help="A duration such as 5m, an event id, or `start`."
+)
+@click.option("--no-follow", is_flag=True, help="Print past events and exit.")
+@click.option("--count", "limit", type=click.IntRange(min=1), metavar="N", help="Exit after N events.")
+@client_options()
+def events(
+    kinds: Sequence[str],
+    members: Sequence[str],
+    since: str,
+    no_follow: bool,
+    limit: int | None,
+    client: ApiClient,
+    as_json: bool,
+) -> None:
+    """Follow what happens in the pool, as one agent sees it, until Ctrl-C.
+
+    With --json, each line is a JSON object; see docs/events.md. If the connection is lost, the command reconnects and
+    resumes where it left off. If the agent has discarded events in the meantime, a `gap` event is printed.
+    """
+    since = since or ("start" if no_follow else "")
+    is_duration = since[-1:] in ("s", "m", "h")
+    known = member_list(client).members if members else []
+    full = {name: member["Name"] for member in known for name in names_of(member)}
+    query = [("kind", kind) for kind in kinds]
+    query += [("member", full.get(name, name)) for name in members]  # allow unknown names, which may join later
+    query += [("since" if is_duration else "after", since)] if since else []
+    query += [("follow", "false")] if no_follow else []
+    for number, event in enumerate(_reconnecting(EventFollower(client, query)), 1):
+        click.echo(json.dumps(event) if as_json else event_line(event))
+        if number == limit:
+            return
+
+
+def _reconnecting(follower: EventFollower) -> Iterator[Mapping[str, Any]]:
+    """Yield events, and reconnect as needed. Raises Unreachable if the first connection fails."""
+    was_connected = False
+    while True:
+        try:
+            yield from follower
+            return
+        except Unreachable as error:
+            if follower.is_connected:
+                echo(f"moot: {error!s} Trying again.", err=True)
+            elif not was_connected:
+                raise
+            was_connected = True
+        time.sleep(RECONNECT_INTERVAL)
+
+
+def event_line(event: Mapping[str, Any]) -> str:
+    """An event as text, such as `12:03:04 suspected  web-2.global 10.0.0.2:4648 accused by web-1.global`."""
+    clock = datetime.fromisoformat(event["time"]).astimezone().strftime("%H:%M:%S")
+    if event["kind"] == "gap":
+        parts = [count(event["lost"], "event is", "events are") if event.get("lost") else "events may be", "missing"]
+    else:
+        member = event.get("member")
+        parts = [member["name"], member["address"]] if member else [event["name"]]
+        labels = {
+            "accuser": "accused by",
+            "sender": "from",
+            "other": "also claimed by",
+            "flaps": "flaps:",
+            "reason": "because",
+        }
+        parts += [f"{label} {event[key]}" for key, label in labels.items() if event.get(key)]
+        if event.get("text"):
+            parts.append(repr(event["text"]))
+        elif event.get("payload"):
+            parts.append("with a binary payload; see --json")
+    return f"{clock} {event['kind']:<10} {' '.join(map(printable, parts))}"
+
+
+@click.command("query")
+@click.argument("name")
+@click.argument("payload", default="")
+@click.option(
+    "--node",
+    "nodes",
+    metavar="NAME",
+    multiple=True,
+    shell_complete=complete_member,
+    help="Ask only this member; repeatable.",
+)
+@click.option(
+    "--tag",
+    "tags",
+    metavar="KEY=RE",
+    multiple=True,
+    callback=pairs_of,
+    help="Ask only members whose tag matches; repeatable. RE may match any part of the value.",
+)
+@click.option("--timeout", type=parsed_by(_timeout), metavar="TIME", help="[default: depends on pool size]")
+@click.option(
+    "--relay-factor",
+    type=click.IntRange(0, 255),
+    default=0,
+    metavar="N",
+    help="Also relay each response through N other members, in case packets are lost.",
+)
+@client_options()
+def query(
+    name: str,
+    payload: str,
+    nodes: Sequence[str],
+    timeout: float | None,
+    client: ApiClient,
+    as_json: bool,
+    **options: object,
+) -> None:
+    """Send a query to every member of the pool, and print the responses as they arrive.
+
+    PAYLOAD is text, or - for standard input. With --json, each line is an object whose type is `asked`, `ack`,
+    `response` or `done`. The exit code is 0 even if no member responds.
+    """
+    nodes = full_names(client, nodes) if nodes else ()
+    replies = client.query(name, input_of(payload), nodes=nodes, timeout=timeout or 0.0, **options)
+    with closing(replies):
+        for reply in replies:
+            click.echo(json.dumps(reply) if as_json else reply_text(reply))
+
+
+def reply_text(reply: Mapping[str, Any]) -> str:
+    """Format a reply to a query. Multi-line text starts on the line after the member's name."""
+    sender = printable(reply.get("from", ""))
+    match reply["type"]:
+        case "asked":
+            return f"waiting up to {reply['timeout']:g} s for responses"
+        case "ack":
+            return f"{sender} received the query"
+        case "done":
+            return f"{count(reply['acks'], 'ack')}, {count(reply['responses'], 'response')}"
+    if "text" not in reply:
+        return f"{sender}: {count(len(b64decode(reply['payload'])), 'byte')}; see --json"
+    lines = [printable(line) for line in reply["text"].splitlines()]
+    return f"{sender}: {''.join(lines)}" if len(lines) < 2 else "\n  ".join([f"{sender}:", *lines])
+
+
+@click.command("monitor")
+@click.option("--log-level", metavar="LEVEL", default="info", help="Lowest level to show, from trace to error.")
+@address_option
+@json_option
+def monitor(log_level: str, address: str | None, as_json: bool) -> None:
+    """Follow the log of a moot or Nomad agent until Ctrl-C, or until the agent exits."""
+    with inspected(address) as client:
+        if client.product == "consul":
+            raise click.ClickException(f"the agent at {client.url} is real Consul; use `consul monitor`")
+        for line in client.log([("log_level", log_level), ("log_json", json.dumps(as_json))]):
+            click.echo(line if as_json else printable(line))
+    raise click.ClickException("the log has ended, because the agent is exiting")

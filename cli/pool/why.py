@@ -1,0 +1,216 @@
+"""`moot why`: diagnose a pool's problems and suggest commands to fix them."""
+
+import os
+import socket
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, suppress
+from typing import Final
+
+import click
+from msgspec.structs import replace
+
+from moot.cli.console import (
+    address_option,
+    complete_member,
+    echo,
+    full_name,
+    inspected,
+    json_option,
+    print_json,
+    print_wrapped,
+)
+from moot.cli.pool.diagnoses import PORT_ANSWERS, Facts, Problem, Row, abridge, find_problems
+from moot.gossip.errors import GossipError
+from moot.gossip.text import count, printable
+from moot.http.client.api import ApiClient, ApiError, EventFollower, Unreachable
+from moot.http.client.inspection import Member, leader_problem, member_list
+from moot.http.situations import explain, situations
+from moot.lab.cluster.access import cluster_token
+
+SINCE: Final = "5m"
+"""How far back to look for events."""
+PING: Final = "_serf_ping"
+"""A query that every agent acknowledges, including real serf agents."""
+PING_TIMEOUT: Final = 2.0
+PORT_TIMEOUT: Final = 1.0
+PORTS_MAX: Final = 64
+"""Maximum number of members whose ports are probed."""
+NO_ANSWER: Final = "does not answer"
+
+
+class AgentUnavailable(click.ClickException):
+    exit_code = 2
+
+
+@click.command("why")
+@click.argument("member", required=False, shell_complete=complete_member)
+@address_option
+@json_option
+def why(member: str | None, address: str | None, as_json: bool) -> int:
+    """Diagnose problems with the pool or one member, and suggest commands to fix them.
+
+    --address can also point to real Nomad or Consul, which this command only reads from, or to a serf agent's RPC
+    port. The exit code is 1 if a problem is found, and 2 if the agent cannot be queried.
+    """
+    try:
+        facts = _with_ports(_ask(address))
+        name = full_name(facts.observer, facts.members.values(), member) if member else ""
+    except (click.ClickException, GossipError) as error:
+        raise AgentUnavailable(str(error)) from None
+    unchecked = _unchecked(facts)
+    problems = [
+        problem for problem in find_problems(facts) if not name or name in (*problem.members, *problem.others)
+    ]
+    if as_json:
+        listing = [
+            {
+                "situation": problem.situation,
+                "members": problem.members,
+                "text": explain(problem.situation),
+                "evidence": problem.evidence,
+                "command": problem.command(facts),
+            }
+            for problem in problems
+        ]
+        print_json({"observer": facts.observer, "findings": listing, "unchecked": unchecked})
+    else:
+        summary = count(len(problems), "problem") if problems else "no problem"
+        subject = f" with {name}" if name else ""
+        echo(f"{facts.observer} sees {count(len(facts.members), 'member')} and {summary}{subject}")
+        _print(facts, problems, unchecked)
+    return int(bool(problems))
+
+
+def _print(facts: Facts, problems: Sequence[Problem], unchecked: Sequence[str]) -> None:
+    for problem in problems:
+        situation = situations()[problem.situation]
+        click.echo(f"\n{click.style(printable(abridge(problem.members)), bold=True)}: {situation['is']}")
+        print_wrapped("  ", situation["why"])
+        print_wrapped("  Evidence: ", printable(problem.evidence))
+        if command := problem.command(facts):
+            echo(f"  Run: {command}")
+    if unchecked:
+        click.echo("\nNot checked:")
+    for line in unchecked:
+        print_wrapped("  ", printable(line))
+
+
+def _ask(address: str | None) -> Facts:
+    """Ask an agent of any product about its pool. Raises ClickException."""
+    try:
+        with inspected(address) as client:
+            return _ask_moot(client, address or "") if client.product == "moot" else _ask_nomad_or_consul(client)
+    except click.ClickException as error:
+        cause = error.__cause__  # serf has no HTTP API, so try its RPC if the port speaks something else
+        if isinstance(cause, Unreachable) and cause.is_other_protocol and cause.url.startswith("http://"):
+            return _ask_serf(cause.url.removeprefix("http://"), cause)
+        raise
+
+
+def _ask_moot(client: ApiClient, address: str) -> Facts:
+    listed = member_list(client)
+    members = _by_name(listed.members)
+    try:
+        rows = client.view()["members"]
+    except ApiError as error:
+        if error.status != 501:
+            raise
+        return Facts(observer=listed.observer, members=members)  # a client-only agent has only its server's list
+    missing = {name for name, member in members.items() if member["Status"] == "alive"}
+    for _ in range(2):  # tolerate one lost packet
+        if missing:
+            with closing(client.query(PING, timeout=PING_TIMEOUT)) as replies:
+                missing -= {reply["from"] for reply in replies if reply["type"] == "ack"}
+    summary = client.agent()
+    return Facts(
+        observer=listed.observer,
+        address=address,
+        members=members,
+        view={row["name"]: row for row in rows},
+        unanswered=sorted(missing),
+        events=list(EventFollower(client, [("since", SINCE), ("follow", "false")])),
+        join_errors=summary["join_errors"],
+        lost_address=summary.get("lost_address", ""),  # older agents do not report it
+    )
+
+
+def _ask_nomad_or_consul(client: ApiClient) -> Facts:
+    facts = Facts(observer=client.url, product=client.product, address=client.url, members={})
+    problem = leader_problem(client)
+    try:
+        listed = member_list(client)
+    except ApiError as error:
+        if problem and error.status != 403:  # a client agent needs its servers to list members or to check a token
+            return replace(facts, leader_problem=problem)
+        raise
+    if problem:  # meanwhile an election may have ended, or a client may have switched to another server
+        problem = leader_problem(client)
+    return replace(facts, observer=listed.observer, members=_by_name(listed.members), leader_problem=problem)
+
+
+def _ask_serf(address: str, error: Unreachable) -> Facts:
+    """Fetch a serf agent's name and members. Reports `error` if no serf agent is at the address."""
+    from moot.agent.serf_rpc.client import RpcClient, RpcError
+
+    key = cluster_token(address) or os.environ.get("SERF_RPC_AUTH", "")
+    try:
+        with RpcClient(address, key, timeout=5.0) as serf:
+            name, members = serf.stats()["agent"]["name"], serf.members()
+    except RpcError as refusal:
+        raise click.ClickException(f"{address}: {refusal}; set SERF_RPC_AUTH to the agent's RPC key") from None
+    except (OSError, GossipError, ValueError):
+        raise click.ClickException(f"{error} For a serf agent, give its RPC port, 7373 by default.") from None
+    rows = [
+        {
+            "Name": member.name,
+            "Addr": member.address.host,
+            "Port": member.address.port,
+            "Status": member.status,
+            "Tags": dict(member.tags),
+        }
+        for member in members
+    ]
+    return Facts(observer=name, product="serf", address=address, members=_by_name(rows))
+
+
+def _by_name(members: Sequence[Member]) -> dict[str, Member]:
+    return {member["Name"]: member for member in members}
+
+
+def _gone(facts: Facts) -> list[str]:
+    return [name for name, member in facts.members.items() if member["Status"] in ("failed", "left")]
+
+
+def _with_ports(facts: Facts) -> Facts:
+    """Probe the gossip ports of failed and left members, and those of the other servers if there is no leader."""
+    servers = [name for name in facts.raft_peers if name != facts.observer] if facts.leader_problem else []
+    names = list(dict.fromkeys([*servers, *_gone(facts)]))[:PORTS_MAX]
+    with ThreadPoolExecutor(PORTS_MAX) as pool:
+        return replace(facts, ports=dict(pool.map(_probe_port, [facts.members[name] for name in names])))
+
+
+def _unchecked(facts: Facts) -> list[str]:
+    """A line for each check that could not be run."""
+    lines = []
+    if not facts.members:
+        lines.append("the members, because the agent cannot list them without its servers; ask a server instead")
+    if not facts.view:  # only moot's servers have a detailed view
+        lines.append("events, lost packets and keys, which only moot agents report")
+    if silent := [name for name in _gone(facts) if facts.ports.get(name, NO_ANSWER) == NO_ANSWER]:
+        lines.append(f"whether these agents are running, because their ports did not answer: {abridge(silent)}")
+    return lines
+
+
+def _probe_port(member: Row) -> tuple[str, str]:
+    """Return a member's name and its gossip port's state. A paused process accepts connections but never answers."""
+    try:
+        with socket.create_connection((member["Addr"], member["Port"]), PORT_TIMEOUT) as connection:
+            with suppress(ConnectionError):
+                connection.sendall(b"GET / HTTP/1.0\r\n\r\n")  # any running agent rejects this at once
+                connection.recv(1)
+            return member["Name"], PORT_ANSWERS
+    except ConnectionRefusedError:
+        return member["Name"], "refuses connections"
+    except OSError:
+        return member["Name"], NO_ANSWER

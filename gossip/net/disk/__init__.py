@@ -1,0 +1,1 @@
+"""A node's files: its snapshot and its keyring."""

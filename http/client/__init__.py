@@ -1,0 +1,1 @@
+"""Clients of the HTTP API. They load neither trio nor the engine, so that commands start fast."""

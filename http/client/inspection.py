@@ -1,0 +1,150 @@
+"""Reads the members and the leader from a moot, Nomad or Consul agent. Every request here is a GET."""
+
+import os
+from collections.abc import Mapping
+from typing import Any, Final, NamedTuple
+from urllib.parse import urlsplit
+
+from moot.gossip.errors import ConfigError
+from moot.http.client.api import ApiClient, ApiError, NotAnAgent, Product, Unreachable, Untrusted
+from moot.http.client.environment import client_of, consul_url, is_consul_address
+from moot.lab.model.selectors import natural
+
+Member = dict[str, Any]
+"""An entry of Nomad's /v1/agent/members."""
+
+MEMBER_KEYS: Final = {"Name", "Addr", "Port", "Status", "Tags"}
+CONSUL_STATUSES: Final = {0: "none", 1: "alive", 2: "leaving", 3: "left", 4: "failed"}
+"""Consul reports Serf's statuses as numbers."""
+LEADER_TIMEOUT: Final = 3.0
+"""How long a leader may take to respond, in seconds. Raft replaces a leader that is silent for 1 to 10 s."""
+LEADER_READS: Final[Mapping[Product, tuple[str, Mapping[str, str]]]] = {
+    "nomad": ("/v1/status/leader", {}),
+    "consul": ("/v1/catalog/node/moot", {"consistent": ""}),
+}
+"""For each product, a small read that only a working leader can answer. Consul's node need not exist."""
+
+
+class MemberList(NamedTuple):
+    """The members as one agent sees them, sorted by name.
+
+    `node`, `region` and `datacenter` describe that agent. A Nomad client passes on the list of one of its servers.
+    """
+
+    node: str
+    region: str
+    datacenter: str
+    members: list[Member]
+
+    @property
+    def observer(self) -> str:
+        """The agent's name as a member, which includes the region in a nomad pool."""
+        with_region = f"{self.node}.{self.region}"
+        return with_region if any(member["Name"] == with_region for member in self.members) else self.node
+
+
+def identify(address: str, timeout: float, variables: Mapping[str, str] = os.environ) -> ApiClient:
+    """Find out which product serves an address, and return a client with that product's token and TLS settings.
+
+    No token is sent before the product is known. `timeout` is in seconds. Raises ApiError, ConfigError for unusable
+    files, and ValueError for an invalid address.
+    """
+    url = consul_url(address, variables) if is_consul_address(address, variables) else address
+    product = _product_at(url, timeout, variables)
+    return client_of(consul_url(url, variables) if product == "consul" else url, timeout, variables, product)
+
+
+def _product_at(url: str, timeout: float, variables: Mapping[str, str]) -> Product:
+    """Try the TLS variables of Nomad, which moot shares, and those of Consul. An operator may have set both."""
+    has_only_consul_ca = "CONSUL_CACERT" in variables and "NOMAD_CACERT" not in variables
+    guesses: list[Product] = ["nomad", "consul"]
+    if is_consul_address(url, variables) or has_only_consul_ca:
+        guesses.reverse()
+    failures: list[Exception] = []
+    for guess in guesses:
+        try:
+            return _product_of(client_of(url, timeout, variables, guess, anonymous=True))
+        except (Untrusted, ConfigError) as error:  # the wrong CA, or an unusable file that the other may not need
+            failures.append(error)
+    raise failures[0]
+
+
+def _product_of(client: ApiClient) -> Product:
+    """Tell the products apart by requests that an agent answers at once, without a token and without its servers."""
+    try:
+        if "openapi" in client.get("/v1/moot/openapi", dict):
+            return "moot"
+    except ApiError as error:
+        if error.status != 404:
+            raise
+    if _status_of(client, "/v1/kv/") == 400:  # the name of a key is missing
+        return "consul"
+    if _status_of(client, "/v1/agent/servers") in (200, 403, 501):  # a client, a client with ACLs, a server
+        return "nomad"
+    raise NotAnAgent(client.url)
+
+
+def _status_of(client: ApiClient, path: str) -> int:
+    try:
+        client.request("GET", path)
+    except Unreachable:
+        raise
+    except ApiError as error:
+        return error.status
+    return 200
+
+
+def member_list(client: ApiClient) -> MemberList:
+    """Ask an agent for its members. Consul's are converted to Nomad's format. Raises ApiError."""
+    try:
+        found = _consul_members(client) if client.product == "consul" else _nomad_members(client)
+        found.members.sort(key=lambda member: natural(member["Name"]))
+    except (KeyError, TypeError):
+        raise NotAnAgent(client.url) from None
+    if not all(member.keys() >= MEMBER_KEYS for member in found.members):
+        raise NotAnAgent(client.url)
+    return found
+
+
+def _nomad_members(client: ApiClient) -> MemberList:
+    response = client.members()
+    return MemberList(response["ServerName"], response["ServerRegion"], response["ServerDC"], [*response["Members"]])
+
+
+def _consul_members(client: ApiClient) -> MemberList:
+    rows = client.get("/v1/agent/members", list)
+    if not rows:  # Consul omits the members that the token may not read; an agent always knows itself
+        raise ApiError(403, "", "Consul lists no members, because the token may not read nodes")
+    members = [{**row, "Status": CONSUL_STATUSES[row["Status"]]} for row in rows]
+    try:
+        config = client.get("/v1/agent/self", dict)["Config"]
+    except ApiError as error:
+        if error.status != 403:
+            raise
+        # the token may read nodes but not agents, which is enough for `consul members`
+        url = urlsplit(client.url)
+        at_host = [member["Name"] for member in members if member["Addr"] == url.hostname]
+        return MemberList(at_host[0] if len(at_host) == 1 else url.netloc, "", "", members)
+    return MemberList(config["NodeName"], "", config["Datacenter"], members)
+
+
+def leader_problem(client: ApiClient) -> str:
+    """Evidence that a Nomad or Consul agent cannot reach a working leader, or "" if it can.
+
+    A follower names its old leader until an election starts, so the leader must also answer a read. Raises ApiError.
+    """
+    path, query = LEADER_READS[client.product]
+    leader = ""
+    try:
+        leader = client.get("/v1/status/leader", str, {"stale": ""}, LEADER_TIMEOUT)
+        if not leader:
+            return "the agent knows no leader"
+        client.request("GET", path, query, LEADER_TIMEOUT)
+    except ApiError as error:
+        subject = f"the last leader, {leader}," if leader else "the agent's server"
+        if isinstance(error, Unreachable) and error.timed_out:
+            return f"{subject} did not respond within {LEADER_TIMEOUT:g} s"
+        if error.status != 500:
+            raise
+        return f"{subject} did not respond: {error}"
+    return ""

@@ -1,0 +1,1 @@
+"""Everything that runs experiments: local clusters, faults, scenarios, checkers and the live page."""

@@ -1,0 +1,1 @@
+"""Checkers, which turn a history into verdicts."""

@@ -1,0 +1,69 @@
+"""Simulates an attacker who does not have the gossip key. All traffic stays on this machine.
+
+It sends forged messages, garbage, bogus lengths and decompression bombs over UDP and TCP, and opens idle connections.
+A label is not a secret, so the attacker uses the victim's.
+"""
+
+import socket
+from collections import deque
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from random import Random
+from typing import Final
+
+import trio
+
+from moot.gossip.config import WireConfig
+from moot.gossip.record import Address
+from moot.gossip.sim.flood import FLOOD_INTERVAL, forged_message
+from moot.gossip.wire.limits import PACKET_MAX
+from moot.gossip.wire.packet import PacketCodec, compressed, label_header
+from moot.lab.cluster.model import ClusterAgent
+
+PACKETS_PER_CONNECTION: Final = 10
+CONNECTIONS_MAX: Final = 16
+CONNECT_TIMEOUT: Final = 0.5
+GARBAGE_MAX: Final = 1400
+BOMB: Final = compressed(b"\x08\xee" + bytes(PACKET_MAX))
+"""A decompression bomb that exceeds the size limit for packets."""
+BOGUS_LENGTHS: Final = (
+    b"\x06\xdf\xff\xff\xff\xff",  # a push/pull whose header has four billion fields
+    b"\x06\x83\xa5Nodes\xce\x7f\xff\xff\xff\xacUserStateLen\xce\x7f\xff\xff\xff\xa4Join\xc3",
+    b"\x0a\xff\xff\xff\xff",  # an encrypted stream of 4 GiB
+    b"\x09\x82\xa4Algo\x00\xa3Buf\xc6\xff\xff\xff\xff",
+    b"\x91" * 20_000,
+)
+
+
+async def flood(host: str, members: Sequence[str], victims: Callable[[], Sequence[ClusterAgent]]) -> None:
+    """Send forged messages about `members` from `host` to the agents in `victims()`, until that list is empty."""
+    rng, source, codec = Random(), Address.parse(host, 7946), PacketCodec(WireConfig(), None)
+    connections: deque[trio.SocketStream] = deque()
+    sent = 0
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as packets:
+        packets.bind((host, 0))
+        packets.setblocking(False)
+        while agents := victims():
+            for agent in agents:
+                target, label = (agent.host, agent.gossip_port), label_header(agent.label.encode())
+                sent += 1
+                draw = rng.random()
+                if draw < 0.8:
+                    packet = codec.encode([forged_message(rng, members, source)], rng.random() < 0.5)
+                elif draw < 0.9:
+                    packet = rng.randbytes(rng.randrange(GARBAGE_MAX))
+                else:
+                    packet = rng.choice((BOMB, *BOGUS_LENGTHS))
+                with suppress(OSError):  # the port is closed, or the buffer is full
+                    packets.sendto(label + packet, target)
+                if sent % PACKETS_PER_CONNECTION == 0:
+                    with suppress(OSError, trio.BrokenResourceError), trio.move_on_after(CONNECT_TIMEOUT):
+                        connection = await trio.open_tcp_stream(*target, local_address=host)
+                        connections.append(connection)
+                        request = rng.choice((b"", rng.randbytes(GARBAGE_MAX), *BOGUS_LENGTHS))
+                        await connection.send_all(label + request)
+                while len(connections) > CONNECTIONS_MAX:
+                    connections.popleft().socket.close()
+            await trio.sleep(FLOOD_INTERVAL)
+    for connection in connections:
+        connection.socket.close()

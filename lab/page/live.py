@@ -1,0 +1,109 @@
+"""The live page's endpoints for a local cluster. The supervisor serves them."""
+
+from contextlib import suppress
+from functools import partial
+from typing import Any, Final
+
+import trio
+from msgspec import MsgspecError, Struct
+from msgspec.json import decode, encode
+
+from moot.gossip.errors import ConfigError, GossipError
+from moot.http.client.api import ApiClient, ApiError
+from moot.http.messages import JSON, TEXT, HttpError, Parameters, Request, Response
+from moot.lab.cluster.model import ClusterAgent
+from moot.lab.cluster.records import scenario_of
+from moot.lab.cluster.supervisor import Supervisor
+from moot.lab.model.operations import Operation
+from moot.lab.page.server import Handler, int_parameter, records_handlers
+
+CAPABILITIES: Final = ("process", "faults", "agents", "logs")
+OPERATION_MAX: Final = 4096
+OBSERVERS_MAX: Final = 8
+"""Maximum number of agents to ask for their view of the member selected on the page."""
+LOG_MAX: Final = 20_000
+"""Maximum number of log bytes per response."""
+
+
+class OperationRequest(Struct, forbid_unknown_fields=True):
+    """The body of a request to the `do` endpoint: an operation to run, or a fault to undo."""
+
+    operation: str = ""
+    undo: str = ""
+
+
+class LivePage:
+    """Request handlers that read and change a supervisor's cluster."""
+
+    def __init__(self, supervisor: Supervisor) -> None:
+        self._supervisor = supervisor
+        self.handlers: dict[tuple[str, str], Handler] = {
+            **records_handlers(self._supervisor.records, self._header),
+            ("GET", "member"): self.member,
+            ("GET", "log"): self.log,
+            ("GET", "scenario"): self.scenario,
+            ("POST", "do"): self.do,
+        }
+
+    def _header(self) -> dict[str, object]:
+        status = self._supervisor.status()
+        return {"scenario": status.name, "names": [agent.name for agent in status.members], "can": CAPABILITIES}
+
+    async def do(self, request: Request) -> Response:
+        if request.headers.get("content-type") != "application/json":
+            raise HttpError(415, "send application/json")
+        try:
+            body = decode(request.body, type=OperationRequest)
+        except MsgspecError as error:
+            raise HttpError(400, str(error)) from None
+        try:
+            operation = body.operation or str(Operation(body.undo).inverse)
+            if len(operation) > OPERATION_MAX:
+                raise ConfigError(f"an operation can have at most {OPERATION_MAX} characters")
+            return Response(encode(await self._supervisor.do(" ".join(operation.split()))), JSON)
+        except GossipError as error:
+            return Response(encode({"error": str(error)}), JSON)
+
+    async def member(self, request: Request) -> Response:
+        """The tags of a member, and how some of the other agents see it."""
+        subject = self._agent(request.query)
+        others = [agent for agent in self._supervisor.members if agent.state == "running" and agent is not subject]
+        views: dict[str, Any] = {}
+        tags: dict[str, str] = {}
+
+        async def ask(observer: ClusterAgent, *, with_tags: bool) -> None:
+            api = ApiClient(observer.url, token=self._supervisor.token_for(observer.http), timeout=1.0)
+            with suppress(ApiError):
+                for member in (await trio.to_thread.run_sync(api.view, abandon_on_cancel=True))["members"]:
+                    if member["name"] == subject.member:
+                        views[observer.name] = member
+                if with_tags:
+                    for member in (await trio.to_thread.run_sync(api.members, abandon_on_cancel=True))["Members"]:
+                        if member["Name"] == subject.member:
+                            tags.update(member["Tags"])
+
+        async with trio.open_nursery() as nursery:
+            for number, observer in enumerate([agent for agent in others if agent.url][:OBSERVERS_MAX]):
+                nursery.start_soon(partial(ask, observer, with_tags=not number))
+        return Response(encode({"views": views, "tags": tags}), JSON)
+
+    async def log(self, request: Request) -> Response:
+        """The tail of an agent's log, starting no earlier than the byte offset in the `after` parameter."""
+        path = trio.Path(self._supervisor.log_path(self._agent(request.query)))
+        after = int_parameter(request.query, "after")
+        async with await path.open("rb") as file:
+            end = await file.seek(0, 2)
+            await file.seek(max(after, end - LOG_MAX))
+            text = await file.read(LOG_MAX)
+            position = await file.tell()
+        return Response(encode({"position": position, "text": text.decode(errors="replace")}), JSON)
+
+    async def scenario(self, _request: Request) -> Response:
+        """All operations so far, as a scenario file."""
+        return Response(scenario_of(self._supervisor.status(), self._supervisor.records.records).encode(), TEXT)
+
+    def _agent(self, query: Parameters) -> ClusterAgent:
+        agent = self._supervisor.agents.get(query.first("name"))
+        if agent is None:
+            raise HttpError(404, "no agent of this cluster has that name")
+        return agent

@@ -1,0 +1,181 @@
+"""Lab reports: a page for each run, an index, and JUnit XML for CI."""
+
+import inspect
+import re
+import shlex
+from collections.abc import Iterator, Sequence
+from html import escape
+from pathlib import Path
+from typing import Final
+from xml.etree import ElementTree as Xml
+
+from moot.gossip.errors import ConfigError
+from moot.gossip.text import printable
+from moot.lab.checks.membership import CHECKERS
+from moot.lab.checks.verdicts import Outcome, Verdict, took
+from moot.lab.model.scenario import Expect, dump
+from moot.lab.page.bundle import one_file
+from moot.lab.page.recorded import log_lines
+from moot.lab.runs.library import run_names
+from moot.lab.runs.results import Result
+
+EVIDENCE_MAX: Final = 5
+TABLE: Final = """<!doctype html>
+<html lang="en">
+<meta charset="utf-8">
+<meta name="viewport" content="width=device-width, initial-scale=1">
+<meta name="color-scheme" content="light dark">
+<title>Runs · moot</title>
+<h1>{title}</h1>
+<table border="1" cellpadding="6">
+<tr><th>Run<th>Result<th>Not as expected
+{rows}
+</table>
+"""
+NOT_XML: Final = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
+
+
+def write_report(runs: Sequence[Result], directory: Path) -> Path:
+    """Write a report into a folder, creating it if necessary, and return the page to open. Raises ConfigError."""
+    names = run_names((result.scenario.name, result.history.source, result.history.seed) for result in runs)
+    replays = [_replay(result, directory / f"{name}.toml") for result, name in zip(runs, names, strict=True)]
+    try:
+        directory.mkdir(parents=True, exist_ok=True)
+        (directory / "junit.xml").write_bytes(_junit(runs, replays))
+        for result, name, replay in zip(runs, names, replays, strict=True):
+            _write(directory / f"{name}.toml", dump(result.scenario))
+            if not result.error:
+                lines = list(result.history.dump())
+                _write(directory / f"{name}.jsonl", "".join(f"{line}\n" for line in lines))
+                logs = log_lines(result.history.began, result.logs)
+                title = printable(result.scenario.name)
+                _write(directory / f"{name}.html", one_file([*lines, *logs], title, _verdicts(result, replay)))
+        if len(runs) == 1 and not runs[0].error:
+            return directory / f"{names[0]}.html"
+        _write(directory / "index.html", _table(runs, names))
+    except OSError as error:
+        raise ConfigError(f"cannot write the report: {error.filename}: {error.strerror}") from None
+    return directory / "index.html"
+
+
+def _write(path: Path, text: str) -> None:
+    path.write_text(text, encoding="utf-8", errors="backslashreplace")
+
+
+def _replay(result: Result, scenario: Path) -> str:
+    """The command that repeats a run."""
+    command = ["moot", "lab", "run", str(scenario), "--seed", str(result.history.seed)]
+    return shlex.join([*command, "--sim"] if result.history.source == "simulator" else command)
+
+
+def _verdicts(result: Result, replay: str) -> str:
+    """The verdicts of a run as HTML. Each piece of evidence links to its moment in the timeline."""
+    judged = sorted(result.verdicts, key=lambda pair: result.is_expected(*pair))
+    return f"""<section id="verdicts" aria-labelledby="verdicts-title">
+<h1 id="verdicts-title">{"As expected" if result.as_expected else "Not as expected"}</h1>
+<p>{_text(result.scenario.story)}</p>
+<ul>{"".join(_verdict(result, *pair) for pair in judged)}</ul>
+<p><small>To repeat this run: <code>{_text(replay)}</code></small></p>
+</section>"""
+
+
+def _verdict(result: Result, expect: Expect, verdict: Verdict) -> str:
+    bounds = ", ".join(f"{name} {value}" for name, value in expect.bounds.items())
+    description = (inspect.getdoc(CHECKERS[expect.check]) or "").partition("\n\n")[0]
+    summary = _text(verdict.summary)
+    expected = result.expected(expect)
+    note = "" if expected == "holds" else f" Expected: {expected or 'anything'}."
+    mark = "" if result.is_expected(expect, verdict) else ' class="wrong"'
+    evidence = [
+        f'<li><a href="#t={piece.at:.3f}">{took(piece.at)}</a> {_text(piece.text)}</li>'
+        for piece in verdict.evidence[:EVIDENCE_MAX]
+    ]
+    more = max(verdict.evidence_count, len(verdict.evidence)) - len(evidence)
+    if more > 0:
+        evidence.append(f"<li>and {more} more</li>")
+    return (
+        f'<li title="{_text(description)}"><b{mark}>{expect.check}: {verdict.outcome.value}</b> '
+        f"<small>{bounds}</small><p>{summary[:1].upper()}{summary[1:]}.{note}</p><ul>{''.join(evidence)}</ul></li>"
+    )
+
+
+def _table(runs: Sequence[Result], names: Sequence[str]) -> str:
+    rows = []
+    for result, name in zip(runs, names, strict=True):
+        if result.error:
+            rows.append(f"<tr><td>{_text(str(result))}<td>could not be run<td>{_text(result.error)}")
+            continue
+        wrong = [
+            f"{expect.check}: {verdict.outcome.value}"
+            for expect, verdict in result.verdicts
+            if not result.is_expected(expect, verdict)
+        ]
+        summary = "as expected" if result.as_expected else "not as expected"
+        rows.append(f'<tr><td><a href="{name}.html">{_text(str(result))}</a><td>{summary}<td>{", ".join(wrong)}')
+    good = sum(result.exit_code == 0 for result in runs)
+    return TABLE.format(title=f"{good} of {len(runs)} runs as expected", rows="\n".join(rows))
+
+
+def _text(text: str) -> str:
+    return escape(printable(" ".join(text.split())))
+
+
+# JUnit XML
+
+
+def _junit(runs: Sequence[Result], replays: Sequence[str]) -> bytes:
+    """JUnit XML with a test suite per run and a test case per checker. An unknown outcome counts as an error."""
+    root = Xml.Element("testsuites", name="moot")
+    for result, replay in zip(runs, replays, strict=True):
+        title = f"{result.scenario.name} ({result.history.source}, seed {result.history.seed})"
+        suite = Xml.SubElement(root, "testsuite", name=_clean(title))
+        for case in _cases(result, replay):
+            case.set("classname", _clean(f"moot.{result.history.source}.{result.scenario.name}".replace(" ", "-")))
+            suite.append(case)
+        _count(suite)
+    _count(root)
+    Xml.indent(root)
+    return f'<?xml version="1.0" encoding="utf-8"?>\n{Xml.tostring(root, encoding="unicode")}\n'.encode()
+
+
+def _cases(result: Result, replay: str) -> Iterator[Xml.Element]:
+    if result.error:
+        yield _case(
+            "run", "failure" if result.crashed else "error", result.error.splitlines()[0], [result.error, replay]
+        )
+        return
+    names: list[str] = []
+    for expect, verdict in result.verdicts:
+        name = " ".join([expect.check, *(f"{key}={value}" for key, value in expect.bounds.items())])
+        names.append(name)
+        if names.count(name) > 1:  # a scenario may repeat an expectation
+            name += f" #{names.count(name)}"
+        if result.is_expected(expect, verdict):
+            yield _case(name, "system-out", "", [verdict.summary, *_evidence(verdict)])
+        else:
+            kind = "error" if verdict.outcome is Outcome.UNKNOWN else "failure"
+            lines = [f"expected: {result.expected(expect)}", *_evidence(verdict), f"replay: {replay}"]
+            yield _case(name, kind, verdict.summary, lines)
+
+
+def _case(name: str, kind: str, message: str, lines: Sequence[str]) -> Xml.Element:
+    case = Xml.Element("testcase", name=_clean(name), time="0")
+    child = Xml.SubElement(case, kind, {"message": _clean(message)} if message else {})
+    child.text = _clean("\n".join(lines))
+    return case
+
+
+def _evidence(verdict: Verdict) -> list[str]:
+    lines = [f"{took(piece.at)}: {piece.text}" for piece in verdict.evidence]
+    more = verdict.evidence_count - len(lines)
+    return [*lines, f"and {more} more"] if more > 0 else lines
+
+
+def _count(element: Xml.Element) -> None:
+    """Set the element's `tests`, `failures` and `errors` counts."""
+    for name, tag in {"tests": "testcase", "failures": "failure", "errors": "error"}.items():
+        element.set(name, str(sum(1 for _ in element.iter(tag))))
+
+
+def _clean(text: str) -> str:
+    return NOT_XML.sub("\ufffd", text)

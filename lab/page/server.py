@@ -1,0 +1,149 @@
+"""Serves the live page. Its API can kill this user's agents, so every API request needs a token."""
+
+import hashlib
+import secrets
+import sys
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+import trio
+from msgspec.json import decode, encode
+
+from moot.gossip.errors import GossipError
+from moot.gossip.record import Address
+from moot.http.hosts import check_host, check_origin
+from moot.http.messages import (
+    HTML,
+    LINES,
+    Headers,
+    HttpError,
+    Parameters,
+    Request,
+    Response,
+    Send,
+    Stream,
+    text_response,
+)
+from moot.http.server import HttpServer
+from moot.lab.cluster.records import Records
+from moot.lab.model.history import Record, encode_record
+from moot.lab.page.bundle import ASSETS, VERDICTS
+
+PORTS: Final = range(4640, 4740)
+POLICY: Final = (
+    "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; "
+    "base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
+)
+HEADERS: Final[Headers] = (
+    ("Content-Security-Policy", POLICY),
+    ("X-Content-Type-Options", "nosniff"),
+    ("Referrer-Policy", "no-referrer"),
+)
+TYPES: Final = {".js": "text/javascript; charset=utf-8", ".css": "text/css; charset=utf-8"}
+IMMUTABLE_HEADERS: Final = (*HEADERS, ("Cache-Control", "max-age=31536000, immutable"))
+NO_STORE_HEADERS: Final = (*HEADERS, ("Cache-Control", "no-store"))
+
+Handler = Callable[[Request], Awaitable[Response]]
+BATCH_TIME: Final = 0.02
+"""How long to collect records before sending them, in seconds. This allows out-of-order records to be sorted."""
+CLOCK_INTERVAL: Final = 1.0
+
+
+class Page:
+    """Serves the page's files, and passes requests for `/v1/ui/NAME` to `handlers[method, NAME]`."""
+
+    def __init__(self, handlers: Mapping[tuple[str, str], Handler]) -> None:
+        self.token = secrets.token_hex(16)
+        self._handlers = handlers
+        files = {path.name: path.read_bytes() for path in sorted(ASSETS.iterdir()) if path.suffix in TYPES}
+        digest = hashlib.sha256(b"\0".join(files.values())).hexdigest()[:12]
+        self._assets = {
+            f"/assets/{digest}/{name}": Response(body, TYPES[Path(name).suffix], headers=IMMUTABLE_HEADERS)
+            for name, body in files.items()
+        }
+        page = (ASSETS / "index.html").read_text().replace(VERDICTS, "")
+        for name in ("page.css", "app.js"):
+            page = page.replace(f'"{name}"', f'"/assets/{digest}/{name}"')
+        self._index = Response(page.encode(), HTML)
+
+    async def __call__(self, request: Request) -> Response:
+        try:
+            check_host(request)
+            check_origin(request)
+            if request.method == "GET" and request.path in self._assets:
+                return self._assets[request.path]
+            is_index = request.method == "GET" and request.path == "/"
+            response = self._index if is_index else await self._answer(request)
+        except HttpError as error:
+            response = text_response(error.status, str(error))
+        except GossipError as error:
+            response = text_response(400, str(error))
+        response.headers = NO_STORE_HEADERS
+        return response
+
+    async def _answer(self, request: Request) -> Response:
+        if not secrets.compare_digest(request.headers.get("x-moot-token", "").encode(), self.token.encode()):
+            raise HttpError(403, "open the address that `moot ui` prints, which includes the access token")
+        handler = self._handlers.get((request.method, request.path.removeprefix("/v1/ui/")))
+        if handler is None:
+            raise HttpError(404, "not found")
+        return await handler(request)
+
+
+async def listen(page: Page, host: str = "127.0.0.1", port: int = 0) -> tuple[HttpServer, Address]:
+    """Open a server for the page. Port 0 selects the first free port, starting at 4640. Raises OSError."""
+
+    def report(what: str, error: Exception) -> None:
+        print(f"moot: {what}: {error!r}", file=sys.stderr)
+
+    server = HttpServer(page, report=report)
+    for candidate in () if port else PORTS:
+        with suppress(OSError):  # the port is in use
+            return server, (await server.listen([(host, candidate)]))[0]
+    return server, (await server.listen([(host, port)]))[0]
+
+
+# serving a history while it grows
+
+
+def records_handlers(records: Records, header: Callable[[], dict[str, object]]) -> dict[tuple[str, str], Handler]:
+    """Build the `history` and `stream` handlers for a Page. `header` returns extra fields for the history header."""
+
+    async def history(_request: Request) -> Response:
+        """Serve all records so far. The first line gives the position from which to stream newer ones."""
+        first, *lines = records.history([]).dump()
+        live = {"live": True, "now": records.now(), "position": records.position}
+        return Response("\n".join([encode(decode(first) | header() | live).decode(), *lines]).encode(), LINES)
+
+    async def stream(request: Request) -> Response:
+        """Stream arrays of new records as Server-Sent Events. Also send the current time once a second."""
+        position = int_parameter(request.query, "after")
+
+        async def write(send: Send) -> None:
+            sent = position
+            while True:
+                with trio.move_on_after(CLOCK_INTERVAL):
+                    await records.wait(sent)
+                    await trio.sleep(BATCH_TIME)
+                fresh, sent = records.since(sent), records.position
+                if fresh:
+                    await send(_event(fresh, sent))
+                await send(b"event: now\ndata: %f\n\n" % records.now())
+
+        return Response(content_type="text/event-stream", stream=Stream(write))
+
+    return {("GET", "history"): history, ("GET", "stream"): stream}
+
+
+def _event(records: Sequence[Record], position: int) -> bytes:
+    lines = [encode_record(record) for record in sorted(records, key=lambda record: record.at)]
+    return f"id: {position}\ndata: [{','.join(lines)}]\n\n".encode()
+
+
+def int_parameter(query: Parameters, name: str) -> int:
+    text = query.first(name) or "0"
+    if not (text.isascii() and text.isdecimal()):
+        raise HttpError(400, f"{name} must be a number")
+    return int(text)

@@ -1,0 +1,1 @@
+"""Runs scenarios on processes or in the simulator, and searches for violations."""

@@ -1,0 +1,113 @@
+"""Loads built-in scenarios, scenario files and recorded runs.
+
+Each built-in scenario reproduces a reported problem, or covers a rule of the protocol.
+"""
+
+import os
+import re
+from collections.abc import Iterable
+from difflib import get_close_matches
+from importlib.resources import files
+from itertools import islice
+from pathlib import Path
+from typing import Final
+
+from msgspec.structs import replace
+
+from moot.gossip.errors import ConfigError
+from moot.lab.model import history
+from moot.lab.model.history import History
+from moot.lab.model.scenario import RandomFaults, Scenario, load
+from moot.lab.runs.results import Result, judge
+
+SCENARIOS: Final = files("moot.lab.runs") / "scenarios"
+SUFFIX: Final = ".toml"
+QUICK_SETTLE: Final = 5.0
+QUICK_RANDOM: Final = 24.0
+FILE_NAME_MAX: Final = 80
+
+
+def names() -> list[str]:
+    return sorted(file.name.removesuffix(SUFFIX) for file in SCENARIOS.iterdir() if file.name.endswith(SUFFIX))
+
+
+def text(name: str) -> str:
+    """Read a scenario file or a built-in scenario. Raises ConfigError."""
+    path = Path(name)
+    if path.suffix or os.path.isfile(path):  # unlike Path.is_file, this accepts names of any length
+        try:
+            return path.read_text()
+        except (OSError, ValueError) as error:
+            raise ConfigError(f"{name}: {getattr(error, 'strerror', None) or error}") from None
+    if name not in names():
+        close = get_close_matches(name, names(), n=1)
+        hint = f"did you mean {close[0]}?" if close else f"choose from {', '.join(names())}"
+        raise ConfigError(f"there is no scenario {name}; {hint}")
+    return (SCENARIOS / f"{name}{SUFFIX}").read_text()
+
+
+def scenario(name: str) -> Scenario:
+    """Load a scenario file or a built-in scenario. Raises ConfigError."""
+    return load(text(name), name)
+
+
+def quick(scenario: Scenario) -> Scenario:
+    """Shorten a scenario: limit random faults to 24 s and the final wait to 5 s.
+
+    The shorter run misses problems that take longer to appear.
+    """
+    steps = tuple(
+        replace(step, lasts=min(step.lasts, QUICK_RANDOM)) if isinstance(step, RandomFaults) else step
+        for step in scenario.steps
+    )
+    return replace(scenario, steps=steps, settle=min(scenario.settle, QUICK_SETTLE))
+
+
+def file_name(text: str) -> str:
+    """Turn text into a safe file name stem that contains only letters, digits, `-` and `_`."""
+    return re.sub(r"[^A-Za-z0-9_-]+", "-", text)[:FILE_NAME_MAX].strip("-") or "scenario"
+
+
+def run_names(runs: Iterable[tuple[str, str, int]]) -> list[str]:
+    """A unique file name for each run, from its scenario, driver and seed."""
+    taken: list[str] = []
+    for scenario, driver, seed in runs:
+        name = file_name(f"{file_name(scenario)}-{driver}-{seed}")
+        repeats = sum(other == name or other.startswith(f"{name}-again-") for other in taken)
+        taken.append(f"{name}-again-{repeats}" if repeats else name)
+    return taken
+
+
+def history_of(file: Path, lines_max: int | None = None) -> History:
+    """Load a history file, or only its first `lines_max` lines. Raises ConfigError."""
+    try:
+        with file.open(errors="replace") as lines:
+            return history.load(islice(lines, lines_max))
+    except ConfigError as error:
+        raise ConfigError(f"{file}: {error}") from None
+    except OSError as error:
+        raise ConfigError(f"{file}: {error.strerror}") from None
+
+
+def logs_beside(file: Path) -> dict[str, Path]:
+    """The log files that a report stores next to a history file, keyed by agent name."""
+    return {path.stem: path for path in sorted((file.parent / "logs" / file.stem).glob("*.log")) if path.is_file()}
+
+
+def judge_file(file: Path, by: str | None = None) -> Result:
+    """Load a history file and judge the run. Raises ConfigError.
+
+    `by` names the scenario whose expectations apply. The default is a scenario file next to the history file, or
+    else the scenario named in the history's header.
+    """
+    recorded = history_of(file)
+    beside = [file.with_suffix(SUFFIX), file.with_name(f"{file_name(recorded.scenario)}{SUFFIX}")]
+    name = by or next((str(path) for path in beside if path.is_file()), recorded.scenario)
+    try:
+        judge_by = scenario(name)
+    except ConfigError as error:
+        raise ConfigError(f"{error}. Specify the scenario for {file} with --scenario") from None
+    try:
+        return Result(judge_by, recorded, judge(judge_by, recorded), logs=logs_beside(file))
+    except ConfigError as error:
+        raise ConfigError(f"{file}: {error}") from None

@@ -1,0 +1,134 @@
+"""Runs the steps of a scenario through a driver, which controls simulated members or real processes."""
+
+import heapq
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from itertools import count
+from math import inf
+from typing import Final, Protocol
+
+from moot.gossip.errors import CommandError, ConfigError, GossipError
+from moot.gossip.faults.amounts import seconds_text
+from moot.lab.model.history import Command, History, Waited
+from moot.lab.model.operations import PROCESS_VERBS, Operation
+from moot.lab.model.scenario import Goal, Scenario, Step, Wait
+from moot.lab.model.selectors import select
+from moot.lab.runs.variations import expand_random_steps
+
+POLL_INTERVAL: Final = 0.1
+"""Seconds between checks of a goal."""
+READY_WITHIN: Final = 120.0
+TIME_DIGITS: Final = 6
+"""Times are rounded to this many decimal places, so that a sum of delays does not depend on their order."""
+
+
+class Driver(Protocol):
+    """Controls the members during a run. Times are seconds since the run began."""
+
+    history: History
+
+    @property
+    def now(self) -> float: ...
+
+    @property
+    def names(self) -> Sequence[str]:
+        """The members that selectors refer to, in order."""
+
+    @property
+    def busy(self) -> bool:
+        """Whether any command is still in progress."""
+
+    def pass_time(self, until: float) -> None:
+        """Wait until the given time."""
+
+    def do(self, operation: Operation) -> None:
+        """Run an operation. Slow operations continue in the background. Raises GossipError."""
+
+    def is_reached(self, goal: Goal) -> bool:
+        """Whether the goal holds in the view of every running member."""
+
+
+class ScenarioRunner:
+    """Runs a scenario once. `progress` receives a line of text for each action."""
+
+    def __init__(
+        self, scenario: Scenario, seed: int, driver: Driver, progress: Callable[[str], None] = lambda text: None
+    ) -> None:
+        self._scenario = scenario
+        self._seed = seed
+        self._driver = driver
+        self._progress = progress
+        self._undo_queue: list[tuple[float, int, Operation]] = []
+        """A heap of (due time, sequence number, operation) for the operations that will undo timed faults."""
+        self._order = count()
+
+    def await_ready(self) -> bool:
+        """Wait until each initial pool has formed. Returns False on timeout."""
+        return self._wait(self._scenario.cluster.formed, READY_WITHIN, "ready")
+
+    def play(self) -> None:
+        """Run all steps, and wait for their operations to finish."""
+        driver = self._driver
+        began = last = driver.now
+        for step in expand_random_steps(self._scenario, self._seed, driver.names).steps:
+            due = last + step.after if step.at is None else max(last, began + step.at)
+            self._advance(due)
+            if isinstance(step, Wait):
+                self._wait(step.until, step.within, str(step.until))
+            elif isinstance(step, Step):
+                self._run_step(step, due)
+            last = driver.now
+        if self._scenario.settle:
+            self._progress(f"observing for {seconds_text(self._scenario.settle)}")
+        self._advance(driver.now + self._scenario.settle)
+        while self._undo_queue or driver.busy:
+            self._advance(max(driver.now + POLL_INTERVAL, self._undo_queue[0][0] if self._undo_queue else 0.0))
+
+    def _run_step(self, step: Step, due: float) -> None:
+        for operation in step.do:
+            if self._do(operation, strict=not step.lenient) and step.lasts is not None and operation.inverse:
+                # count from `due`, not from now, because a late undo could cancel the next fault of the same kind
+                end = round(due + step.lasts, TIME_DIGITS)
+                heapq.heappush(self._undo_queue, (end, next(self._order), operation.inverse))
+
+    def _wait(self, goal: Goal, within: float, text: str) -> bool:
+        driver = self._driver
+        began = driver.now
+        deadline = round(began + within, TIME_DIGITS)  # rounded so that the simulated clock can reach it exactly
+        self._progress(f"waiting until {text}, {seconds_text(within)} at most")
+        while not (reached := driver.is_reached(goal)) and driver.now < deadline:
+            self._advance(min(driver.now + POLL_INTERVAL, deadline))
+        driver.history.add(Waited(driver.now, text, driver.now - began, reached))
+        self._progress(f"{'' if reached else 'not '}{text} after {seconds_text(round(driver.now - began, 1))}")
+        return reached
+
+    def _do(self, operation: Operation, *, strict: bool = True) -> bool:
+        """Run an operation and return whether it may have had an effect. Record errors if `strict` is true."""
+        self._progress(operation)
+        try:
+            self._driver.do(operation)
+        except GossipError as error:
+            self._progress(f"{operation}: {error}")
+            if strict:
+                self._driver.history.add(Command(self._driver.now, str(operation), error=str(error)))
+            return not isinstance(error, CommandError | ConfigError)  # these errors mean that nothing changed
+        return True
+
+    def _undo(self, inverse: Operation) -> None:
+        """Undo a fault. If that fails, retry member by member, because some may have started or exited since."""
+        if self._do(inverse, strict=False) or inverse.verb not in PROCESS_VERBS:
+            return
+        with suppress(ConfigError):  # raised for a clone, which is one member and needs no retry
+            names = select(inverse.parts["MEMBERS"], self._driver.names)
+            for name in names if len(names) > 1 else ():
+                self._do(inverse.with_parts(MEMBERS=name), strict=False)
+
+    def _advance(self, until: float) -> None:
+        """Let time pass, and end the faults that expire meanwhile."""
+        until = round(until, TIME_DIGITS)
+        while True:
+            while self._undo_queue and self._undo_queue[0][0] <= self._driver.now:
+                self._undo(heapq.heappop(self._undo_queue)[2])
+            if self._driver.now >= until:
+                return
+            self._driver.pass_time(min(until, self._undo_queue[0][0] if self._undo_queue else inf))

@@ -1,0 +1,180 @@
+"""Pools of real agents for tests. The module `moot.testing` exports these classes.
+
+Use `BlockingCluster` in synchronous tests, and `LocalCluster` with trio or asyncio. The agents are processes, which
+never outlive the test process.
+"""
+
+import base64
+import secrets
+import time
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final, Literal, Self, TypeAlias
+
+try:
+    import anyio
+    from anyio import to_thread
+except ModuleNotFoundError as error:
+    raise ModuleNotFoundError("moot.testing needs anyio: pip install 'moot[testing]'", name=error.name) from None
+
+from moot.gossip.errors import ConfigError
+from moot.http.client.api import ApiClient
+from moot.lab.cluster.client import Cluster
+from moot.lab.cluster.model import ClusterAgent, ClusterConfig, ClusterError, OperationResult, Views
+from moot.lab.model.scenario import Goal
+from moot.lab.model.selectors import select
+
+TIMEOUT: Final = 60.0
+"""Default time limit for startup and for `until`, in seconds."""
+RECONNECT_INTERVAL: Final = 2.0
+"""Seconds between attempts to reach a failed member. Serf waits 30 s, which would slow down tests."""
+POLL_INTERVAL: Final = 0.05
+Condition: TypeAlias = str | Callable[[Views], bool]
+"""A lab scenario goal such as `agreed`, `3 failed` or `groups 2`, or a predicate on the agents' views."""
+
+
+class NotReached(AssertionError):
+    """The agents did not reach a goal in time. The message shows their actual views."""
+
+
+class BlockingCluster:
+    """A cluster of real agents named `moot-1`, `moot-2` and so on. Entering it waits until they all see each other.
+
+    `real_serf` is how many agents, counted from the end, run the serf binary. `timing` is the `moot.timing` config
+    block, and `engine` overrides SwimConfig and SerfConfig fields. Raises GossipError if the cluster fails to start.
+    """
+
+    def __init__(
+        self,
+        size: int = 3,
+        *,
+        real_serf: int = 0,
+        profile: Literal["local", "lan", "wan"] = "local",
+        pool: Literal["serf", "nomad"] = "serf",
+        encrypt: bool = False,
+        label: str = "",
+        tags: Mapping[str, str] | None = None,
+        timing: Mapping[str, Any] | None = None,
+        engine: Mapping[str, Any] | None = None,
+        timeout: float = TIMEOUT,
+    ) -> None:
+        self._config = ClusterConfig(
+            size=size,
+            serf=real_serf,
+            name="testing",
+            numbered=True,
+            prefix="moot",
+            profile=profile,
+            pool=pool,
+            keys=[base64.b64encode(secrets.token_bytes(32)).decode()] if encrypt else [],
+            label=label,
+            tags=dict(tags or {}),
+            timing=None if timing is None else dict(timing),
+            engine={"reconnect_interval": RECONNECT_INTERVAL, **(engine or {})},
+        )
+        self._timeout = timeout
+
+    def __enter__(self) -> Self:
+        self.cluster = Cluster.start(self._config)
+        try:
+            self.cluster.start_agents()
+            if self.cluster.wait("agreed", self._timeout, starting=True) is None:
+                raise ClusterError(f"the agents do not agree after {self._timeout:g} s: {self.views()}")
+        except BaseException:  # leave no agents behind, even on Ctrl-C
+            self.cluster.end()
+            raise
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.cluster.end()
+
+    @property
+    def agents(self) -> Sequence[ClusterAgent]:
+        """All agents with their addresses and processes, including those that have exited."""
+        return self.cluster.status().agents
+
+    def agent(self, member: str | int) -> ClusterAgent:
+        """Look up an agent by name or by its 1-based number."""
+        agents = {agent.name: agent for agent in self.agents}
+        (name,) = select(str(member), list(agents))
+        return agents[name]
+
+    def client(self, member: str | int, *, timeout: float = 10.0) -> ApiClient:
+        """A client for an agent's HTTP API. Raises ConfigError for a real serf agent, which has none."""
+        agent = self.agent(member)
+        if not agent.url:
+            raise ConfigError(f"{agent.name} is a real serf agent, which has no HTTP API")
+        return ApiClient(agent.url, token=self.token(member), timeout=timeout)
+
+    def token(self, member: str | int = 1) -> str:
+        """The access token for a running agent's HTTP API or RPC. It is empty unless the cluster is encrypted."""
+        return self.cluster.token_for(self.agent(member).rpc)
+
+    def log(self, member: str | int) -> str:
+        """The log of an agent."""
+        path = Path(self.cluster.status().directory) / f"{self.agent(member).name}.log"
+        return path.read_text(errors="replace")
+
+    def do(self, operation: str) -> OperationResult:
+        """Run a `moot chaos` operation such as `kill 3`, and return once it has taken effect."""
+        return self.cluster.do(operation)
+
+    def views(self) -> Views:
+        """The status of each member as each running agent sees it."""
+        return self.cluster.status().views
+
+    def until(self, condition: Condition, within: float = TIMEOUT) -> float:
+        """Wait until the views meet a condition, and return the elapsed seconds. Raises NotReached."""
+        __tracebackhide__ = True  # point pytest's traceback at the test
+        began = time.monotonic()
+        if isinstance(condition, str):
+            reached = self.cluster.wait(Goal(condition), within) is not None
+        else:
+            while not (reached := condition(self.views())) and time.monotonic() - began < within:
+                time.sleep(POLL_INTERVAL)
+        if not reached:
+            status = self.cluster.status()
+            views = [f"  {name}: {view}" for name, view in status.views.items()]
+            faults = f"  faults: {'; '.join(status.faults) or 'none'}"
+            label = f"`{condition}`" if isinstance(condition, str) else "the condition"
+            raise NotReached("\n".join([f"timed out after {within:g} s waiting for {label}", *views, faults]))
+        return time.monotonic() - began
+
+
+class LocalCluster:
+    """A BlockingCluster for async tests: `async with LocalCluster(5) as c: await c.do("kill 3")`.
+
+    It takes the same arguments. `blocking` gives access to agents, clients and logs.
+    """
+
+    def __init__(self, size: int = 3, **options: Any) -> None:
+        self.blocking = BlockingCluster(size, **options)
+
+    @classmethod
+    def of(cls, blocking: BlockingCluster) -> "LocalCluster":
+        """Wrap a cluster that has started."""
+        cluster = cls.__new__(cls)
+        cluster.blocking = blocking
+        return cluster
+
+    async def __aenter__(self) -> Self:
+        with anyio.CancelScope(shield=True):  # otherwise the thread would continue and leave agents behind
+            await to_thread.run_sync(self.blocking.__enter__)
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        with anyio.CancelScope(shield=True):
+            await to_thread.run_sync(self.blocking.__exit__)
+
+    async def do(self, operation: str) -> OperationResult:
+        """Async version of `BlockingCluster.do`."""
+        return await to_thread.run_sync(self.blocking.do, operation)
+
+    async def views(self) -> Views:
+        """Async version of `BlockingCluster.views`."""
+        return await to_thread.run_sync(self.blocking.views)
+
+    async def until(self, condition: Condition, within: float = TIMEOUT) -> float:
+        """Async, cancellable version of `BlockingCluster.until`."""
+        __tracebackhide__ = True
+        return await to_thread.run_sync(self.blocking.until, condition, within, abandon_on_cancel=True)
