@@ -64,7 +64,7 @@ bench: env
 explore: env
 	@status=0; \
 	$(BIN)/moot lab explore --all --seeds $(EXPLORE_SEEDS) --keep-going --out explored || status=1; \
-	MOOT_EXAMPLES=$(EXPLORE_EXAMPLES) $(BIN)/python -m pytest -q --timeout 0 tests/property/test_pool_machine.py || status=1; \
+	MOOT_EXAMPLES=$(EXPLORE_EXAMPLES) $(BIN)/python -m pytest -q --timeout 0 tests/lab/runs/test_pool_machine.py || status=1; \
 	$(BIN)/python -m tests.fuzz --seconds $(FUZZ_SECONDS) || status=1; \
 	exit $$status
 
@@ -79,7 +79,7 @@ lint: env
 
 # regenerate the tables of configuration keys and metrics, and the output of simulated runs, in docs/
 docs: env
-	$(BIN)/python -m pytest -q tests/test_docs.py tests/unit/test_deploy.py tests/cli/test_swim_page.py -k "table_of_metrics or is_generated or simulated" --rewrite
+	$(BIN)/python -m pytest -q tests/test_docs.py tests/deploy/test_deploy.py tests/cli/lab/test_swim_page.py -k "table_of_metrics or is_generated or simulated" --rewrite
 
 # resolve the versions that requirements.lock pins, for every supported Python at once
 lock:

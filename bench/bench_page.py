@@ -20,8 +20,8 @@ from moot.lab.model.operations import Operation
 from moot.lab.model.scenario import ClusterSpec, Scenario, Step
 from moot.lab.page.bundle import ASSETS, bundled_script, one_file
 from moot.lab.runs import simulation
-from tests.browser.chromium import Chromium, chromium
-from tests.browser.pages import until
+from tests.lab.page.pages import until
+from tests.support.chromium import Chromium, chromium
 
 FRAMES = 120
 IDLE_SECONDS = 10

@@ -6,7 +6,7 @@ import re
 import shutil
 import signal
 import sys
-from collections.abc import Generator, Iterator
+from collections.abc import AsyncIterator, Generator, Iterator
 from pathlib import Path
 from typing import NoReturn
 
@@ -14,6 +14,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from moot.cli import main
+from tests.support.chromium import EVIL, EVIL_IP, Chromium, chromium
 
 # no deadlines: they would only measure the machine's load
 settings.register_profile("moot", settings.default, deadline=None, suppress_health_check=[HealthCheck.too_slow])
@@ -22,8 +23,9 @@ settings.load_profile("moot")
 # Long files start first, so that all workers finish at about the same time. Files that mostly wait alternate with
 # files that compute, to keep the cores busy.
 LONG_FIRST = """
-    peers test_examples sim/test_library interop/test_serf.py cli/test_swim_page hostile/test_flood sim/test_pool
-    api/test_contract interop/matrix/test_gossip cli/test_lab interop property cli agent browser net sim hostile api
+    peers test_examples lab/runs/test_library interop/test_serf.py cli/lab/test_swim_page gossip/net/test_flood
+    gossip/sim/test_pool http/test_contract interop/matrix/test_gossip cli/lab/test_scenarios interop lab/runs
+    gossip/serf/test_machine gossip/swim/test_machine cli agent lab/page http/browsers gossip/net gossip/sim http
 """
 
 
@@ -72,6 +74,15 @@ def own_runtime_dir(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator
     monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path))
     yield tmp_path / "moot"
     main.run(["cluster", "down", "--all"])
+
+
+@pytest.fixture
+async def browser() -> AsyncIterator[Chromium]:
+    """A new browser that reports errors, warnings and requests."""
+    async with chromium(require_tool("chromium", "Debian's package chromium"), {EVIL: EVIL_IP}) as browser:
+        for domain in ("Runtime", "Log", "Network"):
+            await browser.call(f"{domain}.enable")
+        yield browser
 
 
 def python_examples(page: str) -> list[str]:

@@ -26,14 +26,14 @@ from moot.http.routes import build_app
 from moot.http.server import Limits
 from moot.lab.cluster.model import AGENTS_MAX
 from moot.lab.model import scenario
-from tests.api.fakes import FakeApiAgent, identity
+from tests.http.fakes import FakeApiAgent, identity
 
 ROOT = Path(__file__).parents[1]
 HTTP, CONFIGURATION = (ROOT / "docs" / name for name in ("http-api.md", "configuration.md"))
 LAB = ROOT / "docs" / "lab.md"
 CLUSTER = ROOT / "docs" / "cluster.md"
 PAGES = [ROOT / "README.md", ROOT / "CHANGELOG.md", *sorted((ROOT / "docs").glob("*.md"))]
-CODE = [path for folder in ("agent", "gossip", "http") for path in (ROOT / folder).rglob("*.py")]
+CODE = [path for folder in ("agent", "cli", "gossip", "http", "lab") for path in (ROOT / folder).rglob("*.py")]
 
 FENCED = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 SPAN = re.compile(r"(`+)(.+?)\1")
@@ -41,7 +41,7 @@ LINK = re.compile(r"\]\(([^)\s]+)\)")
 MOOT = click.Group(params=cli.params, commands={name: load_command(name) for name in COMMANDS})
 INVOKED = re.compile(r"(?<![\w./-])(?<!# )moot ([^|;&>)#`\"…]+)")
 PATH = re.compile(r"/(?:v1|ui)/[\w/-]*(?:\.json)?")
-FILE = re.compile(r"(?<![\w./-])(?:agent|gossip|http|bench|tests|docs|src)/[\w./*-]+")
+FILE = re.compile(r"(?<![\w./-])(?:agent|cli|lab|gossip|http|bench|tests|docs|src)/[\w./*-]+")
 
 every_page = pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
 

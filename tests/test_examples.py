@@ -20,7 +20,7 @@ EXAMPLE = re.compile(r"^\$ ((?:.*\\\n)*.*)\n((?:(?!\$ |```).*\n)*)", re.MULTILIN
 FILE = re.compile(r"^```\w+\n# (\w+\.\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 VARIABLE = re.compile(r"\b[0-9a-f]{8}\b|\d[\d.]*|…")
 OMITTED = (". .venv/bin/activate", "moot lab trace", "moot lab sweep")
-"""The environment is already active, and tests/cli/test_swim_page.py checks the output of traces and sweeps."""
+"""The environment is already active, and tests/cli/lab/test_swim_page.py checks the output of traces and sweeps."""
 TOOL_TEST = "import nomad\ndef test_pool(): assert len(nomad.Nomad().agent.get_members()['Members']) == 3"
 """A test for the README's `moot cluster run 3 -- pytest` to find."""
 

@@ -12,7 +12,9 @@ import pytest
 from packaging.requirements import Requirement
 
 ROOT = Path(__file__).parents[1]
-CODE = [path for folder in ("agent", "gossip", "http") for path in sorted((ROOT / folder).rglob("*.py"))]
+CODE = [
+    path for folder in ("agent", "cli", "gossip", "http", "lab") for path in sorted((ROOT / folder).rglob("*.py"))
+]
 PYTHON = [*CODE, *sorted((ROOT / "tests").rglob("*.py")), *sorted((ROOT / "bench").rglob("*.py"))]
 
 LEAVES = {f"gossip.{path.stem}" for path in (ROOT / "gossip").glob("[!_]*.py")}
@@ -119,7 +121,7 @@ def test_the_pure_packages_have_no_clock_socket_log_or_global_random() -> None:
 
 
 def test_the_symlinks_join_the_folders_and_http_stays_a_plain_folder() -> None:
-    for name in ("agent", "gossip", "http"):
+    for name in ("agent", "cli", "gossip", "http", "lab"):
         link = ROOT / "src" / "moot" / name
         assert link.is_symlink()
         assert link.readlink() == Path("..") / ".." / name

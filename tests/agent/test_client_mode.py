@@ -9,8 +9,8 @@ from moot.agent.nomad_rpc.client import NomadRpcClient, NomadRpcError
 from moot.gossip.serf.members import MemberStatus
 from moot.http.agent import ApiSettings
 from moot.http.handlers.agent_api import MembersResponse
-from tests.api.fakes import fake_member, server_tags
-from tests.api.servers import Server, serving_rpc
+from tests.http.fakes import fake_member, server_tags
+from tests.http.servers import Server, serving_rpc
 from tests.support.pool import ScriptedResolver, until
 from tests.support.rpc import RecordingLog
 

@@ -18,9 +18,9 @@ from moot.http.client.environment import client_of
 from moot.http.messages import Request, Response
 from moot.http.routes import build_app
 from moot.http.server import App, Limits
-from tests.api.fakes import dev_agent
-from tests.api.servers import GET, HOST, ResponseReader, RunningServer, exchange, read_to_end, serving
 from tests.cli.commands import moot
+from tests.http.fakes import dev_agent
+from tests.http.servers import GET, HOST, ResponseReader, RunningServer, exchange, read_to_end, serving
 from tests.support.certificates import DAY, NOW, Authority, Pair
 from tests.support.pool import PATIENCE, until
 

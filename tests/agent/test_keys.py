@@ -21,7 +21,7 @@ from moot.gossip.serf.messages import KeyResponse
 from moot.gossip.wire.keyring import Keyring
 from moot.http.agent import KeyOperation
 from moot.http.client.api import KeyChangeRefused
-from tests.api.fakes import NEW, OLD, OTHER, FakeNode, fake_member, text_of
+from tests.http.fakes import NEW, OLD, OTHER, FakeNode, fake_member, text_of
 
 OLD_ID, NEW_ID, OTHER_ID = map(key_id, (OLD, NEW, OTHER))
 ALIVE, FAILED, LEFT = MemberStatus.ALIVE, MemberStatus.FAILED, MemberStatus.LEFT

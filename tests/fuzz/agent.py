@@ -25,8 +25,8 @@ from moot.gossip.serf.members import encode_tags
 from moot.gossip.swim.messages import Dead, PacketMessage
 from moot.gossip.wire import codec, packet
 from moot.lab.page.bundle import ASSETS
-from tests.api.fakes import server_tags
 from tests.fuzz.sandbox import sandbox
+from tests.http.fakes import server_tags
 from tests.support.pool import ScriptedResolver
 from tests.support.swim import address, alive
 from tests.support.wire import ring

@@ -14,8 +14,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from tests.api.servers import HttpResponse
 from tests.conftest import require_tool
+from tests.http.servers import HttpResponse
 from tests.support.processes import TIMEOUT, Child, Net, start, until
 
 NOBODY = 65534

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.cli.commands import moot
-from tests.cli.test_ui import served
+from tests.cli.lab.test_ui import served
 from tests.peers.programs import Peer, Site
 from tests.support.certificates import Authority
 from tests.support.processes import until

@@ -12,7 +12,7 @@ from typing import Any, Literal, NamedTuple
 
 import pytest
 
-from tests.api.servers import HttpResponse
+from tests.http.servers import HttpResponse
 from tests.peers.programs import Peer, Site
 from tests.support.processes import MOOT, until
 

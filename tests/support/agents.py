@@ -15,7 +15,7 @@ from typing import Any
 from moot.http.client.api import ApiClient
 from moot.lab.cluster.client import Cluster
 from moot.lab.cluster.model import ClusterConfig
-from tests.api.servers import HttpResponse
+from tests.http.servers import HttpResponse
 from tests.support.processes import MOOT, TIMEOUT, Net, start, until
 
 KEY, OTHER_KEY = "cg8StVXbQJ0gPvMd9o7yrg==", "HS5lJ+XuTlYKWaeGYyG+/A=="

@@ -1,4 +1,4 @@
-"""Golden scripts of Swim. tests/golden/test_scripts.py describes the format. The commands are:
+"""Golden scripts of Swim. tests/gossip/golden/test_scripts.py describes the format. The commands are:
 
 members NAME…                members become known as alive with incarnation 1
 receive MESSAGE              a packet with `alive b=2`, `suspect b=1 by c`, `dead b=1 by b`

@@ -1,4 +1,4 @@
-"""Golden scripts of Serf. tests/golden/test_scripts.py describes the format. The commands are:
+"""Golden scripts of Serf. tests/gossip/golden/test_scripts.py describes the format. The commands are:
 
 alive NAME=INC …                  members announce themselves
 dead NAME | left NAME             a dead message from another member, or from the member itself

@@ -11,10 +11,10 @@ import trio
 
 from moot.agent.agent import Agent
 from moot.http.routes import build_app
-from tests.api.fakes import dev_agent
-from tests.api.test_examples import EXAMPLE, PAGE
 from tests.fuzz import inputs, mutations
 from tests.fuzz.agent import KEY, TOKEN, Options, ScriptedStream, gossip_seed, run_agent
+from tests.http.fakes import dev_agent
+from tests.http.test_examples import EXAMPLE, PAGE
 from tests.support.vectors import load
 
 MUTATIONS = (

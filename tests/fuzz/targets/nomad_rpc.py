@@ -16,10 +16,10 @@ from moot.gossip.pack import pack
 from moot.http.app import PERMISSION_DENIED, encode
 from moot.http.handlers.agent_api import MembersResponse, Regions
 from moot.http.messages import HttpError
-from tests.api.fakes import server_tags
+from tests.agent.nomad_rpc.test_recorded import ANSWERS, PLAIN
 from tests.fuzz import inputs, mutations
 from tests.fuzz.agent import TOKEN, Options, ScriptedStream, gossip_seed, run_agent
-from tests.golden.test_nomad_rpc import ANSWERS, PLAIN
+from tests.http.fakes import server_tags
 from tests.support.rpc import unpack_all
 
 MUTATIONS = (mutations.replace_packed_value, mutations.replace_packed_text, mutations.splice_parts)

@@ -12,7 +12,7 @@ from moot.gossip.wire import codec, packet
 from moot.gossip.wire.serf_codec import encode_coordinate, encode_serf
 from tests.fuzz import engine, inputs, mutations
 from tests.fuzz.engine import NAME, PEERS, SETUPS, Engine
-from tests.golden.wire_vectors import vectors
+from tests.gossip.golden.wire_vectors import vectors
 from tests.support.swim import PEER, alive
 from tests.support.vectors import load
 

@@ -12,9 +12,9 @@ from moot.agent.agent import Agent
 from moot.agent.event_handlers import Delivery
 from moot.agent.serf_rpc.session import LogHistory, ServedAgent, Session
 from moot.gossip.serf.events import Coalescer
+from tests.agent.serf_rpc.conversations import conversations
 from tests.fuzz import inputs, mutations
 from tests.fuzz.agent import CLIENT, KEY, TOKEN, Options, ScriptedStream, gossip_seed, run_agent
-from tests.golden.ipc_conversations import conversations
 from tests.support.rpc import request, unpack_all
 
 MUTATIONS = (mutations.replace_packed_value, mutations.replace_packed_text, mutations.splice_parts)

@@ -12,7 +12,7 @@ from moot.gossip.swim.messages import Ack, ErrorReply, Ping, PushPull, StreamMes
 from moot.gossip.wire import codec, packet, stream
 from tests.fuzz import engine, inputs, mutations
 from tests.fuzz.engine import NAME, PEERS, SETUPS, Engine
-from tests.golden.wire_vectors import vectors
+from tests.gossip.golden.wire_vectors import vectors
 from tests.support import serf, swim
 from tests.support.vectors import load
 

@@ -1,0 +1,422 @@
+"""The configuration: sources and their order, errors, and the commands that show it."""
+
+import json
+import os
+import resource
+import socket
+import subprocess
+import sys
+from base64 import b64encode
+from math import inf
+from pathlib import Path
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from moot.agent.agent import http_limits, increase_file_limit, rpc_limits
+from moot.agent.config import KEYS, VARIABLES, Config, warnings
+from moot.agent.config.files import BYTES_MAX, config_files, load
+from moot.cli.main import run
+from moot.gossip.config import LAN, LOCAL, WAN
+from moot.gossip.errors import ConfigError
+from moot.gossip.net.disk.files import save_keys
+from moot.http.server import Limits
+
+KEY = b64encode(bytes(range(32))).decode()
+NOMAD = Path(__file__).parents[2] / "fixtures" / "nomad"
+
+
+def from_files(folder: Path, *contents: object, suffix: str = "json", **options: object) -> Config:
+    """The configuration from files, and from options by key with `__` for a dot."""
+    for number, content in enumerate(contents):
+        text = content if isinstance(content, str) else json.dumps(content)
+        (folder / f"{number}.{suffix}").write_text(text)
+    return load([folder], {key.replace("__", "."): value for key, value in options.items()})
+
+
+def refused(folder: Path, *contents: object, suffix: str = "json", **options: object) -> str:
+    with pytest.raises(ConfigError) as caught:
+        from_files(folder, *contents, suffix=suffix, **options)
+    return str(caught.value)
+
+
+# ---- sources
+
+
+def test_the_default_is_a_server_on_loopback() -> None:
+    config = load()
+    assert (config.server.enabled, config.client.enabled, config.serves_rpc) == (True, False, True)
+    assert config.gossip_name == f"{socket.gethostname()}.global"
+    assert [str(config.listen(service)[0]) for service in ("http", "rpc", "serf")] == [
+        "127.0.0.1:4646",
+        "127.0.0.1:4647",
+        "127.0.0.1:4648",
+    ]
+    assert config.protocol()[0] == WAN
+
+
+def test_later_sources_win(tmp_path: Path) -> None:
+    (tmp_path / "a.json").write_text('{"name": "a", "region": "a", "datacenter": "a", "log_level": "WARN"}')
+    (tmp_path / "b.hcl").write_text('region = "b"\ndatacenter = "b"\nleave_on_interrupt = true\ndata_dir = ""')
+    environment = {"MOOT_DATACENTER": "c", "MOOT_LEAVE_ON_INTERRUPT": "false", "MOOT_REGION": ""}
+    config = load([tmp_path], {"--dc": "d"}, dev=True, environment=environment)
+    assert (config.name, config.region, config.datacenter) == ("a", "b", "d")
+    assert (config.log_level, config.leave_on_interrupt, config.telemetry.prometheus_metrics) == ("warn", False, True)
+    assert config.files == [str(tmp_path / "a.json"), str(tmp_path / "b.hcl")]
+
+
+def test_lists_and_blocks_of_names_add_up(tmp_path: Path) -> None:
+    config = from_files(
+        tmp_path,
+        {
+            "server": {"retry_join": ["a"], "server_join": {"retry_join": ["b"]}},
+            "moot": {"tags": {"x": "1", "y": "1"}},
+        },
+        {"server": [{"retry_join": ["c"]}], "moot": [{"tags": {"y": "2"}}]},
+        server__retry_join=["d"],
+    )
+    assert sorted(config.server.retry_join) == ["a", "b", "c", "d"]
+    assert config.moot.tags == {"x": "1", "y": "2"}
+
+
+def test_hcl_toml_and_json_are_equivalent(tmp_path: Path) -> None:
+    hcl = """
+        name = "a \\"b\\" $${c}"  # a comment
+        ports { http = 0 }
+        ports { rpc = 1 }
+        server { retry_join = ["x", "y"] }
+        moot {
+          tags = { "a.b" = "1" }
+          handler_timeout = "1m30s"
+        }
+    """
+    toml = """
+        name = 'a "b" ${c}'
+        ports = { http = 0, rpc = 1 }
+        server.retry_join = ["x", "y"]
+        moot = { tags = { "a.b" = "1" }, handler_timeout = "1m30s" }
+    """
+    tree = {
+        "name": 'a "b" ${c}',
+        "ports": [{"http": 0}, {"rpc": "1"}],
+        "server": {"retry_join": ["x", "y"]},
+        "moot": {"tags": {"a.b": "1"}, "handler_timeout": "1m30s"},
+    }
+    found = []
+    for suffix, content in (("hcl", hcl), ("toml", toml), ("json", tree)):
+        (tmp_path / suffix).mkdir()
+        found.append(from_files(tmp_path / suffix, content, suffix=suffix))
+        found[-1].files = []
+    assert found[0] == found[1] == found[2]
+    assert (str(found[0].name), found[0].ports.rpc, float(found[0].moot.handler_timeout)) == ('a "b" ${c}', 1, 90)
+
+
+def test_the_files_of_nomads_agents_work() -> None:
+    server = load([NOMAD / "server.hcl"])
+    assert (server.server.enabled, server.client.enabled, server.gossip_name) == (True, False, "nomad-server-1.eu")
+    assert server.server.retry_join == ["127.0.0.22", "127.0.0.23:4648"]
+    assert [str(server.advertised(service)) for service in ("http", "rpc", "serf")] == [
+        "127.0.0.21:4646",
+        "127.0.0.21:4647",
+        "127.0.0.21:4648",
+    ]
+    unknown, cloud, *_ = warnings(server)
+    assert unknown.startswith("ignored settings: acl.replication_token, acl.token_ttl, audit, ")
+    assert "cloud lookups are not supported: provider=aws" in cloud
+    client = load([NOMAD / "client.hcl"])
+    assert (client.server.enabled, client.client.enabled) == (False, True)
+    assert (client.client.servers, client.client.retry_join) == (["127.0.0.21:4647", "127.0.0.22"], ["127.0.0.23"])
+    both = load([NOMAD / "both.json"])
+    assert (both.server.enabled, both.client.enabled, both.server.bootstrap_expect) == (True, True, 1)
+
+
+def test_a_directory_is_read_without_backup_files(tmp_path: Path) -> None:
+    for name in ("b.json", "a.toml", "c.json~", ".#d.json", "#e.json#", "notes.txt"):
+        (tmp_path / name).touch()
+    assert [file.name for file in config_files(tmp_path)] == ["a.toml", "b.json"]
+
+
+def test_every_key_has_a_variable() -> None:
+    assert set(VARIABLES.values()) == set(KEYS)
+    environment = {
+        "MOOT_PORTS_HTTP": "0",
+        "MOOT_SERVER_RETRY_JOIN": "a, b:1,",
+        "MOOT_TAGS": "rack=7,motd=a=b",
+        "MOOT_HTTP_API_RESPONSE_HEADERS": '{"X-One": "1, 2"}',
+        "MOOT_EVENT_HANDLERS": '["member-join,member-leave=a"]',
+        "MOOT_ENCRYPT": KEY,
+    }
+    config = load(environment=environment)
+    assert (config.ports.http, config.server.retry_join) == (0, ["a", "b:1"])
+    assert config.moot.tags == {"rack": "7", "motd": "a=b"}
+    assert config.http_api_response_headers == {"X-One": "1, 2"}
+    assert config.moot.event_handlers == ["member-join,member-leave=a"]
+    assert config.gossip_keys == (bytes(range(32)),)
+
+
+# ---- errors
+
+
+@pytest.mark.parametrize(
+    ("tree", "message"),
+    [
+        ({"ports": 1}, "ports: must be a block"),
+        ({"ports": {"http": 70000}}, "ports.http: must be a number from 0 to 65535"),
+        ({"log_json": "yes"}, "log_json: must be true or false"),
+        ({"name": "a/b"}, "name: must be a printable string without slashes, of at most 128 bytes"),
+        ({"data_dir": "foo"}, "data_dir: data-dir must be given as an absolute path: got foo"),
+        ({"bind_addr": "no such host"}, "bind_addr: must be an IP address or a resolvable host name"),
+        ({"log_level": "loud"}, "log_level: Invalid log level: LOUD. Valid log levels are: TRACE, DEBUG"),
+        ({"log_level": "info,sref=debug"}, "log_level: sref is not a log module; choose from: agent, agent.ipc"),
+        (
+            {"advertise": {"rpc": "10.0.0.1:x"}},
+            "advertise.rpc: must be an IP address or a host name, with or without",
+        ),
+        ({"server": {"retry_join": "a"}}, "server.retry_join: must be a list of strings"),
+        ({"server": {"retry_interval": 5}}, "server.retry_interval: must be a duration of at least 10ms"),
+        ({"server": {"encrypt": "c2VjcmV0"}}, "server.encrypt: Invalid encryption key: it has 6 bytes"),
+        ({"moot": {"tags": {"a": [1]}}}, "moot.tags: must be a block that maps names to strings"),
+        ({"moot": {"label": "x" * 256}}, "moot.label: must be a string of at most 255 characters"),
+        ({"advertise": {"rpc": ":1"}}, "advertise.rpc: must be an IP address or a host name"),
+        ({"moot": {"pool": "x"}}, "moot.pool: must be nomad or serf"),
+        (
+            {"moot": {"handler_timeout": "soon"}},
+            "moot.handler_timeout: must be a duration such as 30s, 500ms or 1m30s",
+        ),
+        ({"moot": {"event_handlers": ["user:="]}}, "moot.event_handlers: event handler 'user:=' names no script"),
+        ({"moot": {"snapshot": "a\0b"}}, "strings must not contain NUL"),
+        ({"region": "\ud800"}, "strings must be UTF-8"),
+        ([], "the file must contain an object"),
+    ],
+)
+def test_an_error_names_the_file_the_key_and_what_is_allowed(tmp_path: Path, tree: object, message: str) -> None:
+    output = refused(tmp_path, tree)
+    assert output.startswith(f"{tmp_path}/0.json: {message}")
+    assert "c2VjcmV0" not in output
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ({"server__enabled": False}, "Must specify either server, client or dev mode for the agent."),
+        ({"client__enabled": True, "moot__pool": "serf"}, "Must specify either server, client or dev mode"),
+        ({"moot__tags": {"a": "x" * 600}}, "tags exceeds limit of 512 bytes"),
+        ({"acl__enabled": True}, "acl.enabled is not supported; set an access token instead"),
+        ({"moot__tags": {"role": "db"}}, "moot.tags: agents in nomad pools set the tag role themselves"),
+        ({"moot__encrypt_verify_outgoing": False}, "moot.encrypt_verify_outgoing can be false only if"),
+        ({"moot__timing": {"probe_timeout": "1h"}}, "probe_timeout .* must not exceed probe_interval"),
+        ({"http_api_response_headers": {"Date": "x"}}, "http_api_response_headers: Date is set by the server itself"),
+    ],
+)
+def test_settings_that_contradict_each_other_are_refused(options: dict[str, object], message: str) -> None:
+    with pytest.raises(ConfigError, match=message):
+        load(options={key.replace("__", "."): value for key, value in options.items()})
+
+
+@pytest.mark.parametrize(
+    ("suffix", "text", "message"),
+    [
+        ("json", "{", "Expecting property name"),
+        ("json", '{"a":' * 10_000, "nested too deeply"),
+        ("toml", "a = " + "[" * 50_000, "nested too deeply"),
+        ("hcl", "\nencrypt = 1 a-secret", "line 2, column 13: a key must be followed by = VALUE"),
+        ("hcl", 'name = upper("x")', "expressions are not supported"),
+        ("hcl", 'name = "${x}"', "name: expressions are not supported; quote strings, and write $${ for ${"),
+        ("hcl", " " * (BYTES_MAX + 1), "must not exceed"),
+    ],
+)
+def test_a_file_that_cannot_be_read_is_named(tmp_path: Path, suffix: str, text: str, message: str) -> None:
+    output = refused(tmp_path, text, suffix=suffix)
+    assert output.startswith(f"{tmp_path}/0.{suffix}: ")
+    assert message in output
+    assert "secret" not in output
+
+
+def test_a_path_without_a_readable_file_is_an_error(tmp_path: Path) -> None:
+    with pytest.raises(ConfigError, match=r"none\.hcl: no such file or directory"):
+        load([tmp_path / "none.hcl"])
+    os.mkfifo(tmp_path / "a.json")
+    with pytest.raises(ConfigError, match="not a regular file"):
+        load([tmp_path])
+
+
+def test_unknown_keys_and_variables_give_one_warning(tmp_path: Path) -> None:
+    config = from_files(tmp_path, {"server": {"retryjoin": ["a"]}, "consul": {"address": "x"}, "files": ["x"]})
+    assert config.notices == ["ignored settings: consul, files, server.retryjoin (did you mean retry_join?)"]
+    (notice,) = from_files(tmp_path, {"sever": {}, "encrypt": KEY}).notices
+    assert notice.endswith("encrypt (did you mean server.encrypt?), sever (did you mean server?)")
+    environment = {"MOOT_SERVER_RETRYJOIN": "x", "MOOT_ADDR": "x"}
+    assert load(environment=environment).notices == [
+        "ignored settings: MOOT_SERVER_RETRYJOIN (did you mean MOOT_SERVER_RETRY_JOIN?)"
+    ]
+
+
+def test_an_unknown_key_in_the_moot_block_is_an_error(tmp_path: Path) -> None:
+    with pytest.raises(ConfigError, match=r"unknown setting moot.encrypt_fil \(did you mean encrypt_file\?\)"):
+        from_files(tmp_path, {"moot": {"encrypt_fil": "key"}})
+
+
+@given(st.dictionaries(st.sampled_from(sorted(VARIABLES)), st.text(max_size=20), max_size=3))
+def test_any_text_in_a_variable_is_a_setting_or_an_error(environment: dict[str, str]) -> None:
+    try:
+        config = load(environment=environment)
+    except ConfigError:
+        return
+    assert warnings(config) is not None
+
+
+# ---- rules
+
+
+@pytest.mark.parametrize(
+    ("dev", "options", "roles"),
+    [
+        (False, {"client.enabled": "true"}, (False, True)),
+        (False, {"client.enabled": True, "server.enabled": True}, (True, True)),
+        (True, {}, (True, True)),
+        (True, {"server.enabled": False}, (False, True)),
+        (True, {"moot.pool": "serf"}, (True, False)),
+    ],
+)
+def test_an_agent_is_a_server_unless_it_is_only_a_client(
+    dev: bool, options: dict[str, object], roles: tuple[bool, bool]
+) -> None:
+    config = load(options=options, dev=dev)
+    assert (config.server.enabled, config.client.enabled) == roles
+
+
+def test_the_pool_and_the_profile_decide_about_timing() -> None:
+    serf = load(options={"moot.pool": "serf", "name": "a"})
+    assert (serf.gossip_name, serf.protocol()[0], serf.moot.conflict) == ("a", LAN, "exit")
+    assert serf.protocol()[1].reconnect_timeout == 24 * 3600
+    nomad = load(options={"moot.profile": "local", "moot.timing.push_pull_interval": "5s"})
+    assert (nomad.protocol()[0].push_pull_interval, nomad.protocol()[0].probe_timeout) == (5, LOCAL.probe_timeout)
+    assert (nomad.moot.conflict, nomad.protocol()[1].reconnect_timeout) == ("warn", 72 * 3600)
+
+
+@pytest.mark.parametrize(
+    ("options", "addresses"),
+    [
+        ({"advertise.serf": "10.0.0.1"}, ["127.0.0.1", "0.0.0.0", "0.0.0.0"]),
+        ({"advertise.rpc": "[fd00::1]:9"}, ["127.0.0.1", "::", "::"]),
+        ({"advertise.serf": "127.0.0.9"}, ["127.0.0.1", "127.0.0.1", "127.0.0.1"]),
+        ({"advertise.serf": "10.0.0.1", "bind_addr": "127.0.0.1"}, ["127.0.0.1", "127.0.0.1", "127.0.0.1"]),
+        ({"bind_addr": "127.0.0.2", "addresses.http": "::1 127.0.0.1"}, ["::1", "127.0.0.2", "127.0.0.2"]),
+    ],
+)
+def test_an_agent_listens_where_others_look_for_it(options: dict[str, object], addresses: list[str]) -> None:
+    config = load(options=options)
+    assert [config.listen(service)[0].host for service in ("http", "rpc", "serf")] == addresses
+
+
+def test_an_advertised_address_can_do_without_a_port() -> None:
+    for text, address in (("10.0.0.1", "10.0.0.1:4648"), ("::1", "[::1]:4648"), ("[::1]:99", "[::1]:99")):
+        assert str(load(options={"advertise.serf": text}).advertised("serf")) == address
+    assert load(options={"advertise.serf": "0.0.0.0"}).advertised("serf") is None
+
+
+def test_secrets_can_be_in_files_of_their_own(tmp_path: Path) -> None:
+    file = tmp_path / "key"
+    file.write_text(KEY + "\n")
+    assert load(environment={"MOOT_ENCRYPT_FILE": str(file)}).server.encrypt == KEY
+    assert load(environment={"MOOT_TOKEN_FILE": str(file), "MOOT_TOKEN": "other"}).moot.token == "other"
+    file.write_text("\n")
+    with pytest.raises(ConfigError, match=f"moot.token_file: {file}: the file is empty"):
+        load(environment={"MOOT_TOKEN_FILE": str(file)})
+    file.write_text("c2VjcmV0")
+    with pytest.raises(ConfigError, match=f"{file}: server.encrypt: Invalid encryption key: it has 6 bytes"):
+        load(environment={"MOOT_ENCRYPT_FILE": str(file)})
+
+
+def test_secrets_are_not_shown(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("MOOT_ENCRYPT", "MOOT_IPC_AUTH", "MOOT_TOKEN"):
+        monkeypatch.setenv(name, KEY)
+    assert KEY not in repr(load(environment=os.environ))
+    assert run(["config", "show"]) == 0
+    assert KEY not in capsys.readouterr().out
+
+
+def test_only_some_keys_can_change_while_the_agent_runs() -> None:
+    config = load(options={"name": "a", "moot.tags": {"a": "1"}})
+    fresh = load(options={"name": "b", "moot.tags": {"a": "2"}, "log_level": "debug", "ports.http": 1})
+    assert config.reload(fresh) == ["name", "ports.http"]
+    assert (config.name, config.ports.http, config.moot.tags, config.log_level) == ("a", 4646, {"a": "2"}, "debug")
+
+
+def test_a_limit_of_zero_is_none() -> None:
+    names = ("http_max_conns_per_client", "https_handshake_timeout", "rpc_max_conns_per_client")
+    config = load(options={f"limits.{name}": "0" for name in (*names, "rpc_handshake_timeout")})
+    for limits in (http_limits(config.limits), rpc_limits(config.limits)):
+        assert (limits.connections_per_client_max, limits.handshake_timeout) == (0, inf)
+    assert http_limits(load().limits) == Limits()
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "is_warned"),
+    [
+        ((256, 1_000_000), (2048, 1_000_000), False),
+        ((256, resource.RLIM_INFINITY), (2048, resource.RLIM_INFINITY), False),
+        ((256, 1000), (1000, 1000), True),
+        ((4096, 4096), (4096, 4096), False),
+        ((resource.RLIM_INFINITY, resource.RLIM_INFINITY), (resource.RLIM_INFINITY, resource.RLIM_INFINITY), False),
+    ],
+)
+def test_an_agent_may_open_as_many_files_as_its_limits_need_if_the_system_allows(
+    monkeypatch: pytest.MonkeyPatch, before: tuple[int, int], after: tuple[int, int], is_warned: bool
+) -> None:
+    limits = [before]
+    monkeypatch.setattr(resource, "getrlimit", lambda _: limits[-1])
+    monkeypatch.setattr(resource, "setrlimit", lambda _, pair: limits.append(pair))
+    assert bool(increase_file_limit()) is is_warned
+    assert limits[-1] == after
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ({"bind_addr": "0.0.0.0"}, "the HTTP API on 0.0.0.0 has no access control"),
+        ({"bind_addr": "0.0.0.0"}, "gossip on 0.0.0.0 is not encrypted"),
+        ({"bind_addr": "0.0.0.0", "tls.verify_https_client": True}, "the HTTP API on 0.0.0.0 has no access control"),
+        ({}, "only this machine can reach the pool address 127.0.0.1"),
+        ({"client.enabled": True}, "this client has no servers"),
+        ({"client.servers": ["a"]}, "client.servers has no effect without client.enabled"),
+        ({"moot.encrypt_verify_incoming": False}, "moot.encrypt_verify_incoming is false"),
+        ({"moot.label_verify_incoming": False}, "moot.label_verify_incoming is false"),
+        ({"moot.ipc_addr": "0.0.0.0"}, "the client RPC on 0.0.0.0 has no access control"),
+        ({"server.rejoin_after_leave": True}, "server.rejoin_after_leave has no effect without --data-dir"),
+    ],
+)
+def test_probable_mistakes_are_warnings(options: dict[str, object], message: str) -> None:
+    assert any(warning.startswith(message) for warning in warnings(load(options=options)))
+    safe = {"server.encrypt": KEY, "moot.token": "x", "advertise.serf": "10.0.0.1", "bind_addr": "10.0.0.1"}
+    assert warnings(load(options=safe)) == []
+
+
+# ---- commands
+
+
+def test_the_configuration_that_is_shown_can_be_loaded(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    assert run(["config", "show", str(NOMAD / "both.json")]) == 0
+    printed = capsys.readouterr().out
+    (tmp_path / "again.json").write_text(printed)
+    assert run(["config", "show", str(tmp_path)]) == 0
+    assert json.loads(capsys.readouterr().out) == json.loads(printed)
+
+
+def test_a_check_warns_and_fails_for_mistakes(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    save_keys(tmp_path / "keyring", [bytes(16)])
+    file = tmp_path / "a.hcl"
+    file.write_text(f'name = "a"\nserver {{ encrypt = "{KEY}" }}\nmoot {{ keyring_file = "{tmp_path}/keyring" }}')
+    assert run(["config", "check", str(file)]) == 0
+    output = capsys.readouterr().out
+    assert f"is not used, because {tmp_path}/keyring has" in output
+    assert output.endswith("a would start as a server\n")
+    file.write_text("tls { http = true }")
+    assert run(["config", "check", str(file)]) == 1
+    assert "tls.http needs tls.cert_file and tls.key_file" in capsys.readouterr().err
+
+
+def test_the_grammar_of_hcl_is_loaded_for_hcl_only() -> None:
+    code = "import sys, moot.agent.config.files as files; files.load(); sys.exit('lark' in sys.modules)"
+    assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0

@@ -1,0 +1,58 @@
+"""The pool does what docs/swim.md says, and the traces and sweeps there and in docs/lab.md are up to date."""
+
+import json
+import re
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from moot.lab.cluster.client import find
+from tests.cli.commands import moot
+from tests.cli.test_terminal import on_terminal
+from tests.support.processes import TIMEOUT, until
+
+pytestmark = pytest.mark.live
+DOCS = Path(__file__).parents[3] / "docs"
+SIMULATED = re.compile(r"^\$ moot (lab (trace|sweep) .*)\n((?:(?!```).*\n)*)", re.MULTILINE)
+"""Commands whose output is always the same, and their output on the page."""
+
+
+@pytest.mark.parametrize("name", ["swim.md", "lab.md"])
+def test_simulated_runs_print_what_the_page_shows(name: str, request: pytest.FixtureRequest) -> None:
+    page = DOCS / name
+
+    def renewed(found: re.Match[str]) -> str:
+        command = found[1].split()
+        if found[2] == "sweep":
+            return f"$ moot {found[1]}\n{moot(*command).stdout}"
+        with on_terminal(*command, COLUMNS="80") as terminal:
+            assert terminal.finish() == 0
+        return f"$ moot {found[1]}\n" + terminal.screen.replace("\r", "")
+
+    text = SIMULATED.sub(renewed, page.read_text())
+    if request.config.getoption("--rewrite"):
+        page.write_text(text)
+    assert text == page.read_text(), "run `make docs`, then read the page again"
+
+
+def test_the_pool_does_what_the_lesson_says(own_runtime_dir: Path) -> None:
+    def events() -> list[str]:
+        lines = moot("events", "--since", "start", "--no-follow", "--member", "moot-3", "--json").stdout.splitlines()
+        return [json.loads(line)["kind"] for line in lines]
+
+    for command in re.findall(r"^\$ (moot c.*)", (DOCS / "swim.md").read_text(), re.MULTILINE):
+        if command == "moot chaos stop 3; sleep 4; moot chaos cont 3":  # the right pause depends on luck and load
+            find().do("stop 3")
+            until(lambda: events().count("suspected") == 2, "the suspicion")
+            find().do("cont 3")
+            until(lambda: events()[-1] != "suspected", "the end of the suspicion")
+            continue
+        subprocess.run(command.replace("--open", "--detach"), shell=True, check=True, stdout=subprocess.DEVNULL)
+        if command == "moot chaos stop 3":
+            assert find().wait("3 failed", TIMEOUT) is not None
+        elif command == "moot chaos cont 3":
+            assert find().wait("agreed", TIMEOUT) is not None
+    alive = dict.fromkeys(["moot-1", "moot-2", "moot-3", "moot-6"], "alive")
+    until(lambda: find().status().views["moot-1"] == alive | {"moot-4": "failed", "moot-5": "left"}, "the last view")
+    assert events() == ["joined", "suspected", "failed", "joined", "flapped", "suspected", "refuted"]

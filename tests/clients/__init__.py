@@ -1,1 +1,0 @@
-"""Third-party clients of Nomad's API with real agents."""

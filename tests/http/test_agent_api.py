@@ -1,0 +1,199 @@
+"""Nomad's endpoints in situations that the recorded cases lack, and the metrics."""
+
+import dataclasses
+import gzip
+from collections import Counter
+from types import SimpleNamespace
+from unittest.mock import ANY, AsyncMock
+
+import pytest
+from prometheus_client.parser import text_string_to_metric_families
+
+from moot.gossip.counters import Durations
+from moot.gossip.serf.members import MemberStatus
+from moot.http.agent import ApiSettings
+from moot.http.handlers.agent_api import MembersResponse
+from moot.http.handlers.metrics import COUNTERS
+from tests.http.fakes import FakeApiAgent, dev_agent, fake_member, identity, server_tags, three_servers
+from tests.http.servers import RunningServer, serving_api
+
+
+async def test_the_member_list_is_encoded_once_per_change(agent: FakeApiAgent, live: RunningServer) -> None:
+    first = await live.request("GET", "/v1/agent/members")
+    calls = agent.fake.members_calls
+    compressed = await live.request("GET", "/v1/agent/members", [("Accept-Encoding", "gzip")])
+    assert gzip.decompress(compressed.body) == first.body
+    assert agent.fake.members_calls == calls
+    agent.fake.set_status("s3.global", MemberStatus.FAILED)
+    changed = await live.request("GET", "/v1/agent/members")
+    assert [member["Status"] for member in changed.json()["Members"]] == ["alive", "alive", "failed"]
+    indented = (await live.request("GET", "/v1/agent/members?pretty")).text
+    assert indented.startswith('{\n    "Members": [\n        {\n            "Addr": "127.0.0.2",\n')
+
+
+async def test_names_may_have_any_bytes_and_errors_of_the_node_are_returned(
+    agent: FakeApiAgent, live: RunningServer
+) -> None:
+    await live.request("PUT", "/v1/agent/force-leave?node=a%20b+c%E9.global&prune=T")
+    assert agent.fake.calls == [("force_leave", "a b c\udce9.global", True)]
+    agent.fake.refusal = "timed out"
+    response = await live.request("PUT", "/v1/agent/force-leave?node=x")
+    assert (response.status, response.text) == (500, "timed out")
+    response = await live.request("PUT", "/v1/agent/join?address=x")
+    assert (response.status, response.json()) == (200, {"error": "timed out", "num_joined": 0})
+    response = await live.request("PUT", "/v1/agent/join?" + "&".join(["address=10.255.0.1"] * 65))
+    assert (response.status, response.text) == (400, "more than 64 values of address")
+
+
+async def test_the_leader_is_the_live_server_with_the_lowest_name_while_a_majority_runs() -> None:
+    agent = three_servers()
+
+    async def leader() -> str:
+        address: str = (await live.request("GET", "/v1/status/leader?stale")).json()
+        stats = (await live.request("GET", "/v1/agent/self")).json()["stats"]["nomad"]
+        assert (stats["leader"], stats["leader_addr"]) == (str(address == "127.0.0.2:4647").lower(), address)
+        assert (await live.request("GET", "/v1/agent/health?type=server")).status == (200 if address else 500)
+        return address
+
+    async with serving_api(agent, leader_timeout=0.05) as live:
+        assert await leader() == "127.0.0.2:4647"
+        agent.fake.set_status("s1.global", MemberStatus.FAILED)
+        assert await leader() == "127.0.0.3:4647"
+        agent.fake.set_status("s2.global", MemberStatus.FAILED)
+        assert await leader() == ""
+        response = await live.request("GET", "/v1/status/leader")
+        assert (response.status, response.text) == (500, "No cluster leader")
+        assert len((await live.request("GET", "/v1/status/peers?stale")).json()) == 3
+        agent.fake.set_status("s2.global", MemberStatus.LEFT)
+        assert await leader() == ""  # one of two is not a majority
+        agent.fake.set_status("s1.global", MemberStatus.LEFT)
+        assert await leader() == "127.0.0.4:4647"
+
+
+async def test_a_serf_pool_needs_no_majority() -> None:
+    members = [fake_member(name, "127.0.0.4", {}, port=7946) for name in "abc"]
+    agent = FakeApiAgent(identity("a", pool="serf"), members)
+    for name in "bc":
+        agent.fake.set_status(name, MemberStatus.FAILED)
+    async with serving_api(agent) as live:
+        assert (await live.request("GET", "/v1/agent/health")).status == 200
+
+
+@pytest.mark.parametrize(
+    ("path", "alternative"),
+    [
+        ("/v1/agent/keyring/list", "`moot keys`"),
+        ("/v1/agent/reload", "SIGHUP"),
+        ("/v1/operator/raft/configuration", "/v1/status/peers"),
+        ("/v1/job/web/allocations", "runs no jobs"),
+        ("/v1/jobless", "does not serve this path"),
+    ],
+)
+async def test_a_path_that_is_not_served_names_the_alternative(
+    live: RunningServer, path: str, alternative: str
+) -> None:
+    response = await live.request("GET", path)
+    assert response.status == 404
+    assert alternative in response.text
+
+
+async def test_members_without_the_tags_of_a_server_are_not_peers(agent: FakeApiAgent, live: RunningServer) -> None:
+    wrong = ("role=x", "port=", "port=46x", "build=one", "expect=x", "raft_vsn=", "vsn=1.0")
+    agent.fake.table += [
+        fake_member(f"x{n}", "127.0.0.9", server_tags() | dict([tag.split("=")])) for n, tag in enumerate(wrong)
+    ]
+    assert (await live.request("GET", "/v1/status/peers")).json() == [f"127.0.0.{n}:4647" for n in (2, 3, 4)]
+
+
+async def test_in_a_serf_pool_all_members_are_servers() -> None:
+    members = [fake_member("b", "::1", {}, port=7946), fake_member("a", "127.0.0.4", {"port": "99", "region": "eu"})]
+    async with serving_api(FakeApiAgent(identity("b", pool="serf"), members)) as live:
+        assert (await live.request("GET", "/v1/regions")).json() == ["eu", "global"]
+        assert (await live.request("GET", "/v1/status/leader")).json() == "[::1]:7946"
+        assert (await live.request("GET", "/v1/status/leader?region=eu")).json() == "127.0.0.4:99"
+
+
+async def test_a_server_asks_another_region_for_its_leader(agent: FakeApiAgent, live: RunningServer) -> None:
+    agent.fake.table.append(fake_member("e1.eu", "127.0.0.9", server_tags("eu")))
+    agent.rpc.call_any = AsyncMock(return_value="answer")
+    assert (await live.request("GET", "/v1/status/leader?region=eu")).json() == "answer"
+
+
+async def test_a_client_agent_sends_the_token_to_its_servers() -> None:
+    sent = []
+
+    async def call_any(servers: list[str], method: str, kind: type, **more: object) -> MembersResponse:
+        sent.append((servers, method, more["token"]))
+        return MembersResponse([], "dc1", "s1", "global")
+
+    agent = FakeApiAgent(identity("c1", is_server=False), servers=["127.0.0.2:4647"])
+    agent.rpc = SimpleNamespace(call_any=call_any)
+    async with serving_api(agent) as live:
+        await live.request("GET", "/v1/agent/members", [("X-Nomad-Token", "t")])
+    assert sent == [(["127.0.0.2:4647"], "Status.Members", "t")]
+
+
+@pytest.mark.parametrize(
+    ("target", "method", "region", "stale"),
+    [
+        ("status/leader?region=eu&stale", "Status.Leader", "eu", True),
+        ("status/peers?region=eu&stale", "Status.Peers", "eu", True),
+        ("regions", "Region.List", "", False),
+    ],
+)
+async def test_a_client_agent_forwards_reads(target: str, method: str, region: str, stale: bool) -> None:
+    agent = FakeApiAgent(identity("c1", is_server=False), servers=["127.0.0.2:4647"])
+    agent.rpc.call_any = AsyncMock(return_value="answer")
+    async with serving_api(agent) as live:
+        assert (await live.request("GET", f"/v1/{target}")).json() == "answer"
+    agent.rpc.call_any.assert_called_once_with(ANY, method, ANY, region=region, stale=stale, token="")
+
+
+# ---- metrics
+
+URL = "/v1/metrics?format=prometheus"
+
+
+@pytest.mark.parametrize("source", ["gossip", "http", "rpc", "ipc"])
+def test_every_counter_is_exposed(source: str) -> None:
+    counters = dev_agent().counters[source]
+    values = {field.name: getattr(counters, field.name) for field in dataclasses.fields(counters)}  # type: ignore[arg-type]  # a dataclass
+    assert {name for name, value in values.items() if not isinstance(value, Durations)} == set(COUNTERS[source])
+    assert all(isinstance(values[name], Counter) is (len(row) == 3) for name, row in COUNTERS[source].items())
+
+
+async def test_prometheus_reads_the_metrics() -> None:
+    agent = dev_agent()
+    agent.fake.counters.packets_in = 5
+    agent.fake.counters.refused['odd "kind"\n'] = 1
+    agent.fake.counters.probe_rtts.add(0.002)
+    agent.add_event("joined")
+    async with serving_api(agent) as live:
+        await live.request("DELETE", "/v1/regions")
+        response = await live.request("GET", URL)
+        agent.api = ApiSettings()
+        assert (await live.request("GET", URL)).status == 415
+    families = list(text_string_to_metric_families(response.text))
+    assert all(family.documentation for family in families)
+    samples = [sample for family in families for sample in family.samples]
+    found = {
+        (sample.name, *(value for _, value in sorted(sample.labels.items()))): sample.value for sample in samples
+    }
+    assert found["moot_gossip_received_packets_total",] == 5
+    assert found["moot_gossip_refused_messages_total", 'odd "kind"\n'] == 1
+    assert found["moot_gossip_probe_rtt_seconds_bucket", "0.0025"] == 1
+    assert (found["moot_members", "alive"], found["moot_events_total", "joined"]) == (3, 1)
+    assert found["process_open_fds",] > 0
+
+
+async def test_a_large_pool_has_no_more_series() -> None:
+    counts = set()
+    for size in (4, 10_000):
+        agent = dev_agent()
+        statuses = list(MemberStatus)[1:]
+        agent.fake.table = [
+            fake_member(f"m{number}", "127.0.0.9", {}, statuses[number % 4]) for number in range(size)
+        ]
+        async with serving_api(agent) as live:
+            counts.add(len((await live.request("GET", URL)).text.splitlines()))
+    assert len(counts) == 1

@@ -1,0 +1,101 @@
+"""How commands tell moot, Nomad and Consul apart, and which secrets they send. tests/peers has the real programs."""
+
+import json
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+import pytest
+import trio
+
+from moot.http.client.api import ApiClient, ApiError, NotAnAgent
+from moot.http.client.environment import with_standard_port
+from moot.http.client.inspection import MemberList, identify, member_list
+from moot.http.messages import Request, Response
+from tests.http.servers import serving
+
+TOKENS = {"MOOT_TOKEN": "for-moot", "NOMAD_TOKEN": "for-nomad", "CONSUL_HTTP_TOKEN": "for-consul"}
+ROW = {"Name": "a", "Addr": "127.0.0.1", "Port": 1, "Tags": {}}
+NOMAD = {
+    "/v1/agent/servers": Response(status=501),
+    "/v1/agent/members": {
+        "ServerName": "a",
+        "ServerRegion": "global",
+        "ServerDC": "dc1",
+        "Members": [ROW | {"Status": "failed"}],
+    },
+}
+CONSUL = {
+    "/v1/kv/": Response(status=400),
+    "/v1/agent/members": [ROW | {"Status": 4}],
+    "/v1/agent/self": {"Config": {"NodeName": "a", "Datacenter": "dc1"}},
+}
+
+
+@dataclass
+class Api:
+    """Serves fixed responses or JSON by path, and records the tokens that it receives."""
+
+    bodies: Mapping[str, object]
+    tokens: set[tuple[str, str]] = field(default_factory=set)
+
+    async def __call__(self, request: Request) -> Response:
+        self.tokens |= {(name, value) for name, value in request.headers.items() if "token" in name}
+        body = self.bodies.get(request.path, Response(status=404))
+        return body if isinstance(body, Response) else Response(json.dumps(body).encode())
+
+    async def members(self) -> MemberList:
+        async with serving(self) as live:
+            return await trio.to_thread.run_sync(lambda: member_list(identify(str(live.address), 30.0, TOKENS)))
+
+
+@pytest.mark.parametrize(
+    ("bodies", "token"),
+    [
+        ({**NOMAD, "/v1/moot/openapi": {"openapi": "3.1.0"}}, ("x-nomad-token", "for-moot")),
+        (NOMAD, ("x-nomad-token", "for-nomad")),
+        (CONSUL, ("x-consul-token", "for-consul")),
+    ],
+    ids=["moot", "nomad", "consul"],
+)
+async def test_each_product_receives_only_its_own_token(bodies: Mapping[str, object], token: tuple[str, str]) -> None:
+    api = Api(bodies)
+    listed = await api.members()
+    assert (listed.observer, listed.members) == ("a", [ROW | {"Status": "failed"}])
+    assert api.tokens == {token}
+
+
+@pytest.mark.parametrize("bodies", [{}, {"/v1/moot/openapi": Response(b"<html>")}, {"/v1/moot/openapi": {}}])
+async def test_a_server_that_is_not_an_agent_receives_no_token(bodies: Mapping[str, object]) -> None:
+    api = Api(bodies)
+    with pytest.RaisesGroup(NotAnAgent, allow_unwrapped=True):
+        await api.members()
+    assert api.tokens == set()
+
+
+@pytest.mark.parametrize("members", [None, [{"Name": "a"}], ["a"]])
+async def test_an_invalid_member_list_is_an_error(members: object) -> None:
+    listed = {"ServerName": "a", "ServerRegion": "global", "ServerDC": "dc1", "Members": members}
+    with pytest.RaisesGroup(NotAnAgent, allow_unwrapped=True):
+        await Api({**NOMAD, "/v1/agent/members": listed}).members()
+
+
+@pytest.mark.parametrize(
+    ("address", "expected"),
+    [
+        ("https://nomad.example", "https://nomad.example:443"),
+        ("http://[::1]/behind", "http://[::1]:80/behind"),
+        ("https://nomad.example:4646", "https://nomad.example:4646"),
+        ("nomad.example", "nomad.example"),
+    ],
+)
+def test_a_url_from_nomads_variable_has_the_port_of_its_scheme(address: str, expected: str) -> None:
+    assert with_standard_port(address) == expected
+
+
+def test_a_client_for_another_product_sends_only_get_requests() -> None:
+    with pytest.raises(ApiError, match="moot only reads from real Nomad"):
+        ApiClient("127.0.0.1:1", product="nomad").force_leave("s1.global")
+
+
+def test_the_observer_is_named_with_its_region_even_if_another_region_has_the_same_node() -> None:
+    assert MemberList("a", "us", "dc1", [{"Name": "a.eu"}, {"Name": "a.us"}]).observer == "a.us"

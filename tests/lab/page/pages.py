@@ -1,0 +1,52 @@
+"""Helpers for testing the live page."""
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+import trio
+
+from moot.lab.model.history import History
+from moot.lab.page.recorded import RecordedRuns
+from moot.lab.page.server import Page, listen
+from tests.support.chromium import Chromium
+
+ERROR_EVENTS = {"Runtime.exceptionThrown", "Runtime.consoleAPICalled", "Log.entryAdded"}
+
+
+@asynccontextmanager
+async def recorded(browser: Chromium, folder: Path, **runs: History) -> AsyncIterator[None]:
+    """Serve recorded runs and open the first. Fails if the page reports errors."""
+    files = {folder / f"{name}.jsonl": run for name, run in runs.items()}
+    for file, run in files.items():
+        file.write_text("".join(f"{line}\n" for line in run.dump()))
+    page = Page(RecordedRuns(list(files)).handlers)
+    server, address = await listen(page)
+    async with trio.open_nursery() as nursery:
+        await nursery.start(server.serve)
+        await browser.open(f"http://{address}/#{page.token}")
+        await until(browser, "page.state")
+        yield
+        assert browser.events(ERROR_EVENTS) == []
+        nursery.cancel_scope.cancel()
+
+
+async def until(browser: Chromium, condition: str) -> None:
+    """Wait until an expression is true in the page. A failure shows the page's text."""
+    await browser.run(f"""
+        const deadline = performance.now() + 50000;
+        while (!({condition})) {{
+            if (performance.now() > deadline) throw new Error(document.body.innerText);
+            await new Promise((resolve) => setTimeout(resolve, 20));
+        }}
+    """)
+
+
+async def shows(browser: Chromium, selector: str, expected: str) -> None:
+    """Wait until the text of an element contains `expected`."""
+    await until(browser, f"document.querySelector('{selector}')?.innerText.includes('{expected}')")
+
+
+async def text(browser: Chromium, selector: str) -> str:
+    """The visible text of an element, with single spaces."""
+    return " ".join(str(await browser.run(f"return document.querySelector('{selector}').innerText")).split())

@@ -1,0 +1,89 @@
+"""The live page breaks and repairs a real cluster, and shows changes from elsewhere."""
+
+import os
+from collections.abc import Iterator
+from functools import partial
+from pathlib import Path
+
+import pytest
+import trio
+
+from moot.lab.cluster.client import Cluster
+from moot.lab.model.scenario import Step, load
+from tests.lab.page.pages import ERROR_EVENTS, shows, text, until
+from tests.support.agents import run_cluster
+from tests.support.chromium import Chromium
+from tests.support.processes import is_running
+
+pytestmark = pytest.mark.live
+
+
+@pytest.fixture
+def cluster(own_runtime_dir: Path) -> Iterator[Cluster]:
+    with run_cluster(size=3, name="dash") as cluster:
+        yield cluster
+
+
+async def position(browser: Chromium, agent: int) -> tuple[float, float]:
+    """Where an agent is drawn once it has stopped moving."""
+    await until(browser, "!page.pool.isMoving")
+    script = f"""
+        const {{x, y}} = page.pool.spots.get({agent}), box = page.pool.canvas.getBoundingClientRect();
+        return [x + box.x, y + box.y];
+    """
+    x, y = await browser.run(script)
+    return x, y
+
+
+async def test_keys_kill_and_revive_an_agent_and_other_operations_appear(browser: Chromium, cluster: Cluster) -> None:
+    status = cluster.status()
+    await browser.open(cluster.page())
+
+    await shows(browser, ".verdict", "All 3 agents agree")
+    await browser.key("2")
+    await shows(browser, "#member", "all 2 others see it alive")
+    await shows(browser, "#member", "region=global")
+    await browser.key("k")
+    await shows(browser, ".verdict", "2 alive, dash-2 failed")
+    assert not is_running(status.agents[1].pid)
+    await shows(browser, "#member", "all 2 knew")
+    await browser.key("u")
+    await shows(browser, ".verdict", "3 alive")
+
+    await trio.to_thread.run_sync(cluster.do, "partition 1")
+    await shows(browser, ".faults", "partition dash-1")
+    await shows(browser, ".verdict", "Split into 2 pools")
+    await browser.drag(await position(browser, 0), await position(browser, 1))
+    await shows(browser, ".verdict", "All 3 agents agree")
+    await browser.drag(await position(browser, 0), (5, 5))
+    await shows(browser, ".fault", "partition dash-1")
+    await browser.run("document.querySelector('.fault button').click()")
+    await until(browser, "!document.querySelector('.fault')")
+    assert cluster.status().faults == []
+
+    await browser.key("/")
+    await browser.run("document.querySelector('form').elements.operation.value = 'kill 9'")
+    await browser.run("document.querySelector('form').requestSubmit()")
+    await shows(browser, ".error", "there is no member 9")
+    saved = load(await browser.run("return (await page.source.request('scenario')).text()"))
+    assert isinstance(saved.steps[0], Step)
+    assert saved.steps[0].do == ("kill moot-2",)
+    assert browser.events(ERROR_EVENTS) == []
+
+    await trio.to_thread.run_sync(partial(os.kill, cluster.status().agents[2].pid, 9))
+    await shows(browser, "#news", "dash-3 was killed")
+    await shows(browser, ".verdict", "2 alive, dash-3 failed")
+    await trio.to_thread.run_sync(cluster.do, "add 1")
+    await shows(browser, ".verdict", "3 alive, dash-3 failed")  # the new agent does not learn of dash-3
+    await trio.to_thread.run_sync(partial(os.kill, status.pid, 9))
+    await shows(browser, ".faults", "The cluster has ended")
+    assert "3 alive, dash-3 failed" in await text(browser, ".verdict")
+
+
+async def test_the_address_with_the_token_works_in_a_tab_that_was_refused(
+    browser: Chromium, cluster: Cluster
+) -> None:
+    await browser.open(cluster.page().partition("#")[0])
+    await shows(browser, ".verdict", "moot ui")
+    await browser.open(cluster.page())
+    await shows(browser, ".verdict", "All 3 agents agree")

@@ -1,0 +1,105 @@
+"""The page's model and the lab's timeline agree on the pool at any time, even for random histories."""
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+from random import Random
+
+from moot.lab.checks.timeline import Timeline
+from moot.lab.model.history import FaultBegan, FaultEnded, History, Life, Seen
+from moot.lab.page.bundle import one_file
+from moot.lab.runs import library, simulation
+from tests.support.chromium import Chromium
+
+STATUSES = ("none", "alive", "suspect", "leaving", "left", "failed")
+NEXT = {
+    "started": ("stopped", "leaving", "left", "killed", "ended"),
+    "stopped": ("continued", "killed"),
+}
+"""The changes that can follow each change of a process. One that has exited can only start."""
+READ = """
+const [header, ...records] = LINES.map((line) => JSON.parse(line));
+const model = new page.model.constructor(header);
+model.add(records);
+return TIMES.map((time) => {
+    const state = model.at(time);
+    const recount = (subject) => STATUSES.map((_, code) => model.agents.filter((observer) =>
+        observer !== subject && state.processes[observer] === 1 && state.status(observer, subject) === code).length);
+    const isUp = (agent) => [1, 2].includes(state.processes[agent]);
+    const running = model.agents.filter(isUp);
+    const seen = (observer) => Object.fromEntries(model.names.map(
+        (name, subject) => [name, isUp(observer) ? STATUSES[state.status(observer, subject)] : 'none']));
+    return {
+        running: running.map((agent) => model.names[agent]).sort(),
+        stopped: running.filter((agent) => state.processes[agent] === 2).map((agent) => model.names[agent]).sort(),
+        views: Object.fromEntries(model.names.map((name, agent) => [name, seen(agent)])),
+        groups: state.groups().map((group) => group.map((agent) => model.names[agent]).sort()).sort(),
+        faults: [...state.faults].sort(),
+        counted: model.agents.every((agent) => String(state.countsOf(agent)) === String(recount(agent))),
+    };
+});
+"""
+
+
+def random_history(random: Random) -> History:
+    """Random records in time order, with no causal connection."""
+    names = [f"m{number}" for number in range(random.randint(1, 20))]
+    history = History(names=names)
+    at, faults, lives = 0.0, set[str](), dict.fromkeys(names, "ended")
+    for _ in range(1500):
+        at = round(at + random.choice((0, 0, 0.001, 0.5)), 6)
+        name, other = random.choice(names), random.choice([*names, "stranger"])
+        if random.random() < 0.85:
+            history.add(Seen(at, name, other, "none", random.choice(STATUSES), random.randrange(5)))
+        elif random.random() < 0.8:
+            before = "started" if lives[name] in ("continued", "leaving") else lives[name]
+            lives[name] = random.choice(NEXT.get(before, ("started",)))
+            history.add(Life(at, name, lives[name]))
+        else:
+            fault = f"loss {random.randint(1, 3)}% {name}"
+            history.add((FaultEnded if fault in faults else FaultBegan)(at, fault))
+            faults ^= {fault}
+    return history
+
+
+def pool_at(timeline: Timeline, names: list[str], at: float) -> dict[str, object]:
+    """The pool according to the lab's timeline, in the format that READ returns."""
+    running = timeline.running(at)
+    stopped = [name for name in running if not timeline.runs(name, at, at)]
+    views = {name: {other: timeline.status(name, other, at) for other in names} for name in names}
+    groups: dict[str, list[str]] = {}
+    for name in sorted(set(running) - set(stopped)):
+        groups.setdefault(json.dumps(views[name]), []).append(name)
+    faults = {fault for span, fault in timeline.faults if span.began <= at < span.ended}
+    return {
+        "running": sorted(running),
+        "stopped": sorted(stopped),
+        "views": views,
+        "groups": sorted(groups.values()),
+        "faults": sorted(faults),
+        "counted": True,
+    }
+
+
+def histories() -> Iterator[History]:
+    """Simulated runs, then random ones."""
+    for name in ("random-faults", "rolling-restart", "one-name-twice"):
+        yield simulation.run(library.scenario(name), 1).history
+    for seed in range(5):
+        yield random_history(Random(seed))
+
+
+async def test_the_page_has_the_same_pool_at_any_time(browser: Chromium, tmp_path: Path) -> None:
+    file = tmp_path / "page.html"
+    file.write_text(one_file(History(names=["a"]).dump()))
+    random = Random(1)
+    await browser.open(file.as_uri())
+    for history in histories():
+        lines = list(history.dump())
+        times = [random.uniform(0, history.records[-1].at) for _ in range(50)]
+        given = {"LINES": lines, "TIMES": times, "STATUSES": STATUSES}
+        constants = "".join(f"const {name} = {json.dumps(value)};" for name, value in given.items())
+        pools = await browser.run(constants + READ)
+        timeline = Timeline(history)
+        for at, pool in zip(times, pools, strict=True):
+            assert pool == pool_at(timeline, list(pool["views"]), at), f"at {at}"

@@ -1,0 +1,175 @@
+"""Recorded runs on the live page: from a server, and as a self-contained file."""
+
+from collections.abc import Sequence
+from pathlib import Path
+
+import pytest
+
+from moot.cli.pool.diagnoses import PORT_ANSWERS, Facts, find_problems
+from moot.http.situations import situations
+from moot.lab.model.history import Command, FaultBegan, Life, Record, Refuted, Seen
+from moot.lab.page.report import write_report
+from moot.lab.runs import library, simulation
+from tests.lab.page.pages import ERROR_EVENTS, recorded, shows, text, until
+from tests.support.chromium import Chromium
+from tests.support.runs import crash, fault, history, saw
+
+NAMES = ("a", "b", "c", "d")
+HOSTILE = ("</script><script>alert(1)</script>", '"><img src=x onerror=alert(1)>', "\x1b[31m\u202ered", "x" * 128)
+
+
+async def test_a_report_is_one_file_and_keys_move_through_time(browser: Chromium, tmp_path: Path) -> None:
+    scenario = library.scenario("partition-heals")
+    file = write_report([simulation.run(scenario, 1)], tmp_path)
+    await browser.size(400, 800)
+    await browser.open(file.as_uri())
+    await until(browser, "document.querySelector('.verdict')")
+    assert await text(browser, ".verdict b") == "All 6 agents agree"
+    assert await browser.run("return document.documentElement.scrollWidth") == 400
+    await browser.run("document.querySelector('#time canvas').focus()")
+    await browser.key("Home")
+    await until(browser, "page.now === 0")
+    for _ in range(60):
+        await browser.key("ArrowRight")
+        if await text(browser, ".verdict b") == "Split into 2 pools":
+            break
+    await until(browser, "document.querySelector('.verdict').innerText.startsWith('✗')")
+    await browser.key("2")
+    await until(browser, "document.querySelector('#member h1')?.innerText === 'moot-2'")
+    assert "A partition separates them" in await text(browser, "#member")
+    await browser.run("location.hash = '#t=1.5'")
+    await until(browser, "page.now === 1.5")
+    await browser.key("End")
+    await shows(browser, "#member", "all 5 others see it alive")
+    assert browser.events(ERROR_EVENTS) == []
+    assert len(browser.events({"Network.requestWillBeSent"})) == 1
+
+
+async def test_a_folder_of_runs_is_served_and_news_replays_slowly(browser: Chromium, tmp_path: Path) -> None:
+    noticed = [saw(11, "a", "c", "failed"), saw(11.004, "b", "c", "failed")]
+    unrelated = Command(9.9, "heal", "a")
+    run = history(unrelated, crash(10, "c"), FaultBegan(10.5, "delay 1ms a"), noticed)
+    async with recorded(browser, tmp_path, crash=run, calm=history(names=NAMES)):
+        assert await browser.run("return [location.hash, page.header.run]") == ["", "crash"]
+        assert await text(browser, ".verdict") == "✓ Both agents agree 2 alive, c failed"
+        news = await text(browser, "#news")
+        assert news.index("delay 1ms a") < news.index("c was killed") < news.index("c failed")
+        await browser.run("document.querySelector('.row .badge.failed + p .link').click()")
+        await shows(browser, ".verdict", "c failed: 1 of 2 know")
+        assert await browser.run("return page.player.speed") < 0.005
+        await browser.run(
+            "const list = document.querySelector('select'); list.value = 'calm';"
+            "list.dispatchEvent(new Event('change'))"
+        )
+        await until(browser, "page.header.run === 'calm'")
+        await shows(browser, ".verdict", "All 4 agents agree")
+
+
+async def test_names_from_the_network_do_no_harm(browser: Chromium, tmp_path: Path) -> None:
+    run = history(crash(10, HOSTILE[0]), saw(11, HOSTILE[1], HOSTILE[0], "failed"), names=HOSTILE)
+    run.scenario = HOSTILE[0]
+    async with recorded(browser, tmp_path, run=run):
+        for number in range(1, len(HOSTILE) + 1):
+            await browser.key(str(number))
+            await until(browser, f"page.selected[0] === {number - 1}")
+        await until(browser, "document.getElementById('pool-text').textContent.includes('\\\\x1b[31m\\\\u202ered')")
+        assert await browser.run("return document.querySelectorAll('img, main script').length") == 0
+        assert await browser.run("return document.documentElement.scrollWidth <= innerWidth")
+
+
+def suspects(observer: str, subject: str, at: float) -> Record:
+    return saw(at, observer, subject, "suspect", accuser=observer)
+
+
+FAILED = [saw(91, observer, "c", "failed") for observer in "abd"]
+LEFT = [saw(90, observer, "c", "left") for observer in "abd"]
+
+
+SITUATIONS: dict[str, tuple[list[Record], str]] = {
+    "not noticed": ([crash(90, "c")], "3 members do not know yet"),
+    "failed": ([crash(90, "c"), *FAILED], "a noticed after 1.0 s; all 3 knew"),
+    "left": ([Life(90, "c", "left"), *LEFT], "remember it for a while"),
+    "stopped": ([Life(90, "c", "stopped")], "exists, but is not running"),
+    "partitioned": ([FaultBegan(80, "partition c"), *FAILED], "separates them"),
+    "healed": ([*fault(80, 95, "partition c"), *FAILED], "retry failed members"),
+    "accusing": (
+        [*(suspects("a", name, 95) for name in "bcd"), *(Refuted(96, name, 2, "a") for name in "bd")],
+        "a accused this member as well as b and d",
+    ),
+    "refuting": (
+        [*(Refuted(at, "c", at, "b") for at in (60, 70, 80)), suspects("a", "c", 99)],
+        "refuted 3 suspicions",
+    ),
+    "split": ([*LEFT], "3 of 3 others see it as left"),
+    "fault": ([FaultBegan(80, "loss 30% c"), suspects("a", "c", 99)], "Active fault: loss 30% c"),
+    "forced": (
+        [
+            Command(90, "force-leave c", "a"),
+            saw(90, "a", "c", "leaving"),
+            saw(91, "a", "c", "alive", "leaving"),
+            Refuted(91, "c", 2),
+        ],
+        "so it refuted a force-leave",
+    ),
+    "alive": ([], "all 3 others see it alive"),
+}
+
+
+def facts_of(records: Sequence[Record]) -> Facts:
+    """The facts that `moot why` would get from agent b after these records."""
+    statuses, events = dict.fromkeys(NAMES, "alive"), []
+    killed = set()
+    for record in records:
+        match record:
+            case Life(agent=name, what="killed"):
+                killed.add(name)
+            case Seen(subject=name, status="suspect", accuser=accuser):
+                events.append({"kind": "suspected", "member": {"name": name}, "accuser": accuser})
+            case Seen(subject=name, status=status, before=before):
+                statuses[name] = status
+                events.append({"kind": "staying" if before == "leaving" else status, "member": {"name": name}})
+            case Refuted(agent=name, accuser=accuser):
+                events.append({"kind": "refuted", "member": {"name": name}, "accuser": accuser})
+    members = {name: {"Addr": name, "Port": 1, "Status": status, "Tags": {}} for name, status in statuses.items()}
+    ports = {name: "" if name in killed else PORT_ANSWERS for name, status in statuses.items() if status != "alive"}
+    return Facts(observer="b", members=members, ports=ports, events=events)
+
+
+async def test_each_situation_has_its_explanation(browser: Chromium, tmp_path: Path) -> None:
+    runs = {name: history(records, names=NAMES) for name, (records, _) in SITUATIONS.items()}
+    async with recorded(browser, tmp_path, **runs):
+        for name, (_, expected) in SITUATIONS.items():
+            await browser.run(f"await page.open('{name}'); page.select(2)")
+            await shows(browser, "#member", expected)
+            if name in situations():
+                assert situations()[name]["why"] in await text(browser, "#member")
+
+
+@pytest.mark.parametrize("name", sorted(SITUATIONS.keys() & situations().keys()))
+def test_the_command_finds_the_same_situations(name: str) -> None:
+    assert [finding.situation for finding in find_problems(facts_of(SITUATIONS[name][0]))] == [name]
+
+
+@pytest.mark.parametrize("dark", [False, True])
+async def test_everything_has_a_name_for_screen_readers(browser: Chromium, tmp_path: Path, dark: bool) -> None:
+    async with recorded(browser, tmp_path, run=history(crash(10, "c"), saw(11, "a", "c", "failed"))):
+        await browser.size(1280, 800, dark=dark)
+        tree = (await browser.call("Accessibility.getFullAXTree"))["nodes"]
+        controls = {"button", "slider", "textbox", "combobox", "checkbox", "application", "img"}
+        nodes = [node for node in tree if node.get("role", {}).get("value") in controls and not node["ignored"]]
+        assert len(nodes) > 5
+        assert [node for node in nodes if not node["name"]["value"]] == []
+        (status,) = (node for node in tree if node.get("role", {}).get("value") == "status")
+        await shows(browser, "[role=status]", "2 groups disagree")
+        assert status["ignored"] is False
+
+
+async def test_members_jump_to_their_places_with_reduced_motion(browser: Chromium, tmp_path: Path) -> None:
+    async with recorded(browser, tmp_path, run=history(FaultBegan(10, "partition c"))):
+        await until(browser, "page.pool.spots.size")
+        seek = "page.seek({}); page.draw(performance.now()); return page.pool.isMoving"
+        assert await browser.run(seek.format(5))
+        await browser.call(
+            "Emulation.setEmulatedMedia", features=[{"name": "prefers-reduced-motion", "value": "reduce"}]
+        )
+        assert not await browser.run(seek.format(15))

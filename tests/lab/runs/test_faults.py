@@ -1,0 +1,153 @@
+"""Simulated faults: slow members, wrong clocks, bad links, broken streams, full disks and floods."""
+
+from unittest.mock import ANY, Mock
+
+import pytest
+
+from moot.gossip.faults.model import Clock, LinkFault
+from moot.gossip.serf.events import QueryDone
+from moot.gossip.serf.messages import QueryParams
+from moot.gossip.sim.cluster import SimCluster
+from moot.gossip.sim.host import Disk
+from moot.gossip.swim.events import JoinDone, PushPullFailed
+from moot.gossip.swim.messages import Ack
+from moot.lab.model.history import Seen
+from moot.lab.model.scenario import ClusterSpec, Scenario
+from moot.lab.runs.simulation import Simulation
+from tests.support.simulated import do, failures, joined, settled
+
+# members
+
+
+def test_a_clock_may_run_fast_jump_forward_or_stand_still() -> None:
+    cluster = settled()
+    before = {name: cluster.serf(name).counters.probes for name in cluster.hosts}
+    cluster.faults.clocks = {"n1": Clock(drift=1.0), "n2": Clock(offset=-10.0)}
+    cluster.run_for(9.5)
+    assert cluster.serf("n2").counters.probes <= before["n2"] + 1  # a monotonic clock does not go back
+    cluster.run_for(90.5)
+    probes = {name: cluster.serf(name).counters.probes - before[name] for name in cluster.hosts}
+    assert 1.8 < probes["n1"] / probes["n0"] < 2.2
+    cluster.serf("n0").sent_queries.send(cluster.now, QueryParams("load", timeout=60.0))
+    cluster.run_for(1.0)
+    cluster.faults.clocks["n0"] = Clock(offset=3600.0)
+    cluster.run_for(0.1)
+    assert cluster.events_of(QueryDone)
+    cluster.run_for(60.0)
+    cluster.run_until(cluster.converged, 60.0)
+
+
+@pytest.mark.parametrize("full", [False, True])
+def test_a_member_rejoins_from_its_snapshot_unless_its_disk_was_full(full: bool) -> None:
+    cluster = joined(4, snapshots=True)
+    if full:
+        cluster.disks["n0"] = Disk()
+        cluster.faults.disk_full.add("n0")
+        cluster.restart("n0", ["n1"])
+        cluster.run_until(cluster.converged, 60.0)
+        cluster.restart("n0", [])
+        assert (cluster.disks["n0"].content, set(cluster.view("n0"))) == (b"", {"n0"})
+        cluster.faults.disk_full.remove("n0")
+        cluster.run_until(cluster.converged, 120.0)
+    cluster.restart("n0", [])
+    cluster.run_until(cluster.converged, 60.0)
+
+
+# links
+
+
+def test_packets_and_streams_replace_each_other() -> None:
+    for transport in ("packet", "stream"):
+        cluster = settled()
+        cluster.faults.links["cut"] = LinkFault(transport=transport, loss=1.0)
+        cluster.run_for(120.0)
+        reasons = {event.reason.rpartition(": ")[2] for _, _, event in cluster.events_of(PushPullFailed)}
+        assert reasons == ({"i/o timeout"} if transport == "stream" else set())
+        assert not failures(cluster)
+        assert cluster.converged()
+
+
+def test_a_packet_is_refused_if_its_receiver_crashes_while_it_travels() -> None:
+    cluster, refused = settled(2), Mock()
+    cluster.serf("n0").on_refused = refused
+    cluster.network.send_packet(cluster.hosts["n0"], cluster.addresses["n1"], [Ack(1)], False)
+    cluster.crash("n1")
+    cluster.run_for(0.01)
+    refused.assert_any_call(ANY, cluster.addresses["n1"], "packet")
+
+
+def join(cluster: SimCluster, wait: float) -> tuple[float, str | None]:
+    """Let n0 join n1. Returns the seconds that it took, and the error."""
+    began = cluster.now
+    ticket = cluster.join("n0", ["n1"])
+    cluster.run_for(wait)
+    ((at, done),) = [(at, event) for at, _, event in cluster.events_of(JoinDone) if event.ticket == ticket]
+    return at - began, done.results[0][1]
+
+
+def test_a_refused_connection_crosses_the_same_link() -> None:
+    cluster = settled()
+    cluster.faults.links["bad"] = LinkFault(transport="stream", delay=2.0)
+    cluster.crash("n1")
+    took, reason = join(cluster, 8.0)
+    assert 4.0 < took < 4.1
+    assert str(reason).endswith("connection refused")
+
+
+@pytest.mark.parametrize(("host_down", "error"), [(False, "connection reset by peer"), (True, "i/o timeout")])
+def test_a_stream_ends_with_the_process_and_times_out_if_the_host_is_down(host_down: bool, error: str) -> None:
+    cluster = settled(2)
+    cluster.faults.slow["n1"] = 5.0  # it has received the request, and would answer later
+    cluster.queue.after(1.0, lambda: cluster.crash("n1", host_down=host_down))
+    took, reason = join(cluster, 30.0)
+    assert error in str(reason)
+    assert (took < 1.1) is not host_down
+
+
+@pytest.mark.parametrize(("seconds", "joins"), [(3.0, True), (30.0, False)])
+def test_a_stream_survives_a_short_partition(seconds: float, joins: bool) -> None:
+    cluster = settled(2)
+    cluster.faults.partition(["n0"], ["n1"])
+    cluster.queue.after(seconds, cluster.faults.heal)
+    assert (join(cluster, seconds + 5.0)[1] is None) is joins
+
+
+# operations of the lab
+
+
+def played(cluster: ClusterSpec, *operations: str, after: float = 0.0, settle: float = 0.0) -> Simulation:
+    """A run with these operations, `after` seconds apart."""
+    steps = tuple(do(operation, after=after) for operation in operations)
+    lab = Simulation(Scenario(name="test", cluster=cluster, steps=steps, settle=settle))
+    lab.play()
+    return lab
+
+
+def test_a_member_that_leaves_records_it_first_if_its_disk_has_room() -> None:
+    cluster = ClusterSpec(size=3, snapshots=True)
+    lab = played(cluster, "leave 2", "kill 2", after=0.05)
+    assert lab.cluster.disks["moot-2"].content.endswith(b"\nleave\n")
+    lab = played(cluster, "disk-full 2", "leave 2", after=5.0)
+    assert b"leave" not in lab.cluster.disks["moot-2"].content
+
+
+@pytest.mark.parametrize(
+    ("cluster", "operations", "arrives"),
+    [
+        (ClusterSpec(size=2), ("flood 1",), True),
+        (ClusterSpec(size=2), ("loss 100%", "flood 1"), False),
+        (ClusterSpec(size=2), ("partition 1 2", "flood 1"), False),
+        (ClusterSpec(size=2, islands=("1-2",), labels=("east",)), ("flood 1",), True),
+    ],
+    ids=["open", "loss", "partition", "label"],
+)
+def test_a_flood_reaches_the_members_that_its_packets_reach(
+    cluster: ClusterSpec, operations: tuple[str, ...], arrives: bool
+) -> None:
+    seen = played(cluster, *operations, settle=10.0).history.of(Seen)
+    assert any(record.subject.startswith("ghost") for record in seen) is arrives
+
+
+def test_the_members_of_a_nomad_pool_have_its_default_label_unless_they_have_another() -> None:
+    cluster = ClusterSpec(size=2, pool="nomad", islands=("1",), labels=("east",))
+    assert [host.label for host in played(cluster).cluster.hosts.values()] == ["east", "moot"]

@@ -1,0 +1,47 @@
+"""The library of scenarios: each has the expected verdicts in the simulator, over several seeds."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from moot.gossip.errors import ConfigError
+from moot.lab.checks.membership import CHECKERS, bounds_of
+from moot.lab.model.scenario import ClusterSpec, dump, load
+from moot.lab.runs import library
+from moot.lab.runs.simulation import run
+from tests.support import digests
+
+ROOT = Path(__file__).resolve().parents[3]
+
+
+@pytest.mark.parametrize("seed", digests.SEEDS)
+@pytest.mark.parametrize("name", library.names())
+def test_a_scenario_has_its_verdicts_and_its_digest(name: str, seed: int) -> None:
+    """The digest is the same in every process and Python, and whether messages travel as objects or as bytes."""
+    result = run(library.scenario(name), seed, wire=seed == 3)
+    unexpected = {
+        expect.check: verdict for expect, verdict in result.verdicts if verdict.outcome.value != expect.verdict
+    }
+    assert unexpected == {}
+    assert result.verdicts
+    recorded = json.loads(digests.FILE.read_text())
+    assert result.digest == recorded.get(f"{name} {seed}"), digests.__doc__
+
+
+def test_every_scenario_has_its_name_a_story_and_a_source_and_can_be_written() -> None:
+    assert len(library.names()) >= 20
+    for name in library.names():
+        scenario = library.scenario(name)
+        assert (scenario.name, bool(scenario.story), bool(scenario.source)) == (name, True, True)
+        assert load(dump(scenario)) == scenario
+    with pytest.raises(ConfigError, match="partition-heals"):
+        library.text("../secrets")
+
+
+def test_the_page_about_scenarios_names_all_checkers_and_keys() -> None:
+    page = (ROOT / "docs" / "lab.md").read_text()
+    for name in CHECKERS:
+        row = next(line for line in page.splitlines() if line.startswith(f"| `{name}` |"))
+        assert all(f"`{bound}` (" in row for bound in bounds_of(name)), name
+    assert all(f"`{key}`" in page for key in ClusterSpec.__struct_fields__)

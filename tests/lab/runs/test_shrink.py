@@ -1,0 +1,124 @@
+"""Shrinking and varying scenarios: the smallest one that still fails in the same way; members renumbered."""
+
+from collections.abc import Callable
+
+import pytest
+from msgspec.structs import replace
+
+from moot.gossip.serf.membership import Membership
+from moot.lab.model.scenario import ClusterSpec, Expect, Goal, RandomFaults, Scenario, Step, Wait, dump, load
+from moot.lab.model.selectors import numbered
+from moot.lab.runs import library
+from moot.lab.runs.results import Trial
+from moot.lab.runs.shrink import findings, smaller_trials
+from moot.lab.runs.simulation import run
+from moot.lab.runs.variations import expand_random_steps, randomize, renumber, renumber_selector
+from tests.support.simulated import do, scenario_of
+
+NAMES = ClusterSpec(size=5).names
+
+
+def steps(*operations: str) -> tuple[Step, ...]:
+    return tuple(map(do, operations))
+
+
+def operations_of(scenario: Scenario) -> list[str]:
+    return [str(operation) for step in scenario.steps if isinstance(step, Step) for operation in step.do]
+
+
+def smallest(trial: Trial, fails: Callable[[Trial], bool]) -> Scenario:
+    """The last of the smaller trials that fail, or the first one if there is none."""
+    *_, last = [trial, *smaller_trials(trial, lambda trials: next(filter(fails, trials), None))]
+    return last.scenario
+
+
+def test_only_the_operations_that_are_needed_remain() -> None:
+    def fails(trial: Trial) -> bool:
+        return {"loss 10%", "heal"} <= set(operations_of(trial.scenario)) and trial.scenario.cluster.size >= 2
+
+    many = steps("kill 3", "loss 10%", "stop 2", "partition 1,2 3-5", "cont 2", "slow 1 300ms", "heal", "clear")
+    found = smallest(Trial(Scenario(name="many", settle=20.0, steps=many), 7), fails)
+    assert operations_of(found) == ["loss 10%", "heal"]
+    assert (found.cluster.size, found.settle) == (2, 0.0)
+    assert [step.after for step in found.steps] == [0.0, 0.0]
+
+
+@pytest.mark.parametrize(
+    ("selector", "renumbered"),
+    [
+        ("3", "2"),
+        ("1-5", "1-4"),
+        ("2", ""),
+        ("2,4", "3"),
+        ("all", "all"),
+        ("!2", "1-4"),
+        ("ghost", "ghost"),
+        ("moot-5", "4"),
+        ("moot-3~2", "moot-2~2"),
+        ("moot-2~2", ""),
+        ("1,moot-4~3", "1,moot-3~3"),
+        ("moot-9~2", "moot-9~2"),
+    ],
+)
+def test_selectors_follow_members_that_are_renumbered(selector: str, renumbered: str) -> None:
+    assert renumber_selector(selector, NAMES, {1: 1, 3: 2, 4: 3, 5: 4}) == renumbered
+    assert numbered([1, 2, 3, 5, 7, 8]) == "1-3,5,7-8"
+
+
+def test_clones_are_renumbered_with_their_members() -> None:
+    clones = scenario_of(do("clone 3 via 1", "kill moot-3~2"), expects=(Expect(check="commands", bounds={}),))
+    for seed in range(4):
+        assert findings(randomize(clones, seed), seed) == ()
+
+
+def test_operations_on_removed_members_are_removed() -> None:
+    acts = steps(
+        "kill 2", "cut 2>1", "cut 1<>3 tcp", "join 2 1", "prune 3 by 2", "start 3 via 2", "event deploy by 1"
+    )
+    scenario = Scenario(name="less", steps=(*acts, Wait(until=Goal("2 failed")), Wait(until=Goal("agreed"))))
+    fewer = renumber(scenario, {1: 1, 3: 2})
+    assert operations_of(fewer) == ["cut 1<>2 tcp", "prune 2", "start 2", "event deploy by 1"]
+    assert [str(step.until) for step in fewer.steps if isinstance(step, Wait)] == ["agreed"]
+
+
+def test_a_drawn_scenario_can_be_written_and_gives_the_same_run() -> None:
+    many = Scenario(
+        name="many", cluster=ClusterSpec(size=2000), steps=(RandomFaults(faults=("partition",), lasts=20.0),)
+    )
+    assert load(dump(expand_random_steps(many, 1))).steps == expand_random_steps(many, 1).steps
+    expects = (Expect(check="commands", bounds={}),)
+    # a member that is down cannot be killed again, which is not a finding
+    chance = RandomFaults(faults=("kill",), lasts=20.0, after=1.0)
+    scenario = Scenario(name="dead", steps=(*steps("kill 1-4"), chance), expects=expects)
+    written = load(dump(expand_random_steps(scenario, 1)))
+    assert run(scenario, 1).digest == run(written, 1).digest
+    assert findings(written, 1) == ()
+
+
+def test_a_seed_always_gives_the_same_variation() -> None:
+    scenario = library.scenario("zombie-after-prune")
+    found = [randomize(scenario, seed) for seed in (1, 1, 2)]
+    assert found[0] == found[1] != found[2]
+    for variant in found:
+        assert load(dump(variant)) == variant
+
+
+def test_a_verdict_that_may_be_any_is_not_a_finding() -> None:
+    scenario = scenario_of(do("kill 9"), expects=(Expect(check="commands", bounds={}, verdict="any"),))
+    assert findings(scenario, 1) == ()
+
+
+def test_a_planted_bug_is_shrunk_to_a_run_that_still_shows_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    """No member reconnects to failed ones, so a partition never heals."""
+    monkeypatch.setattr(Membership, "choose_failed", lambda self: None)
+    scenario = randomize(library.scenario("partition-heals"), 1)
+    before = next(finding for finding in findings(scenario, 1) if finding.check == "convergence")
+    assert before.expect is not None
+
+    def fails(trial: Trial) -> bool:
+        return any(before.is_like(other) for other in findings(trial.scenario, trial.seed))
+
+    found = smallest(Trial(replace(scenario, expects=(before.expect,)), 1), fails)
+    assert load(dump(found)) == found
+    assert found.cluster.size < scenario.cluster.size
+    assert {text.split()[0] for text in operations_of(found)} == {"partition", "heal"}
