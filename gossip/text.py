@@ -59,3 +59,9 @@ def with_join_hint(error: str) -> str:
     """Append a suggested fix to a join error, if there is one."""
     hint = join_hint(error)
     return f"{error}. Hint: {hint}" if hint else error
+
+
+def natural(name: str) -> list[tuple[int, str]]:
+    """A sort key that puts node-2 before node-10."""
+    parts = re.findall(r"([0-9]{1,100})|([^0-9]+)", name)  # `int` refuses very long numbers
+    return [(int(digits or -1), text) for digits, text in parts]

@@ -16,8 +16,13 @@ from hypothesis import HealthCheck, settings
 from moot.cli import main
 from tests.support.chromium import EVIL, EVIL_IP, Chromium, chromium
 
-# no deadlines: they would only measure the machine's load
-settings.register_profile("moot", settings.default, deadline=None, suppress_health_check=[HealthCheck.too_slow])
+settings.register_profile(
+    "moot",
+    settings.default,
+    deadline=None,  # a deadline would only measure the machine's load
+    suppress_health_check=[HealthCheck.too_slow],
+    derandomize="MOOT_EXAMPLES" not in os.environ,  # only `make explore` looks for new examples
+)
 settings.load_profile("moot")
 
 # Long files start first, so that all workers finish at about the same time. Files that mostly wait alternate with

@@ -8,8 +8,9 @@ import click
 
 from moot.cli.console import COLOURS
 from moot.gossip import text
+from moot.gossip.text import natural
 from moot.lab.cluster.model import ClusterAgent, ClusterStatus
-from moot.lab.model.selectors import CLONE, natural, numbered
+from moot.lab.model.selectors import CLONE, numbered
 
 HEAD = ["Name", "Status", "Seen by", "Gossip", "HTTP", "Pid"]
 SYMBOLS = {"alive": "+", "suspect": "s", "leaving": "<", "left": "-", "failed": "x"}

@@ -25,10 +25,9 @@ from moot.cli.console import (
     print_table,
     print_wrapped,
 )
-from moot.gossip.text import address_of, count, printable, tag_text, with_join_hint
+from moot.gossip.text import address_of, count, natural, printable, tag_text, with_join_hint
 from moot.http.client.api import ApiClient
 from moot.http.client.inspection import Member, member_list
-from moot.lab.model.selectors import natural
 
 VIEW_HEAD = ("Name", "Status", "Inc", "Flaps", "UDP", "TCP", "RTT", "Last change")
 NOMAD_COLUMNS = {"Build": "build", "Datacenter": "dc", "Region": "region"}

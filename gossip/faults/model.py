@@ -14,7 +14,7 @@ from msgspec import Meta, Struct
 from moot.gossip.errors import ConfigError
 from moot.gossip.faults.amounts import Seconds
 from moot.gossip.record import Transport
-from moot.lab.model.selectors import natural
+from moot.gossip.text import natural
 
 Share: TypeAlias = Annotated[float, Meta(ge=0.0, le=1.0)]
 RESEND_FIRST = 0.2

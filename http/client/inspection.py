@@ -6,9 +6,9 @@ from typing import Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
 from moot.gossip.errors import ConfigError
+from moot.gossip.text import natural
 from moot.http.client.api import ApiClient, ApiError, NotAnAgent, Product, Unreachable, Untrusted
 from moot.http.client.environment import client_of, consul_url, is_consul_address
-from moot.lab.model.selectors import natural
 
 Member = dict[str, Any]
 """An entry of Nomad's /v1/agent/members."""

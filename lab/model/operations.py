@@ -18,7 +18,8 @@ from moot.gossip.errors import ConfigError
 from moot.gossip.faults.amounts import seconds, seconds_text, share, share_text
 from moot.gossip.faults.model import TRUE_CLOCK, Clock, Faults, LinkFault
 from moot.gossip.record import Transport
-from moot.lab.model.selectors import check, natural, select
+from moot.gossip.text import natural
+from moot.lab.model.selectors import check, select
 
 T = TypeVar("T")
 

@@ -69,9 +69,3 @@ def numbered(numbers: Sequence[int]) -> str:
         else:
             spans.append((number, number))
     return ",".join(f"{first}" if first == last else f"{first}-{last}" for first, last in spans)
-
-
-def natural(name: str) -> list[tuple[int, str]]:
-    """A sort key that puts node-2 before node-10."""
-    parts = re.findall(r"([0-9]{1,100})|([^0-9]+)", name)  # `int` refuses very long numbers
-    return [(int(digits or -1), text) for digits, text in parts]
