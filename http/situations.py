@@ -1,21 +1,137 @@
-"""Descriptions of a pool's problems, shared by the commands, the HTTP API and the live page."""
+"""The problems that a pool can have, as the commands, the HTTP API and the live page describe them."""
 
-import json
-from functools import cache
-from pathlib import Path
-from typing import Final
-
-FILE: Final = Path(__file__).parents[1] / "lab" / "page" / "assets" / "situations.js"
-"""The descriptions, as JSON inside a JavaScript module: a page opened from disk cannot fetch JSON files."""
+from collections.abc import Mapping
+from enum import StrEnum
+from typing import Final, NamedTuple
 
 
-@cache
-def situations() -> dict[str, dict[str, str]]:
-    """Map each problem to the member's state (`is`), the cause and remedy (`why`), and a command to run (`run`)."""
-    found: dict[str, dict[str, str]] = json.loads(FILE.read_text().partition("=")[2].rstrip(";\n"))
-    return found
+class Situation(StrEnum):
+    """A kind of problem. The values appear in the output of `moot why --json`."""
+
+    ALONE = "alone"
+    LEADERLESS = "leaderless"
+    MISSING = "missing"
+    UNHEARD = "unheard"
+    SPLIT = "split"
+    FAILED = "failed"
+    CUT = "cut"
+    SILENT = "silent"
+    UDP = "udp"
+    ADDRESS = "address"
+    LOST = "lost"
+    FORCED = "forced"
+    REFUTING = "refuting"
+    ACCUSING = "accusing"
+    KEY = "key"
+    LABEL = "label"
+    STRANGER = "stranger"
+    NAME = "name"
+    ID = "id"
 
 
-def explain(situation: str) -> str:
-    """Describe a problem and its remedy. The text is meant to be appended to a member's name."""
-    return "{is}. {why}".format_map(situations()[situation])
+class Description(NamedTuple):
+    """The words for one situation."""
+
+    state: str
+    """The member's state, worded to follow "NAME is"."""
+    advice: str
+    """The likely cause and the remedy, in whole sentences."""
+    command: str = ""
+    """A command that fixes or investigates the problem. It can contain {names}, {host} and {address}."""
+
+
+DESCRIPTIONS: Final[Mapping[Situation, Description]] = {
+    Situation.ALONE: Description(
+        state="alone, because it could not join a pool",
+        advice="Check that the join address is a running member's gossip address, and that the key and label match.",
+        command="moot join ADDRESS",
+    ),
+    Situation.LEADERLESS: Description(
+        state="unable to reach a leader, so writes through it fail",
+        advice="If other agents say the same, start or reconnect servers until more than half reach each other.",
+    ),
+    Situation.MISSING: Description(
+        state="listed as left, so the cluster has fewer servers than it expects",
+        advice="Autopilot marks a crashed server as left. Start the server again, or replace it.",
+    ),
+    Situation.UNHEARD: Description(
+        state="receiving no answers from the other members",
+        advice="Check the address that it advertises, its link and its firewall.",
+    ),
+    Situation.SPLIT: Description(
+        state="listed as left, but still running",
+        advice="Agents do not contact members that left. Make one side join the other.",
+        command="moot join {address}",
+    ),
+    Situation.FAILED: Description(
+        state="failed",
+        advice="Start the agent again, or mark it as left if it is gone for good.",
+        command="moot force-leave {names}",
+    ),
+    Situation.CUT: Description(
+        state="failed, but still running",
+        advice="Messages are lost, or the key or label differs. Try to join it; the error names the cause.",
+        command="moot join {address}",
+    ),
+    Situation.SILENT: Description(
+        state="alive, but not answering",
+        advice="Packets are lost on the way, or the agent is paused or overloaded.",
+        command="moot view {names}",
+    ),
+    Situation.UDP: Description(
+        state="answering over TCP, but not over UDP",
+        advice="A firewall probably blocks UDP.",
+        command="moot view {names}",
+    ),
+    Situation.ADDRESS: Description(
+        state="advertising an address that others cannot reach",
+        advice="Restart the agent with the right --advertise.",
+    ),
+    Situation.LOST: Description(
+        state="using an address that is no longer on this host",
+        advice="Other members cannot reach it. Restore the address, or restart the agent with the new one.",
+    ),
+    Situation.FORCED: Description(
+        state="still running, so it refuted a force-leave",
+        advice="Stop that agent first, or ask it to leave.",
+        command="moot leave --address {host}",
+    ),
+    Situation.REFUTING: Description(
+        state="repeatedly refuting suspicions",
+        advice="It is overloaded, pauses occasionally, or has a lossy link.",
+        command="moot events --since 5m --member {names}",
+    ),
+    Situation.ACCUSING: Description(
+        state="accusing running members",
+        advice="It probably does not receive their answers.",
+        command="moot why --address {host}",
+    ),
+    Situation.KEY: Description(
+        state="using another key",
+        advice="Restart the agent with the key of this pool.",
+        command="moot keys list --show",
+    ),
+    Situation.LABEL: Description(
+        state="using another label",
+        advice="Restart the agent with the --label of this pool.",
+        command="moot info",
+    ),
+    Situation.STRANGER: Description(
+        state="contacting this agent, but is not a member, and was refused",
+        advice="It may belong to another pool. Remove this agent's address there, unless it was meant to join.",
+    ),
+    Situation.NAME: Description(
+        state="a name that two agents use",
+        advice="Restart one of them with another --node.",
+    ),
+    Situation.ID: Description(
+        state="using the same node id",
+        advice="Delete the node-id file below one agent's data directory, and restart it.",
+    ),
+}
+
+
+def explain(situation: Situation) -> str:
+    """Describe a problem and its remedy, in words that follow "NAME is"."""
+    description = DESCRIPTIONS[situation]
+    return f"{description.state}. {description.advice}"

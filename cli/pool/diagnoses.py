@@ -8,32 +8,32 @@ from typing import Any, Final, Literal
 from msgspec import Struct, field
 
 from moot.gossip.text import address_of, count, with_join_hint
-from moot.http.situations import situations
+from moot.http.situations import DESCRIPTIONS, Situation
 
 Row = Mapping[str, Any]
 PORT_ANSWERS: Final = "answers"
 REFUTATION_THRESHOLD: Final = 3
 """A member that has recently refuted this many suspicions is reported as a problem."""
 LISTED_MAX: Final = 3
-FOREIGN_COMMANDS: Final[Mapping[str, Mapping[str, str]]] = {
+FOREIGN_COMMANDS: Final[Mapping[str, Mapping[Situation, str]]] = {
     "nomad": {
-        "leaderless": "nomad operator raft list-peers -address={agent} -stale",
-        "missing": "nomad operator autopilot health -address={agent}",
-        "failed": "nomad server force-leave -address={agent} {name}",
-        "cut": "nomad server join -address={agent} {address}",
-        "split": "nomad server join -address={agent} {address}",
+        Situation.LEADERLESS: "nomad operator raft list-peers -address={agent} -stale",
+        Situation.MISSING: "nomad operator autopilot health -address={agent}",
+        Situation.FAILED: "nomad server force-leave -address={agent} {name}",
+        Situation.CUT: "nomad server join -address={agent} {address}",
+        Situation.SPLIT: "nomad server join -address={agent} {address}",
     },
     "consul": {
-        "leaderless": "consul operator raft list-peers -http-addr={agent} -stale",
-        "missing": "consul operator raft list-peers -http-addr={agent}",
-        "failed": "consul force-leave -http-addr={agent} {name}",
-        "cut": "consul join -http-addr={agent} {address}",
-        "split": "consul join -http-addr={agent} {address}",
+        Situation.LEADERLESS: "consul operator raft list-peers -http-addr={agent} -stale",
+        Situation.MISSING: "consul operator raft list-peers -http-addr={agent}",
+        Situation.FAILED: "consul force-leave -http-addr={agent} {name}",
+        Situation.CUT: "consul join -http-addr={agent} {address}",
+        Situation.SPLIT: "consul join -http-addr={agent} {address}",
     },
     "serf": {
-        "failed": "serf force-leave -rpc-addr={agent} {name}",
-        "cut": "serf join -rpc-addr={agent} {address}",
-        "split": "serf join -rpc-addr={agent} {address}",
+        Situation.FAILED: "serf force-leave -rpc-addr={agent} {name}",
+        Situation.CUT: "serf join -rpc-addr={agent} {address}",
+        Situation.SPLIT: "serf join -rpc-addr={agent} {address}",
     },
 }
 """The other products' own commands for each situation. They take one member at a time."""
@@ -92,7 +92,7 @@ class Facts(Struct, frozen=True, kw_only=True):
 class Problem(Struct, frozen=True):
     """A diagnosis. `situation` is the kind of problem, `members` have it, and `others` are affected by it."""
 
-    situation: str
+    situation: Situation
     members: Sequence[str]
     evidence: str
     others: Sequence[str] = ()
@@ -106,7 +106,7 @@ class Problem(Struct, frozen=True):
             foreign = FOREIGN_COMMANDS[facts.product].get(self.situation, "")
             commands = (foreign.format(agent=quote(facts.address), name=name, **fields) for name in names)
             return "; ".join(dict.fromkeys(commands))
-        template = situations()[self.situation]["run"]
+        template = DESCRIPTIONS[self.situation].command
         command = template.format(names=" ".join(names), **fields)
         needs_address = template and facts.address and "--address" not in template
         return f"{command} --address {quote(facts.address)}" if needs_address else command
@@ -116,7 +116,7 @@ def find_problems(facts: Facts) -> list[Problem]:
     """Find all problems, listing causes before their effects."""
     if facts.lost_address:  # this explains everything else that the observer sees
         evidence = f"{facts.lost_address} is no longer on this host"
-        return [Problem("lost", [facts.observer], evidence, list(facts.members))]
+        return [Problem(Situation.LOST, [facts.observer], evidence, list(facts.members))]
     # a failed join already explains any refused messages
     causes = [*_lost_leader(facts), *(list(_failed_joins(facts)) or _refused(facts)), *_wrong_addresses(facts)]
     explained = {name for problem in causes for name in problem.members}
@@ -131,13 +131,13 @@ def _lost_leader(facts: Facts) -> Iterator[Problem]:
     silent = [name for name in facts.raft_peers if facts.ports.get(name, PORT_ANSWERS) != PORT_ANSWERS]
     evidence = [facts.leader_problem]
     evidence += [f"{name} ({address_of(facts.members[name])}) {facts.ports[name]}" for name in silent]
-    yield Problem("leaderless", [facts.observer], "; ".join(evidence), facts.raft_peers)
+    yield Problem(Situation.LEADERLESS, [facts.observer], "; ".join(evidence), facts.raft_peers)
 
 
 def _failed_joins(facts: Facts) -> Iterator[Problem]:
     if facts.join_errors and not facts.with_status("alive"):
         reasons = [with_join_hint(error) for error in facts.join_errors.values()]
-        yield Problem("alone", [facts.observer], "; ".join(reasons))
+        yield Problem(Situation.ALONE, [facts.observer], "; ".join(reasons))
 
 
 def _wrong_addresses(facts: Facts) -> Iterator[Problem]:
@@ -147,17 +147,17 @@ def _wrong_addresses(facts: Facts) -> Iterator[Problem]:
     heard = {event["member"]["name"] for event in facts.events if event["kind"] in ("refuted", "flapped")}
     for name, host in hosts.items():
         if host in ("0.0.0.0", "::") or (name in local and len(local) < len(hosts)):
-            yield Problem("address", [name], f"its address is {host}")
+            yield Problem(Situation.ADDRESS, [name], f"its address is {host}")
         elif name in heard and name in facts.view:
             contacts = [facts.view[name][protocol] for protocol in ("udp", "tcp")]
             if all(contact["state"] == "silent" and not contact["answered"] for contact in contacts):
-                yield Problem("address", [name], f"it sends messages, but has never answered at {host}")
+                yield Problem(Situation.ADDRESS, [name], f"it sends messages, but has never answered at {host}")
 
 
 def _refused(facts: Facts) -> Iterator[Problem]:
     """Find senders with the wrong key or label. Members are identified by name, strangers by host."""
     reasons = {
-        (event["name"], "label" if "label" in event["reason"] else "key"): event["reason"]
+        (event["name"], Situation.LABEL if "label" in event["reason"] else Situation.KEY): event["reason"]
         for event in facts.events
         if event["kind"] == "refused"
     }
@@ -166,20 +166,20 @@ def _refused(facts: Facts) -> Iterator[Problem]:
         if names:
             yield Problem(situation, names, reason)
         else:
-            yield Problem("stranger", [host], reason)
+            yield Problem(Situation.STRANGER, [host], reason)
 
 
 def _silent(facts: Facts, explained: Collection[str]) -> Iterator[Problem]:
     """Find members that are listed as alive but do not answer."""
     alive = facts.with_status("alive")
     if len(facts.unanswered) > 1 and set(alive) <= set(facts.unanswered):  # `unanswered` may include the observer
-        yield Problem("unheard", [facts.observer], "no other member answered a query", alive)
+        yield Problem(Situation.UNHEARD, [facts.observer], "no other member answered a query", alive)
         return
-    groups: dict[str, list[str]] = {"udp": [], "silent": []}
+    groups: dict[Situation, list[str]] = {Situation.UDP: [], Situation.SILENT: []}
     for name in facts.unanswered:
         if name in facts.view and name not in explained:
             states = [facts.view[name][protocol]["state"] for protocol in ("udp", "tcp")]
-            groups["udp" if states == ["silent", "answers"] else "silent"].append(name)
+            groups[Situation.UDP if states == ["silent", "answers"] else Situation.SILENT].append(name)
     for situation, names in groups.items():
         yield Problem(situation, names, f"no answer to a query from {facts.observer}")
 
@@ -193,9 +193,9 @@ def _gone(facts: Facts, explained: Collection[str]) -> Iterator[Problem]:
     if facts.leader_problem:  # these servers are already reported, and a force-leave would not restore the quorum
         failed -= set(facts.raft_peers) - running
     groups = {
-        "split": running.intersection(facts.with_status("left")),
-        "cut": failed & running,
-        "failed": failed - running,
+        Situation.SPLIT: running.intersection(facts.with_status("left")),
+        Situation.CUT: failed & running,
+        Situation.FAILED: failed - running,
     }
     for situation, members in groups.items():
         names = [name for name in facts.members if name in members]
@@ -210,7 +210,7 @@ def _missing_servers(facts: Facts) -> Iterator[Problem]:
     expected = facts.tag(peers[0], "expect")
     if expected.isdecimal() and len(peers) < int(expected):
         evidence = f"bootstrap_expect is {expected}, but the cluster has {count(len(peers), 'server')}"
-        yield Problem("missing", facts.servers("left"), evidence)
+        yield Problem(Situation.MISSING, facts.servers("left"), evidence)
 
 
 def _duplicates(facts: Facts) -> Iterator[Problem]:
@@ -220,11 +220,11 @@ def _duplicates(facts: Facts) -> Iterator[Problem]:
             ids[facts.tag(name, "id")].append(name)
     for node_id, names in ids.items():
         if node_id and len(names) > 1:
-            yield Problem("id", names, f"node id {node_id}")
+            yield Problem(Situation.ID, names, f"node id {node_id}")
     conflicts = {event["member"]["name"]: event["other"] for event in facts.events if event["kind"] == "conflict"}
     for name, other in conflicts.items():
         if name in facts.members and other != address_of(facts.members[name]):  # otherwise the name has since moved
-            yield Problem("name", [name], f"the other agent is at {other}")
+            yield Problem(Situation.NAME, [name], f"the other agent is at {other}")
 
 
 def _accusations(facts: Facts) -> Iterator[Problem]:
@@ -241,16 +241,16 @@ def _accusations(facts: Facts) -> Iterator[Problem]:
     for accuser in (*alive, *(name for name, state in facts.ports.items() if state == PORT_ANSWERS)):
         accused = [name for name in refuted if accusers[name] == {accuser}]  # accused only by this member
         if len(accused) > 1:
-            yield Problem("accusing", [accuser], f"refuted by {abridge(accused)}", accused)
+            yield Problem(Situation.ACCUSING, [accuser], f"refuted by {abridge(accused)}", accused)
             explained.update(accused)
     for name in refuted:
         times = kinds[name].count("refuted")
         if times >= REFUTATION_THRESHOLD and name not in explained:
             by = abridge(sorted(accusers[name])) or "others"
-            yield Problem("refuting", [name], f"it refuted {times} suspicions raised by {by}")
+            yield Problem(Situation.REFUTING, [name], f"it refuted {times} suspicions raised by {by}")
     for name in alive:
         if "staying" in kinds[name]:
-            yield Problem("forced", [name], "it was marked as leaving, but is alive again")
+            yield Problem(Situation.FORCED, [name], "it was marked as leaving, but is alive again")
 
 
 def abridge(items: Sequence[str]) -> str:

@@ -25,7 +25,7 @@ from moot.gossip.errors import GossipError
 from moot.gossip.text import count, printable
 from moot.http.client.api import ApiClient, ApiError, EventFollower, Unreachable
 from moot.http.client.inspection import Member, leader_problem, member_list
-from moot.http.situations import explain, situations
+from moot.http.situations import DESCRIPTIONS, explain
 from moot.lab.cluster.access import cluster_token
 
 SINCE: Final = "5m"
@@ -84,9 +84,9 @@ def why(member: str | None, address: str | None, as_json: bool) -> int:
 
 def _print(facts: Facts, problems: Sequence[Problem], unchecked: Sequence[str]) -> None:
     for problem in problems:
-        situation = situations()[problem.situation]
-        click.echo(f"\n{click.style(printable(abridge(problem.members)), bold=True)}: {situation['is']}")
-        print_wrapped("  ", situation["why"])
+        description = DESCRIPTIONS[problem.situation]
+        click.echo(f"\n{click.style(printable(abridge(problem.members)), bold=True)}: {description.state}")
+        print_wrapped("  ", description.advice)
         print_wrapped("  Evidence: ", printable(problem.evidence))
         if command := problem.command(facts):
             echo(f"  Run: {command}")

@@ -27,7 +27,7 @@ from moot.http.app import encode, escape_html, read_body, read_switch
 from moot.http.handlers.agent_api import values_of
 from moot.http.handlers.event_stream import payload_facts, timestamp
 from moot.http.messages import HTML, JSON, LINES, HttpError, Request, Response, Send, Stream
-from moot.http.situations import explain
+from moot.http.situations import Situation, explain
 
 BATCH_SIZE: Final = 128
 """Number of members to encode per batch. One batch takes a few milliseconds."""
@@ -89,7 +89,6 @@ class MootApi:
     def __init__(self, agent: ApiAgent) -> None:
         self._agent = agent
         self._view_lock = trio.Lock()
-        self._refuted_note = explain("forced")  # reads a file, which a request must not do
 
     async def page(self, request: Request) -> Response:
         """Show a small HTML page with links to the API."""
@@ -157,7 +156,7 @@ class MootApi:
             )
         done = after == GONE or (after == "left" and not prune)
         if not (note or done):
-            note = self._refuted_note if after == "alive" else f"it is still {after}; check again in a moment"
+            note = explain(Situation.FORCED) if after == "alive" else f"it is still {after}; check again in a moment"
         result.update(before=before, after=after, done=done, note=note)
 
     def _status(self, name: str) -> str:

@@ -3,12 +3,15 @@
 import base64
 import gzip
 import hashlib
+import json
 import re
 from collections.abc import Iterable
 from functools import cache
 from html import escape
 from pathlib import Path
 from typing import Final
+
+from moot.http.situations import DESCRIPTIONS
 
 ASSETS: Final = Path(__file__).parent / "assets"
 POLICY: Final = "default-src 'none'; img-src data:; script-src {script}; style-src {style}"
@@ -20,6 +23,15 @@ TITLE: Final = "<title>moot</title>"
 STYLE_LINK: Final = '<link rel="stylesheet" href="page.css">'
 SCRIPT_LINK: Final = '<script type="module" src="app.js"></script>'
 VERDICTS: Final = "<!-- verdicts -->"
+SITUATIONS: Final = "<!-- situations -->"
+
+
+def index_page() -> str:
+    """Return index.html with the descriptions of problems, which situations.js reads."""
+    table = {situation: description._asdict() for situation, description in DESCRIPTIONS.items()}
+    data = json.dumps(table).replace("<", "\\u003c")  # so that no text can end the element
+    element = f'<script type="application/json" id="situations">{data}</script>'
+    return (ASSETS / "index.html").read_text().replace(SITUATIONS, element)
 
 
 def one_file(lines: Iterable[str], title: str = "moot", verdicts: str = "") -> str:
@@ -33,7 +45,7 @@ def one_file(lines: Iterable[str], title: str = "moot", verdicts: str = "") -> s
         SCRIPT_LINK: f'<script type="application/gzip" id="history">{history}</script>\n<script>{script}</script>',
         VERDICTS: verdicts,
     }
-    page = (ASSETS / "index.html").read_text()
+    page = index_page()
     for link, part in parts.items():
         assert link in page, f"index.html has no {link}"
         page = page.replace(link, part, 1)

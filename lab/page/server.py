@@ -29,7 +29,7 @@ from moot.http.messages import (
 from moot.http.server import HttpServer
 from moot.lab.cluster.records import Records
 from moot.lab.model.history import Record, encode_record
-from moot.lab.page.bundle import ASSETS, VERDICTS
+from moot.lab.page.bundle import ASSETS, VERDICTS, index_page
 
 PORTS: Final = range(4640, 4740)
 POLICY: Final = (
@@ -63,7 +63,7 @@ class Page:
             f"/assets/{digest}/{name}": Response(body, TYPES[Path(name).suffix], headers=IMMUTABLE_HEADERS)
             for name, body in files.items()
         }
-        page = (ASSETS / "index.html").read_text().replace(VERDICTS, "")
+        page = index_page().replace(VERDICTS, "")
         for name in ("page.css", "app.js"):
             page = page.replace(f'"{name}"', f'"/assets/{digest}/{name}"')
         self._index = Response(page.encode(), HTML)

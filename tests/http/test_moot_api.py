@@ -15,7 +15,7 @@ from moot.gossip.serf.members import MemberStatus
 from moot.gossip.serf.messages import Coordinate, Query, QueryParams
 from moot.gossip.swim.messages import Suspect
 from moot.http.handlers.moot_api import MootApi
-from moot.http.situations import situations
+from moot.http.situations import Situation, explain
 from tests.http.fakes import NEW, OLD, FakeApiAgent, identity, text_of, three_servers
 from tests.http.servers import HttpResponse, RunningServer, serving_api
 from tests.support.pool import PATIENCE, open_pool, settings_of, until
@@ -179,7 +179,8 @@ async def test_a_force_leave_says_why_nothing_changed(
 
 
 @pytest.mark.parametrize(
-    ("status", "note"), [("alive", "{is}. {why}"), ("failed", "it is still failed; check again in a moment")]
+    ("status", "note"),
+    [("alive", explain(Situation.FORCED)), ("failed", "it is still failed; check again in a moment")],
 )
 async def test_a_force_leave_without_effect_is_explained(
     status: str, note: str, monkeypatch: pytest.MonkeyPatch
@@ -187,7 +188,7 @@ async def test_a_force_leave_without_effect_is_explained(
     monkeypatch.setattr(MootApi, "_settled_status", AsyncMock(return_value=status))
     async with serving_api(three_servers()) as live:
         _, body = await put(live, "force-leave?name=s3.global", None)
-    assert (body["observer"], body["results"][0]["note"]) == ("s1.global", note.format_map(situations()["forced"]))
+    assert (body["observer"], body["results"][0]["note"]) == ("s1.global", note)
 
 
 async def test_a_join_has_a_result_for_every_address(agent: FakeApiAgent, live: RunningServer) -> None:

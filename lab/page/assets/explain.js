@@ -136,7 +136,7 @@ function explainEnded({ model, member, name, now, counts, life }) {
     const members = unaware === 1 ? "One member does" : `${unaware} members do`;
     sentences.push(`${members} not know yet. Detection takes time: members ping their peers one at a time.`);
   } else if (counts[FAILED]) {
-    sentences.push(SITUATIONS.failed.why);
+    sentences.push(SITUATIONS.failed.advice);
     return { sentences, offers: [start, { label: "Force-leave", operation: `force-leave ${name}` }] };
   } else sentences.push("The others do not list it.");
   return { sentences, offers: [start] };
@@ -190,7 +190,7 @@ function explainAccused({ model, state, member, name, now, counts, others }, fau
   const refuted = refutations(model, member, now);
   if (refuted.length > 1 && others > 1) {
     sentences.push(`It refuted ${refuted.length} suspicions in the last minute.`);
-    sentences.push(SITUATIONS.refuting.why);
+    sentences.push(SITUATIONS.refuting.advice);
   } else sentences.push("It will refute this as soon as it receives the news.");
   return { sentences, offers: faults.slice(0, 1).map((fault) => ({ label: "Clear the fault", clear: fault })) };
 }
@@ -206,7 +206,7 @@ function explainRunning({ model, state, member, name, now, counts, others, life 
     const seesLeft = (agent) => state.processes[agent] === RUNNING && state.status(agent, member) === LEFT;
     const other = model.agents.filter(seesLeft).slice(0, 1);
     if (other.length && now - news?.last > FRESH) {
-      sentences.push(SITUATIONS.split.why);
+      sentences.push(SITUATIONS.split.advice);
       offers.push({ label: "Join now", operation: `join ${name} ${model.selector(other)}` });
     } else sentences.push("It will refute this as soon as it receives the news.");
   } else if (!others) sentences.push("No other member is running.");
@@ -227,7 +227,7 @@ function explainRunning({ model, state, member, name, now, counts, others, life 
 
 // The same sentences as those of `moot why`, without the subject.
 function explain(situation) {
-  return `is ${SITUATIONS[situation].is}. ${SITUATIONS[situation].why}`;
+  return `is ${SITUATIONS[situation].state}. ${SITUATIONS[situation].advice}`;
 }
 
 function refutations(model, member, now) {

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from moot.cli.pool.diagnoses import PORT_ANSWERS, Facts, Problem, find_problems
-from moot.http.situations import situations
+from moot.http.situations import DESCRIPTIONS, Situation
 
 HOSTS = {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3", "d": "10.0.0.4"}
 NO_ANSWER = {"state": "silent", "answered": None}
@@ -139,16 +139,17 @@ def test_facts_lead_to_the_right_problem(name: str) -> None:
 
 
 def test_every_situation_is_found_by_some_facts() -> None:
-    assert {situation for _, expected in CASES.values() for situation, *_ in expected} == set(situations())
+    assert {situation for _, expected in CASES.values() for situation, *_ in expected} == set(Situation)
+    assert set(DESCRIPTIONS) == set(Situation)
 
 
 def test_commands_quote_names_and_go_to_the_agent_that_was_asked() -> None:
-    failed, split = Problem("failed", ["b; reboot", "c"], ""), Problem("split", ["b", "c"], "")
+    failed, split = Problem(Situation.FAILED, ["b; reboot", "c"], ""), Problem(Situation.SPLIT, ["b", "c"], "")
     products = ("moot", "serf", "nomad", "consul")
     moot, serf, nomad, consul = (facts(product=product, address="x") for product in products)
     assert failed.command(moot) == "moot force-leave 'b; reboot' c --address x"
     assert failed.command(serf) == "serf force-leave -rpc-addr=x 'b; reboot'; serf force-leave -rpc-addr=x c"
     assert split.command(nomad) == "nomad server join -address=x 10.0.0.2:4648"
     assert split.command(consul) == "consul join -http-addr=x 10.0.0.2:4648"
-    assert Problem("id", ["b", "c"], "").command(nomad) == ""
-    assert Problem("forced", ["b"], "").command(moot) == "moot leave --address 10.0.0.2"
+    assert Problem(Situation.ID, ["b", "c"], "").command(nomad) == ""
+    assert Problem(Situation.FORCED, ["b"], "").command(moot) == "moot leave --address 10.0.0.2"

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from moot.cli.pool.diagnoses import PORT_ANSWERS, Facts, find_problems
-from moot.http.situations import situations
+from moot.http.situations import DESCRIPTIONS, Situation
 from moot.lab.model.history import Command, FaultBegan, Life, Record, Refuted, Seen
 from moot.lab.page.report import write_report
 from moot.lab.runs import library, simulation
@@ -141,11 +141,11 @@ async def test_each_situation_has_its_explanation(browser: Chromium, tmp_path: P
         for name, (_, expected) in SITUATIONS.items():
             await browser.run(f"await page.open('{name}'); page.select(2)")
             await shows(browser, "#member", expected)
-            if name in situations():
-                assert situations()[name]["why"] in await text(browser, "#member")
+            if name in DESCRIPTIONS:
+                assert DESCRIPTIONS[Situation(name)].advice in await text(browser, "#member")
 
 
-@pytest.mark.parametrize("name", sorted(SITUATIONS.keys() & situations().keys()))
+@pytest.mark.parametrize("name", sorted(SITUATIONS.keys() & DESCRIPTIONS.keys()))
 def test_the_command_finds_the_same_situations(name: str) -> None:
     assert [finding.situation for finding in find_problems(facts_of(SITUATIONS[name][0]))] == [name]
 
