@@ -9,11 +9,11 @@ import trio
 
 from moot.agent.logs import Log
 from moot.agent.nomad_rpc.client import NomadRpcClient, NomadRpcError, NoResponse
+from moot.gossip.durations import go_duration
 from moot.gossip.net.node import Node
 from moot.gossip.net.targets import PortError, ResolveError, resolve_target
 from moot.gossip.record import Address
 from moot.gossip.serf.pools import is_nomad_server
-from moot.http.durations import duration_text
 from moot.http.handlers.agent_api import MemberInfo, MembersResponse
 
 PORT: Final = 4647
@@ -239,9 +239,9 @@ class ClientMode:
         """The `client` block of /v1/agent/self."""
         responded_at = self._responded_at
         return {
-            "heartbeat_ttl": duration_text(REFRESH_MAX),
+            "heartbeat_ttl": go_duration(REFRESH_MAX),
             "known_servers": ",".join(sorted(self.servers)),
-            "last_heartbeat": NEVER if responded_at is None else duration_text(trio.current_time() - responded_at),
+            "last_heartbeat": NEVER if responded_at is None else go_duration(trio.current_time() - responded_at),
             "node_id": self._node_id,
             "num_allocations": "0",
         }

@@ -7,7 +7,7 @@ import re
 import signal
 import sys
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from functools import wraps
+from functools import partial, wraps
 from shutil import get_terminal_size
 from textwrap import wrap
 from types import FrameType
@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from moot.gossip.credentials import redacted
+from moot.gossip.durations import parse_duration
 from moot.gossip.errors import ConfigError
 from moot.gossip.text import printable
 from moot.http.client.api import DEFAULT_URL, ApiClient, ApiError, Product
@@ -63,6 +64,10 @@ def usage_errors(kind: type[click.UsageError] = click.UsageError) -> Iterator[No
 def parsed_by(parse: Callable[[str], object]) -> Callable[[str], object]:
     """Turn a parser that raises ConfigError into the `type` of an option."""
     return usage_errors(click.BadParameter)(parse)
+
+
+DURATION: Final = parsed_by(partial(parse_duration, bare_seconds=True))
+"""The `type` of an option such as `--for 1m30s`, whose value is in seconds."""
 
 
 @contextlib.contextmanager

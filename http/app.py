@@ -16,8 +16,8 @@ from urllib.parse import quote
 import msgspec
 from msgspec import Struct
 
+from moot.gossip.durations import go_duration, parse_duration
 from moot.gossip.errors import CommandError, ConfigError
-from moot.http.durations import duration_text, read_duration
 from moot.http.hosts import check_host, check_origin
 from moot.http.messages import HTML, JSON, Headers, HttpError, Parameters, Request, Response, text_response
 from moot.http.unserved import not_served
@@ -84,7 +84,7 @@ class App:
         except HttpError as error:
             response = text_response(error.status, str(error))
         if self._log is not None:
-            duration = duration_text(time.perf_counter() - started)
+            duration = go_duration(time.perf_counter() - started)
             fields = {"method": request.method, "path": request.path, "status": response.status}
             self._log("request complete", **fields, duration=duration, client=request.client)
         return response
@@ -143,8 +143,11 @@ def check_query(query: Parameters) -> None:
     wait, index, per_page = query.first("wait"), query.first("index"), query.first("per_page")
     if query.first("stale") not in TRUE | FALSE | {""}:
         raise HttpError(400, "Expect `true` or `false` for `stale` query string parameter")
-    if wait and read_duration(re.sub("^[+-]", "", wait)) is None:
-        raise HttpError(400, "Invalid wait time")
+    if wait:
+        try:
+            parse_duration(re.sub("^[+-]", "", wait))
+        except ConfigError:
+            raise HttpError(400, "Invalid wait time") from None
     if index and not (re.fullmatch("[0-9]{1,20}", index) and int(index) < 2**64):
         raise HttpError(400, "Invalid index")
     if per_page and not (re.fullmatch("[+-]?[0-9]{1,10}", per_page) and -(2**31) <= int(per_page) < 2**31):

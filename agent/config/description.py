@@ -18,7 +18,7 @@ import trio
 from moot import __version__
 from moot.agent.config import Config
 from moot.gossip.counters import Counters
-from moot.http.durations import duration_text
+from moot.gossip.durations import go_duration
 
 if TYPE_CHECKING:
     from moot.agent.agent import Agent
@@ -149,7 +149,7 @@ def _server(settings: Config) -> dict[str, object]:
         "NumSchedulers": 0,
         "ProtocolVersion": 0,
         "RejoinAfterLeave": settings.server.rejoin_after_leave,
-        "RetryInterval": duration_text(settings.server.retry_interval),
+        "RetryInterval": go_duration(settings.server.retry_interval),
         "RetryJoin": settings.server.retry_join,
         "RetryMaxAttempts": settings.server.retry_max,
         "StartJoin": settings.server.start_join,

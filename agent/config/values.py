@@ -16,9 +16,9 @@ from moot.agent.config.templates import expand_templates
 from moot.agent.event_handlers import parse_handler
 from moot.agent.keyring import decode_key
 from moot.agent.logs import LEVELS, MODULES
+from moot.gossip.durations import go_duration, parse_duration
 from moot.gossip.net.targets import host_of
 from moot.gossip.record import Address
-from moot.http.durations import duration_text, read_duration
 from moot.http.hosts import host_pattern
 
 Port: TypeAlias = Annotated[int, Meta(ge=0, le=65535)]
@@ -30,13 +30,14 @@ class Duration(float):
     """a duration such as 30s, 500ms or 1m30s"""
 
     def __new__(cls, text: str) -> Self:
-        seconds = read_duration(text)
-        if seconds is None:
-            raise ValueError
+        try:
+            seconds = parse_duration(text)
+        except ValueError:
+            raise ValueError from None
         return super().__new__(cls, seconds)
 
     def __str__(self) -> str:
-        return duration_text(self)
+        return go_duration(self)
 
 
 class Interval(Duration):

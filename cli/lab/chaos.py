@@ -9,9 +9,8 @@ from typing import Any
 import click
 import msgspec
 
-from moot.cli.console import echo, exit_on_signal, json_option, parsed_by, print_json, usage_errors
+from moot.cli.console import DURATION, echo, exit_on_signal, json_option, print_json, usage_errors
 from moot.cli.lab.cluster import complete_agent, name_option
-from moot.gossip.faults.amounts import seconds
 from moot.lab.cluster.client import Cluster, find
 from moot.lab.model.operations import Operation, syntax
 
@@ -101,8 +100,8 @@ for _verb, _help in VERBS.items():
 
 @chaos.command("random", context_settings={"show_default": True})
 @click.option("--seed", type=int, default=1, help="The same seed produces the same faults.")
-@click.option("--for", "lasts", default="60s", metavar="TIME", type=parsed_by(seconds), help="Total duration.")
-@click.option("--every", default="5s", metavar="TIME", type=parsed_by(seconds), help="Duration of each fault.")
+@click.option("--for", "lasts", default="60s", metavar="TIME", type=DURATION, help="Total duration.")
+@click.option("--every", default="5s", metavar="TIME", type=DURATION, help="Duration of each fault.")
 @click.option(
     "--faults",
     default="kill,stop,partition,loss,slow",

@@ -13,7 +13,7 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from moot.cli.console import echo, json_option, parsed_by, print_json, print_table, usage_errors
+from moot.cli.console import DURATION, echo, json_option, print_json, print_table, usage_errors
 from moot.cli.lab.search import (
     CORES,
     all_option,
@@ -28,8 +28,8 @@ from moot.cli.lab.search import (
     sweep,
 )
 from moot.gossip import text
+from moot.gossip.durations import format_duration
 from moot.gossip.errors import ConfigError
-from moot.gossip.faults.amounts import seconds, seconds_text
 from moot.gossip.sim.trace import Sent
 from moot.lab.checks.verdicts import Outcome
 from moot.lab.cluster.model import AGENTS_MAX
@@ -271,8 +271,8 @@ class TraceEvent(Struct, frozen=True):
 @lab.command("trace")
 @scenario_argument
 @seed_option
-@click.option("--from", "since", type=parsed_by(seconds), metavar="TIME", help="[default: the beginning]")
-@click.option("--to", "until", type=parsed_by(seconds), metavar="TIME", help="[default: the end]")
+@click.option("--from", "since", type=DURATION, metavar="TIME", help="[default: the beginning]")
+@click.option("--to", "until", type=DURATION, metavar="TIME", help="[default: the end]")
 @click.option("--member", "selector", metavar="MEMBERS", help="Trace only these members, such as 3 or 1-2.")
 def trace(name: str, seed: int, since: float | None, until: float | None, selector: str | None) -> None:
     """Show the messages of a simulated run.
@@ -322,7 +322,7 @@ def _events(records: Sequence[Record]) -> list[TraceEvent]:
                 member, detail = "", f"fault ends: {record.operation}"
             case Waited(reached=reached, seconds=waited):
                 result = "" if reached else "timed out after "
-                member, detail = "", f"waited for {record.goal}, {result}{seconds_text(waited)}"
+                member, detail = "", f"waited for {record.goal}, {result}{format_duration(waited)}"
             case _:
                 continue
         details.setdefault((record.at, member), []).append(detail)

@@ -24,7 +24,7 @@ from moot.cli.console import (
     parsed_by,
     print_json,
 )
-from moot.gossip.faults.amounts import seconds
+from moot.gossip.durations import parse_duration
 from moot.gossip.text import count, printable
 from moot.http.client.api import ApiClient, EventFollower, Unreachable
 from moot.http.client.inspection import member_list
@@ -39,7 +39,7 @@ def _since(text: str) -> str:
 
 
 def _timeout(text: str) -> float:
-    if (timeout := seconds(text)) < 0.01:
+    if (timeout := parse_duration(text, bare_seconds=True)) < 0.01:
         raise click.UsageError("--timeout must be at least 10ms")
     return timeout
 

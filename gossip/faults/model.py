@@ -12,7 +12,6 @@ from typing import Annotated, TypeAlias
 from msgspec import Meta, Struct
 
 from moot.gossip.errors import ConfigError
-from moot.gossip.faults.amounts import Seconds
 from moot.gossip.record import Transport
 from moot.gossip.text import natural
 
@@ -40,10 +39,10 @@ class LinkFault(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_un
     transport: Transport | None = None
     loss: Share = 0.0
     duplicate: Share = 0.0
-    delay: Seconds = 0.0
-    jitter: Seconds = 0.0
+    delay: float = 0.0
+    jitter: float = 0.0
     reorder: Share = 0.0
-    reorder_delay: Seconds = 0.0
+    reorder_delay: float = 0.0
 
     def affects(self, source: str, to: str, transport: Transport) -> bool:
         """Whether the fault applies to messages from `source` to `to` over this transport."""
@@ -111,7 +110,7 @@ class Faults(Struct, omit_defaults=True, forbid_unknown_fields=True):
     sides: dict[str, int] = {}
     """Each member's group in a partition, numbered from 1. Unlisted members form one more group."""
     paused: set[str] = set()
-    slow: dict[str, Seconds] = {}
+    slow: dict[str, float] = {}
     clocks: dict[str, Clock] = {}
     disk_full: set[str] = set()
 

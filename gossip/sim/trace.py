@@ -5,7 +5,7 @@ from typing import Final, Literal
 
 from msgspec import Struct
 
-from moot.gossip.faults.amounts import seconds_text
+from moot.gossip.durations import format_duration
 from moot.gossip.serf.messages import SerfPushPull
 from moot.gossip.swim.messages import Ack, Alive, Dead, Message, PushPull, Suspect, User
 from moot.gossip.text import count
@@ -32,7 +32,7 @@ class Sent(Struct, frozen=True):
 
     def __str__(self) -> str:
         copies = f", {len(self.delays)} copies" if len(self.delays) > 1 else ""
-        end = f"{seconds_text(round(min(self.delays), 6))}{copies}" if self.delays else self.failure
+        end = f"{format_duration(round(min(self.delays), 6))}{copies}" if self.delays else self.failure
         return f"{'; '.join(map(describe, self.messages))} ({self.protocol}, {end})"
 
 

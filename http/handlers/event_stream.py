@@ -17,8 +17,9 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import trio
 
+from moot.gossip.durations import parse_duration
+from moot.gossip.errors import ConfigError
 from moot.http.app import check_query, check_token, encode, read_bool, sent_token
-from moot.http.durations import read_duration
 from moot.http.messages import JSON, HttpError, Parameters, Request, Response, Send, Stream
 
 if TYPE_CHECKING:  # avoids a circular import
@@ -187,9 +188,10 @@ def position_of(request: Request, ring: EventRing) -> int | None:
         raise HttpError(400, "`after` must be an event id or `start`")
     seen = request.headers.get("last-event-id") or after
     if since and not seen:
-        seconds = read_duration(since)
-        if seconds is None:
-            raise HttpError(400, "`since` must be a duration such as 5m")
+        try:
+            seconds = parse_duration(since)
+        except ConfigError:
+            raise HttpError(400, "`since` must be a duration such as 5m") from None
         return ring.since(time.time() - seconds)
     if not seen:
         return ring.last

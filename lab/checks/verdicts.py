@@ -6,7 +6,7 @@ from math import isfinite
 
 from msgspec import Struct
 
-from moot.gossip.faults.amounts import seconds_text
+from moot.gossip.durations import format_duration
 
 EVIDENCE_MAX = 20
 
@@ -54,4 +54,4 @@ def violated(summary: str, evidence: Sequence[Evidence], **figures: float) -> Ve
 
 def took(seconds: float) -> str:
     """A duration as text, rounded to a millisecond."""
-    return seconds_text(round(seconds, 3)) if isfinite(seconds) else "forever"
+    return format_duration(round(seconds, 3)) if isfinite(seconds) else "forever"

@@ -14,11 +14,12 @@ from typing import Any, Final, TypeVar
 from msgspec.structs import replace
 
 from moot.gossip.credentials import UNSUPPORTED, may_hold_credentials
+from moot.gossip.durations import format_duration, parse_duration
 from moot.gossip.errors import ConfigError
-from moot.gossip.faults.amounts import seconds, seconds_text, share, share_text
 from moot.gossip.faults.model import TRUE_CLOCK, Clock, Faults, LinkFault
 from moot.gossip.record import Transport
 from moot.gossip.text import natural
+from moot.lab.model.amounts import share, share_text
 from moot.lab.model.selectors import check, select
 
 T = TypeVar("T")
@@ -179,9 +180,9 @@ def active(faults: Faults) -> list[str]:
         effect = _format_effect(label.split()[0], fault)
         operations.append(f"{effect} {_format_links(fault) or 'all' * (effect == 'cut')}".strip())
     operations += [f"stop {name}" for name in sorted(faults.paused)]
-    operations += [f"slow {name} {seconds_text(delay)}" for name, delay in sorted(faults.slow.items())]
+    operations += [f"slow {name} {format_duration(delay)}" for name, delay in sorted(faults.slow.items())]
     for name, clock in sorted(faults.clocks.items()):
-        offset = f" {_signed(clock.offset, seconds_text)}" if clock.offset else ""
+        offset = f" {_signed(clock.offset, format_duration)}" if clock.offset else ""
         drift = f" drift {_signed(clock.drift, share_text)}" if clock.drift else ""
         operations.append(f"clock {name}{offset}{drift}")
     return operations + [f"disk-full {name}" for name in sorted(faults.disk_full)]
@@ -230,7 +231,7 @@ def _fault(operation: Operation, names: Sequence[str]) -> LinkFault:
             minimum, jitter = _delay(parts["DELAY"])
             effects = {"delay": minimum, "jitter": jitter}
         case "reorder":
-            effects = {"reorder": share(parts["PERCENT"]), "reorder_delay": seconds(parts["TIME"])}
+            effects = {"reorder": share(parts["PERCENT"]), "reorder_delay": _seconds(parts["TIME"])}
         case "cut":
             effects = {"loss": 1.0}
     source, to, both_ways = _ends(parts["WAY"]) if parts["WAY"] else ("all", "all", False)
@@ -273,26 +274,28 @@ def _format_effect(verb: str, fault: LinkFault) -> str:
     match verb:
         case "delay":
             variation = fault.jitter / 2
-            return (
-                f"delay {seconds_text(fault.delay + variation)}{f'±{seconds_text(variation)}' if variation else ''}"
-            )
+            return f"delay {format_duration(fault.delay + variation)}{f'±{format_duration(variation)}' if variation else ''}"
         case "reorder":
-            return f"reorder {share_text(fault.reorder)} {seconds_text(fault.reorder_delay)}"
+            return f"reorder {share_text(fault.reorder)} {format_duration(fault.reorder_delay)}"
         case _:
             return "cut" if fault.loss == 1.0 else f"{verb} {share_text(getattr(fault, verb))}"
+
+
+def _seconds(text: str) -> float:
+    return parse_duration(text, bare_seconds=True)
 
 
 def _delay(text: str) -> tuple[float, float]:
     """Parse `50ms±20ms` into the minimum delay and the additional jitter."""
     middle, _, variation = text.replace("+-", "±").partition("±")
-    centre, half = seconds(middle), seconds(variation) if variation else 0.0
+    centre, half = _seconds(middle), _seconds(variation) if variation else 0.0
     if half > centre:
         raise ConfigError(f"a delay of {text} could be negative")
     return round(centre - half, 9), round(2 * half, 9)
 
 
 def _slowness(text: str) -> float:
-    return 0.0 if text == "off" else seconds(text)
+    return 0.0 if text == "off" else _seconds(text)
 
 
 def _clock(text: str) -> Clock:
@@ -304,7 +307,7 @@ def _clock(text: str) -> Clock:
     def signed(amount: str, read: Callable[[str], float]) -> float:
         return read(amount.strip().lstrip("+-")) * (-1 if amount.startswith("-") else 1) if amount else 0.0
 
-    return Clock(signed(offset, seconds), signed(drift, share))
+    return Clock(signed(offset, _seconds), signed(drift, share))
 
 
 def _signed(amount: float, text: Callable[[float], str]) -> str:
@@ -335,7 +338,7 @@ _CHECKS: Final[Mapping[str, Callable[[str], object]]] = {
     "GROUPS": _groups,
     "WAY": _ends,
     "PERCENT": share,
-    "TIME": seconds,
+    "TIME": _seconds,
     "DELAY": _delay,
     "LATE": _slowness,
     "CLOCK": _clock,

@@ -41,10 +41,10 @@ from msgspec import Meta, Struct, field
 
 from moot.gossip.config import PROFILES, SerfConfig, SwimConfig
 from moot.gossip.errors import ConfigError
-from moot.gossip.faults.amounts import Seconds, from_text
 from moot.gossip.faults.model import Faults
 from moot.gossip.serf.pools import PoolKind, pool_label
 from moot.lab.checks.membership import CHECKERS, Bound, bounds_of
+from moot.lab.model.amounts import Seconds, from_text
 from moot.lab.model.operations import Operation, apply
 from moot.lab.model.selectors import CLONE, check, select
 from moot.lab.runs.nemesis import FAULT_GENERATORS

@@ -7,8 +7,8 @@ from itertools import count
 from math import inf
 from typing import Final, Protocol
 
+from moot.gossip.durations import format_duration
 from moot.gossip.errors import CommandError, ConfigError, GossipError
-from moot.gossip.faults.amounts import seconds_text
 from moot.lab.model.history import Command, History, Waited
 from moot.lab.model.operations import PROCESS_VERBS, Operation
 from moot.lab.model.scenario import Goal, Scenario, Step, Wait
@@ -79,7 +79,7 @@ class ScenarioRunner:
                 self._run_step(step, due)
             last = driver.now
         if self._scenario.settle:
-            self._progress(f"observing for {seconds_text(self._scenario.settle)}")
+            self._progress(f"observing for {format_duration(self._scenario.settle)}")
         self._advance(driver.now + self._scenario.settle)
         while self._undo_queue or driver.busy:
             self._advance(max(driver.now + POLL_INTERVAL, self._undo_queue[0][0] if self._undo_queue else 0.0))
@@ -95,11 +95,11 @@ class ScenarioRunner:
         driver = self._driver
         began = driver.now
         deadline = round(began + within, TIME_DIGITS)  # rounded so that the simulated clock can reach it exactly
-        self._progress(f"waiting until {text}, {seconds_text(within)} at most")
+        self._progress(f"waiting until {text}, {format_duration(within)} at most")
         while not (reached := driver.is_reached(goal)) and driver.now < deadline:
             self._advance(min(driver.now + POLL_INTERVAL, deadline))
         driver.history.add(Waited(driver.now, text, driver.now - began, reached))
-        self._progress(f"{'' if reached else 'not '}{text} after {seconds_text(round(driver.now - began, 1))}")
+        self._progress(f"{'' if reached else 'not '}{text} after {format_duration(round(driver.now - began, 1))}")
         return reached
 
     def _do(self, operation: Operation, *, strict: bool = True) -> bool:

@@ -8,8 +8,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from moot.gossip.errors import ConfigError
-from moot.gossip.faults.amounts import seconds, seconds_text, share, share_text
 from moot.gossip.faults.model import Faults, LinkFault
+from moot.lab.model.amounts import share, share_text
 from moot.lab.model.operations import Operation, active, apply
 from moot.lab.model.selectors import select
 
@@ -94,9 +94,8 @@ def test_any_text_is_an_operation_or_a_config_error(text: str, verb: str) -> Non
     assert operation.with_parts() == operation
 
 
-@given(st.floats(1e-6, 1e6), st.floats(0, 1))
-def test_amounts_survive_being_written(duration: float, part: float) -> None:
-    assert seconds(seconds_text(duration)) == pytest.approx(duration, rel=1e-3, abs=1e-6)
+@given(st.floats(0, 1))
+def test_fractions_survive_being_written(part: float) -> None:
     assert share(share_text(part)) == pytest.approx(part, abs=1e-6)
 
 
