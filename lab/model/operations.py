@@ -274,7 +274,8 @@ def _format_effect(verb: str, fault: LinkFault) -> str:
     match verb:
         case "delay":
             variation = fault.jitter / 2
-            return f"delay {format_duration(fault.delay + variation)}{f'±{format_duration(variation)}' if variation else ''}"
+            text = f"delay {format_duration(fault.delay + variation)}"
+            return f"{text}±{format_duration(variation)}" if variation else text
         case "reorder":
             return f"reorder {share_text(fault.reorder)} {format_duration(fault.reorder_delay)}"
         case _:
