@@ -26,7 +26,7 @@ from moot.gossip.serf.members import MemberStatus
 from moot.gossip.serf.messages import KeyResponse
 from moot.gossip.serf.sent_queries import key_report
 from moot.http.agent import KeyOperation
-from moot.http.messages import HttpError
+from moot.http.errors import UnsafeKeyChange
 
 ATTEMPTS: Final = 3
 """How many times to send an operation if some live member does not answer."""
@@ -98,14 +98,6 @@ class KeyChange(msgspec.Struct, kw_only=True):
     failed: dict[str, str]
     silent: list[str]
     unreachable: list[str]
-
-
-class UnsafeKeyChange(HttpError):
-    """A key operation was not sent, because it could cut members off. The hints suggest how to proceed."""
-
-    def __init__(self, text: str, hints: list[str]) -> None:
-        super().__init__(409, text, {"error": text, "hints": hints})
-        self.hints = hints
 
 
 class PoolKeys:

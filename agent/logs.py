@@ -47,7 +47,7 @@ from moot.gossip.swim.events import (
     SuspicionLifted,
 )
 from moot.gossip.text import printable
-from moot.http.handlers.event_stream import timestamp
+from moot.http.encoding import timestamp
 
 Scalar = str | int | float | None
 LEVELS: Final = ("trace", "debug", "info", "warn", "error")

@@ -35,7 +35,8 @@ from moot.gossip.serf.members import MemberStatus, SerfMember
 from moot.gossip.swim.events import MemberSuspected, NameConflict, Refutation, SuspicionLifted
 from moot.gossip.swim.members import Member
 from moot.gossip.text import tag_text
-from moot.http.handlers.event_stream import EventRing, payload_facts, timestamp
+from moot.http.encoding import payload_facts, timestamp
+from moot.http.event_ring import EventRing
 
 IPC_PORT: Final = 7373
 """The default port of Serf's client RPC."""

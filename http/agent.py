@@ -6,7 +6,7 @@ from typing import Any, Literal, Protocol, TypeVar
 
 from moot.gossip.net.node import Node
 from moot.gossip.serf.pools import PoolKind
-from moot.http.handlers.event_stream import EventRing
+from moot.http.event_ring import EventRing
 
 T = TypeVar("T")
 KeyOperation = Literal["install", "use", "remove"]

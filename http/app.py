@@ -5,34 +5,30 @@ The checks run in the same order as in Nomad, and the client sees only the first
 """
 
 import hmac
-import json
 import posixpath
 import re
 import time
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
-from typing import TYPE_CHECKING, Final, Literal, TypeVar
+from typing import Final, Literal, TypeVar
 from urllib.parse import quote
 
 import msgspec
 from msgspec import Struct
 
 from moot.gossip.durations import go_duration, parse_duration
-from moot.gossip.errors import CommandError, ConfigError
+from moot.gossip.errors import CommandError, ConfigError, GossipError
+from moot.http.agent import ApiAgent
+from moot.http.encoding import encode
+from moot.http.errors import PERMISSION_DENIED, TOKEN_NOT_FOUND, AccessDenied, ServerError, UnsafeKeyChange
 from moot.http.hosts import check_host, check_origin
 from moot.http.messages import HTML, JSON, Headers, HttpError, Parameters, Request, Response, text_response
 from moot.http.unserved import not_served
-
-if TYPE_CHECKING:  # avoids a circular import
-    from moot.http.agent import ApiAgent
 
 GET: Final = frozenset({"GET"})
 PUT: Final = frozenset({"PUT", "POST"})
 
 TRUE: Final = frozenset({"1", "t", "T", "TRUE", "true", "True"})
 FALSE: Final = frozenset({"0", "f", "F", "FALSE", "false", "False"})
-PERMISSION_DENIED: Final = "Permission denied"
-TOKEN_NOT_FOUND: Final = "ACL token not found"
-SURROGATE: Final = re.compile("[\ud800-\udfff]")
 HTML_ESCAPES: Final = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&quot;", "'": "&#x27;"})
 SET_BY_SERVER: Final = frozenset(
     {"connection", "content-encoding", "content-length", "content-type", "date", "transfer-encoding", "vary"}
@@ -69,7 +65,7 @@ class App:
     reassigned at run time. `log` is called for each request, without the query string, which may contain secrets.
     """
 
-    def __init__(self, agent: "ApiAgent", routes: Iterable[Route], log: Callable[..., None] | None = None) -> None:
+    def __init__(self, agent: ApiAgent, routes: Iterable[Route], log: Callable[..., None] | None = None) -> None:
         self.routes = {route.path: route for route in routes}
         self.hosts: Collection[str] = ()
         self.headers: Headers = ()
@@ -97,19 +93,13 @@ class App:
             self._check(route, request)
             result = await route.handler(request)
             response = result if isinstance(result, Response) else json_response(result, request)
-        except HttpError as error:
-            response = text_response(error.status, str(error))
-            if error.content is not None:
-                response = json_response(error.content, request, error.status)
-        except ConfigError as error:
-            response = text_response(400, str(error))
-        except CommandError as error:
-            response = text_response(500, str(error))
+        except (HttpError, GossipError) as error:
+            response = error_response(error, request)
         response.headers = self.headers
         return response
 
     def _check(self, route: Route, request: Request) -> None:
-        """Run the checks in the order given in the module docstring. Raises HttpError."""
+        """Run the checks in the order given in the module docstring. Raises HttpError or AccessDenied."""
         roles = {"any": True, "server": self._agent.identity.is_server, "client": self._agent.client is not None}
         if request.method not in route.methods:
             raise HttpError(405, "Invalid method")
@@ -123,6 +113,22 @@ class App:
             check_token(self._agent.api.token, sent_token(request))
 
 
+def error_response(error: HttpError | GossipError, request: Request) -> Response:
+    """Choose the status and the body for an error. Raises any other GossipError again, because that is a bug."""
+    match error:
+        case HttpError():
+            return text_response(error.status, str(error))
+        case ConfigError():
+            return text_response(400, str(error))
+        case AccessDenied():
+            return text_response(403, str(error))
+        case UnsafeKeyChange():
+            return json_response({"error": str(error), "hints": error.hints}, request, 409)
+        case CommandError() | ServerError():
+            return text_response(500, str(error))
+    raise error
+
+
 def sent_token(request: Request) -> str:
     """The request's token from `X-Nomad-Token` or, failing that, `Authorization: Bearer`; empty if there is none."""
     scheme, _, rest = request.headers.get("authorization", "").strip().partition(" ")
@@ -131,11 +137,11 @@ def sent_token(request: Request) -> str:
 
 
 def check_token(token: str, sent: str) -> None:
-    """Raises HttpError if a token is required and the client did not send the right one."""
+    """Raises AccessDenied if a token is required and the client did not send the right one."""
     if token and not sent:
-        raise HttpError(403, PERMISSION_DENIED)
+        raise AccessDenied(PERMISSION_DENIED)
     if token and not hmac.compare_digest(sent.encode("utf-8", "surrogateescape"), token.encode()):
-        raise HttpError(403, TOKEN_NOT_FOUND)
+        raise AccessDenied(TOKEN_NOT_FOUND)
 
 
 def check_query(query: Parameters) -> None:
@@ -178,20 +184,6 @@ def read_body(request: Request, kind: type[T]) -> T:
 def json_response(content: object, request: Request, status: int = 200) -> Response:
     """Build a JSON response, indented if the request has the `pretty` parameter."""
     return Response(encode(content, pretty=request.query.flag("pretty")), JSON, status)
-
-
-_ENCODER: Final = msgspec.json.Encoder(order="sorted", enc_hook=dict)  # the hook converts read-only mappings
-
-
-def encode(content: object, *, pretty: bool = False) -> bytes:
-    """Encode JSON with sorted keys. Invalid UTF-8 in names and tags is replaced with U+FFFD, as in Go."""
-    try:
-        compact = _ENCODER.encode(content)
-    except UnicodeEncodeError:  # invalid UTF-8 is rare, so this slow path is acceptable
-        plain = msgspec.to_builtins(content, enc_hook=dict)
-        text = json.dumps(plain, ensure_ascii=False, separators=(",", ":"), sort_keys=True)
-        compact = SURROGATE.sub("\N{REPLACEMENT CHARACTER}", text).encode()
-    return msgspec.json.format(compact, indent=4) + b"\n" if pretty else compact
 
 
 def redirect(request: Request) -> Response | None:

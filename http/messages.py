@@ -21,12 +21,11 @@ Headers = tuple[tuple[str, str], ...]
 
 
 class HttpError(Exception):
-    """An error response. The body is the JSON encoding of `content`, or `text` if no content is given."""
+    """An error response with a plain-text body. Only code that reads an HTTP request raises it."""
 
-    def __init__(self, status: int, text: str, content: object = None) -> None:
+    def __init__(self, status: int, text: str) -> None:
         super().__init__(text)
         self.status = status
-        self.content = content
 
 
 class Parameters:

@@ -14,9 +14,8 @@ from moot.gossip.errors import WireError
 from moot.gossip.net.sockets import Zones
 from moot.gossip.net.streams import wrong_port
 from moot.gossip.record import Address
-from moot.http.app import PERMISSION_DENIED, TOKEN_NOT_FOUND
+from moot.http.errors import PERMISSION_DENIED, TOKEN_NOT_FOUND, AccessDenied, ServerError
 from moot.http.handlers.agent_api import MembersResponse
-from moot.http.messages import HttpError
 
 RESPONSE_MAX: Final = 16 * 1024 * 1024
 """Maximum size of a result in bytes. A list of 10,000 members needs a third of this."""
@@ -30,14 +29,19 @@ CONNECTION_HINT: Final = "Check that this is an RPC port (4647 by default), and 
 T = TypeVar("T")
 
 
-class NomadRpcError(HttpError):
-    """A server refused a call. The HTTP API passes the status and message on to its own caller."""
+class NomadRpcError(ServerError):
+    """A call failed. The HTTP API passes the message on to its own caller."""
+
+    prefix = "rpc error: "
 
     def __init__(self, text: str) -> None:
-        if text in (PERMISSION_DENIED, TOKEN_NOT_FOUND):
-            super().__init__(403, text)
-        else:
-            super().__init__(500, f"rpc error: {text}")
+        super().__init__(self.prefix + text)
+
+
+class TokenRefused(NomadRpcError, AccessDenied):
+    """A server refused the access token."""
+
+    prefix = ""  # as in Nomad
 
 
 class NoResponse(NomadRpcError):
@@ -106,6 +110,8 @@ class NomadRpcClient:
         except (OSError, OverflowError, ValueError, trio.BrokenResourceError, WireError) as error:
             # OverflowError and ValueError mean that a peer has announced an invalid host, port or region
             raise NoResponse(f"failed to get conn: dial tcp {address}: {_reason(error)}") from error
+        if header.error in (PERMISSION_DENIED, TOKEN_NOT_FOUND):
+            raise TokenRefused(header.error)
         raise NomadRpcError(header.error)
 
     async def _exchange(self, address: str, server_name: str, request: bytes) -> tuple[Header, bytes]:

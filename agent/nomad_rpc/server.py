@@ -22,8 +22,8 @@ from moot.gossip.record import Address
 from moot.gossip.serf.members import SerfMember
 from moot.http.agent import ApiAgent
 from moot.http.app import check_token
+from moot.http.errors import AccessDenied, ServerError
 from moot.http.handlers.agent_api import NO_PATH, MemberInfo, MembersResponse, Regions
-from moot.http.messages import HttpError
 
 REQUEST_MAX: Final = 16 * 1024
 """Maximum size of a request's arguments in bytes. Real requests need a few hundred."""
@@ -141,7 +141,7 @@ class NomadRpcServer:
             try:
                 result = await self._call(header.method, arguments)
                 response = Header(header.method, header.seq)
-            except (HttpError, CommandError) as error:
+            except (AccessDenied, CommandError, ServerError) as error:
                 self.counters.errors[method] += 1
                 result = EMPTY
                 response = Header(header.method, header.seq, str(error))
@@ -151,7 +151,7 @@ class NomadRpcServer:
         return True
 
     async def _call(self, method: str, body: bytes) -> bytes:
-        """Call a method and encode its result. Raises HttpError or CommandError with a message for the client."""
+        """Call a method and encode its result. Raises AccessDenied, CommandError or ServerError."""
         decoded = pack.unpack(body)
         arguments = decoded if isinstance(decoded, dict) else {}
         match method:
@@ -165,7 +165,7 @@ class NomadRpcServer:
             case "Status.Leader" | "Status.Peers":
                 return pack.pack(await self._ask_region(method, arguments))
             case _:
-                raise HttpError(404, f"rpc: can't find service {method[: HEADER_MAX // 4]}")
+                raise CommandError(f"rpc: can't find service {method[: HEADER_MAX // 4]}")
 
     async def _ask_region(self, method: str, arguments: pack.Fields) -> str | list[str]:
         region, stale = pack.text(arguments, b"Region"), pack.flag(arguments, b"AllowStale")
@@ -173,7 +173,7 @@ class NomadRpcServer:
         if region in ("", self._agent.identity.region):
             return await ask(region, stale=stale)
         if pack.flag(arguments, b"Forwarded"):  # prevent a forwarding loop between two servers
-            raise HttpError(500, NO_PATH)
+            raise ServerError(NO_PATH)
         async with self._forwards:
             return await ask(region, stale=stale)
 

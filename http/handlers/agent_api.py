@@ -19,7 +19,9 @@ from moot.gossip.record import Address
 from moot.gossip.serf.members import MemberStatus, SerfMember
 from moot.gossip.serf.pools import PROGRAMS_REGION, is_nomad_server
 from moot.http.agent import ApiAgent, Identity
-from moot.http.app import check_token, encode, json_response, read_bool, read_switch, sent_token
+from moot.http.app import check_token, json_response, read_bool, read_switch, sent_token
+from moot.http.encoding import encode
+from moot.http.errors import ServerError
 from moot.http.messages import TEXT, HttpError, Request, Response
 
 T = TypeVar("T")
@@ -120,19 +122,19 @@ class Regions:
         return [peer.rpc_address for peer in self.servers() if peer.region == region and peer.status in statuses]
 
     async def leader(self, region: str = "", *, stale: bool = False) -> str:
-        """The leader's RPC address. Raises HttpError if no leader appears in time; stale reads return "" instead."""
+        """The leader's RPC address. Raises ServerError if none appears in time; stale reads return "" instead."""
         own = self._agent.identity.region
         region = region or own
         if self._must_forward(region):
             return await self.ask("Status.Leader", str, region, stale=stale)
         if region != own and not self.alive(region):
-            raise HttpError(500, NO_PATH)
+            raise ServerError(NO_PATH)
         deadline = trio.current_time() + self._leader_timeout
         while not (leader := self.current_leader(region)):
             if stale:
                 return ""
             if trio.current_time() >= deadline:
-                raise HttpError(500, "No cluster leader")
+                raise ServerError("No cluster leader")
             await trio.sleep(0.1)
         return leader
 
@@ -154,14 +156,14 @@ class Regions:
         return sorted(alive | {self._agent.identity.region})
 
     async def ask(self, method: str, kind: type[T], region: str = "", *, stale: bool = False, token: str = "") -> T:
-        """Call a server in the region. A client-only agent calls any known server. Raises HttpError."""
+        """Call a server in the region. A client-only agent calls any known server. Raises ServerError."""
         agent = self._agent
         if agent.identity.is_server:
             servers, error = self.alive(region), NO_PATH
         else:
             servers, error = agent.client.servers if agent.client else [], "no servers"
         if not servers:
-            raise HttpError(500, error)
+            raise ServerError(error)
         return await agent.rpc.call_any(servers, method, kind, region=region, stale=stale, token=token)
 
     def _must_forward(self, region: str) -> bool:
@@ -273,7 +275,7 @@ class AgentApi:
         if "server" in roles and agent.identity.is_server:
             try:
                 problems["server"] = "" if await self.leader(request) else "no leader"
-            except HttpError as error:
+            except ServerError as error:
                 problems["server"] = str(error)
         elif "server" in request.query.all("type"):
             problems["server"] = "server not enabled"

@@ -4,31 +4,25 @@ A slow client delays neither the agent nor other clients. All event streams read
 log stream has its own bounded buffer. A client that falls too far behind is notified that it has missed data.
 """
 
-import contextlib
 import json
 import re
 import time
 from base64 import b64encode
-from collections import Counter
 from collections.abc import Callable, Iterator
-from datetime import UTC, datetime
 from functools import partial
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final
 
 import trio
 
 from moot.gossip.durations import parse_duration
 from moot.gossip.errors import ConfigError
-from moot.http.app import check_query, check_token, encode, read_bool, sent_token
+from moot.http.agent import ApiAgent
+from moot.http.app import check_query, check_token, read_bool, sent_token
+from moot.http.encoding import encode, timestamp
+from moot.http.errors import ServerError
+from moot.http.event_ring import KINDS, EventRing, StoredEvent
 from moot.http.messages import JSON, HttpError, Parameters, Request, Response, Send, Stream
 
-if TYPE_CHECKING:  # avoids a circular import
-    from moot.http.agent import ApiAgent
-
-KINDS: Final = (
-    *("joined", "suspected", "refuted", "failed", "leaving", "staying", "left", "updated", "flapped", "conflict"),
-    *("refused", "reaped", "pruned", "user-event", "query"),
-)
 RETRY: Final = 2000
 """How long browsers wait before reconnecting, in milliseconds."""
 HEARTBEAT: Final = 10.0
@@ -48,85 +42,10 @@ LOG_BUFFER_MAX: Final = 256 * 1024
 LEVELS: Final = ("trace", "debug", "info", "warn", "error", "off")
 
 
-class StoredEvent(NamedTuple):
-    """An event in the ring. `member` names its subject, or the sender of a query. `at` is Unix time."""
-
-    number: int
-    kind: str
-    member: str
-    at: float
-    data: bytes
-
-
-class EventRing:
-    """A ring buffer of the latest events, limited to 4,096 entries and 4 MiB.
-
-    The id of an event is `RUN.NUMBER`. RUN is chosen at random when the agent starts, so an id from before a restart
-    can be recognized.
-    """
-
-    def __init__(self, run: str, *, events_max: int = 4096, bytes_max: int = 4 * 1024 * 1024) -> None:
-        self.run = run
-        self.last = 0
-        """Sequence number of the newest event, or 0 if there have been no events."""
-        self.counts = Counter(dict.fromkeys(KINDS, 0))
-        """The number of events of each kind since the agent started."""
-        self.size = 0
-        self._events_max = events_max
-        self._bytes_max = bytes_max
-        self._events: dict[int, StoredEvent] = {}
-        self._readers = trio.lowlevel.ParkingLot()
-
-    @property
-    def first(self) -> int:
-        """Sequence number of the oldest buffered event, or `last + 1` if the buffer is empty."""
-        return self.last + 1 - len(self._events)
-
-    def add(self, kind: str, name: str, /, **fields: object) -> None:
-        """Add an event about the named member. Fields with empty values are omitted."""
-        self.last += 1
-        self.counts[kind] += 1
-        now = time.time()
-        head = {"id": f"{self.run}.{self.last}", "kind": kind, "time": timestamp(now)}
-        data = encode(head | {key: value for key, value in fields.items() if value})
-        self._events[self.last] = StoredEvent(self.last, kind, name, now, data)
-        self.size += len(data)
-        while len(self._events) > self._events_max or self.size > self._bytes_max:
-            self.size -= len(self._events.pop(self.first).data)
-        self._readers.unpark_all()
-
-    def after(self, number: int, count: int) -> list[StoredEvent]:
-        """Return up to `count` events that follow the given sequence number, oldest first."""
-        start = max(number + 1, self.first)
-        return [self._events[index] for index in range(start, min(start + count, self.last + 1))]
-
-    def since(self, at: float) -> int:
-        """The sequence number of the last event before the given Unix time."""
-        return next((event.number - 1 for event in self._events.values() if event.at >= at), self.last)
-
-    async def wait(self, number: int) -> None:
-        """Wait until there is an event after the given sequence number."""
-        while self.last <= number:
-            await self._readers.park()
-
-
-def timestamp(at: float) -> str:
-    """Unix time as RFC 3339 in UTC, with milliseconds."""
-    return datetime.fromtimestamp(at, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
-
-
-def payload_facts(payload: bytes) -> dict[str, str]:
-    """A payload as base64 and, if it is UTF-8, as text."""
-    fields = {"payload": b64encode(payload).decode()}
-    with contextlib.suppress(UnicodeDecodeError):
-        fields["text"] = payload.decode()
-    return fields
-
-
 class StreamApi:
     """Handlers for the event stream and the log stream."""
 
-    def __init__(self, agent: "ApiAgent") -> None:
+    def __init__(self, agent: ApiAgent) -> None:
         self._agent = agent
 
     async def events(self, request: Request) -> Response:
@@ -162,7 +81,7 @@ class StreamApi:
         check_query(query)
         check_token(agent.api.token, sent_token(request))
         if query.first("region") not in ("", agent.identity.region):
-            raise HttpError(500, "No path to region")
+            raise ServerError("No path to region")
         if server not in ("", agent.identity.gossip_name):
             raise HttpError(400, f"unknown Nomad server {server}")
         if node not in ("", agent.node_id):

@@ -23,9 +23,9 @@ from moot.gossip.serf.messages import Coordinate, QueryParams
 from moot.gossip.serf.received_queries import FILTERS_MAX
 from moot.gossip.swim.state import Contact
 from moot.http.agent import ApiAgent, KeyOperation
-from moot.http.app import encode, escape_html, read_body, read_switch
+from moot.http.app import escape_html, read_body, read_switch
+from moot.http.encoding import encode, payload_facts, timestamp
 from moot.http.handlers.agent_api import values_of
-from moot.http.handlers.event_stream import payload_facts, timestamp
 from moot.http.messages import HTML, JSON, LINES, HttpError, Request, Response, Send, Stream
 from moot.http.situations import Situation, explain
 

@@ -10,7 +10,6 @@ import msgspec
 import pytest
 import trio
 
-from moot.agent import keyring
 from moot.agent.keyring import ATTEMPTS, KeyHolder, PoolKeys, key_id
 from moot.cli.pool.keys import TRIES, KeyChangeFailed, Rotation
 from moot.gossip.errors import ConfigError
@@ -21,6 +20,7 @@ from moot.gossip.serf.messages import KeyResponse
 from moot.gossip.wire.keyring import Keyring
 from moot.http.agent import KeyOperation
 from moot.http.client.api import KeyChangeRefused
+from moot.http.errors import UnsafeKeyChange
 from tests.http.fakes import NEW, OLD, OTHER, FakeNode, fake_member, text_of
 
 OLD_ID, NEW_ID, OTHER_ID = map(key_id, (OLD, NEW, OTHER))
@@ -48,9 +48,9 @@ async def holders(node: FakeNode) -> dict[str, KeyHolder]:
     return {member.name: member for member in (await keys_of(node).listing()).members}
 
 
-async def refused(node: FakeNode, operation: KeyOperation, key: bytes) -> keyring.UnsafeKeyChange:
+async def refused(node: FakeNode, operation: KeyOperation, key: bytes) -> UnsafeKeyChange:
     """The refusal of an operation, for which members were only asked to list their keys."""
-    with pytest.raises(keyring.UnsafeKeyChange) as caught:
+    with pytest.raises(UnsafeKeyChange) as caught:
         await keys_of(node).change(operation, text_of(key), force=False)
     assert set(node.asked) == {"list"}
     return caught.value
@@ -103,7 +103,7 @@ async def test_answers_may_lack_a_primary_key_or_have_wrong_ones(
     assert (list(found.keys), found.primary) == (keys, primary)
     if answer.text == CUT:
         assert not found.lacks(NEW_ID)
-        with pytest.raises(keyring.UnsafeKeyChange, match="a did not list all its keys"):
+        with pytest.raises(UnsafeKeyChange, match="a did not list all its keys"):
             await keys_of(node).change("use", text_of(NEW), force=False)
 
 
@@ -205,7 +205,7 @@ def rotate(
         before(operation)
         try:
             return msgspec.to_builtins(trio.run(partial(pool_keys.change, operation, key, force=force)))
-        except keyring.UnsafeKeyChange as refusal:
+        except UnsafeKeyChange as refusal:
             raise KeyChangeRefused({"error": str(refusal), "hints": refusal.hints}) from None
 
     client: Any = SimpleNamespace(keys=keys, change_keys=change_keys)

@@ -23,7 +23,8 @@ from moot.gossip.serf.sent_queries import key_report
 from moot.gossip.swim.members import Member, Status
 from moot.gossip.wire.keyring import Keyring
 from moot.http.agent import ApiSettings, Identity
-from moot.http.handlers.event_stream import LEVELS, EventRing
+from moot.http.event_ring import EventRing
+from moot.http.handlers.event_stream import LEVELS
 from moot.http.server import HttpCounters
 
 VERSIONS = bytes((1, 5, 2, 2, 5, 4))

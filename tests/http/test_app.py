@@ -6,7 +6,8 @@ import pytest
 
 from moot.gossip.errors import ConfigError
 from moot.http.agent import ApiSettings
-from moot.http.app import check_query, configured_headers, encode, sent_token
+from moot.http.app import check_query, configured_headers, sent_token
+from moot.http.encoding import encode
 from moot.http.hosts import check_host, check_origin, host_pattern, own_names
 from moot.http.messages import HttpError, Parameters, Request
 from moot.http.routes import build_app

@@ -15,8 +15,9 @@ from moot.gossip.net.node import Node
 from moot.gossip.serf.messages import QueryParams
 from moot.gossip.swim.messages import Alive
 from moot.gossip.wire.packet import PacketCodec
+from moot.http.event_ring import EventRing
 from moot.http.handlers import event_stream
-from moot.http.handlers.event_stream import LOG_FRAME, EventRing, LogTail, pieces
+from moot.http.handlers.event_stream import LOG_FRAME, LogTail, pieces
 from moot.http.handlers.moot_api import MootApi
 from moot.http.messages import Request
 from moot.http.server import Limits

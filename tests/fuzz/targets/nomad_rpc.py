@@ -13,9 +13,9 @@ from moot.agent.agent import Agent
 from moot.agent.nomad_rpc import EMPTY, Header, Mode, encode_request
 from moot.agent.nomad_rpc.server import METHODS
 from moot.gossip.pack import pack
-from moot.http.app import PERMISSION_DENIED, encode
+from moot.http.encoding import encode
+from moot.http.errors import PERMISSION_DENIED, ServerError
 from moot.http.handlers.agent_api import MembersResponse, Regions
-from moot.http.messages import HttpError
 from tests.agent.nomad_rpc.test_recorded import ANSWERS, PLAIN
 from tests.fuzz import inputs, mutations
 from tests.fuzz.agent import TOKEN, Options, ScriptedStream, gossip_seed, run_agent
@@ -35,7 +35,7 @@ def check(data: bytes) -> None:
         if agent.client is not None:
             for _ in range(2):  # the second call goes to the servers that the first response listed
                 await agent.client.refresh()
-            with suppress(HttpError):
+            with suppress(ServerError):
                 encode(await Regions(agent).ask("Status.Members", MembersResponse))
             return
         await _exchange(agent, requests)

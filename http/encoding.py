@@ -1,0 +1,37 @@
+"""How the API writes JSON, times and payloads."""
+
+import contextlib
+import json
+import re
+from base64 import b64encode
+from datetime import UTC, datetime
+from typing import Final
+
+import msgspec
+
+SURROGATE: Final = re.compile("[\ud800-\udfff]")
+_ENCODER: Final = msgspec.json.Encoder(order="sorted", enc_hook=dict)  # the hook converts read-only mappings
+
+
+def encode(content: object, *, pretty: bool = False) -> bytes:
+    """Encode JSON with sorted keys. Invalid UTF-8 in names and tags is replaced with U+FFFD, as in Go."""
+    try:
+        compact = _ENCODER.encode(content)
+    except UnicodeEncodeError:  # invalid UTF-8 is rare, so this slow path is acceptable
+        plain = msgspec.to_builtins(content, enc_hook=dict)
+        text = json.dumps(plain, ensure_ascii=False, separators=(",", ":"), sort_keys=True)
+        compact = SURROGATE.sub("\N{REPLACEMENT CHARACTER}", text).encode()
+    return msgspec.json.format(compact, indent=4) + b"\n" if pretty else compact
+
+
+def timestamp(at: float) -> str:
+    """Unix time as RFC 3339 in UTC, with milliseconds."""
+    return datetime.fromtimestamp(at, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+
+
+def payload_facts(payload: bytes) -> dict[str, str]:
+    """A payload as base64 and, if it is UTF-8, as text."""
+    fields = {"payload": b64encode(payload).decode()}
+    with contextlib.suppress(UnicodeDecodeError):
+        fields["text"] = payload.decode()
+    return fields

@@ -1,0 +1,27 @@
+"""Errors that the agent raises while it serves a request, over HTTP or over Nomad's RPC.
+
+They know no status codes: `moot.http.app.error_response` chooses those.
+"""
+
+from typing import Final
+
+from moot.gossip.errors import GossipError
+
+PERMISSION_DENIED: Final = "Permission denied"
+TOKEN_NOT_FOUND: Final = "ACL token not found"
+
+
+class AccessDenied(GossipError):
+    """The access token is missing or wrong. The message is PERMISSION_DENIED or TOKEN_NOT_FOUND, as in Nomad."""
+
+
+class ServerError(GossipError):
+    """The request needs a leader or another server, and there is none or the call to it failed."""
+
+
+class UnsafeKeyChange(GossipError):
+    """A key operation was not sent, because it could cut members off. The hints suggest how to proceed."""
+
+    def __init__(self, text: str, hints: list[str]) -> None:
+        super().__init__(text)
+        self.hints = hints
