@@ -29,13 +29,16 @@ from moot.agent.config.identity import (
     node_id,
 )
 from moot.agent.config.tls import TlsContexts, build_contexts
+from moot.agent.joining import retry_join_policy
 from moot.agent.logs import Logs
 from moot.agent.nomad_rpc.client import NomadRpcClient
 from moot.agent.nomad_rpc.server import NomadRpcServer, RpcLimits
 from moot.agent.pool_member import PoolMember
+from moot.gossip.config import SerfConfig, SwimConfig
 from moot.gossip.counters import Counters, RpcCounters
 from moot.gossip.errors import CommandError, ConfigError, GossipError, LeaveUnderWay
 from moot.gossip.net.disk.thread import DiskThread
+from moot.gossip.net.machine import Machine
 from moot.gossip.net.node import Node
 from moot.gossip.net.sockets import Zones, listen_socket
 from moot.gossip.record import Address
@@ -48,8 +51,6 @@ from moot.http.tls import HandshakeFailed
 
 LEAVE_TIMEOUT: Final = 5.0
 """Timeout in seconds for leaving the pool after a signal."""
-CLUSTER_TIMEOUT: Final = 10.0
-"""How long to wait at startup for the other agents of a local cluster, in seconds."""
 RPC_BACKLOG: Final = 256
 THREADS_MAX: Final = 256
 """Each name without a DNS response occupies a thread, and must not delay the other names."""
@@ -63,12 +64,18 @@ class Agent:
 
     The constructor reads and writes files, so call it before the event loop starts.
 
-    `reread` loads the configuration again on SIGHUP, and may raise ConfigError. `gate` is a pipe that acts as a
-    startup barrier in a local cluster: each agent closes its write end once it is listening, and waits for EOF.
+    `reread` loads the configuration again on SIGHUP, and may raise ConfigError. `machine` provides the network,
+    clock and disk of the gossip node, and defaults to this host's. `protocol` defaults to `settings.protocol()`.
     """
 
     def __init__(
-        self, settings: Config, logs: Logs, *, reread: Callable[[], Config], gate: tuple[int, int] | None = None
+        self,
+        settings: Config,
+        logs: Logs,
+        *,
+        reread: Callable[[], Config],
+        machine: Machine | None = None,
+        protocol: tuple[SwimConfig, SerfConfig] | None = None,
     ) -> None:
         self.settings = settings
         self.logs = logs
@@ -76,7 +83,6 @@ class Agent:
         self.log_lines = logs.written
         self._log = logs.logger("agent")
         self._reread = reread
-        self._gate = gate
         self._tls = self._read_tls(settings)
         self._descriptors_warning = increase_file_limit()
         clean_directory(settings.state_dir)
@@ -94,7 +100,13 @@ class Agent:
         """None if the agent has only the client role."""
         if settings.server.enabled:
             self.member = PoolMember(
-                settings, logs, rpc=self.rpc_address, node_id=self.node_id, end=self._end_because
+                settings,
+                logs,
+                rpc=self.rpc_address,
+                node_id=self.node_id,
+                machine=machine,
+                protocol=protocol,
+                end=self._end_because,
             )
         zones = Zones(*settings.listen_hosts("rpc"), settings.advertise.rpc.host, settings.advertise.serf.host)
         self.rpc = NomadRpcClient(settings.region, is_server=settings.server.enabled, zones=zones)
@@ -148,6 +160,10 @@ class Agent:
             raise self._failure
         return self._exit_code
 
+    async def wait_until_listening(self) -> None:
+        """Wait until `run` has opened all ports. If the start fails, `run` raises and this method never returns."""
+        await self._serving.wait()
+
     def end(self, exit_code: int) -> None:
         """Stop without leaving the pool. The first call sets the exit code."""
         if not self._ended.is_set():
@@ -189,7 +205,6 @@ class Agent:
             if member is not None:
                 member.log_events()
             self._serving.set()
-            await self._wait_for_cluster()
             if member is not None and self.settings.server.start_join:
                 await member.joining.start_join(self.settings.server.start_join)
         except GossipError as failure:
@@ -199,8 +214,9 @@ class Agent:
         server = self.settings.server
         if member is not None and server.retry_join:
             with contextlib.suppress(CommandError):  # the agent is leaving or stopping
-                await member.joining.retry_join(server.retry_join, server.retry_max, server.retry_interval)
-                self.end(1)
+                policy = retry_join_policy(server.retry_max, server.retry_interval)
+                await member.joining.retry_join(server.retry_join, policy)
+                self.end(1)  # this policy ends only by giving up
 
     async def _listen_http(self) -> None:
         settings = self.settings
@@ -215,16 +231,6 @@ class Agent:
             self.http_address = advertised_address(settings, "http", self.http[0].port)
         except ConfigError:  # the host has no network, but the API still works on loopback
             self.http_address = self.http[0]
-
-    async def _wait_for_cluster(self) -> None:
-        """Wait until all agents of the local cluster are listening, so that the first join succeeds."""
-        if self._gate is None:
-            return
-        reading, writing = self._gate
-        os.close(writing)
-        with trio.move_on_after(CLUSTER_TIMEOUT):
-            await trio.lowlevel.wait_readable(reading)
-        os.close(reading)
 
     # ---- signals and reload
 

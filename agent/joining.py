@@ -1,24 +1,32 @@
 """Joins the pool at startup, and again whenever the agent has lost all its peers."""
 
 from collections.abc import Sequence
-from functools import partial
-
-import trio
 
 from moot.agent.logs import Log
 from moot.gossip.errors import ConfigError
+from moot.gossip.join_policy import JoinPolicy
+from moot.gossip.net.joining import JoinAttempt, keep_joining
 from moot.gossip.net.node import Node
 from moot.gossip.net.targets import JoinOutcome
-from moot.gossip.serf.members import MemberStatus
 from moot.gossip.text import join_hint, printable, with_join_hint
 
-RETRY_FIRST = 1.0
-"""Delay in seconds before the first retry. It doubles with each retry, up to the retry interval."""
 MERGE_INTERVAL = 60.0
 """Seconds between attempts to join targets that are not live members. These attempts merge a split pool."""
 
 
+def retry_join_policy(retry_max: int, retry_interval: float) -> JoinPolicy:
+    """The policy of `retry_join`: join whenever the agent has no live peer, and merge a split pool once a minute."""
+    return JoinPolicy(
+        retry_interval=retry_interval,
+        retry_max=retry_max,
+        check_interval=min(retry_interval, MERGE_INTERVAL),
+        merge_interval=MERGE_INTERVAL,
+    )
+
+
 class Joiner:
+    """Joins a pool with a running node, and logs the results."""
+
     def __init__(self, node: Node, log: Log) -> None:
         self._node = node
         self._log = log
@@ -29,40 +37,20 @@ class Joiner:
         """Join once. Raises ConfigError if every target fails and the agent has no live peer."""
         outcomes = await self._node.join(targets)
         self._report(outcomes)
-        if self._is_alone() and all(outcome.error for outcome in outcomes):
+        if self._node.is_alone and all(outcome.error for outcome in outcomes):
             reasons = "; ".join(printable(str(outcome.error)) for outcome in outcomes)
             raise ConfigError(f"could not join any address: {with_join_hint(reasons)}")
 
-    async def retry_join(self, targets: Sequence[str], retry_max: int, retry_interval: float) -> None:
-        """Join `targets` whenever the agent has no live peer. Once a minute, join any that are not live members.
+    async def retry_join(self, targets: Sequence[str], policy: JoinPolicy) -> None:
+        """Join `targets` for as long as the policy says. Raises CommandError if the node leaves or stops."""
+        schedule = await keep_joining(self._node, targets, policy, self._report_attempt)
+        if schedule.has_given_up:
+            self._log.error("max join retry exhausted, exiting", attempts=schedule.failures)
 
-        Gives up and returns after `retry_max` consecutive failed retries; 0 means no limit. An agent that is one of
-        its own targets never gives up, since the others can find it. Raises CommandError if it leaves or stops.
-        """
-        attempts, pause, merge_at = 0, min(RETRY_FIRST, retry_interval), 0.0
-        join = partial(self._node.join, targets, skip_live=True)
-        while True:
-            if not self._is_alone():
-                attempts, pause = 0, min(retry_interval, MERGE_INTERVAL)
-                if trio.current_time() >= merge_at:
-                    await join()
-                    merge_at = trio.current_time() + MERGE_INTERVAL
-            else:
-                outcomes = await join()
-                self._report(outcomes)
-                if self._is_alone():  # others may have joined this agent meanwhile
-                    attempts += 1
-                    if retry_max and attempts > retry_max and all(outcome.error for outcome in outcomes):
-                        self._log.error("max join retry exhausted, exiting", attempts=attempts)
-                        return
-                    if any(outcome.error for outcome in outcomes):
-                        self._log.warn("join failed, trying again", attempt=attempts, retry_in=f"{pause:g}s")
-            await trio.sleep(pause)
-            pause = min(2 * pause, retry_interval)
-
-    def _is_alone(self) -> bool:
-        own = self._node.settings.name
-        return not any(member.status is MemberStatus.ALIVE and member.name != own for member in self._node.members())
+    def _report_attempt(self, attempt: JoinAttempt) -> None:
+        self._report(attempt.outcomes)
+        if attempt.retry_in is not None and self.errors:
+            self._log.warn("join failed, trying again", attempt=attempt.failures, retry_in=f"{attempt.retry_in:g}s")
 
     def _report(self, outcomes: Sequence[JoinOutcome]) -> None:
         """Log each outcome, except when the agent merely joined itself. Omit the hint when an error repeats."""
@@ -72,7 +60,7 @@ class Joiner:
                 advice = "" if outcome.error in self.errors.values() else join_hint(outcome.error)
                 more = {"hint": advice} if advice else {}
                 self._log.warn("not joined", target=outcome.target, reason=outcome.error, **more)
-            elif not self._is_alone():
+            elif not self._node.is_alone:
                 self._log.info("joined", target=outcome.target, address=outcome.address)
                 joined += 1
         if joined:

@@ -17,10 +17,12 @@ from moot.agent.event_handlers import Delivery, Handlers, parse_handler
 from moot.agent.joining import Joiner
 from moot.agent.keyring import PoolKeys
 from moot.agent.logs import EventLog, Logs
+from moot.gossip.config import SerfConfig, SwimConfig
 from moot.gossip.counters import RpcCounters
 from moot.gossip.errors import CommandError, ConfigError, GossipError, NameTaken
 from moot.gossip.net.disk.thread import DiskThread
 from moot.gossip.net.event_feed import PeerUnreadable, StreamRefused
+from moot.gossip.net.machine import Machine
 from moot.gossip.net.node import Node
 from moot.gossip.record import Address
 from moot.gossip.serf.events import (
@@ -56,14 +58,22 @@ class PoolMember:
     Call `start`, `serve_ipc` and `log_events` in that order. To shut down, call `stop` and `finish_log`.
 
     `rpc` is the advertised RPC address, and `node_id` is the agent's UUID. `end` is a callback that stops the agent.
-    It receives the fatal error, or None if a Serf RPC client requested the stop.
+    It receives the fatal error, or None if a Serf RPC client requested the stop. `Agent` describes the rest.
     """
 
     def __init__(
-        self, settings: Config, logs: Logs, *, rpc: Address, node_id: str, end: Callable[[GossipError | None], None]
+        self,
+        settings: Config,
+        logs: Logs,
+        *,
+        rpc: Address,
+        node_id: str,
+        machine: Machine | None,
+        protocol: tuple[SwimConfig, SerfConfig] | None,
+        end: Callable[[GossipError | None], None],
     ) -> None:
         self._ignored_keyring = ignored_keyring(settings)  # check first, because the node may create a keyring file
-        self.node = Node(node_settings(settings, rpc, node_id))
+        self.node = Node(node_settings(settings, rpc, node_id, protocol), machine=machine)
         self.keys = PoolKeys(self.node)
         self.events = EventRing(secrets.token_hex(4))
         self.changes = EventRecorder(self.node, self.events).changes

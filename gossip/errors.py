@@ -59,6 +59,18 @@ class CommandError(GossipError):
     """The command is not allowed in the current state, for example a join after a leave."""
 
 
+class TooLarge(GossipError):
+    """A user event, a query, a response or a member's tags exceed their size limit."""
+
+
+class MessageTooLarge(TooLarge, CommandError):
+    """A user event, a query or a response is too large to be sent."""
+
+
+class TagsTooLarge(TooLarge, ConfigError):
+    """A member's tags are too large to be announced."""
+
+
 class LeaveUnderWay(CommandError):
     """A leave is already in progress. Only the caller that started it receives the result."""
 

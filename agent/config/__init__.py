@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from operator import attrgetter
 from pathlib import Path
-from typing import Annotated, Any, Final, Literal, TypeAlias, get_origin
+from typing import Annotated, Final, Literal, TypeAlias, get_origin
 
 import msgspec
 from msgspec import Meta, Struct, field
@@ -183,10 +183,6 @@ class Config(Struct, kw_only=True):
     """The configuration files that were read."""
     notices: list[str] = []
     """Warnings about unknown keys and other ignored settings."""
-    engine: dict[str, Any] = {}
-    """Overrides for SwimConfig and SerfConfig fields that have no configuration key."""
-    injector: Any = None
-    """A `gossip.net.faulty.FaultInjector` if the agent belongs to a local cluster, otherwise None."""
 
     @property
     def in_nomad_pool(self) -> bool:
@@ -251,9 +247,7 @@ class Config(Struct, kw_only=True):
             tombstone_timeout=moot.tombstone_timeout,
             reap_interval=min(15.0, max(1.0, min(moot.reconnect_timeout, moot.tombstone_timeout) / 10)),
         )
-        swim_fields = {name: value for name, value in self.engine.items() if hasattr(swim, name)}
-        serf_fields = {name: value for name, value in self.engine.items() if name not in swim_fields}
-        return replace(swim, **swim_fields), replace(serf, **serf_fields)
+        return swim, serf
 
     def reload(self, fresh: "Config") -> list[str]:
         """Copy the reloadable settings from `fresh`. Returns the changed keys that need a restart."""

@@ -11,7 +11,7 @@ from pathlib import Path
 from moot import __version__
 from moot.agent.config import Config, Service
 from moot.agent.keyring import key_id
-from moot.gossip.config import WireConfig
+from moot.gossip.config import SerfConfig, SwimConfig, WireConfig
 from moot.gossip.errors import ConfigError
 from moot.gossip.net.disk.files import load_keys, remove_leftovers, replace_file
 from moot.gossip.net.interfaces import advertised
@@ -177,10 +177,15 @@ def reloaded_tags(tags: Mapping[str, str], before: Mapping[str, str], after: Map
     return {name: value for name, value in tags.items() if name in after or name not in before} | changed
 
 
-def node_settings(settings: Config, rpc: Address, identifier: str) -> NodeSettings:
-    """The settings of the gossip node. `rpc` is the advertised RPC address. Raises ConfigError."""
+def node_settings(
+    settings: Config, rpc: Address, identifier: str, protocol: tuple[SwimConfig, SerfConfig] | None = None
+) -> NodeSettings:
+    """The settings of the gossip node. Raises ConfigError.
+
+    `rpc` is the advertised RPC address. `protocol` defaults to `settings.protocol()`.
+    """
     nomad, moot = settings.in_nomad_pool, settings.moot
-    swim, serf = settings.protocol()
+    swim, serf = protocol or settings.protocol()
     given, (bind,) = settings.advertised("serf"), settings.listen("serf")
     return NodeSettings(
         name=settings.gossip_name,
@@ -203,5 +208,4 @@ def node_settings(settings: Config, rpc: Address, identifier: str) -> NodeSettin
         snapshot=_file(settings, moot.snapshot, "local.snapshot"),
         rejoin_after_leave=settings.server.rejoin_after_leave,
         versions=NOMAD_VERSIONS if nomad else VERSIONS,
-        injector=settings.injector,
     )

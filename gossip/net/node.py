@@ -9,10 +9,11 @@ import math
 import random
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
-from typing import Any, TypeAlias, TypeVar, cast
+from typing import Any, Concatenate, ParamSpec, TypeAlias, TypeVar, cast
 
 import trio
 
+from moot.gossip.build import build_core
 from moot.gossip.counters import Counters
 from moot.gossip.credentials import redacted
 from moot.gossip.errors import (
@@ -26,6 +27,7 @@ from moot.gossip.errors import (
 )
 from moot.gossip.net.admission import Admission
 from moot.gossip.net.disk.keyring_writer import KeyringWriter
+from moot.gossip.net.disk.snapshotter import Snapshotter
 from moot.gossip.net.event_feed import (
     BUFFER,
     Answers,
@@ -36,6 +38,7 @@ from moot.gossip.net.event_feed import (
     SnapshotNote,
 )
 from moot.gossip.net.interfaces import advertised
+from moot.gossip.net.machine import Machine
 from moot.gossip.net.message_queue import MessageQueue
 from moot.gossip.net.settings import NodeSettings as NodeSettings
 from moot.gossip.net.streams import Streams, count_messages
@@ -63,6 +66,7 @@ from moot.gossip.swim.push_pull import JOIN_TIMEOUT_MIN
 from moot.gossip.swim.state import Contacts
 from moot.gossip.wire.packet import PacketCodec
 
+P = ParamSpec("P")
 T = TypeVar("T")
 
 End: TypeAlias = JoinDone | CommandDone | KeysDone
@@ -102,10 +106,13 @@ class Node:
 
     Cancelling `run` stops the node without sending anything, so that the other members see a crash. Call `leave`
     first for an orderly departure. A command continues if its caller is cancelled.
+
+    `machine` provides the network, the clock and the disk. It defaults to those of this host.
     """
 
-    def __init__(self, settings: NodeSettings) -> None:
+    def __init__(self, settings: NodeSettings, *, machine: Machine | None = None) -> None:
         self.settings = settings
+        self._machine = machine or Machine()
         self.counters = Counters()
         self.contacts = Contacts()
         """The result of the latest attempt to reach each member over UDP and over TCP."""
@@ -113,19 +120,30 @@ class Node:
         self._unreadable = ErrorReports(self._feed.publish)
         self._keyring = settings.keyring()
         self._keyring_writer = KeyringWriter(settings.keyring_file) if settings.keyring_file else None
-        self._wire = pool_wire(settings.pool, settings.wire)
+        self._wire = settings.effective_wire
         self._codec = PacketCodec(self._wire, self._keyring)
-        self._timers = settings.timers(self._on_timer)
+        self._timers = self._machine.create_timers(self._on_timer, self._is_timer_needed)
         self._effects = _Effects(self)
         self._messages = MessageQueue(lambda source, messages: self._drive(self.serf.on_packet, source, messages))
         self._results: dict[Ticket, trio.MemorySendChannel[Any]] = {}
         """Channels for the events that belong to a command or query."""
         self._name_taken = False
-        self._snapshotter = settings.snapshotter(lambda text: self._feed.publish(SnapshotNote(text)))
+        self._snapshotter = self._create_snapshotter()
         self._now = 0.0
         self._running = False
         self._transport: Transport | None = None
         self._serf: Serf | None = None
+
+    def _create_snapshotter(self) -> Snapshotter | None:
+        if self.settings.snapshot is None:
+            return None
+        return Snapshotter(
+            self.settings.snapshot,
+            rejoin_after_leave=self.settings.rejoin_after_leave,
+            report=lambda text: self._feed.publish(SnapshotNote(text)),
+            clocks=lambda: self.serf.clocks,
+            disk=self._machine.open_disk(),
+        )
 
     # views
 
@@ -151,7 +169,7 @@ class Node:
     @property
     def encrypted(self) -> bool:
         """Whether the node has a keyring and neither sends nor accepts unencrypted messages."""
-        return self._keyring is not None and self._wire.verify_incoming and self._wire.verify_outgoing
+        return self.settings.is_encrypted(self._keyring)
 
     @property
     def keys(self) -> Sequence[bytes]:
@@ -162,6 +180,11 @@ class Node:
     def members_version(self) -> int:
         """A counter that increases whenever the member list changes."""
         return self.serf.table.version
+
+    @property
+    def is_alone(self) -> bool:
+        """Whether no other member is listed as alive."""
+        return self.serf.is_alone
 
     def members(self) -> list[SerfMember]:
         return self.serf.members()
@@ -240,14 +263,14 @@ class Node:
         check_own_tags(self.settings.pool, tags)
         await self._finish(self.serf.set_tags, tags)
 
-    async def _finish(self, command: Callable[..., Ticket], *args: object) -> None:
-        done = await self._command(command, *args)
+    async def _finish(self, command: Callable[Concatenate[float, P], Ticket], /, *args: P.args, **kwargs: P.kwargs) -> None:
+        done = await self._command(command, *args, **kwargs)
         assert isinstance(done, CommandDone)
         if done.error is not None:
             raise CommandError(done.error)
 
     def user_event(self, name: str, payload: bytes = b"", *, coalesce: bool = False) -> None:
-        """Send a user event to all members, including this node. Raises CommandError if the event is too large."""
+        """Send a user event to all members, including this node. Raises MessageTooLarge or CommandError."""
         self._call(self.serf.user_events.send, name, payload, coalesce)
 
     @contextmanager
@@ -282,12 +305,12 @@ class Node:
         assert isinstance(done, KeysDone)
         return done.report
 
-    async def _command(self, command: Callable[..., Ticket], *args: object) -> End:
+    async def _command(self, command: Callable[Concatenate[float, P], Ticket], /, *args: P.args, **kwargs: P.kwargs) -> End:
         """Run a core command and wait for it to finish."""
         results, result = trio.open_memory_channel[End](1)
 
         def begin(now: float) -> Ticket:
-            ticket = command(now, *args)
+            ticket = command(now, *args, **kwargs)
             self._results[ticket] = results  # register now, because the command may already have finished
             return ticket
 
@@ -299,20 +322,20 @@ class Node:
         finally:
             del self._results[ticket]
 
-    def _call(self, command: Callable[..., T], *args: object) -> T:
+    def _call(self, command: Callable[Concatenate[float, P], T], /, *args: P.args, **kwargs: P.kwargs) -> T:
         if not self._running:
             raise CommandError("the node has stopped")
-        return self._drive(command, *args)
+        return self._drive(command, *args, **kwargs)
 
     @trio.lowlevel.enable_ki_protection
-    def _drive(self, call: Callable[..., T], *args: object) -> T:
+    def _drive(self, call: Callable[Concatenate[float, P], T], /, *args: P.args, **kwargs: P.kwargs) -> T:
         """Call the core, then publish its events, even if the call raised an exception.
 
         A KeyboardInterrupt is deferred until both steps have finished.
         """
         self._now = self._timers.now()
         try:
-            return call(self._now, *args)
+            return call(self._now, *args, **kwargs)
         finally:
             events, self._effects.events = self._effects.events, []
             for event in events:
@@ -329,17 +352,15 @@ class Node:
         if self._transport is not None:
             raise CommandError("a node can only run once")
         try:
-            transport = self.settings.transport(self.counters)
+            transport = self._open_transport()
         except ConfigError:
             self._feed.close()
             raise
         self._transport, snapshotter, timers = transport, self._snapshotter, self._timers
         try:
             serf = self._serf = self._make_core(transport)
-            timers.is_needed = serf.swim.is_pending
             if snapshotter is not None:
                 await snapshotter.open()
-                snapshotter.clocks = lambda: serf.clocks
                 restored = snapshotter.restored
                 serf.restore(restored.clock, restored.event_clock, restored.query_clock)
             self._streams = Streams(
@@ -381,26 +402,22 @@ class Node:
         if self._name_taken:
             raise NameTaken(f"the pool already has a member named {self.settings.name!r}; choose a different name")
 
-    def _make_core(self, transport: Transport) -> Serf:
+    def _open_transport(self) -> Transport:
         settings = self.settings
-        if not settings.name:
-            raise ConfigError("the node's name must not be empty")
-        check_own_tags(settings.pool, settings.tags)
-        return Serf(
-            name=settings.name,
-            address=advertised(settings.advertise, transport.address),
-            tags=settings.tags,
-            versions=settings.versions,
-            swim_config=dataclasses.replace(
-                settings.swim, packet_overhead=self._codec.overhead, validate_addresses=not self.encrypted
-            ),
-            config=settings.serf,
+        transport = self._machine.open_transport(settings.bind_host, settings.bind_port, self.counters)
+        transport.zones.remember(settings.bind_host)
+        if settings.advertise is not None:
+            transport.zones.remember(settings.advertise[0])
+        return transport
+
+    def _make_core(self, transport: Transport) -> Serf:
+        return build_core(
+            self.settings,
+            address=advertised(self.settings.advertise, transport.address),
+            keyring=self._keyring,
             effects=self._effects,
-            rng=random.Random(settings.seed),
-            guard=GUARDS[settings.pool],
+            rng=random.Random(self.settings.seed),
             counters=self.counters,
-            # Key commands are disabled while plaintext is accepted, because any host could send them.
-            keyring=self._keyring if self.encrypted else None,
             save_keys=self._keyring_writer.save if self._keyring_writer else None,
             contacts=self.contacts,
         )
@@ -428,6 +445,9 @@ class Node:
 
     def _on_timer(self, kind: Timer, token: int) -> None:
         self._drive(self.serf.on_timer, kind, token)
+
+    def _is_timer_needed(self, kind: Timer, token: int) -> bool:
+        return self.serf.swim.is_pending(kind, token)
 
     def _on_keys_saved(self, error: str | None) -> None:
         self._drive(self.serf.key_changes.on_saved, error)

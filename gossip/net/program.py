@@ -6,6 +6,7 @@ import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager, contextmanager, suppress
+from functools import partial
 from typing import Self
 from weakref import WeakSet
 
@@ -13,15 +14,15 @@ import trio
 
 from moot.gossip.credentials import redacted
 from moot.gossip.errors import CommandError, ConfigError, JoinRefused
+from moot.gossip.join_policy import JoinPolicy
+from moot.gossip.net.joining import JoinAttempt, keep_joining
 from moot.gossip.net.node import Node, NodeSettings
 from moot.gossip.net.targets import ResolveError, parse_target
 from moot.gossip.serf.events import MemberEvent
-from moot.gossip.serf.members import MemberStatus, SerfMember
+from moot.gossip.serf.members import SerfMember
 from moot.gossip.serf.pools import PROGRAMS_REGION, PoolKind
 from moot.gossip.text import printable, with_join_hint
 
-RETRY_FIRST, RETRY_MAX = 1.0, 30.0
-"""The initial and the maximum delay between join attempts, in seconds."""
 NOMAD_TAGS = {"role": "nomad", "region": PROGRAMS_REGION, "build": "1", "port": "0"}
 """The minimal tags that a Nomad pool requires. A separate region keeps the member from being elected leader."""
 DEFAULT_PORTS = {"serf": 7946, "nomad": 4648}
@@ -176,8 +177,7 @@ async def _run(node: Node, join: Sequence[str], publish: Callable[[MemberEvent],
             await nursery.start(run)
             try:
                 if join:
-                    await _join(node, join)
-                    nursery.start_soon(_stay_joined, node, join)
+                    await nursery.start(_stay_joined, node, join)
                 yield
             finally:
                 nursery.cancel_scope.cancel()
@@ -186,32 +186,22 @@ async def _run(node: Node, join: Sequence[str], publish: Callable[[MemberEvent],
                 running.cancel()
 
 
-def _peers(node: Node) -> list[SerfMember]:
-    return [peer for peer in node.members() if peer.status is MemberStatus.ALIVE and peer.name != node.settings.name]
-
-
-async def _stay_joined(node: Node, join: Sequence[str]) -> None:
-    pause = RETRY_FIRST
-    while True:
-        await trio.sleep(pause)
-        if not _peers(node):
-            await _join(node, join)
-            pause = min(2 * pause, RETRY_MAX)
-        else:
-            pause = RETRY_FIRST
-
-
-async def _join(node: Node, join: Sequence[str]) -> None:
-    """Make one attempt to join, and log any failures. Raises JoinRefused."""
+async def _stay_joined(node: Node, join: Sequence[str], *, task_status: trio.TaskStatus[None]) -> None:
+    """Join whenever the node has no live peer. Counts as started after the first attempt. Raises JoinRefused."""
     try:
-        outcomes = await node.join(join)
+        await keep_joining(node, join, JoinPolicy(), partial(_check_attempt, node), task_status=task_status)
     except CommandError:
         await trio.sleep_forever()  # the node has stopped, and its exception will cancel this task
+
+
+def _check_attempt(node: Node, attempt: JoinAttempt) -> None:
+    """Log the failures of an attempt. Raises JoinRefused if further attempts would not help."""
+    outcomes = attempt.outcomes
     errors = [outcome.error for outcome in outcomes if outcome.error is not None]
     if errors and len(errors) == len(outcomes) and all("crypt" in error for error in errors):
         raise JoinRefused(f"{errors[0]}; check `keys`")
     refused = [outcome.error for outcome in outcomes if outcome.is_refused]
-    if refused and not _peers(node):
+    if refused and node.is_alone:
         raise JoinRefused(printable(with_join_hint(str(refused[0]))))
     for error in errors:
         log.warning("%s", error)

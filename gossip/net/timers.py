@@ -33,6 +33,7 @@ class Timers:
     def __init__(
         self,
         fire: Callable[[Timer, int], None],
+        is_needed: Callable[[Timer, int], bool],
         now: Callable[[], float] = trio.current_time,
         to_trio_time: Callable[[float], float] = lambda due: due,
     ) -> None:
@@ -41,7 +42,7 @@ class Timers:
         """Returns the time on the node's clock, in seconds."""
         self.to_trio_time = to_trio_time
         """Converts a time on the node's clock to trio's clock."""
-        self.is_needed: Callable[[Timer, int], bool] = lambda kind, token: True
+        self._is_needed = is_needed
         self._heap: list[tuple[float, int, Timer, int]] = []
         self._order = itertools.count()
         self._sleep: trio.CancelScope | None = None
@@ -70,16 +71,20 @@ class Timers:
         self.update_sleep()
 
     def _fire_due(self, now: float) -> None:
-        heap, due = self._heap, []
+        heap = self._heap
+        due = []
         while heap and heap[0][0] <= now:
             due.append(heapq.heappop(heap))
         for _, _, kind, token in due:
             self._fire(kind, token)
 
     def _wake_at(self) -> float:
-        while self._heap and not self.is_needed(*self._heap[0][2:]):
+        while self._heap:
+            deadline, _, kind, token = self._heap[0]
+            if self._is_needed(kind, token):
+                return self.to_trio_time(deadline)
             heapq.heappop(self._heap)
-        return self.to_trio_time(self._heap[0][0]) if self._heap else inf
+        return inf
 
     async def run(self, catch_up: Callable[[], None], on_slept: Callable[[float], None]) -> None:
         """Fire timers until cancelled. Timers that are set by other timers fire in the next round.

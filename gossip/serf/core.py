@@ -12,7 +12,7 @@ from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.context import SerfContext, SerfState
 from moot.gossip.serf.events import CommandDone
 from moot.gossip.serf.key_changes import KeyChanges, SaveKeys
-from moot.gossip.serf.members import SerfMember, SerfTable, decode_tags, encode_tags
+from moot.gossip.serf.members import MemberStatus, SerfMember, SerfTable, decode_tags, encode_tags
 from moot.gossip.serf.membership import Membership
 from moot.gossip.serf.messages import (
     Coordinate,
@@ -221,6 +221,11 @@ class Serf(Delegate):
     @property
     def tags(self) -> Mapping[str, str]:
         return decode_tags(self.swim.me.meta)
+
+    @property
+    def is_alone(self) -> bool:
+        """Whether no other member is listed as alive."""
+        return not any(member.status is MemberStatus.ALIVE and member.name != self.name for member in self.table)
 
     def member(self, name: str) -> SerfMember | None:
         return self.table.get(name)

@@ -10,7 +10,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from moot.gossip.config import META_MAX
-from moot.gossip.errors import CommandError, ConfigError, WireError
+from moot.gossip.errors import CommandError, ConfigError, TagsTooLarge, WireError
 from moot.gossip.pack import check_text, pack, text_map_of, text_size, unpack
 from moot.gossip.record import Address
 from moot.gossip.swim.members import Member, NameIndex, PagedTable, Pages
@@ -22,7 +22,7 @@ MAGIC: Final = b"\xff"
 def encode_tags(tags: Mapping[str, str]) -> bytes:
     """Encode tags as member metadata. Keys are sorted, so that equal tags have equal bytes.
 
-    Raises ConfigError when the tags are too long or not valid text.
+    Raises TagsTooLarge, or another ConfigError when the tags are not valid text.
     """
     try:
         check_text(*tags, *tags.values())
@@ -30,7 +30,7 @@ def encode_tags(tags: Mapping[str, str]) -> bytes:
         raise ConfigError(f"tags: {error}") from None
     meta = MAGIC + pack(dict(sorted(tags.items())))
     if len(meta) > META_MAX:
-        raise ConfigError(f"Encoded length of tags exceeds limit of {META_MAX} bytes")
+        raise TagsTooLarge(f"Encoded length of tags exceeds limit of {META_MAX} bytes")
     return meta
 
 

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from math import inf
 
-from moot.gossip.errors import CommandError, WireError
+from moot.gossip.errors import CommandError, MessageTooLarge, WireError
 from moot.gossip.expressions import COST_MAX, ExpressionError, cost
 from moot.gossip.expressions import compile as compile_expression
 from moot.gossip.rate_limit import RateLimiter
@@ -110,7 +110,7 @@ class ReceivedQueries:
         limit = self._context.config.query_response_size_max
         response = QueryResponse(query.ltime, query.id, self._context.name, 0, payload)
         if not self._fits(response):
-            raise CommandError(f"response exceeds limit of {limit} bytes")
+            raise MessageTooLarge(f"response exceeds limit of {limit} bytes")
         key = (query.ltime, query.id)
         deadline = self._deadlines.get(key, -inf)
         if deadline is None:
@@ -124,7 +124,7 @@ class ReceivedQueries:
             raise CommandError("too many responses at once; try again in a moment")
         self._deadlines[key] = None
         if not self._relay(now, query, response):
-            raise CommandError(f"relayed response exceeds limit of {limit} bytes")
+            raise MessageTooLarge(f"relayed response exceeds limit of {limit} bytes")
 
     def forward(self, now: float, relay: Relay) -> None:
         """Forward a relayed message if its destination is a known member."""

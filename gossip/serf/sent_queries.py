@@ -4,7 +4,7 @@ import math
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 
-from moot.gossip.errors import CommandError
+from moot.gossip.errors import CommandError, MessageTooLarge
 from moot.gossip.expressions import ExpressionError
 from moot.gossip.expressions import compile as compile_expression
 from moot.gossip.pack import check_text
@@ -179,7 +179,7 @@ class SentQueries:
         )
         limit = context.config.query_size_max
         if len(encode_serf(query)) > limit:
-            raise CommandError(f"query exceeds limit of {limit} bytes")
+            raise MessageTooLarge(f"query exceeds limit of {limit} bytes")
         key = (query.ltime, query.id)
         expected = None
         if receivers is not None:

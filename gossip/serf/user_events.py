@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from moot.gossip.errors import CommandError
+from moot.gossip.errors import MessageTooLarge
 from moot.gossip.pack import check_text, text_size
 from moot.gossip.serf.context import SerfContext
 from moot.gossip.serf.events import UserEventReceived
@@ -61,9 +61,9 @@ class UserEvents:
         event = UserEvent(self.recent.clock.time, name, payload, coalesce)
         limit = self._context.config.user_event_size_max
         if text_size(name) + len(payload) > limit:
-            raise CommandError(f"user event exceeds configured limit of {limit} bytes before encoding")
+            raise MessageTooLarge(f"user event exceeds configured limit of {limit} bytes before encoding")
         if len(encode_serf(event)) > limit:
-            raise CommandError(f"encoded user event exceeds configured limit of {limit} bytes after encoding")
+            raise MessageTooLarge(f"encoded user event exceeds configured limit of {limit} bytes after encoding")
         self._receive(event)
         self._context.queues.put(now, User(event))
 

@@ -6,7 +6,7 @@ from typing import TypeAlias
 from msgspec.structs import replace
 
 from moot.gossip.config import META_MAX
-from moot.gossip.errors import CommandError, ConfigError
+from moot.gossip.errors import CommandError, ConfigError, TagsTooLarge
 from moot.gossip.record import Address, Ticket, Transport
 from moot.gossip.swim.address_changes import AddressChanges
 from moot.gossip.swim.effects import Action, Timer
@@ -251,6 +251,6 @@ class Swim(SwimState):
     def _check_size(self, me: Member) -> None:
         """Raise ConfigError if the messages about us would not fit into a packet."""
         if len(me.meta) > META_MAX:
-            raise ConfigError(f"meta of {len(me.meta)} bytes exceeds the limit of {META_MAX} bytes")
+            raise TagsTooLarge(f"meta of {len(me.meta)} bytes exceeds the limit of {META_MAX} bytes")
         if not (self.gossip.fits(Alive(me)) and self.gossip.fits(Dead(UINT32_MAX, me.name, me.name))):
             raise ConfigError("the member's name and metadata are too long to fit into a packet")

@@ -14,7 +14,7 @@ import msgspec
 import trio
 
 from moot.gossip import expressions
-from moot.gossip.errors import CommandError
+from moot.gossip.errors import CommandError, TooLarge
 from moot.gossip.net.event_feed import Answers
 from moot.gossip.serf.coordinate import distance
 from moot.gossip.serf.events import QueryAcked
@@ -324,7 +324,7 @@ def payload_of(body: EventBody | QueryBody) -> bytes:
 
 def not_sent(error: CommandError) -> HttpError:
     """The response to an event or query that the node refused, with a hint if it is too large."""
-    hint = "; send less, for example a link to the data" if "exceeds" in str(error) else ""
+    hint = "; send less, for example a link to the data" if isinstance(error, TooLarge) else ""
     return HttpError(400, f"{error}{hint}")
 
 

@@ -63,7 +63,6 @@ def agent_settings(
         "server.enabled": True,
         "client.enabled": config.pool == "nomad",  # so that /v1/agent/servers responds
         "server.retry_join": list(join),
-        "server.retry_interval": RETRY_INTERVAL,
         "moot.pool": config.pool,
         "moot.profile": config.profile,
         "moot.label": agent.label,

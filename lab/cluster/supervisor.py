@@ -18,10 +18,10 @@ from msgspec.structs import asdict, replace
 from moot.gossip.counters import Counters
 from moot.gossip.errors import CommandError, ConfigError, GossipError
 from moot.gossip.faults.model import Faults
-from moot.gossip.net.faulty import FaultInjector, FaultyTransport
 from moot.gossip.record import Address
 from moot.gossip.serf.pools import pool_label
 from moot.lab.cluster import launch
+from moot.lab.cluster.faulty import FaultInjector, FaultyTransport
 from moot.lab.cluster.flood import flood
 from moot.lab.cluster.fork_server import ForkRequest, Processes
 from moot.lab.cluster.model import (

@@ -5,6 +5,7 @@ its version number, and sends history records.
 """
 
 import contextlib
+import dataclasses
 import os
 import socket
 import sys
@@ -21,15 +22,19 @@ from moot.agent.agent import Agent
 from moot.agent.config.files import load
 from moot.agent.logs import Logs
 from moot.agent.output import run_with_queued_output
+from moot.gossip.config import SerfConfig, SwimConfig
 from moot.gossip.errors import CommandError
 from moot.gossip.faults.model import Faults
-from moot.gossip.net.faulty import FaultInjector
+from moot.gossip.join_policy import UNTIL_JOINED
 from moot.gossip.net.node import Node
 from moot.gossip.record import Address
+from moot.lab.cluster.faulty import FaultInjector, FaultyMachine
 from moot.lab.model.history import SAMPLE_INTERVAL, Record, Recorder, Sample, encode_record
 
 BATCH_TIME: Final = 0.005
 """How long to collect records before sending them, in seconds. A pool produces hundreds of records at startup."""
+GATE_TIMEOUT: Final = 10.0
+"""How long to wait at startup for the other agents, in seconds."""
 
 Send = Callable[[str], Awaitable[None]]
 
@@ -64,16 +69,43 @@ def run_agent(
     def run() -> int:
         channel.recv(1, socket.MSG_PEEK)  # wait for the first FaultUpdate, which is sent after all agents are forked
         injector = FaultInjector(name)
+        peers = settings.pop("server.retry_join", [])
         config = load(options=settings)
-        config.engine, config.injector = engine, injector
         logs = Logs(level=config.log_level.general, levels=config.log_level.modules, as_json=config.log_json)
-        agent = Agent(config, logs, reread=lambda: config, gate=(gate[0], gate[1]))
-        return trio.run(_run, agent, injector, channel)
+        agent = Agent(
+            config,
+            logs,
+            reread=lambda: config,
+            machine=FaultyMachine(injector),
+            protocol=_override(*config.protocol(), engine),
+        )
+        return trio.run(_run, agent, injector, channel, peers, gate)
 
     return run_with_queued_output(run)
 
 
-async def _run(agent: Agent, injector: FaultInjector, channel: socket.socket) -> int:
+def _override(swim: SwimConfig, serf: SerfConfig, fields: Mapping[str, Any]) -> tuple[SwimConfig, SerfConfig]:
+    swim_fields = {name: value for name, value in fields.items() if hasattr(swim, name)}
+    serf_fields = {name: value for name, value in fields.items() if name not in swim_fields}
+    return dataclasses.replace(swim, **swim_fields), dataclasses.replace(serf, **serf_fields)
+
+
+async def _join(agent: Agent, peers: Sequence[str], gate: Sequence[int]) -> None:
+    """Wait until all agents of the batch are listening, then join the peers."""
+    await agent.wait_until_listening()
+    reading, writing = gate
+    os.close(writing)
+    with trio.move_on_after(GATE_TIMEOUT):
+        await trio.lowlevel.wait_readable(reading)
+    os.close(reading)
+    if peers:
+        with contextlib.suppress(CommandError):  # the agent is leaving or stopping
+            await agent.pool.joining.retry_join(peers, UNTIL_JOINED)
+
+
+async def _run(
+    agent: Agent, injector: FaultInjector, channel: socket.socket, peers: Sequence[str], gate: Sequence[int]
+) -> int:
     stream, ready, sending = trio.SocketStream(trio.socket.from_stdlib_socket(channel)), trio.Event(), trio.Lock()
 
     async def send(line: str) -> None:
@@ -93,6 +125,7 @@ async def _run(agent: Agent, injector: FaultInjector, channel: socket.socket) ->
         reporter = None if agent.member is None else Reporter(agent.node, injector.me, send)
         if reporter is not None:
             nursery.start_soon(reporter.run)
+        nursery.start_soon(_join, agent, peers, gate)
         code = await agent.run()
         if reporter is not None:
             await reporter.send_records()

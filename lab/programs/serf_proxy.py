@@ -17,9 +17,9 @@ import trio
 from moot.agent.serf_rpc.client import RpcClient
 from moot.gossip.errors import GossipError
 from moot.gossip.net.disk.files import load_keys
-from moot.gossip.net.faulty import FaultyTransport
 from moot.gossip.net.transport import DATAGRAM_MAX, ByteStream
 from moot.gossip.record import Address
+from moot.lab.cluster.faulty import FaultyTransport
 from moot.lab.cluster.model import ClusterAgent
 from moot.lab.model.history import SAMPLE_INTERVAL, EventDelivered, Record, Recorder, Sample, Seen
 

@@ -8,7 +8,7 @@ from io import StringIO
 from itertools import cycle
 from pathlib import Path
 from random import Random
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, TypeAlias, cast
 from unittest.mock import patch
 
 import trio
@@ -17,9 +17,11 @@ import trio.testing
 from moot.agent.agent import Agent
 from moot.agent.config.files import load
 from moot.agent.logs import Logs
+from moot.gossip.counters import Counters
+from moot.gossip.net.machine import Machine
 from moot.gossip.net.node import Node, NodeSettings
 from moot.gossip.net.sockets import Zones
-from moot.gossip.net.transport import PacketHandler
+from moot.gossip.net.transport import PacketHandler, Transport
 from moot.gossip.record import Address
 from moot.gossip.serf.members import encode_tags
 from moot.gossip.swim.messages import Dead, PacketMessage
@@ -113,6 +115,14 @@ class SilentTransport:
     send_packet = report_refusals = drain = close = _ignore
 
 
+class SilentMachine(Machine):
+    def __init__(self, transport: SilentTransport) -> None:
+        self._transport = transport
+
+    def open_transport(self, host: str, port: int, counters: Counters) -> Transport:
+        return cast(Transport, self._transport)
+
+
 def run_agent(
     options: Options,
     client: Callable[[Agent], Awaitable[None]],
@@ -140,11 +150,11 @@ def run_agent(
                 await client(agent)
                 nursery.cancel_scope.cancel()
 
-    with sandbox(ASSETS, Path("/proc")), _in_memory(transport, cycle(responses)):  # the metrics come from /proc
+    with sandbox(ASSETS, Path("/proc")), _in_memory(cycle(responses)):  # the metrics come from /proc
         settings = load(options={**COMMON, **options})
         logs = Logs(level="error", as_json=False, stream=StringIO())
         logs.follow(errors.append, level="error", as_json=False)
-        agent = Agent(settings, logs, reread=lambda: settings)
+        agent = Agent(settings, logs, reread=lambda: settings, machine=SilentMachine(transport))
         trio.run(main, agent, clock=trio.testing.MockClock(autojump_threshold=0))
     for line in errors:
         if ": internal error" in line:
@@ -172,7 +182,7 @@ def _wrap(content: bytes, agent: Agent) -> bytes:
 
 
 @contextmanager
-def _in_memory(transport: SilentTransport, responses: Iterator[bytes]) -> Iterator[None]:
+def _in_memory(responses: Iterator[bytes]) -> Iterator[None]:
     """Replace the agent's sockets and threads, and fix the random choices of the node and of trio's scheduler."""
 
     async def connect(*_: Any) -> ScriptedStream:
@@ -181,12 +191,14 @@ def _in_memory(transport: SilentTransport, responses: Iterator[bytes]) -> Iterat
     async def run_without_thread(work: Callable[..., object], *arguments: object, **_: object) -> object:
         return work(*arguments)  # virtual time would not wait for a thread
 
+    def seeded_node(settings: NodeSettings, *, machine: Machine) -> Node:
+        return Node(dataclasses.replace(settings, seed=1), machine=machine)
+
     with (
         patch("trio.to_thread.run_sync", run_without_thread),
-        patch.object(NodeSettings, "transport", lambda *_: transport),
         patch("moot.agent.agent._listen_rpc", lambda _: (ScriptedStream(()), address(1, 4647))),
         patch("trio.open_tcp_stream", connect),
-        patch("moot.agent.pool_member.Node", lambda settings: Node(dataclasses.replace(settings, seed=1))),
+        patch("moot.agent.pool_member.Node", seeded_node),
         patch.multiple("trio._core._run", _ALLOW_DETERMINISTIC_SCHEDULING=True, _r=Random(1)),
     ):
         yield

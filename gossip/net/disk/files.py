@@ -21,6 +21,22 @@ KEYRING_SIZE_MAX = 64 * 1024
 """Maximum size of a keyring file in bytes; 256 keys take 12 KiB."""
 
 
+class Disk:
+    """Writes files. The methods block, and raise OSError."""
+
+    def append(self, path: Path, content: bytes, sync: bool) -> None:
+        """Append to a file, which must exist. If `sync` is true, wait until the content is on the disk."""
+        with open(os.open(path, os.O_WRONLY | os.O_APPEND), "ab") as file:
+            file.write(content)
+            file.flush()
+            if sync:
+                os.fsync(file.fileno())
+
+    def replace(self, path: Path, content: bytes, mode: int) -> None:
+        """Replace a file atomically, and give it these permissions."""
+        replace_file(path, content, mode)
+
+
 def replace_file(path: Path, content: bytes, mode: int = 0o600) -> None:
     """Replace a file atomically, so that a crash leaves either the old or the new contents.
 

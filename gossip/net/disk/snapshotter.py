@@ -15,7 +15,6 @@ Deviation: Serf does not start if it cannot read its snapshot. Here the agent re
 the snapshot, and leaves the file unchanged.
 """
 
-import errno
 import functools
 import math
 import os
@@ -26,7 +25,7 @@ from pathlib import Path
 
 import trio
 
-from moot.gossip.net.disk.files import open_regular, remove_leftovers, replace_file
+from moot.gossip.net.disk.files import Disk, open_regular, remove_leftovers
 from moot.gossip.net.disk.thread import DiskThread
 from moot.gossip.serf.snapshot import Restored, SnapshotRecorder, replay
 
@@ -53,10 +52,9 @@ WAIT_MAX = 1.0
 class Snapshotter:
     """Writes one snapshot file.
 
-    Call `open` and assign `clocks`. Then start `run` in a task, pass every event to `record`, and finally call
-    `close`. File errors are not raised, but passed to `report` as log messages; a persistent error is reported once.
-    If the file cannot be read, it is never written. `is_full` is a hook for fault injection: while it returns True,
-    writes fail as if the disk were full.
+    Call `open`. Then start `run` in a task, pass every event to `record`, and finally call `close`. `clocks` returns
+    the member, event and query clocks. File errors are not raised, but passed to `report` as log messages; a
+    persistent error is reported once. If the file cannot be read, it is never written.
     """
 
     def __init__(
@@ -65,18 +63,18 @@ class Snapshotter:
         *,
         rejoin_after_leave: bool,
         report: Callable[[str], None],
-        is_full: Callable[[], bool] = lambda: False,
+        clocks: Callable[[], tuple[int, int, int]],
+        disk: Disk,
     ) -> None:
         self.restored = Restored()
         """The contents of the file when it was opened."""
-        self.clocks: Callable[[], tuple[int, int, int]] = lambda: (1, 1, 1)
-        """Returns the member, event and query clocks. Must be assigned before the first event."""
+        self._clocks = clocks
         self._path = path
         self._rejoin_after_leave = rejoin_after_leave
         self._report: Callable[[str], None] = lambda text: report(f"snapshot {path}: {text}")
-        self._is_full = is_full
+        self._disk = disk
         self._recorder = SnapshotRecorder()
-        self._disk = DiskThread()
+        self._thread = DiskThread()
         self._size = 0
         self._pending = bytearray()
         self._has_pending = trio.Event()
@@ -93,7 +91,7 @@ class Snapshotter:
         """Read or create the file, and set `restored`."""
         notes: list[str] = []
         try:
-            await self._disk.run(self._read, notes)
+            await self._thread.run(self._read, notes)
         except OSError as error:
             notes.append(f"cannot be read, so nothing is restored and the file is left as it is: {error.strerror}")
         else:
@@ -103,12 +101,12 @@ class Snapshotter:
             self._report(note)
         if self._is_open:
             with self._writing(WAIT_MAX):
-                self._size = await self._disk.run(self._prepare, self.restored.torn_size)
+                self._size = await self._thread.run(self._prepare, self.restored.torn_size)
 
     def record(self, event: object) -> None:
         """Record a Serf event without accessing the disk."""
         if self._is_open:
-            lines = self._recorder.record(event, self.clocks()[0])
+            lines = self._recorder.record(event, self._clocks()[0])
             if lines and len(self._pending) <= PENDING_MAX:
                 self._pending += lines
                 self._has_pending.set()
@@ -127,7 +125,7 @@ class Snapshotter:
         """Record that the agent is leaving, and sync the file. After that, only the member clock is recorded."""
         if not self._is_open:
             return
-        self._pending += self._recorder.advance(*self.clocks()) + self._recorder.leave()
+        self._pending += self._recorder.advance(*self._clocks()) + self._recorder.leave()
         self._has_pending.set()  # if the disk is too slow now, `run` writes the lines later
         with self._time_limit(WAIT_MAX):
             async with self._lock:
@@ -155,11 +153,12 @@ class Snapshotter:
     async def _append(self, *, sync: bool = False) -> None:
         if len(self._pending) > PENDING_MAX:  # `record` has been dropping lines
             self._broken = True
-        lines = self._pending + self._recorder.advance(*self.clocks())
+        lines = self._pending + self._recorder.advance(*self._clocks())
         self._pending.clear()
         if (lines or sync) and not self._broken:
             with self._writing(APPEND_TIMEOUT):
-                await self._disk.run(self._write, lines, sync)
+                # If the file has been deleted, this fails, and a compaction restores all of it.
+                await self._thread.run(self._disk.append, self._path, lines, sync)
                 self._size += len(lines)
 
     async def _compact(self) -> None:
@@ -167,7 +166,7 @@ class Snapshotter:
         content = self._recorder.content()
         try:
             # lines that arrive in the meantime are appended to the new file
-            await self._disk.run(self._replace, content)
+            await self._thread.run(self._replace, content)
         except OSError as error:
             self._fail("compacted", error.strerror)
             return
@@ -228,22 +227,8 @@ class Snapshotter:
         with open(self._path, "ab", opener=functools.partial(os.open, mode=MODE)) as file:
             return file.truncate(file.tell() - torn_size)
 
-    def _write(self, lines: bytes, sync: bool) -> None:
-        self._check_space()
-        # If the file has been deleted, this fails, and a compaction restores all of it.
-        with open(os.open(self._path, os.O_WRONLY | os.O_APPEND), "ab") as file:
-            file.write(lines)
-            file.flush()
-            if sync:
-                os.fsync(file.fileno())
-
     def _replace(self, content: bytes) -> None:
-        self._check_space()
         mode = MODE
         with suppress(FileNotFoundError):
             mode = stat.S_IMODE(self._path.stat().st_mode) & MODE_KEPT
-        replace_file(self._path, content, mode)
-
-    def _check_space(self) -> None:
-        if self._is_full():
-            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+        self._disk.replace(self._path, content, mode)

@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from pathlib import Path
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import DEFAULT, Mock
 
 import pytest
 import trio
@@ -17,6 +17,7 @@ import trio.testing
 from trio.testing import MockClock
 
 from moot.gossip.net.disk import snapshotter
+from moot.gossip.net.disk.files import Disk
 from moot.gossip.net.disk.snapshotter import CLOCK_INTERVAL, COMPACT_INTERVAL, FLUSH_INTERVAL, Snapshotter
 from moot.gossip.record import Address
 from moot.gossip.serf import snapshot
@@ -46,8 +47,10 @@ class Snapshot:
         self.path = path
         self.reports: list[str] = []
         self.clocks = (1, 1, 1)
-        self.writer = Snapshotter(path, rejoin_after_leave=rejoin, report=self._report)
-        self.writer.clocks = lambda: self.clocks
+        self.disk = Mock(wraps=Disk())
+        self.writer = Snapshotter(
+            path, rejoin_after_leave=rejoin, report=self._report, clocks=lambda: self.clocks, disk=self.disk
+        )
 
     def _report(self, text: str) -> None:
         self.reports.append(text.removeprefix(f"snapshot {self.path}: "))
@@ -284,17 +287,16 @@ async def test_a_full_disk_loses_no_written_line_and_missing_ones_are_written_la
 
 
 async def test_compaction_is_retried_every_30_seconds_and_at_a_leave(file: Snapshot, clock: MockClock) -> None:
-    full = Mock(return_value=True)
-    file.writer = Snapshotter(file.path, rejoin_after_leave=False, report=file.reports.append, is_full=full)
+    file.disk.append.side_effect = file.disk.replace.side_effect = OSError(errno.ENOSPC, "No space left on device")
     async with file.running():
         file.record(joined("a"))
         await trio.sleep(TICK)
-        assert full.call_count == 2  # an append and a compaction
+        assert len(file.disk.method_calls) == 2  # an append and a compaction
         await trio.sleep(3 * COMPACT_INTERVAL)
-        assert full.call_count == 5
+        assert len(file.disk.method_calls) == 5
         await file.writer.leave()
-        assert full.call_count == 6
-        full.return_value = False
+        assert len(file.disk.method_calls) == 6
+        file.disk.reset_mock(side_effect=True)
     assert file.lines[-1] == "leave"
 
 
@@ -395,7 +397,12 @@ async def test_closing_waits_for_a_leave(file: Snapshot, monkeypatch: pytest.Mon
 def stalled(file: Snapshot, monkeypatch: pytest.MonkeyPatch) -> Iterator[threading.Event]:
     """Block all appends and compactions until the event is set."""
     resume = threading.Event()
-    monkeypatch.setattr(file.writer, "_is_full", lambda: not resume.wait(30))
+
+    def wait(*_: object) -> object:
+        assert resume.wait(30)
+        return DEFAULT  # makes the mock call the real disk
+
+    file.disk.append.side_effect = file.disk.replace.side_effect = wait
     monkeypatch.setattr(snapshotter, "FLUSH_INTERVAL", 0.01)
     yield resume
     resume.set()

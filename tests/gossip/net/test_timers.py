@@ -11,10 +11,9 @@ from trio.testing import MockClock
 
 from moot.gossip.faults.model import TRUE_CLOCK, Clock, Faults
 from moot.gossip.net import timers as timers_module
-from moot.gossip.net.faulty import FaultInjector
-from moot.gossip.net.settings import NodeSettings
 from moot.gossip.net.timers import Timers
 from moot.gossip.swim.effects import Timer
+from moot.lab.cluster.faulty import FaultInjector, FaultyMachine
 
 
 class Log:
@@ -22,7 +21,8 @@ class Log:
 
     def __init__(self, *times: float) -> None:
         self.calls: list[tuple[float, object]] = []
-        self.timers = Timers(self.fire)
+        self.cancelled: set[int] = set()
+        self.timers = Timers(self.fire, lambda kind, token: token not in self.cancelled)
         self.add(*times)
 
     def note(self, call: object) -> None:
@@ -56,7 +56,7 @@ async def test_timers_fire_in_order_and_simultaneous_ones_as_they_were_set(autoj
 
 async def test_timers_that_set_each_other_let_other_tasks_run(nursery: trio.Nursery, mock_clock: MockClock) -> None:
     fire = Mock(side_effect=lambda kind, token: timers.add(timers.now(), kind, token + 1))
-    timers: Timers = Timers(fire)
+    timers: Timers = Timers(fire, lambda kind, token: True)
     timers.add(timers.now(), Timer.PROBE, 0)
     nursery.start_soon(timers.run, Mock(), Mock())
     for _ in range(20):
@@ -87,7 +87,7 @@ async def test_a_sleep_of_the_machine_is_reported_before_any_timer_fires(
 
 async def test_stale_timers_wake_no_task(autojump_clock: MockClock) -> None:
     log = Log()
-    log.timers.is_needed = lambda kind, token: token == 2
+    log.cancelled = {0, 1}
     log.add(1, 2, 3)
     async with log.running():
         assert log.timers._sleep is not None
@@ -108,7 +108,7 @@ async def test_timers_fire_after_a_batch_of_packets_without_waking_the_task(auto
 async def test_timers_follow_an_injected_clock_error(autojump_clock: MockClock) -> None:
     injector = FaultInjector("me")
     log = Log()
-    log.timers = NodeSettings(name="me", injector=injector).timers(log.fire)
+    log.timers = FaultyMachine(injector).create_timers(log.fire, lambda kind, token: True)
     log.add(10, 20, 30, 40)
 
     def set_clock(clock: Clock) -> None:

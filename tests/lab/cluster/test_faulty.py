@@ -1,6 +1,5 @@
 """Injected faults on real sockets: which side applies them, and what they do to packets and streams."""
 
-import dataclasses
 import os
 import socket
 from collections.abc import AsyncIterator, Callable, Sequence
@@ -17,9 +16,10 @@ from trio.testing import MockClock
 from moot.gossip.counters import Counters
 from moot.gossip.faults.model import RETRY_FIRST, Faults, LinkFault
 from moot.gossip.net.event_feed import SnapshotNote
-from moot.gossip.net.faulty import DelayLine, FaultInjector, FaultyStream, FaultyTransport
+from moot.gossip.net.node import Node
 from moot.gossip.net.transport import ByteStream, Transport, to_address
 from moot.gossip.record import Address
+from moot.lab.cluster.faulty import DelayLine, FaultInjector, FaultyMachine, FaultyStream, FaultyTransport
 from moot.lab.model.operations import Operation, apply
 from moot.lab.programs import serf_proxy
 from moot.lab.programs.moot_process import dialling_process
@@ -155,7 +155,7 @@ async def test_a_relay_applies_faults_only_to_packets_for_passive_members() -> N
 
 
 async def test_the_number_of_delayed_packets_is_limited(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("moot.gossip.net.faulty.DELAYED_MAX", 2)
+    monkeypatch.setattr("moot.lab.cluster.faulty.DELAYED_MAX", 2)
     one, two = Member("one"), Member("two")
     async with running(one, two) as update:
         update(fault(delay=0.05))
@@ -217,8 +217,8 @@ async def test_data_that_arrived_together_is_delayed_together(autojump_clock: Mo
 async def test_a_node_with_a_full_disk_reports_it(tmp_path: Path) -> None:
     injector = FaultInjector("a")
     injector.update(Faults(disk_full={"a"}), {}, frozenset())
-    settings = dataclasses.replace(settings_of("a", injector=injector), snapshot=tmp_path / "snapshot")
-    async with open_pool(settings) as pool:
+    async with open_pool() as pool:
+        await pool.adopt(Node(settings_of("a", snapshot=tmp_path / "snapshot"), machine=FaultyMachine(injector)))
         with pool["a"].subscribe() as events, trio.fail_after(PATIENCE):
             async for event in events:
                 if isinstance(event, SnapshotNote):
@@ -228,7 +228,7 @@ async def test_a_node_with_a_full_disk_reports_it(tmp_path: Path) -> None:
 
 async def test_the_sockets_of_a_node_use_its_injector() -> None:
     injector = FaultInjector("a")
-    with closing(settings_of("a", injector=injector).transport(Counters())) as transport:
+    with closing(FaultyMachine(injector).open_transport("127.41.0.1", 0, Counters())) as transport:
         assert isinstance(transport, FaultyTransport)
         assert transport.injector is injector
 

@@ -1,25 +1,32 @@
-"""A transport with fault injection, for clusters and chaos tests.
+"""A network, clock and disk with fault injection, for clusters and chaos tests.
 
 For a packet, the sender applies the faults. For a connection, the client applies them in both directions. *Passive*
 members, such as Serf agents, cannot apply faults, so the receiver does it for the packets and connections that come
 from them. Each message is therefore affected exactly once, provided that all members have the same faults.
 """
 
+import errno
 import functools
 import heapq
 import itertools
+import os
 import socket
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextlib import AbstractContextManager
 from math import inf
+from pathlib import Path
 from random import Random
 
 import trio
 
 from moot.gossip.counters import Counters
 from moot.gossip.faults.model import RETRY_FIRST, RETRY_MAX, TRUE_CLOCK, Faults, SkewedClock
+from moot.gossip.net.disk.files import Disk
+from moot.gossip.net.machine import Machine
+from moot.gossip.net.timers import Timers
 from moot.gossip.net.transport import NO_CONTEXT, ByteStream, PacketHandler, Transport, peer_address, to_address
 from moot.gossip.record import Address
+from moot.gossip.swim.effects import Timer
 
 DELAYED_MAX = 10_000
 """Maximum number of delayed packets. Further ones are dropped and counted."""
@@ -246,3 +253,40 @@ class FaultyStream(trio.abc.AsyncResource):
 
     async def aclose(self) -> None:
         await self._stream.aclose()
+
+
+class FaultyDisk(Disk):
+    """A disk on which writes fail while the member has the fault `disk_full`."""
+
+    def __init__(self, injector: FaultInjector) -> None:
+        self._injector = injector
+
+    def append(self, path: Path, content: bytes, sync: bool) -> None:
+        self._check_space()
+        super().append(path, content, sync)
+
+    def replace(self, path: Path, content: bytes, mode: int) -> None:
+        self._check_space()
+        super().replace(path, content, mode)
+
+    def _check_space(self) -> None:
+        if self._injector.me in self._injector.faults.disk_full:
+            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+
+
+class FaultyMachine(Machine):
+    """A machine for one node, whose network, clock and disk have the injector's faults."""
+
+    def __init__(self, injector: FaultInjector) -> None:
+        self._injector = injector
+
+    def open_transport(self, host: str, port: int, counters: Counters) -> FaultyTransport:
+        return FaultyTransport.bind(host, port, counters, self._injector)
+
+    def create_timers(self, fire: Callable[[Timer, int], None], is_needed: Callable[[Timer, int], bool]) -> Timers:
+        timers = Timers(fire, is_needed, self._injector.now, self._injector.to_trio_time)
+        self._injector.changed = timers.update_sleep
+        return timers
+
+    def open_disk(self) -> FaultyDisk:
+        return FaultyDisk(self._injector)

@@ -1,0 +1,57 @@
+"""Applies a join policy to a running node."""
+
+from collections.abc import Callable, Sequence
+
+import trio
+from msgspec import Struct
+
+from moot.gossip.join_policy import JoinPolicy, JoinSchedule
+from moot.gossip.net.node import Node
+from moot.gossip.net.targets import JoinOutcome
+
+
+class JoinAttempt(Struct, frozen=True):
+    """The result of one attempt to find the pool."""
+
+    outcomes: Sequence[JoinOutcome]
+    failures: int
+    """The number of consecutive attempts that have not found the pool, including this one."""
+    retry_in: float | None
+    """Seconds until the next attempt. None if the node has found its pool or has given up."""
+
+
+async def keep_joining(
+    node: Node,
+    targets: Sequence[str],
+    policy: JoinPolicy,
+    report: Callable[[JoinAttempt], None],
+    *,
+    task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
+) -> JoinSchedule:
+    """Join `targets` for as long as the policy says. Returns the final schedule, which tells whether it gave up.
+
+    `report` receives each attempt, except those that only serve to merge a split pool. The task counts as started
+    after the first attempt. Raises CommandError when the node leaves or stops.
+    """
+    schedule = JoinSchedule(policy)
+
+    async def step() -> float:
+        """Make an attempt if one is due, and return the seconds until the next step."""
+        if not schedule.is_due(trio.current_time(), is_alone=node.is_alone):
+            return schedule.next_pause()
+        is_merge = not schedule.must_join(is_alone=node.is_alone)
+        outcomes = await node.join(targets, skip_live=True)
+        has_reached_target = any(outcome.error is None for outcome in outcomes)
+        schedule.record(has_reached_target=has_reached_target, is_alone=node.is_alone)
+        pause = schedule.next_pause()
+        if not is_merge:
+            will_retry = schedule.must_join(is_alone=node.is_alone) and not schedule.is_over
+            report(JoinAttempt(outcomes, schedule.failures, pause if will_retry else None))
+        return pause
+
+    pause = await step()
+    task_status.started()
+    while not schedule.is_over:
+        await trio.sleep(pause)
+        pause = await step()
+    return schedule

@@ -1,0 +1,60 @@
+"""When each join policy makes an attempt, and when it stops."""
+
+from collections.abc import Callable
+
+from moot.gossip.join_policy import UNTIL_JOINED, JoinPolicy, JoinSchedule
+
+
+def attempts(
+    schedule: JoinSchedule, *, is_reachable: Callable[[float], bool], is_alone: Callable[[float], bool], until: float
+) -> list[float]:
+    """Follow the schedule as a driver does, and return the times of the attempts."""
+    times = []
+    now = 0.0
+    while now < until and not schedule.is_over:
+        if schedule.is_due(now, is_alone=is_alone(now)):
+            times.append(now)
+            schedule.record(has_reached_target=is_reachable(now), is_alone=is_alone(now))
+        now += schedule.next_pause()
+    return times
+
+
+def always(now: float) -> bool:
+    return True
+
+
+def never(now: float) -> bool:
+    return False
+
+
+def test_the_delay_doubles_up_to_the_retry_interval() -> None:
+    schedule = JoinSchedule(JoinPolicy(retry_interval=5))
+    assert attempts(schedule, is_reachable=never, is_alone=always, until=20) == [0, 1, 3, 7, 12, 17]
+
+
+def test_a_member_gives_up_after_its_retries_unless_it_reaches_itself() -> None:
+    schedule = JoinSchedule(JoinPolicy(retry_max=2))
+    assert attempts(schedule, is_reachable=never, is_alone=always, until=100) == [0, 1, 3]
+    assert schedule.has_given_up
+    schedule = JoinSchedule(JoinPolicy(retry_max=2))
+    attempts(schedule, is_reachable=always, is_alone=always, until=100)
+    assert not schedule.is_over
+
+
+def test_a_member_that_loses_its_peers_joins_again_and_counts_failures_from_zero() -> None:
+    schedule = JoinSchedule(JoinPolicy(retry_max=2))
+    times = attempts(schedule, is_reachable=never, is_alone=lambda now: now < 2 or now >= 10, until=100)
+    assert times == [0, 1, 10, 12, 16]
+
+
+def test_a_member_with_peers_tries_to_merge_at_intervals() -> None:
+    schedule = JoinSchedule(JoinPolicy(retry_max=1, merge_interval=60))
+    assert attempts(schedule, is_reachable=never, is_alone=never, until=200) == [0, 60, 120, 180]
+
+
+def test_until_joined_ends_with_the_first_join_of_its_own() -> None:
+    schedule = JoinSchedule(UNTIL_JOINED)
+    times = attempts(schedule, is_reachable=lambda now: now >= 4, is_alone=lambda now: now < 2, until=100)
+    assert times == [0, 1, 2, 3, 4]
+    assert schedule.is_over
+    assert not schedule.has_given_up
