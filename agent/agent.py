@@ -87,14 +87,7 @@ class Agent:
         self._descriptors_warning = increase_file_limit()
         clean_directory(settings.state_dir)
         self.node_id = node_id(settings.state_dir)
-        self.identity = Identity(
-            node_name=settings.name,
-            gossip_name=settings.gossip_name if settings.server.enabled else settings.name,
-            region=settings.region,
-            datacenter=settings.datacenter,
-            pool=settings.moot.pool,
-            is_server=settings.server.enabled,
-        )
+        self.identity = _identity(settings)
         rpc_listener, self.rpc_address = _listen_rpc(settings)  # bind first: the member's tags include the port
         self.member: PoolMember | None = None
         """None if the agent has only the client role."""
@@ -414,6 +407,17 @@ def increase_file_limit() -> str | None:
     return (
         f"the process can open only {soft} files, so HTTP and RPC are limited to {soft // 4} connections each;"
         f" raise the limit with `ulimit -Hn {DESCRIPTORS}`, or LimitNOFILE={DESCRIPTORS} for systemd"
+    )
+
+
+def _identity(settings: Config) -> Identity:
+    return Identity(
+        node_name=settings.name,
+        gossip_name=settings.gossip_name if settings.server.enabled else settings.name,
+        region=settings.region,
+        datacenter=settings.datacenter,
+        pool=settings.moot.pool,
+        is_server=settings.server.enabled,
     )
 
 

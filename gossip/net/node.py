@@ -4,7 +4,6 @@ The core makes all protocol decisions, and the node only performs I/O for it. Ev
 into the core has returned, because listeners may call back into the node.
 """
 
-import dataclasses
 import math
 import random
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -58,7 +57,7 @@ from moot.gossip.serf.events import (
 )
 from moot.gossip.serf.members import MemberStatus, SerfMember
 from moot.gossip.serf.messages import Coordinate, Query, QueryParams
-from moot.gossip.serf.pools import GUARDS, check_own_tags, pool_wire
+from moot.gossip.serf.pools import check_own_tags
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import JoinDone, MergeRefused
 from moot.gossip.swim.messages import ErrorReply, PacketMessage, PushPull, StreamMessage
@@ -263,7 +262,9 @@ class Node:
         check_own_tags(self.settings.pool, tags)
         await self._finish(self.serf.set_tags, tags)
 
-    async def _finish(self, command: Callable[Concatenate[float, P], Ticket], /, *args: P.args, **kwargs: P.kwargs) -> None:
+    async def _finish(
+        self, command: Callable[Concatenate[float, P], Ticket], /, *args: P.args, **kwargs: P.kwargs
+    ) -> None:
         done = await self._command(command, *args, **kwargs)
         assert isinstance(done, CommandDone)
         if done.error is not None:
@@ -305,7 +306,9 @@ class Node:
         assert isinstance(done, KeysDone)
         return done.report
 
-    async def _command(self, command: Callable[Concatenate[float, P], Ticket], /, *args: P.args, **kwargs: P.kwargs) -> End:
+    async def _command(
+        self, command: Callable[Concatenate[float, P], Ticket], /, *args: P.args, **kwargs: P.kwargs
+    ) -> End:
         """Run a core command and wait for it to finish."""
         results, result = trio.open_memory_channel[End](1)
 
@@ -403,11 +406,10 @@ class Node:
             raise NameTaken(f"the pool already has a member named {self.settings.name!r}; choose a different name")
 
     def _open_transport(self) -> Transport:
-        settings = self.settings
-        transport = self._machine.open_transport(settings.bind_host, settings.bind_port, self.counters)
-        transport.zones.remember(settings.bind_host)
-        if settings.advertise is not None:
-            transport.zones.remember(settings.advertise[0])
+        transport = self._machine.open_transport(self.settings.bind_host, self.settings.bind_port, self.counters)
+        transport.zones.remember(self.settings.bind_host)
+        if self.settings.advertise is not None:
+            transport.zones.remember(self.settings.advertise[0])
         return transport
 
     def _make_core(self, transport: Transport) -> Serf:
@@ -425,16 +427,15 @@ class Node:
     # input for the core
 
     def _on_packet(self, data: bytes, source: Address) -> None:
-        refused = self.counters.refused
         try:
             packet = self._codec.decode(data)
         except WireError as error:
-            refused[error.kind] += 1
+            self.counters.refused[error.kind] += 1
             if error.kind == "no-key":
                 self._unreadable.add(PeerUnreadable(source), source)
             return
         for invalid in packet.errors:
-            refused[invalid.kind] += 1
+            self.counters.refused[invalid.kind] += 1
         if packet.messages:
             count_messages(self.counters.messages_in, packet.messages)
             self._messages.add(source, packet.messages, self._nursery)

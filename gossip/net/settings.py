@@ -2,16 +2,13 @@
 
 import functools
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from moot.gossip.config import LAN, SerfConfig, SwimConfig, WireConfig
 from moot.gossip.build import CoreSettings
 from moot.gossip.errors import ConfigError
 from moot.gossip.net.disk.files import load_keys, remove_leftovers, save_keys
-from moot.gossip.serf.pools import PoolKind
-from moot.gossip.swim.members import VERSIONS
 from moot.gossip.wire.keyring import NONCE_SIZE, Keyring
 
 

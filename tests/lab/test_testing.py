@@ -45,7 +45,7 @@ def test_the_plugin_is_found_and_costs_nothing_until_it_is_used() -> None:
     code = "import sys, pytest, moot.lab.pytest_plugin; print([name for name in sys.modules if 'moot' in name])"
     assert (
         subprocess.check_output([sys.executable, "-c", code], text=True)
-        == "['moot', 'moot.agent', 'moot.lab.pytest_plugin']\n"
+        == "['moot', 'moot.lab', 'moot.lab.pytest_plugin']\n"
     )
 
 
