@@ -16,9 +16,9 @@ from typing import Final
 
 import trio
 
-from moot.agent import config
 from moot.agent.client_mode import ClientMode
 from moot.agent.config import Config
+from moot.agent.config.advice import warnings
 from moot.agent.config.description import nomad_config, startup_banner, statistics, summary
 from moot.agent.config.identity import (
     advertised_address,
@@ -28,6 +28,8 @@ from moot.agent.config.identity import (
     lock_directory,
     node_id,
 )
+from moot.agent.config.keys import apply_reloadable
+from moot.agent.config.settings import LimitsBlock
 from moot.agent.config.tls import TlsContexts, build_contexts
 from moot.agent.joining import retry_join_policy
 from moot.agent.logs import Logs
@@ -101,8 +103,7 @@ class Agent:
                 protocol=protocol,
                 end=self._end_because,
             )
-        zones = Zones(*settings.listen_hosts("rpc"), settings.advertise.rpc.host, settings.advertise.serf.host)
-        self.rpc = NomadRpcClient(settings.region, is_server=settings.server.enabled, zones=zones)
+        self.rpc = NomadRpcClient(settings.region, is_server=settings.server.enabled, zones=_rpc_zones(settings))
         self.client = self._client_mode() if settings.client.enabled else None
         self.rpc_server: NomadRpcServer | None = None
         if rpc_listener is not None:
@@ -274,7 +275,7 @@ class Agent:
             except ConfigError as error:
                 self._log.error("configuration not reloaded, keeping the old one", reason=error)
                 return
-            if need_restart := self.settings.reload(fresh):
+            if need_restart := apply_reloadable(self.settings, fresh):
                 self._log.warn("some changes need a restart of the agent", settings=", ".join(need_restart))
             self.logs.set_level(fresh.log_level.general, fresh.log_level.modules)
             if self.member is not None:
@@ -355,8 +356,12 @@ class Agent:
             width = max(map(len, facts)) + 4
             lines = [f"{title:>{width}}: {printable(value)}" for title, value in facts.items()]
             self.logs.write("\n".join(["==> moot agent configuration:", "", *lines, ""]))
-        warnings = [*config.warnings(settings), *(member.warnings() if member else ())]
-        for warning in (*warnings, *filter(None, [self._descriptors_warning]), *self._tls.warnings):
+        found = warnings(settings)
+        if member is not None:
+            found += member.warnings()
+        if self._descriptors_warning is not None:
+            found.append(self._descriptors_warning)
+        for warning in (*found, *self._tls.warnings):
             self._log.warn(warning)
 
     def _print_started(self) -> None:
@@ -379,14 +384,14 @@ class Agent:
         )
 
 
-def http_limits(limits: config.LimitsBlock) -> Limits:
+def http_limits(limits: LimitsBlock) -> Limits:
     return Limits(
         connections_per_client_max=limits.http_max_conns_per_client,
         handshake_timeout=limits.https_handshake_timeout or inf,
     )
 
 
-def rpc_limits(limits: config.LimitsBlock) -> RpcLimits:
+def rpc_limits(limits: LimitsBlock) -> RpcLimits:
     return RpcLimits(
         connections_per_client_max=limits.rpc_max_conns_per_client,
         handshake_timeout=limits.rpc_handshake_timeout or inf,
@@ -419,6 +424,12 @@ def _identity(settings: Config) -> Identity:
         pool=settings.moot.pool,
         is_server=settings.server.enabled,
     )
+
+
+def _rpc_zones(settings: Config) -> Zones:
+    """The zones of the configured addresses, for calls to servers with link-local addresses."""
+    advertised = [str(endpoint.ip) for endpoint in (settings.advertise.rpc, settings.advertise.serf) if endpoint]
+    return Zones(*settings.listen_hosts("rpc"), *advertised)
 
 
 def _listen_rpc(settings: Config) -> tuple[socket.socket | None, Address]:

@@ -93,6 +93,13 @@ class Handler(Struct, frozen=True):
     wanted: EventFilter
     script: str
 
+    def __str__(self) -> str:
+        """The form that `parse_handler` reads."""
+        terms = ",".join(f"{kind}:{name}" if name else kind for kind, name in sorted(self.wanted.terms))
+        if terms == "*" and "=" not in self.script:
+            return self.script
+        return f"{terms}={self.script}"
+
 
 def parse_handler(spec: str) -> Handler:
     """Parse `SCRIPT` or `FILTER=SCRIPT`. Raises ConfigError.

@@ -5,15 +5,14 @@ import secrets
 import time
 from base64 import b64encode
 from collections.abc import Callable, Mapping, Sequence
-from operator import attrgetter
 from typing import Final
 
 import trio
 
 from moot.agent.address_watch import AddressWatch
-from moot.agent.config import NOMAD_TAGS, SECRET_KEYS, Config
 from moot.agent.config.identity import ignored_keyring, listen_error, node_settings, overruled_key, reloaded_tags
-from moot.agent.event_handlers import Delivery, Handlers, parse_handler
+from moot.agent.config.settings import NOMAD_TAGS, Config
+from moot.agent.event_handlers import Delivery, Handlers
 from moot.agent.joining import Joiner
 from moot.agent.keyring import PoolKeys
 from moot.agent.logs import EventLog, Logs
@@ -87,9 +86,13 @@ class PoolMember:
         self._overruled_key = overruled_key(settings)
         self._delivery = Delivery(Coalescer(), self._log)
         self.node.listen(self._delivery.publish)
-        handlers = [parse_handler(spec) for spec in settings.moot.event_handlers]
         self._handlers = Handlers(
-            self.node, self._delivery, self._log, handlers, settings.moot.handler_timeout, self._secrets
+            self.node,
+            self._delivery,
+            self._log,
+            settings.moot.event_handlers,
+            settings.moot.handler_timeout,
+            self._secrets,
         )
         self.joining = Joiner(self.node, self._log)
         self.address_watch = AddressWatch()
@@ -100,8 +103,9 @@ class PoolMember:
 
     def _secrets(self) -> set[str]:
         """The agent's tokens, and its gossip keys in base64."""
-        configured = {attrgetter(key)(self._settings) for key in SECRET_KEYS} - {""}
-        return configured | {b64encode(key).decode() for key in self.node.keys}
+        settings = self._settings
+        tokens = {token for token in (settings.moot.token, settings.moot.ipc_auth) if token}
+        return tokens | {b64encode(key).decode() for key in (*settings.gossip_keys, *self.node.keys)}
 
     # ---- start
 
@@ -145,12 +149,12 @@ class PoolMember:
                 end=lambda: self._end(None),
                 set_tags=self.set_tags,
                 handlers=self._handlers.listing,
-                auth_key=settings.moot.ipc_auth,
+                auth_key=settings.moot.ipc_auth or "",
                 counters=self.ipc_counters,
             )
         )
         try:
-            self.ipc_address = await server.listen(settings.moot.ipc_addr.host, address.port)
+            self.ipc_address = await server.listen(str(settings.moot.ipc_addr.ip), address.port)
         except OSError as error:
             raise listen_error("the client RPC", address, error, "--ipc-addr") from error
         nursery.start_soon(server.serve)
@@ -213,7 +217,7 @@ class PoolMember:
             self._log.info("tags changed", tags=tag_text(tags))
 
     def reload_handlers(self) -> None:
-        self._handlers.replace([parse_handler(spec) for spec in self._settings.moot.event_handlers])
+        self._handlers.replace(self._settings.moot.event_handlers)
 
     def stop(self) -> None:
         """Stop without leaving the pool. Event handlers that are already running are allowed to finish."""

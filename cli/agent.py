@@ -4,18 +4,18 @@ import os
 import re
 from functools import partial
 from pathlib import Path
-from typing import Any, Literal, get_args, get_origin
+from typing import Any
 
 import click
-import msgspec
 import trio
 
 from moot.agent.agent import SIGNALS, Agent
-from moot.agent.config import ADDRESS_LISTS, KEYS, OPTIONS, warnings
+from moot.agent.config.advice import warnings
 from moot.agent.config.files import load
 from moot.agent.config.identity import ignored_keyring, overruled_key
+from moot.agent.config.keys import ADDRESS_LISTS, KEYS, OPTIONS, written_form
+from moot.agent.config.syntax import Choice, Flag, TextList, TextMap
 from moot.agent.config.tls import build_contexts
-from moot.agent.config.values import Secret
 from moot.agent.container import fork_if_init
 from moot.agent.logs import Logs
 from moot.agent.output import run_with_queued_output
@@ -38,19 +38,25 @@ def split_commas(_ctx: click.Context, _param: click.Parameter, values: tuple[str
     return tuple(address for value in values for address in split_addresses(value))
 
 
+def _parameter_of(key: str) -> str:
+    """The name under which Click passes the option for a dotted key."""
+    return key.replace(".", "__")
+
+
 def option_of(name: str, key: str) -> click.Option:
     """The option for a configuration key. Flags accept a value: `--server=false`."""
-    kind, *_, summary = get_args(KEYS[key].type)
+    summary = KEYS[key].description
     attributes: dict[str, Any] = {}
-    if kind is bool:
-        attributes = {"flag_value": "true", "is_flag": False, "metavar": "[=false]"}
-    elif get_origin(kind) is Literal:
-        attributes = {"metavar": "|".join(get_args(kind))}
-    elif get_origin(kind) is dict:
-        attributes = {"multiple": True, "metavar": "NAME=VALUE", "callback": pairs_of}
-    elif get_origin(kind) is list:
-        attributes = {"multiple": True, "callback": split_commas if key in ADDRESS_LISTS else None}
-    return click.Option([name, key.replace(".", "__")], help=f"{summary[0].upper()}{summary[1:]}.", **attributes)
+    match KEYS[key].syntax:
+        case Flag():
+            attributes = {"flag_value": "true", "is_flag": False, "metavar": "[=false]"}
+        case Choice(choices=choices):
+            attributes = {"metavar": "|".join(choices)}
+        case TextMap():
+            attributes = {"multiple": True, "metavar": "NAME=VALUE", "callback": pairs_of}
+        case TextList():
+            attributes = {"multiple": True, "callback": split_commas if key in ADDRESS_LISTS else None}
+    return click.Option([name, _parameter_of(key)], help=f"{summary[0].upper()}{summary[1:]}.", **attributes)
 
 
 @click.command("agent", cls=AgentCommand, params=[option_of(name, key) for name, key in OPTIONS.items()])
@@ -72,8 +78,7 @@ def agent(paths: tuple[Path, ...], dev: bool, **values: Any) -> int:
     The exit code is 0 after a graceful leave, 2 for an unknown option, and 1 otherwise.
     """
     fork_if_init(SIGNALS)
-    options = {name: values[key.replace(".", "__")] for name, key in OPTIONS.items()}
-    options = {name: list(value) if isinstance(value, tuple) else value for name, value in options.items() if value}
+    options = {name: value for name, key in OPTIONS.items() if (value := values[_parameter_of(key)])}
     reread = partial(load, paths, options, dev=dev, environment=dict(os.environ))
     settings = reread()
 
@@ -113,10 +118,4 @@ def check_command(paths: tuple[Path, ...], dev: bool) -> None:
 @click.option("--dev", is_flag=True, help="Use the defaults of `moot agent --dev`.")
 def show_command(paths: tuple[Path, ...], dev: bool) -> None:
     """Show the configuration from these files as JSON, without secrets. Environment variables apply, too."""
-    settings = load(paths, dev=dev, environment=os.environ)
-    names = dict.fromkeys(key.partition(".")[0] for key in KEYS)
-    print_json({name: msgspec.to_builtins(getattr(settings, name), enc_hook=_text_of) for name in names})
-
-
-def _text_of(value: object) -> str:
-    return "" if isinstance(value, Secret) else str(value)
+    print_json(written_form(load(paths, dev=dev, environment=os.environ)))

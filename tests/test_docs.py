@@ -7,17 +7,14 @@ import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 from pkgutil import resolve_name
-from typing import get_args
 
 import click
-import msgspec
 import pytest
-from msgspec.inspect import type_info
 from packaging.requirements import Requirement
 
-from moot.agent.config import KEYS, NOMAD, OPTIONS, RELOADABLE
 from moot.agent.config.files import load
-from moot.agent.config.values import allowed
+from moot.agent.config.keys import KEYS, OPTIONS, RELOADABLE
+from moot.agent.config.settings import NOMAD_DEFAULTS
 from moot.cli.agent import AgentCommand
 from moot.cli.main import COMMANDS, cli, load_command
 from moot.http.app import Route
@@ -127,13 +124,14 @@ def test_every_standalone_flag_belongs_to_a_command(page: Path) -> None:
 def test_the_table_of_keys_is_generated_from_their_types(request: pytest.FixtureRequest) -> None:
     rows = ["| key | option | value | default | reload | meaning |", "| --- | --- | --- | --- | --- | --- |"]
     options = {key: f"`{option}`" for option, key in OPTIONS.items()}
-    for key, field in KEYS.items():
-        value = str(field.default).lower() if isinstance(field.default, bool) else field.default
-        value = NOMAD.get(key.removeprefix("moot."), value)  # pools are nomad pools by default
-        default = "" if value in ("", None, msgspec.NODEFAULT) else f"`{value}`"
+    for key, setting in KEYS.items():
+        value = NOMAD_DEFAULTS.get(key, setting.default)  # pools are nomad pools by default
+        written = "" if value is None else setting.syntax.show(value)
+        if isinstance(written, bool):
+            written = str(written).lower()
+        default = "" if written in ("", [], {}) else f"`{written}`"
         reload = "yes" if key.startswith(RELOADABLE) else ""
-        about = get_args(field.type)[-1]
-        cells = [f"`{key}`", options.get(key, ""), allowed(type_info(field.type)), default, reload, about]
+        cells = [f"`{key}`", options.get(key, ""), setting.syntax.allowed, default, reload, setting.description]
         rows.append(f"| {' | '.join(cells)} |")
     front, _, table = CONFIGURATION.read_text().partition(rows[0])
     if request.config.getoption("--rewrite"):

@@ -9,16 +9,14 @@ import json
 import socket
 import stat
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from operator import attrgetter
+from ipaddress import ip_address
 from pathlib import Path
-from typing import Any, Final, TypeAlias, get_args, get_origin
+from typing import Any, Final, TypeAlias
 
-import msgspec
-from msgspec.inspect import type_info
-
-from moot.agent.config import ADDRESS_LISTS, DEV, KEYS, NOMAD, NOMAD_TAGS, OPTIONS, SECRET_KEYS, VARIABLES, Config
+from moot.agent.config.keys import ADDRESS_LISTS, KEYS, OPTIONS, SECRET_KEYS, VARIABLES, get_value, set_value
+from moot.agent.config.settings import NOMAD_DEFAULTS, NOMAD_TAGS, Config
+from moot.agent.config.syntax import TextList, TextMap
 from moot.agent.config.templates import expand_templates
-from moot.agent.config.values import Directory, Ip, Ips, Name, allowed
 from moot.gossip.credentials import UNSUPPORTED, may_hold_credentials, redacted, split_addresses
 from moot.gossip.errors import ConfigError
 from moot.gossip.net.disk.files import open_regular
@@ -27,11 +25,18 @@ from moot.gossip.serf.pools import check_own_tags
 from moot.http.app import configured_headers
 
 Tree: TypeAlias = dict[str, Any]
-"""Parsed configuration as nested dicts."""
+"""The content of a source as nested dicts, with its values as they were written."""
 BYTES_MAX: Final = 64 * 1024
 """Maximum size of a configuration file."""
 SUFFIXES: Final = (".hcl", ".json", ".toml")
 """Only files with these suffixes are read from a directory."""
+DEV: Final = {
+    "log_level": "debug",
+    "server": {"enabled": True, "bootstrap_expect": 1},
+    "client": {"enabled": True},
+    "telemetry": {"prometheus_metrics": True},
+}
+"""The settings of `--dev`."""
 
 
 def load(
@@ -45,54 +50,90 @@ def load(
 
     Raises ConfigError, whose message names the source, the key and the allowed values.
     """
-    unknown: list[str] = []
-    tree: Tree = {}
-
-    def add(source: str, given: Tree) -> None:
-        nonlocal tree
-        known = _drop_unknown(given, unknown)
-        if typo := next((key for key in unknown if key.startswith("moot.")), ""):  # Nomad has no such block
-            raise ConfigError(f"{source}: unknown setting {typo}")
-        _convert(known, f"{source}: ")  # validate each source separately, so that errors can name it
-        tree = _merge(tree, known)
-
-    if dev:
-        add("--dev", DEV)
     files = [file for path in paths for file in config_files(path)]
+    sources = _Sources()
+    if dev:
+        sources.add("--dev", DEV)
     for file in files:
-        add(str(file), _read_tree(file))
-    for name, text in (environment or {}).items():
-        if name in VARIABLES and text:
-            add(name, _nested(VARIABLES[name], _from_text(VARIABLES[name], text)))
-        elif name.startswith("MOOT_") and (hint := _hint(name, VARIABLES)):
-            unknown.append(name + hint)
-    for name, value in (options or {}).items():
-        add(name if name in OPTIONS else "options", _nested(OPTIONS.get(name, name), value))
-    for key in SECRET_KEYS:
-        block, _, name = key.partition(".")
-        path = tree.get("moot", {}).get(f"{name}_file")
-        if path and name not in tree.get(block, {}):
-            add(path, _nested(key, _read_secret(f"moot.{name}_file", path)))
-    is_nomad = tree.get("moot", {}).get("pool", "nomad") == "nomad"
-    defaults = {"name": socket.gethostname(), "moot": NOMAD if is_nomad else {}}
-    config = _convert(_merge(defaults, tree))
-    for key in KEYS:
-        value = attrgetter(key)(config)
-        if isinstance(value, Name | Directory | Ip | Ips):  # only plain strings can be encoded as JSON
-            config.set(key, str(value))
-        elif isinstance(value, list):
-            config.set(key, [str(item) for item in value])
-    config.dev, config.files = dev, [str(file) for file in files]
-    if "enabled" not in tree.get("server", {}):
+        sources.add(str(file), _read_tree(file))
+    sources.add_environment(environment or {})
+    sources.add_options(options or {})
+    sources.add_secret_files()
+    if "name" not in sources.values:
+        sources.add("the host name", {"name": socket.gethostname()})
+
+    given = sources.values
+    config = Config(dev=dev, files=files)
+    defaults = NOMAD_DEFAULTS if given.get("moot.pool", "nomad") == "nomad" else {}
+    for key, value in (defaults | given).items():
+        set_value(config, key, value)
+    if "server.enabled" not in given:
         config.server.enabled = not config.client.enabled
-    if unknown:
-        config.notices.append(f"ignored settings: {', '.join(sorted(unknown))}")
+    if sources.unknown:
+        config.notices.append(f"ignored settings: {', '.join(sorted(sources.unknown))}")
     _remove_credentials(config)
     _expand_address_lists(config)
     _validate(config)
-    if "bind_addr" not in tree:
+    if "bind_addr" not in given:
         _bind_all_interfaces(config)
     return config
+
+
+class _Sources:
+    """Parses each source as it is added, so that an error can name it. All methods raise ConfigError."""
+
+    def __init__(self) -> None:
+        self.values: dict[str, Any] = {}
+        """The parsed and merged values, by dotted key."""
+        self.unknown: list[str] = []
+        """The keys and variables that were ignored, some with a hint."""
+
+    def add(self, source: str, tree: Tree) -> None:
+        known = _drop_unknown(tree, self.unknown)
+        for key in self.unknown:
+            if key.startswith("moot."):  # Nomad has no such block, so this must be a mistake
+                raise ConfigError(f"{source}: unknown setting {key}")
+        self.values = _merge(self.values, _parse_block(source, known))
+
+    def add_environment(self, environment: Mapping[str, str]) -> None:
+        for name, text in environment.items():
+            if name in VARIABLES and text:
+                key = VARIABLES[name]
+                self.add(name, _nested(key, _split_variable(key, text)))
+            elif name.startswith("MOOT_") and (hint := _hint(name, VARIABLES)):
+                self.unknown.append(name + hint)
+
+    def add_options(self, options: Mapping[str, object]) -> None:
+        for name, value in options.items():
+            if name in OPTIONS:
+                self.add(name, _nested(OPTIONS[name], value))
+            else:
+                self.add("options", _nested(name, value))
+
+    def add_secret_files(self) -> None:
+        """Read each secret that has no value yet from its file: `server.encrypt` from `moot.encrypt_file`, etc."""
+        for key in SECRET_KEYS:
+            file_key = f"moot.{key.rpartition('.')[2]}_file"
+            if file_key in self.values and key not in self.values:
+                path = self.values[file_key]
+                self.add(str(path), _nested(key, _read_secret(file_key, path)))
+
+
+def _parse_block(source: str, block: Tree, prefix: str = "") -> dict[str, object]:
+    """Parse a block without unknown keys into values by dotted key. Raises ConfigError."""
+    values: dict[str, object] = {}
+    for name, written in block.items():
+        key = prefix + name
+        if key in KEYS:
+            try:
+                values[key] = KEYS[key].syntax.parse(written)
+            except ValueError as error:
+                raise ConfigError(f"{source}: {key}: {error}") from None
+        elif isinstance(written, dict):
+            values |= _parse_block(source, written, f"{key}.")
+        else:
+            raise ConfigError(f"{source}: {key}: must be a block")
+    return values
 
 
 def _validate(config: Config) -> None:
@@ -119,20 +160,20 @@ def _validate(config: Config) -> None:
 def _remove_credentials(config: Config) -> None:
     """Remove cloud lookups and addresses with passwords from all lists of addresses, and warn about them."""
     for key in ADDRESS_LISTS:
-        addresses = [redacted(address) for address in attrgetter(key)(config)]
+        addresses = [redacted(address) for address in get_value(config, key)]
         unsupported = [address for address in addresses if may_hold_credentials(address)]
         if unsupported:
             config.notices.append(f"{key}: {UNSUPPORTED}: {', '.join(unsupported)}")
         if key != "server.start_join":  # the agent must still exit if it can join none of these
             addresses = [address for address in addresses if address not in unsupported]
-        config.set(key, addresses)
+        set_value(config, key, addresses)
 
 
 def _expand_address_lists(config: Config) -> None:
     """Replace the address templates in all lists of addresses. Raises ConfigError."""
     for key in ADDRESS_LISTS:
         try:
-            config.set(key, [expand_templates(address) for address in attrgetter(key)(config)])
+            set_value(config, key, [expand_templates(address) for address in get_value(config, key)])
         except ValueError as error:
             raise ConfigError(f"{key}: {error}") from None
 
@@ -141,7 +182,7 @@ def _bind_all_interfaces(config: Config) -> None:
     """Make gossip and RPC listen on all interfaces by default, as in Nomad, if a non-loopback IP is advertised."""
     advertised = config.advertised("serf") or config.advertised("rpc")
     if advertised and not advertised.is_loopback:
-        everywhere = Ip("::" if len(advertised.ip) == 16 else "0.0.0.0")
+        everywhere = ip_address("::" if len(advertised.ip) == 16 else "0.0.0.0")
         config.addresses.serf = config.addresses.serf or everywhere
         config.addresses.rpc = config.addresses.rpc or everywhere
 
@@ -152,8 +193,10 @@ def _merge(earlier: Tree, later: Tree) -> Tree:
         current = merged.get(name)
         if isinstance(current, dict) and isinstance(value, dict):
             merged[name] = _merge(current, value)
+        elif isinstance(current, list) and isinstance(value, list):
+            merged[name] = current + value
         else:
-            merged[name] = current + value if isinstance(current, list) and isinstance(value, list) else value
+            merged[name] = value
     return merged
 
 
@@ -174,12 +217,21 @@ def _drop_unknown(tree: Tree, unknown: list[str], prefix: str = "") -> Tree:
         if "." in name:
             unknown.append(f"{key} (write blocks instead of dots)")
         elif not (is_block or key in KEYS):
-            siblings = {known.removeprefix(prefix).partition(".")[0] for known in KEYS if known.startswith(prefix)}
-            misplaced = [known for known in KEYS if known.endswith(f".{key}")]
-            unknown.append(key + (f" (did you mean {misplaced[0]}?)" if misplaced else _hint(name, siblings)))
+            unknown.append(key + _key_hint(prefix, name))
+        elif is_block and isinstance(value, dict):
+            found[name] = _drop_unknown(value, unknown, f"{key}.")
         elif value not in (None, ""):
-            found[name] = _drop_unknown(value, unknown, f"{key}.") if is_block and isinstance(value, dict) else value
+            found[name] = value
     return found
+
+
+def _key_hint(prefix: str, name: str) -> str:
+    """Suggest the same key in another block, or a similar key in this block."""
+    for known in KEYS:
+        if known.endswith(f".{prefix}{name}"):
+            return f" (did you mean {known}?)"
+    siblings = {known.removeprefix(prefix).partition(".")[0] for known in KEYS if known.startswith(prefix)}
+    return _hint(name, siblings)
 
 
 def _hint(name: str, known: Iterable[str]) -> str:
@@ -189,10 +241,10 @@ def _hint(name: str, known: Iterable[str]) -> str:
     return f" (did you mean {close[0]}?)" if close else ""
 
 
-def _from_text(key: str, text: str) -> object:
-    """Parse an environment variable. Lists and maps may be JSON or comma-separated."""
-    kind = get_origin(get_args(KEYS[key].type)[0])
-    if kind not in (list, dict):
+def _split_variable(key: str, text: str) -> object:
+    """Split an environment variable into a list or a map if the key needs one. It may be JSON or comma-separated."""
+    syntax = KEYS[key].syntax
+    if not isinstance(syntax, TextList | TextMap):
         return text
     parts = [part.strip() for part in text.split(",") if part.strip()]
     try:
@@ -200,32 +252,9 @@ def _from_text(key: str, text: str) -> object:
             return json.loads(text)
         if key in ADDRESS_LISTS:
             return split_addresses(text)
-        return parts if kind is list else dict(part.split("=", 1) for part in parts)
+        return parts if isinstance(syntax, TextList) else dict(part.split("=", 1) for part in parts)
     except (ValueError, RecursionError):
-        return text  # validation will reject it and name the variable
-
-
-def _convert(tree: Tree, prefix: str = "") -> Config:
-    """Convert a tree to a Config. Raises ConfigError naming the key and its allowed values."""
-    try:
-        if b"\\u0000" in msgspec.json.encode(tree):
-            raise ConfigError(f"{prefix}strings must not contain NUL")
-        return msgspec.convert(tree, Config, strict=False, dec_hook=_custom)
-    except UnicodeEncodeError:
-        raise ConfigError(f"{prefix}strings must be UTF-8") from None
-    except msgspec.ValidationError as error:
-        text, _, path = str(error).rpartition(" - at `$.")
-        key = path.partition("[")[0].rstrip("`")
-        if not text or error.__cause__ is None:
-            text = f"must be {allowed(type_info(KEYS[key].type)) if key in KEYS else 'a block'}"
-        raise ConfigError(f"{prefix}{key}: {text}") from None
-
-
-def _custom(kind: type, value: object) -> object:
-    """Convert a value to one of the types in the `values` module."""
-    if not isinstance(value, str):
-        raise ValueError
-    return kind(value)
+        return text  # parsing will reject it and name the variable
 
 
 # ---- files
@@ -257,10 +286,10 @@ def _read_text(path: Path) -> str:
     raise ConfigError(f"{path}: the file must not exceed {BYTES_MAX} bytes")
 
 
-def _read_secret(key: str, path: str) -> str:
+def _read_secret(key: str, path: Path) -> str:
     """Read a secret from a file. Raises ConfigError, whose message names the setting `key`."""
     try:
-        secret = _read_text(Path(path)).strip()
+        secret = _read_text(path).strip()
     except ConfigError as error:
         raise ConfigError(f"{key}: {error}") from None
     if not secret:  # otherwise the agent would start without protection

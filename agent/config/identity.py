@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from moot import __version__
-from moot.agent.config import Config, Service
+from moot.agent.config.settings import Config, Service
 from moot.agent.keyring import key_id
 from moot.gossip.config import SerfConfig, SwimConfig, WireConfig
 from moot.gossip.errors import ConfigError
@@ -88,9 +88,10 @@ def keyring_file(settings: Config) -> Path | None:
 
 def ignored_keyring(settings: Config) -> str | None:
     """A warning if the agent has no keyring file, but there is one where earlier versions of moot kept it."""
-    if settings.state_dir is None or settings.moot.keyring_file:
+    if settings.data_dir is None or settings.state_dir is None or settings.moot.keyring_file:
         return None
-    old, current = Path(settings.data_dir, "serf", "local.keyring"), settings.state_dir / "local.keyring"
+    old = settings.data_dir / "serf" / "local.keyring"
+    current = settings.state_dir / "local.keyring"
     if os.path.exists(current) or not os.path.exists(old):
         return None
     return f"{old} is not used; if it belongs to moot and not to Consul, move it to {current}, and restart the agent"
@@ -104,7 +105,8 @@ def overruled_key(settings: Config) -> str | None:
     path = keyring_file(settings)
     if path is None or not settings.server.encrypt or not path.exists():
         return None
-    (given,), primary = settings.gossip_keys, load_keys(path)[0]
+    given = settings.server.encrypt
+    primary = load_keys(path)[0]
     if given == primary:
         return None
     return (
@@ -113,10 +115,10 @@ def overruled_key(settings: Config) -> str | None:
     )
 
 
-def _file(settings: Config, configured: str, default_name: str) -> Path | None:
+def _file(settings: Config, configured: Path | None, default_name: str) -> Path | None:
     """The configured path, or else a file in the agent's folder. None if there is neither."""
     if configured:
-        return Path(configured)
+        return configured
     return settings.state_dir / default_name if settings.state_dir else None
 
 
@@ -126,7 +128,8 @@ def advertised_address(settings: Config, service: Service, port: int) -> Address
     A service that listens on all interfaces defaults to the IP of `advertise.serf`, if that is set.
     """
     bound = Address(settings.listen(service)[0].ip, port)
-    given, gossip = settings.advertised(service), settings.advertised("serf")
+    given = settings.advertised(service)
+    gossip = settings.advertised("serf")
     if given is not None:
         return advertised((given.host, given.port), bound)
     if gossip is not None and bound.is_wildcard:
@@ -146,7 +149,7 @@ def http_names(settings: Config) -> frozenset[str]:
 
 
 def server_tags(settings: Config, rpc: Address, identifier: str) -> dict[str, str]:
-    """The standard tags of a Nomad server (`config.NOMAD_TAGS`), plus the configured tags."""
+    """The standard tags of a Nomad server (`NOMAD_TAGS`), plus the configured tags."""
     tags = {
         "role": "nomad",
         "region": settings.region,
@@ -184,16 +187,18 @@ def node_settings(
 
     `rpc` is the advertised RPC address. `protocol` defaults to `settings.protocol()`.
     """
-    nomad, moot = settings.in_nomad_pool, settings.moot
+    moot = settings.moot
     swim, serf = protocol or settings.protocol()
-    given, (bind,) = settings.advertised("serf"), settings.listen("serf")
+    advertise = None
+    if settings.advertise.serf and (address := settings.advertised("serf")):
+        advertise = (str(settings.advertise.serf.ip), address.port)  # unlike `address`, the setting has the zone
     return NodeSettings(
         name=settings.gossip_name,
         pool=moot.pool,
         bind_host=settings.listen_hosts("serf")[0],
-        bind_port=bind.port,
-        advertise=(settings.advertise.serf.host, given.port) if given else None,
-        tags=server_tags(settings, rpc, identifier) if nomad else moot.tags,
+        bind_port=settings.ports.serf,
+        advertise=advertise,
+        tags=server_tags(settings, rpc, identifier) if settings.in_nomad_pool else moot.tags,
         swim=swim,
         serf=serf,
         wire=WireConfig(
@@ -207,5 +212,5 @@ def node_settings(
         keyring_file=keyring_file(settings),
         snapshot=_file(settings, moot.snapshot, "local.snapshot"),
         rejoin_after_leave=settings.server.rejoin_after_leave,
-        versions=NOMAD_VERSIONS if nomad else VERSIONS,
+        versions=NOMAD_VERSIONS if settings.in_nomad_pool else VERSIONS,
     )

@@ -15,7 +15,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from moot.agent.config import Tls
+from moot.agent.config.settings import Tls
 from moot.gossip.errors import ConfigError
 from moot.gossip.net.disk.files import open_regular
 
@@ -58,7 +58,8 @@ def build_contexts(settings: Tls, *, region: str = "global", is_server: bool = T
             http = _context(settings, verify=settings.verify_https_client)
             http.set_alpn_protocols(["http/1.1"])
         if settings.rpc:
-            rpc_server, rpc_client = _context(settings), _context(settings, server_side=False)
+            rpc_server = _context(settings)
+            rpc_client = _context(settings, server_side=False)
             # test the agent's own certificate; only a server's certificate needs a particular name
             rpc_client.check_hostname = settings.verify_server_hostname and is_server
             if reason := _handshake_error(rpc_client, rpc_server, f"server.{region}.nomad"):
@@ -68,6 +69,13 @@ def build_contexts(settings: Tls, *, region: str = "global", is_server: bool = T
         reason = (error.strerror or str(error)).lower()
         raise ConfigError(f"tls: {reason}; the files may have changed while being read") from None
     return TlsContexts(http, rpc_server, rpc_client, tuple(warnings))
+
+
+def _own_files(settings: Tls) -> tuple[Path, Path]:
+    """The files of the certificate and its key, which REQUIRES guarantees while TLS is on."""
+    assert settings.cert_file is not None
+    assert settings.key_file is not None
+    return settings.cert_file, settings.key_file
 
 
 def _context(settings: Tls, *, server_side: bool = True, verify: bool = True) -> ssl.SSLContext:
@@ -83,7 +91,7 @@ def _context(settings: Tls, *, server_side: bool = True, verify: bool = True) ->
         context.load_verify_locations(settings.ca_file)
         context.verify_mode = ssl.CERT_REQUIRED
         context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # trust intermediate certificates too, as Go does
-    cert_file, key_file = settings.cert_file, settings.key_file
+    cert_file, key_file = _own_files(settings)
 
     def refuse_passphrase() -> str:
         raise ConfigError(f"tls.key_file: {key_file} must not be protected by a passphrase")
@@ -105,9 +113,10 @@ def _handshake_error(client: ssl.SSLContext, server: ssl.SSLContext, name: str) 
     try:
         caller = client.wrap_bio(to_client, to_server, server_hostname=name)
         callee = server.wrap_bio(to_server, to_client, server_side=True)
-        for side in (caller, callee) * 3:  # a handshake has at most three round trips
-            with contextlib.suppress(ssl.SSLWantReadError):
-                side.do_handshake()
+        for _ in range(3):  # a handshake has at most three round trips
+            for side in (caller, callee):
+                with contextlib.suppress(ssl.SSLWantReadError):
+                    side.do_handshake()
     except (ssl.SSLError, UnicodeError) as error:
         return getattr(error, "verify_message", str(error))
     return ""
@@ -115,19 +124,21 @@ def _handshake_error(client: ssl.SSLContext, server: ssl.SSLContext, name: str) 
 
 def _check_files(settings: Tls) -> Iterator[str]:
     """Yield warnings about the files. Raises ConfigError, with clearer messages than OpenSSL's."""
-    yield from _check_certificates("cert_file", settings.cert_file)
+    cert_file, key_file = _own_files(settings)
+    yield from _check_certificates("cert_file", cert_file)
     if settings.ca_file:
         yield from _check_certificates("ca_file", settings.ca_file)
-    _read("key_file", settings.key_file)
-    if Path(settings.key_file).stat().st_mode & (stat.S_IRGRP | stat.S_IROTH):
-        yield f"tls.key_file: {settings.key_file} is readable by other users"
+    _read("key_file", key_file)
+    if key_file.stat().st_mode & (stat.S_IRGRP | stat.S_IROTH):
+        yield f"tls.key_file: {key_file} is readable by other users"
 
 
-def _check_certificates(key: str, path: str) -> Iterator[str]:
+def _check_certificates(key: str, path: Path) -> Iterator[str]:
     """Yield a warning for each certificate that is not yet valid, expired or about to expire. Raises ConfigError."""
     from cryptography import x509  # imported on demand, because it costs 9 MB and 10% of the startup time
 
-    content, now = _read(key, path), datetime.now(UTC)
+    content = _read(key, path)
+    now = datetime.now(UTC)
     try:
         certificates = x509.load_pem_x509_certificates(content)
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(path)
@@ -144,10 +155,10 @@ def _check_certificates(key: str, path: str) -> Iterator[str]:
             yield f"tls: a certificate in {path} {verb} on {ends:%Y-%m-%d %H:%M} UTC"
 
 
-def _read(key: str, path: str) -> bytes:
+def _read(key: str, path: Path) -> bytes:
     """Read a PEM file. Raises ConfigError, whose message names the setting `tls.KEY`."""
     try:
-        with open_regular(Path(path)) as file:
+        with open_regular(path) as file:
             return file.read(PEM_MAX)
     except OSError as error:
         raise ConfigError(f"tls.{key}: {path}: {(error.strerror or str(error)).lower()}") from None

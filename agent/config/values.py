@@ -1,203 +1,169 @@
-"""Types of the values in a configuration.
+"""Parsers for the values in a configuration, and the syntax of each kind of value.
 
-Each constructor takes the configured string. If it raises ValueError without a message, the user sees "must be"
-followed by the class docstring.
+A parser raises ValueError. The user sees its message after the name of the source and the key.
 """
 
 import contextlib
-import ipaddress
 import re
 import socket
-from typing import Annotated, Self, TypeAlias
+from ipaddress import ip_address
+from pathlib import Path
+from typing import Final
 
-from msgspec import Meta, inspect
+from msgspec import Struct
 
+from moot.agent.config.syntax import Flag, Number, Secret, Text, TextList, TextMap
 from moot.agent.config.templates import expand_templates
 from moot.agent.event_handlers import parse_handler
 from moot.agent.keyring import decode_key
 from moot.agent.logs import LEVELS, MODULES
 from moot.gossip.durations import go_duration, parse_duration
+from moot.gossip.errors import ConfigError
+from moot.gossip.net.interfaces import Ip
 from moot.gossip.net.targets import host_of
 from moot.gossip.record import Address
 from moot.http.hosts import host_pattern
 
-Port: TypeAlias = Annotated[int, Meta(ge=0, le=65535)]
-Factor: TypeAlias = Annotated[int, Meta(ge=1, le=1000)]
-Count: TypeAlias = Annotated[int, Meta(ge=0, le=2**31 - 1)]
+INTERVAL_MIN: Final = 0.01
+"""The shortest interval in seconds."""
 
 
-class Duration(float):
-    """a duration such as 30s, 500ms or 1m30s"""
+class Endpoint(Struct, frozen=True):
+    """An IP address, with its zone if it has one, and an optional port."""
 
-    def __new__(cls, text: str) -> Self:
-        try:
-            seconds = parse_duration(text)
-        except ValueError:
-            raise ValueError from None
-        return super().__new__(cls, seconds)
+    ip: Ip
+    port: int | None = None
+
+    def address(self, default_port: int) -> Address:
+        return Address(self.ip.packed, default_port if self.port is None else self.port)
 
     def __str__(self) -> str:
-        return go_duration(self)
+        if self.port is None:
+            return str(self.ip)
+        return f"[{self.ip}]:{self.port}" if self.ip.version == 6 else f"{self.ip}:{self.port}"
 
 
-class Interval(Duration):
-    """a duration of at least 10ms"""
+class LogLevels(Struct, frozen=True):
+    """The general log level, and the levels of the modules that have their own."""
 
-    def __new__(cls, text: str) -> Self:
-        found = super().__new__(cls, text)
-        if found < 0.01:
-            raise ValueError
-        return found
+    general: str = "info"
+    modules: dict[str, str] = {}
 
-
-class Name(str):
-    """a printable string without slashes, of at most 128 bytes"""
-
-    def __new__(cls, text: str = "") -> Self:
-        if not text.isprintable() or "/" in text or len(text.encode()) > 128:
-            raise ValueError
-        return super().__new__(cls, text)
+    def __str__(self) -> str:
+        return ",".join([self.general, *(f"{module}={level}" for module, level in self.modules.items())])
 
 
-class Directory(str):
-    """an absolute path"""
-
-    def __new__(cls, text: str = "") -> Self:
-        if text and not text.startswith("/"):
-            raise ValueError(f"data-dir must be given as an absolute path: got {text}")
-        return super().__new__(cls, text)
+def parse_seconds(text: str) -> float:
+    try:
+        return parse_duration(text)
+    except ConfigError:
+        raise ValueError(f"must be {DURATION.allowed}") from None
 
 
-class Ip(str):
-    """an IP address, or a resolvable host name"""
-
-    def __new__(cls, text: str = "") -> Self:
-        return super().__new__(cls, text and _resolve(expand_templates(text)))
-
-
-class Ips(str):
-    """IP addresses separated by spaces"""
-
-    def __new__(cls, text: str = "") -> Self:
-        return super().__new__(cls, " ".join(map(_resolve, expand_templates(text).split())))
+def parse_interval(text: str) -> float:
+    with contextlib.suppress(ConfigError):
+        seconds = parse_duration(text)
+        if seconds >= INTERVAL_MIN:
+            return seconds
+    raise ValueError(f"must be {INTERVAL.allowed}")
 
 
-class Endpoint(str):
-    """an IP address or a host name, with or without :PORT"""
-
-    def __new__(cls, text: str = "") -> Self:
-        host, port = cls._split(expand_templates(text))
-        if port and not (host and port.isascii() and port.isdigit() and int(port) < 65536):
-            raise ValueError
-        ip = host and _resolve(host)
-        if not port:
-            return super().__new__(cls, ip)
-        return super().__new__(cls, f"[{ip}]:{int(port)}" if ":" in ip else f"{ip}:{int(port)}")
-
-    @staticmethod
-    def _split(text: str) -> tuple[str, str]:
-        host, _, port = text.rpartition(":") if text.count(":") == 1 or "]:" in text else (text, "", "")
-        return host.strip("[]"), port
-
-    @property
-    def host(self) -> str:
-        """The IP address, with its zone if it has one."""
-        return self._split(self)[0]
-
-    def address(self, port: int) -> Address:
-        """Convert to an Address, using `port` as the default port."""
-        host, given = self._split(self)
-        return Address.parse(host, int(given or port))
+def parse_name(text: str) -> str:
+    if not text.isprintable() or "/" in text or len(text.encode()) > 128:
+        raise ValueError(f"must be {NAME.allowed}")
+    return text
 
 
-class Levels(str):
-    """a log level"""
-
-    def __new__(cls, text: str) -> Self:
-        found = super().__new__(cls, text.lower().replace(" ", ""))
-        for level in (found.general, *found.modules.values()):
-            if level not in LEVELS:
-                raise ValueError(
-                    f"Invalid log level: {level.upper()}. Valid log levels are: {', '.join(LEVELS).upper()}"
-                )
-        if unknown := found.modules.keys() - MODULES:
-            raise ValueError(f"{min(unknown)} is not a log module; choose from: {', '.join(sorted(MODULES))}")
-        return found
-
-    @property
-    def general(self) -> str:
-        """The level for modules that have no override."""
-        return ",".join(part for part in self.split(",") if "=" not in part) or "info"
-
-    @property
-    def modules(self) -> dict[str, str]:
-        return dict(part.split("=", 1) for part in self.split(",") if "=" in part)
+def parse_label(text: str) -> str:
+    if len(text) > 255:
+        raise ValueError(f"must be {LABEL.allowed}")
+    return text
 
 
-class Secret(str):
-    """a string without spaces"""
-
-    def __new__(cls, text: str = "") -> Self:
-        if not re.fullmatch("[!-~]*", text):  # tokens are sent as a header
-            raise ValueError
-        return super().__new__(cls, text)
-
-    def __repr__(self) -> str:
-        return "<secret>" if self else "''"
+def parse_token(text: str) -> str:
+    if not re.fullmatch("[!-~]*", text):  # tokens are sent as a header
+        raise ValueError(f"must be {TOKEN.allowed}")
+    return text
 
 
-class GossipKey(Secret):
-    """a key in base64, of 16, 24 or 32 bytes; `moot keygen` prints one"""
-
-    def __new__(cls, text: str = "") -> Self:
-        if text:
-            decode_key(text)
-        return super().__new__(cls, text)
+def parse_data_dir(text: str) -> Path:
+    path = Path(text)
+    if not path.is_absolute():
+        raise ValueError(f"data-dir must be given as an absolute path: got {text}")  # Nomad's wording
+    return path
 
 
-class HandlerSpec(str):
-    """SCRIPT or FILTER=SCRIPT"""
-
-    def __new__(cls, text: str) -> Self:
-        parse_handler(text)
-        return super().__new__(cls, text)
+def parse_ip(text: str) -> Ip:
+    """Parse an IP address, a host name or an address template."""
+    return _resolve(expand_templates(text))
 
 
-class HostPattern(str):
-    """a host name such as nomad.example, *.example for its subdomains, or *"""
-
-    def __new__(cls, text: str) -> Self:
-        return super().__new__(cls, host_pattern(text))
+def parse_ips(text: str) -> tuple[Ip, ...]:
+    return tuple(_resolve(host) for host in expand_templates(text).split())
 
 
-def _resolve(host: str) -> str:
-    """An IP address as it is, or the first address of a host name, preferring IPv4. Raises ValueError."""
+def format_ips(ips: tuple[Ip, ...]) -> str:
+    return " ".join(map(str, ips))
+
+
+def parse_endpoint(text: str) -> Endpoint:
+    """Parse `HOST`, `HOST:PORT` or `[IPV6]:PORT`, which may contain address templates."""
+    host = expand_templates(text)
+    port = ""
+    if host.count(":") == 1 or "]:" in host:
+        host, _, port = host.rpartition(":")
+    is_port_valid = port.isascii() and port.isdigit() and int(port) < 65536
+    if not host or (port and not is_port_valid):
+        raise ValueError(f"must be {ENDPOINT.allowed}")
+    return Endpoint(_resolve(host.strip("[]")), int(port) if port else None)
+
+
+def _resolve(host: str) -> Ip:
+    """An IP address as it is, or the first address of a host name, preferring IPv4."""
     with contextlib.suppress(ValueError):
-        return str(ipaddress.ip_address(host.strip("[]")))
+        return ip_address(host.strip("[]"))
     try:
         results = socket.getaddrinfo(host, 0, type=socket.SOCK_STREAM)
     except OSError as error:
         raise ValueError(f"must be an IP address or a resolvable host name: {host}: {error.strerror}") from None
-    return host_of(min(results, key=lambda result: result[0] != socket.AF_INET)[4])
+    ipv4_results = [result for result in results if result[0] == socket.AF_INET]
+    *_, sockaddr = (ipv4_results or results)[0]
+    return ip_address(host_of(sockaddr))
 
 
-def allowed(kind: inspect.Type) -> str:
-    """Describe the allowed values of a type."""
-    match kind:
-        case inspect.CustomType(cls):
-            return str(cls.__doc__)
-        case inspect.BoolType():
-            return "true or false"
-        case inspect.IntType(ge=least, le=most):
-            return f"a number from {least} to {most}"
-        case inspect.LiteralType(values):
-            return f"{', '.join(map(str, values[:-1]))} or {values[-1]}"
-        case inspect.ListType():
-            return "a list of strings"
-        case inspect.DictType():
-            return "a block that maps names to strings"
-        case inspect.UnionType(types):
-            return allowed(types[0])
-        case inspect.StrType(max_length=int(length)):
-            return f"a string of at most {length} characters"
-    return "a string"
+def parse_log_levels(text: str) -> LogLevels:
+    """Parse a list such as `info,serf=debug`, in upper or lower case."""
+    parts = text.lower().replace(" ", "").split(",")
+    general = ",".join(part for part in parts if "=" not in part) or "info"
+    modules = dict(part.split("=", 1) for part in parts if "=" in part)
+    for level in (general, *modules.values()):
+        if level not in LEVELS:
+            raise ValueError(f"Invalid log level: {level.upper()}. Valid log levels are: {', '.join(LEVELS).upper()}")
+    if unknown := modules.keys() - MODULES:
+        raise ValueError(f"{min(unknown)} is not a log module; choose from: {', '.join(sorted(MODULES))}")
+    return LogLevels(general, modules)
+
+
+FLAG: Final = Flag()
+PORT: Final = Number(0, 65535)
+FACTOR: Final = Number(1, 1000)
+COUNT: Final = Number(0, 2**31 - 1)
+DURATION: Final[Text[float]] = Text("a duration such as 30s, 500ms or 1m30s", parse_seconds, go_duration)
+INTERVAL: Final[Text[float]] = Text("a duration of at least 10ms", parse_interval, go_duration)
+NAME: Final[Text[str]] = Text("a printable string without slashes, of at most 128 bytes", parse_name)
+LABEL: Final[Text[str]] = Text("a string of at most 255 characters", parse_label)
+PATH: Final[Text[Path]] = Text("a path", Path)
+DATA_DIR: Final[Text[Path]] = Text("an absolute path", parse_data_dir)
+IP: Final[Text[Ip]] = Text("an IP address, or a resolvable host name", parse_ip)
+IPS: Final[Text[tuple[Ip, ...]]] = Text("IP addresses separated by spaces", parse_ips, format_ips)
+ENDPOINT: Final[Text[Endpoint]] = Text("an IP address or a host name, with or without :PORT", parse_endpoint)
+LOG_LEVELS: Final[Text[LogLevels]] = Text("a log level", parse_log_levels)
+TOKEN: Final[Secret[str]] = Secret("a string without spaces", parse_token)
+GOSSIP_KEY: Final[Secret[bytes]] = Secret(
+    "a key in base64, of 16, 24 or 32 bytes; `moot keygen` prints one", decode_key
+)
+TARGETS: Final[TextList[str]] = TextList(str)
+"""Addresses of other agents. They stay text, because their names are resolved again at each attempt."""
+HOST_PATTERNS: Final = TextList(host_pattern)
+HANDLERS: Final = TextList(parse_handler)
+NAMED_STRINGS: Final = TextMap()

@@ -4,8 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from moot.agent.config import ADDRESS_LISTS, SECRET_KEYS, VARIABLES, warnings
+from moot.agent.config.advice import warnings
 from moot.agent.config.files import load
+from moot.agent.config.keys import ADDRESS_LISTS, SECRET_KEYS, VARIABLES
 from moot.agent.inherited import without_secrets
 from moot.agent.serf_rpc.client import RpcClient, RpcError
 from moot.gossip.credentials import split_addresses

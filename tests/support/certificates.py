@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from moot.agent.config import Tls
+from moot.agent.config.files import load
 from moot.agent.config.tls import TlsContexts, build_contexts
 
 DAY = datetime.timedelta(days=1)
@@ -56,7 +56,7 @@ class Authority:
 
     def contexts(self, pair: Pair, **more: Any) -> TlsContexts:
         """The contexts of such an agent, with TLS for HTTP and RPC."""
-        return build_contexts(Tls(http=True, rpc=True, **self.block(pair, **more)))
+        return build_contexts(load(options={"tls": self.block(pair, http=True, rpc=True, **more)}).tls)
 
     def issue(
         self,

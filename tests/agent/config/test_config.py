@@ -15,8 +15,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from moot.agent.agent import http_limits, increase_file_limit, rpc_limits
-from moot.agent.config import KEYS, VARIABLES, Config, warnings
+from moot.agent.config import Config
+from moot.agent.config.advice import warnings
 from moot.agent.config.files import BYTES_MAX, config_files, load
+from moot.agent.config.keys import KEYS, VARIABLES, apply_reloadable
+from moot.agent.config.values import LogLevels
+from moot.agent.event_handlers import parse_handler
 from moot.cli.main import run
 from moot.gossip.config import LAN, LOCAL, WAN
 from moot.gossip.errors import ConfigError
@@ -62,8 +66,9 @@ def test_later_sources_win(tmp_path: Path) -> None:
     environment = {"MOOT_DATACENTER": "c", "MOOT_LEAVE_ON_INTERRUPT": "false", "MOOT_REGION": ""}
     config = load([tmp_path], {"--dc": "d"}, dev=True, environment=environment)
     assert (config.name, config.region, config.datacenter) == ("a", "b", "d")
-    assert (config.log_level, config.leave_on_interrupt, config.telemetry.prometheus_metrics) == ("warn", False, True)
-    assert config.files == [str(tmp_path / "a.json"), str(tmp_path / "b.hcl")]
+    assert config.log_level == LogLevels("warn")
+    assert (config.leave_on_interrupt, config.telemetry.prometheus_metrics) == (False, True)
+    assert config.files == [tmp_path / "a.json", tmp_path / "b.hcl"]
 
 
 def test_lists_and_blocks_of_names_add_up(tmp_path: Path) -> None:
@@ -109,7 +114,7 @@ def test_hcl_toml_and_json_are_equivalent(tmp_path: Path) -> None:
         found.append(from_files(tmp_path / suffix, content, suffix=suffix))
         found[-1].files = []
     assert found[0] == found[1] == found[2]
-    assert (str(found[0].name), found[0].ports.rpc, float(found[0].moot.handler_timeout)) == ('a "b" ${c}', 1, 90)
+    assert (found[0].name, found[0].ports.rpc, found[0].moot.handler_timeout) == ('a "b" ${c}', 1, 90)
 
 
 def test_the_files_of_nomads_agents_work() -> None:
@@ -151,7 +156,7 @@ def test_every_key_has_a_variable() -> None:
     assert (config.ports.http, config.server.retry_join) == (0, ["a", "b:1"])
     assert config.moot.tags == {"rack": "7", "motd": "a=b"}
     assert config.http_api_response_headers == {"X-One": "1, 2"}
-    assert config.moot.event_handlers == ["member-join,member-leave=a"]
+    assert config.moot.event_handlers == [parse_handler("member-join,member-leave=a")]
     assert config.gossip_keys == (bytes(range(32)),)
 
 
@@ -185,8 +190,8 @@ def test_every_key_has_a_variable() -> None:
             "moot.handler_timeout: must be a duration such as 30s, 500ms or 1m30s",
         ),
         ({"moot": {"event_handlers": ["user:="]}}, "moot.event_handlers: event handler 'user:=' names no script"),
-        ({"moot": {"snapshot": "a\0b"}}, "strings must not contain NUL"),
-        ({"region": "\ud800"}, "strings must be UTF-8"),
+        ({"moot": {"snapshot": "a\0b"}}, "moot.snapshot: strings must not contain NUL"),
+        ({"region": "\ud800"}, "region: strings must be UTF-8"),
         ([], "the file must contain an object"),
     ],
 )
@@ -319,7 +324,7 @@ def test_an_advertised_address_can_do_without_a_port() -> None:
 def test_secrets_can_be_in_files_of_their_own(tmp_path: Path) -> None:
     file = tmp_path / "key"
     file.write_text(KEY + "\n")
-    assert load(environment={"MOOT_ENCRYPT_FILE": str(file)}).server.encrypt == KEY
+    assert load(environment={"MOOT_ENCRYPT_FILE": str(file)}).server.encrypt == bytes(range(32))
     assert load(environment={"MOOT_TOKEN_FILE": str(file), "MOOT_TOKEN": "other"}).moot.token == "other"
     file.write_text("\n")
     with pytest.raises(ConfigError, match=f"moot.token_file: {file}: the file is empty"):
@@ -332,7 +337,9 @@ def test_secrets_can_be_in_files_of_their_own(tmp_path: Path) -> None:
 def test_secrets_are_not_shown(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("MOOT_ENCRYPT", "MOOT_IPC_AUTH", "MOOT_TOKEN"):
         monkeypatch.setenv(name, KEY)
-    assert KEY not in repr(load(environment=os.environ))
+    described = repr(load(environment=os.environ))
+    assert KEY not in described
+    assert repr(bytes(range(32))) not in described
     assert run(["config", "show"]) == 0
     assert KEY not in capsys.readouterr().out
 
@@ -340,8 +347,9 @@ def test_secrets_are_not_shown(capsys: pytest.CaptureFixture[str], monkeypatch: 
 def test_only_some_keys_can_change_while_the_agent_runs() -> None:
     config = load(options={"name": "a", "moot.tags": {"a": "1"}})
     fresh = load(options={"name": "b", "moot.tags": {"a": "2"}, "log_level": "debug", "ports.http": 1})
-    assert config.reload(fresh) == ["name", "ports.http"]
-    assert (config.name, config.ports.http, config.moot.tags, config.log_level) == ("a", 4646, {"a": "2"}, "debug")
+    assert apply_reloadable(config, fresh) == ["name", "ports.http"]
+    assert (config.name, config.ports.http, config.moot.tags) == ("a", 4646, {"a": "2"})
+    assert config.log_level == LogLevels("debug")
 
 
 def test_a_limit_of_zero_is_none() -> None:
@@ -402,6 +410,21 @@ def test_the_configuration_that_is_shown_can_be_loaded(tmp_path: Path, capsys: p
     (tmp_path / "again.json").write_text(printed)
     assert run(["config", "show", str(tmp_path)]) == 0
     assert json.loads(capsys.readouterr().out) == json.loads(printed)
+
+
+@pytest.mark.parametrize(
+    ("key", "written"),
+    [
+        ("log_level", "warn,serf=debug"),
+        ("addresses.http", "127.0.0.1 fe80::1%eth0"),
+        ("advertise.serf", "[fe80::1%eth0]:0"),
+        ("moot.event_handlers", ["a", "*=A=1 b", "member-join,user:deploy=c"]),
+        ("moot.handler_timeout", "1m30s"),
+    ],
+)
+def test_a_value_is_shown_as_it_was_written(key: str, written: object) -> None:
+    syntax = KEYS[key].syntax
+    assert syntax.show(syntax.parse(written)) == written
 
 
 def test_a_check_warns_and_fails_for_mistakes(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -1,15 +1,16 @@
 """The `tls` block: its settings, errors in its files, warnings about certificates, and mutual TLS on the RPC port."""
 
 import ssl
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 import trio
 from cryptography.x509.oid import ExtendedKeyUsageOID
-from msgspec.structs import replace
 
-from moot.agent.config import Tls, tls
+from moot.agent.config import tls
+from moot.agent.config.settings import Tls
 from moot.agent.config.tls import TlsContexts, build_contexts
 from moot.agent.nomad_rpc.client import NomadRpcClient, NoResponse
 from moot.gossip.errors import ConfigError
@@ -27,11 +28,11 @@ def authority(tmp_path: Path) -> Authority:
 
 def both(authority: Authority, pair: Pair, **more: Any) -> Tls:
     """TLS for HTTP and RPC."""
-    return only_http(pair, rpc=True, ca_file=authority.ca_file, **more)
+    return only_http(pair, rpc=True, ca_file=Path(authority.ca_file), **more)
 
 
 def only_http(pair: Pair, **more: Any) -> Tls:
-    return Tls(http=True, cert_file=pair.cert_file, key_file=pair.key_file, **more)
+    return Tls(http=True, cert_file=Path(pair.cert_file), key_file=Path(pair.key_file), **more)
 
 
 def refused(settings: Tls) -> str:
@@ -45,7 +46,7 @@ def warnings(settings: Tls, **about: Any) -> str:
 
 
 def test_files_are_not_read_while_tls_is_off() -> None:
-    assert build_contexts(Tls(cert_file="nowhere", key_file="nowhere")) == TlsContexts()
+    assert build_contexts(Tls(cert_file=Path("nowhere"), key_file=Path("nowhere"))) == TlsContexts()
 
 
 @pytest.mark.parametrize("strict", [False, True])
@@ -103,7 +104,7 @@ def test_errors_name_the_key_and_the_file(authority: Authority, tmp_path: Path) 
     ):
         path = cert if wrong == "cert" else key
         assert refused(only_http(Pair(cert, key))) == f"tls.{wrong}_file: {path}{message}"
-    settings = replace(both(authority, one), ca_file=gone)
+    settings = replace(both(authority, one), ca_file=Path(gone))
     assert refused(settings) == f"tls.ca_file: {gone}: no such file or directory"
 
 
@@ -121,10 +122,10 @@ def test_a_file_that_is_half_written_is_refused_wherever_it_ends(authority: Auth
 def test_a_file_that_disappears_while_it_is_read_is_refused(
     authority: Authority, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def read_last(key: str, path: str) -> bytes:
-        data = Path(path).read_bytes()
+    def read_last(key: str, path: Path) -> bytes:
+        data = path.read_bytes()
         if key == "key_file":
-            Path(path).unlink()
+            path.unlink()
         return data
 
     monkeypatch.setattr(tls, "_read", read_last)

@@ -8,7 +8,7 @@ import json
 import re
 from pathlib import Path
 
-from moot.agent.config import KEYS, VARIABLES
+from moot.agent.config.keys import KEYS, VARIABLES
 from tests.fuzz import inputs, mutations
 from tests.fuzz.commands import run_command
 from tests.fuzz.sandbox import sandbox

@@ -37,7 +37,7 @@ def check(data: bytes) -> None:
             log_history=LogHistory(agent.logs),
             end=lambda: agent.end(0),
             set_tags=agent.pool.set_tags,
-            auth_key=agent.settings.moot.ipc_auth,
+            auth_key=agent.settings.moot.ipc_auth or "",
         )
         agent.node.listen(served.delivery.publish)
         async with trio.open_nursery() as nursery:

@@ -8,7 +8,8 @@ from typing import Any, TypeAlias
 
 import pytest
 
-from moot.agent.config.values import Endpoint, Ip, Ips
+from moot.agent.config.syntax import Text
+from moot.agent.config.values import ENDPOINT, IP, IPS, parse_ip
 from moot.gossip.errors import ConfigError
 from moot.gossip.net import interfaces, sockets
 from moot.gossip.net.interfaces import InterfaceAddress, advertised
@@ -81,18 +82,18 @@ HOST = "eth10 10.1.0.2/24, eth1 fd00::2/64, eth1 10.0.0.2/24 default, wg0 fe80::
 @pytest.mark.parametrize(
     ("kind", "text", "expected"),
     [
-        (Ip, '{{ GetInterfaceIP "eth1" }}', "10.0.0.2"),
-        (Ip, "{{- GetInterfaceIP `^wg` -}}", "fd09::2"),
-        (Ip, "{{GetPrivateIP}}", "10.0.0.2"),
-        (Ips, '127.0.0.1 {{ GetInterfaceIP "eth10" }} {{ GetPrivateIP }}', "127.0.0.1 10.1.0.2 10.0.0.2"),
-        (Endpoint, "{{ GetPrivateIP }}:4647", "10.0.0.2:4647"),
-        (Endpoint, '{{ GetInterfaceIP "wg0" }}:4647', "[fd09::2]:4647"),
-        (Endpoint, "[fe80::9%wg0]:4647", "[fe80::9%wg0]:4647"),
+        (IP, '{{ GetInterfaceIP "eth1" }}', "10.0.0.2"),
+        (IP, "{{- GetInterfaceIP `^wg` -}}", "fd09::2"),
+        (IP, "{{GetPrivateIP}}", "10.0.0.2"),
+        (IPS, '127.0.0.1 {{ GetInterfaceIP "eth10" }} {{ GetPrivateIP }}', "127.0.0.1 10.1.0.2 10.0.0.2"),
+        (ENDPOINT, "{{ GetPrivateIP }}:4647", "10.0.0.2:4647"),
+        (ENDPOINT, '{{ GetInterfaceIP "wg0" }}:4647', "[fd09::2]:4647"),
+        (ENDPOINT, "[fe80::9%wg0]:4647", "[fe80::9%wg0]:4647"),
     ],
 )
-def test_templates_are_replaced_by_addresses(configure: Configure, kind: type[str], text: str, expected: str) -> None:
+def test_templates_are_replaced_by_addresses(configure: Configure, kind: Text[Any], text: str, expected: str) -> None:
     configure(HOST)
-    assert kind(text) == expected
+    assert kind.show(kind.parse(text)) == expected
 
 
 @pytest.mark.parametrize(
@@ -109,7 +110,7 @@ def test_templates_are_replaced_by_addresses(configure: Configure, kind: type[st
 def test_an_unusable_template_is_named(configure: Configure, text: str, error: str) -> None:
     configure("eth0 11.0.0.2/24 default")
     with pytest.raises(ValueError, match=error):
-        Ip(text)
+        parse_ip(text)
 
 
 @pytest.mark.parametrize(("records", "expected"), [(["fd00::1"], "fd00::1"), (["fd00::1", "10.0.0.1"], "10.0.0.1")])
@@ -118,7 +119,7 @@ def test_a_name_may_have_only_an_ipv6_address(
 ) -> None:
     results = [(socket.AF_INET6 if ":" in ip else socket.AF_INET, 0, 0, "", (ip, 0)) for ip in records]
     monkeypatch.setattr(socket, "getaddrinfo", lambda *arguments, **options: results)
-    assert Ip("one.test") == expected
+    assert str(parse_ip("one.test")) == expected
 
 
 # ---- sockets
