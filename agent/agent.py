@@ -9,7 +9,6 @@ import resource
 import signal
 import socket
 import time
-import traceback
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from math import inf
 from typing import Final
@@ -40,6 +39,7 @@ from moot.gossip.config import SerfConfig, SwimConfig
 from moot.gossip.counters import Counters, RpcCounters
 from moot.gossip.errors import CommandError, ConfigError, GossipError, LeaveUnderWay
 from moot.gossip.net.disk.thread import DiskThread
+from moot.gossip.net.listeners import DESCRIPTORS_PER_CONNECTION
 from moot.gossip.net.machine import Machine
 from moot.gossip.net.node import Node
 from moot.gossip.net.sockets import Zones, listen_socket
@@ -56,7 +56,7 @@ LEAVE_TIMEOUT: Final = 5.0
 RPC_BACKLOG: Final = 256
 THREADS_MAX: Final = 256
 """Each name without a DNS response occupies a thread, and must not delay the other names."""
-DESCRIPTORS: Final = 4 * max(Limits().connections_max, RpcLimits().connections_max)
+DESCRIPTORS: Final = DESCRIPTORS_PER_CONNECTION * max(Limits().connections_max, RpcLimits().connections_max)
 """How many file descriptors the agent needs. HTTP and RPC may each use a quarter of them."""
 SIGNALS: Final = {signal.SIGINT: "interrupt", signal.SIGTERM: "terminated", signal.SIGHUP: "hangup"}
 
@@ -308,7 +308,7 @@ class Agent:
         if isinstance(error, HandshakeFailed):
             log.warn("TLS handshake failed", client=context, reason=printable(str(error)))
         else:
-            log.error("internal error", request=context, traceback="".join(traceback.format_exception(error)))
+            log.bug(error, request=context)
 
     # ---- for the API handlers (moot.http.agent.ApiAgent)
 
@@ -404,13 +404,15 @@ def increase_file_limit() -> str | None:
     Returns a warning if the system limit is too low.
     """
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if soft in range(DESCRIPTORS):  # otherwise it is sufficient or infinite
-        soft = DESCRIPTORS if hard == resource.RLIM_INFINITY else min(DESCRIPTORS, hard)
-        resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
-    if soft not in range(DESCRIPTORS):
+    if soft == resource.RLIM_INFINITY or soft >= DESCRIPTORS:
         return None
+    raised = DESCRIPTORS if hard == resource.RLIM_INFINITY else min(DESCRIPTORS, hard)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (raised, hard))
+    if raised == DESCRIPTORS:
+        return None
+    connections = raised // DESCRIPTORS_PER_CONNECTION
     return (
-        f"the process can open only {soft} files, so HTTP and RPC are limited to {soft // 4} connections each;"
+        f"the process can open only {raised} files, so HTTP and RPC are limited to {connections} connections each;"
         f" raise the limit with `ulimit -Hn {DESCRIPTORS}`, or LimitNOFILE={DESCRIPTORS} for systemd"
     )
 

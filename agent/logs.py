@@ -10,6 +10,7 @@ next line that is logged says how many repeats were suppressed.
 import json
 import sys
 import time
+import traceback
 from collections import Counter
 from collections.abc import Callable, Mapping
 from types import MappingProxyType
@@ -83,6 +84,10 @@ class Log:
 
     def error(self, text: str, /, **fields: object) -> None:
         self._logs.add("error", self._module, text, fields)
+
+    def bug(self, error: Exception, /, **fields: object) -> None:
+        """Log an unexpected exception with its traceback."""
+        self.error("internal error", **fields, traceback="".join(traceback.format_exception(error)))
 
 
 class Logs:

@@ -11,7 +11,7 @@ bytes again.
 For any input, decoding returns a value or raises WireError in linear time. The C decoder blocks all threads, and
 allocates each array, however deeply nested, as soon as it has read the header. Arrays are therefore limited to
 `ARRAY_MAX` elements, and the decoder must receive at most 64 KiB per call: use `unpack` for the contents of a packet,
-and `Cursor` to split larger input into small objects.
+and `Cursor` to split larger input into small objects. The RPCs have long arrays, and use `unpack_large`.
 """
 
 from collections.abc import Callable, Generator, Mapping, Sequence
@@ -62,9 +62,34 @@ def unpack(data: bytes) -> object:
 
 def unpack_small(data: bytes) -> object:
     """Like `unpack`, but raises LimitExceeded if `data` is longer than `OBJECT_MAX` bytes."""
-    if len(data) > OBJECT_MAX:
-        raise LimitExceeded("size", f"an object above {OBJECT_MAX} bytes")
+    _check_size(len(data), OBJECT_MAX)
     return unpack(data)
+
+
+def _check_size(size: int, size_max: int) -> None:
+    if size > size_max:
+        raise LimitExceeded("size", f"an object above {size_max} bytes")
+
+
+def unpack_large(data: bytes, containers_max: int) -> object:
+    """Decode an object from `Cursor.take_object`, with arrays of any length. Raises WireError.
+
+    The cursor has seen every element that the object declares, so a false length cannot cause a large allocation.
+    But an empty map takes one byte on the wire and 64 in memory, so the number of maps and arrays is limited.
+    """
+    containers = 0
+
+    def count(container: T) -> T:
+        nonlocal containers
+        containers += 1
+        if containers > containers_max:
+            raise LimitExceeded("count", f"an object with more than {containers_max} maps and arrays")
+        return container
+
+    try:
+        return msgpack.unpackb(data, raw=True, max_array_len=len(data), object_hook=count, list_hook=count)
+    except ValueError as error:
+        raise WireError("malformed", str(error) or type(error).__name__) from error
 
 
 def unpack_first(data: bytes) -> tuple[object, bytes]:
@@ -243,7 +268,12 @@ class Cursor:
         """Approximate memory use in bytes: the input, the scanner's copy of it, and the decoded objects."""
         return self.received + self._fed - self._start + self.overhead
 
-    def feed(self, data: bytes) -> None:
+    @property
+    def has_data(self) -> bool:
+        """Whether any input is still unread."""
+        return bool(self._unread)
+
+    def feed(self, data: bytes | bytearray) -> None:
         self._unread += data
         self.received += len(data)
 
@@ -275,10 +305,24 @@ class Cursor:
     def value(self) -> Slices[object]:
         """Decode the next object, of at most `OBJECT_MAX` bytes."""
         for _ in self._scan(self._scanner.skip):
-            if self._fed - self._start > OBJECT_MAX:
-                raise LimitExceeded("size", f"an object above {OBJECT_MAX} bytes")
+            _check_size(self._fed - self._start, OBJECT_MAX)
             yield
         return unpack_small(self._take_scanned())
+
+    def take_object(self, size_max: int) -> bytes | None:
+        """The next object, still encoded, or None until `feed` has supplied all of it.
+
+        Raises LimitExceeded as soon as it is longer than `size_max` bytes. This method does not yield to other tasks,
+        so feed small pieces, and call it after each one.
+        """
+        self.needs_data = False
+        for _ in self._scan(self._scanner.skip):
+            _check_size(self._fed - self._start, size_max)
+            if self.needs_data:
+                return None
+        data = self._take_scanned()
+        _check_size(len(data), size_max)
+        return data
 
     def byte_string(self) -> Slices[bytes]:
         """Decode a byte string of any length."""

@@ -7,9 +7,8 @@ a time, every buffer has a limit, and every wait for the client has a deadline.
 import contextlib
 import math
 import os
-import resource
+import socket
 import ssl
-from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Final, Literal
@@ -17,8 +16,8 @@ from typing import Final, Literal
 import trio
 from msgspec import Struct
 
+from moot.gossip.net.listeners import OpenConnections, connections_allowed, serve_clients
 from moot.gossip.net.sockets import listen_socket
-from moot.gossip.net.transport import to_address
 from moot.gossip.record import Address
 from moot.http.messages import (
     HttpError,
@@ -109,8 +108,8 @@ class HttpServer:
         self.streams: dict[trio.CancelScope, str] = {}
         """Streams in progress, with the IPs of their clients."""
         self.connections: set[HttpConnection] = set()
-        self._per_client = Counter[str]()
-        self._listeners: list[trio.SocketListener] = []
+        self._per_client = OpenConnections()
+        self._listeners: list[socket.socket] = []
         self._accepting = trio.CancelScope()
         self._nursery: trio.Nursery | None = None
         self._finished = trio.Event()
@@ -121,10 +120,10 @@ class HttpServer:
         try:
             for host, port in addresses:
                 sock = listen_socket(host, port, BACKLOG)
-                self._listeners.append(trio.SocketListener(trio.socket.from_stdlib_socket(sock)))
+                self._listeners.append(sock)
                 bound.append(Address.parse(host, sock.getsockname()[1]))
         except OSError:
-            await self._close_listeners()
+            self._close_listeners()
             raise
         return bound
 
@@ -134,7 +133,7 @@ class HttpServer:
             async with trio.open_nursery() as self._nursery:
                 with self._accepting:
                     task_status.started()
-                    await trio.serve_listeners(self._accept, self._listeners, handler_nursery=self._nursery)
+                    await serve_clients(self._listeners, self._serve_client, self._report_bug, self._nursery)
         finally:
             self._finished.set()
 
@@ -148,55 +147,47 @@ class HttpServer:
         for scope in self.streams:
             scope.cancel()
         if self._nursery is None:
-            await self._close_listeners()
+            self._close_listeners()
             return
         self._nursery.cancel_scope.deadline = trio.current_time() + self.limits.stop_timeout
         await self._finished.wait()
 
-    async def _close_listeners(self) -> None:
+    def _close_listeners(self) -> None:
         for listener in self._listeners:
-            await listener.aclose()
+            listener.close()
         self._listeners.clear()
 
-    async def _accept(self, stream: trio.SocketStream) -> None:
-        """Serve a connection; trio closes it afterwards."""
+    async def _serve_client(self, stream: trio.SocketStream, client: Address) -> None:
         self.counters.connections += 1
-        try:
-            client = to_address(*stream.socket.getpeername()[:2]).host
-        except OSError:  # the client has disconnected already
-            return
-        connection = HttpConnection(self, stream, client)
-        per_client_max = self.limits.connections_per_client_max
-        if 0 < per_client_max <= self._per_client[client]:
+        connection = HttpConnection(self, stream, client.host)
+        if self._per_client.has_reached(client.host, self.limits.connections_per_client_max):
             await connection.refuse(429)
             return
         if not self._has_room():
             await connection.refuse(503)
             return
         self.connections.add(connection)
-        self._per_client[client] += 1
         try:
-            await connection.run()
-        except Exception as error:  # a bug closes this connection but must not crash the agent
-            self.report_fault(f"connection of {client}", error)
+            with self._per_client.counted(client.host):
+                await connection.run()
         finally:
             self.connections.discard(connection)
-            self._per_client[client] -= 1
-            if not self._per_client[client]:
-                del self._per_client[client]
+
+    def _report_bug(self, client: Address, error: Exception) -> None:
+        self.report_fault(f"connection of {client.host}", error)
 
     def _has_room(self) -> bool:
         """Whether there is room for another connection, after closing idle or slow ones if necessary.
 
         Clients with the most connections lose theirs first, starting with the connection that has waited longest.
         """
-        descriptors, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-        if len(self.connections) < min(self.limits.connections_max, max(1, descriptors // 4)):
+        if len(self.connections) < connections_allowed(self.limits.connections_max):
             return True
         slow_since = trio.current_time() - self.limits.slow_after
         waiting = [other for other in self.connections if other.phase in ("idle", "receiving")]
         waiting += [other for other in self.connections if other.phase == "sending" and other.since <= slow_since]
-        waiting.sort(key=lambda other: (other.phase == "sending", -self._per_client[other.client], other.since))
+        count_of = self._per_client.count_of
+        waiting.sort(key=lambda other: (other.phase == "sending", -count_of(other.client), other.since))
         closed = waiting[:SHED_BATCH]
         for connection in closed:
             connection.scope.cancel()

@@ -5,7 +5,6 @@ Nomad itself. As in that sample, some durations are nanoseconds and others are s
 appear as disabled. Secrets are never included.
 """
 
-import functools
 import os
 import platform
 import time
@@ -13,10 +12,9 @@ from collections import Counter
 from dataclasses import fields
 from typing import TYPE_CHECKING, Final
 
-import trio
-
 from moot import __version__
 from moot.agent.config import Config
+from moot.agent.go_formats import runtime
 from moot.gossip.counters import Counters
 from moot.gossip.durations import go_duration
 
@@ -178,20 +176,6 @@ def startup_banner(agent: "Agent") -> dict[str, str]:
             "Snapshot": node.settings.snapshot,
         }
     return {title: str(value) for title, value in facts.items() if value}
-
-
-_cpu_count = functools.cache(os.cpu_count)  # cached because it reads a file and clients poll the statistics
-
-
-def runtime() -> dict[str, str]:
-    """Process statistics for the HTTP API and Serf's RPC. `goroutines` is the number of trio tasks."""
-    machine = platform.machine()
-    return {
-        "arch": {"x86_64": "amd64", "aarch64": "arm64", "i686": "386"}.get(machine, machine),
-        "cpu_count": str(_cpu_count() or 1),
-        "goroutines": str(trio.lowlevel.current_statistics().tasks_living),
-        "max_procs": str(len(os.sched_getaffinity(0))),
-    }
 
 
 def statistics(agent: "Agent") -> dict[str, dict[str, str]]:

@@ -11,7 +11,6 @@ from typing import Final
 import trio
 from msgspec import Struct
 
-from moot.agent.serf_rpc.protocol import ObjectReader
 from moot.gossip import pack
 from moot.gossip.errors import LimitExceeded
 
@@ -48,7 +47,8 @@ class MessageReader:
 
     def __init__(self, stream: trio.abc.ReceiveStream, size_max: int) -> None:
         self._stream = stream
-        self._objects = ObjectReader(size_max)
+        self._size_max = size_max
+        self._cursor = pack.Cursor(waits=True)
         self.first = b""
         """The first bytes received, used to recognize a peer that speaks another protocol."""
 
@@ -65,10 +65,10 @@ class MessageReader:
         return header, body
 
     async def _read_object(self) -> bytes | None:
-        while (found := self._objects.take()) is None:
+        while (found := self._cursor.take_object(self._size_max)) is None:
             data = await self._stream.receive_some(RECEIVE_BYTES)
             if not data:
                 return None
             self.first = self.first or bytes(data[:HEADER_MAX])
-            self._objects.feed(data)
+            self._cursor.feed(data)
         return found

@@ -9,10 +9,10 @@ import msgspec
 import trio
 
 from moot.agent.nomad_rpc import Header, MessageReader, Mode, encode_request
-from moot.agent.serf_rpc.protocol import decode
 from moot.gossip.errors import WireError
 from moot.gossip.net.sockets import Zones
 from moot.gossip.net.streams import wrong_port
+from moot.gossip.pack import unpack_large
 from moot.gossip.record import Address
 from moot.http.errors import PERMISSION_DENIED, TOKEN_NOT_FOUND, AccessDenied, ServerError
 from moot.http.handlers.agent_api import MembersResponse
@@ -141,7 +141,7 @@ class NomadRpcClient:
 def decode_result(body: bytes, kind: type[T]) -> T:
     """Decode a result as `kind`. Raises WireError if it has a different type."""
     try:
-        value = _decode_strings(decode(body, CONTAINERS_MAX))
+        value = _decode_strings(unpack_large(body, CONTAINERS_MAX))
         result = msgspec.convert([] if value is None else value, kind)  # Go sends an empty list as nil
     except msgspec.ValidationError as error:
         raise WireError("field", str(error)) from None

@@ -1,29 +1,26 @@
 """Serves Nomad's RPC to client agents and to the servers of other regions."""
 
-import resource
 import socket
 import ssl
-import traceback
-from collections import Counter
 from typing import Final
 
 import msgspec
 import trio
 from msgspec import Struct
 
+from moot.agent.go_formats import rpc_member
 from moot.agent.logs import Log
 from moot.agent.nomad_rpc import EMPTY, HEADER_MAX, Header, MessageReader, Mode
 from moot.gossip import pack
 from moot.gossip.counters import RpcCounters
 from moot.gossip.errors import CommandError, WireError
+from moot.gossip.net.listeners import OpenConnections, connections_allowed, serve_clients
 from moot.gossip.net.streams import RPC, refuse_protocol
-from moot.gossip.net.transport import to_address
 from moot.gossip.record import Address
-from moot.gossip.serf.members import SerfMember
 from moot.http.agent import ApiAgent
 from moot.http.app import check_token
 from moot.http.errors import AccessDenied, ServerError
-from moot.http.handlers.agent_api import NO_PATH, MemberInfo, MembersResponse, Regions
+from moot.http.handlers.agent_api import NO_PATH, MembersResponse, Regions
 
 REQUEST_MAX: Final = 16 * 1024
 """Maximum size of a request's arguments in bytes. Real requests need a few hundred."""
@@ -67,10 +64,7 @@ class NomadRpcServer:
         self._agent = agent
         self._log = log
         self._limits = limits or RpcLimits()
-        descriptors, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-        self._connections_max = min(self._limits.connections_max, max(1, descriptors // 4))
-        self._connections = Counter[str]()
-        """Open connections by IP."""
+        self._connections = OpenConnections()
         self._forwards = trio.CapacityLimiter(FORWARDS_MAX)
         self._regions = Regions(agent)
         self._members = b""
@@ -78,33 +72,25 @@ class NomadRpcServer:
 
     async def serve(self) -> None:
         """Serve clients until cancelled."""
-        listener = trio.SocketListener(trio.socket.from_stdlib_socket(self._listener))
-        await trio.serve_listeners(self._accept, [listener])
+        await serve_clients([self._listener], self._serve_client, self._report_bug)
 
-    async def _accept(self, stream: trio.SocketStream) -> None:
-        """Serve one connection; the caller closes it."""
-        try:
-            ip = to_address(*stream.socket.getpeername()[:2]).host
-        except OSError:  # the client has disconnected already
-            return
-        per_client = self._limits.connections_per_client_max
-        if self._connections.total() >= self._connections_max or 0 < per_client <= self._connections[ip]:
+    async def _serve_client(self, stream: trio.SocketStream, client: Address) -> None:
+        ip = client.host
+        is_full = self._connections.total >= connections_allowed(self._limits.connections_max)
+        if is_full or self._connections.has_reached(ip, self._limits.connections_per_client_max):
             self._refuse(ip, "too many connections")
             return
         self.counters.connections += 1
-        self._connections[ip] += 1
         try:
-            await self._serve(stream)
+            with self._connections.counted(ip):
+                await self._serve(stream)
         except (OSError, trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError) as error:
             self._log.debug("connection ended", client=ip, reason=type(error).__name__)
         except WireError as error:
             self._refuse(ip, str(error))
-        except Exception as error:  # a bug should close this connection, not crash the agent
-            self._log.error("internal error", client=ip, traceback="".join(traceback.format_exception(error)))
-        finally:
-            self._connections[ip] -= 1
-            if not self._connections[ip]:
-                del self._connections[ip]
+
+    def _report_bug(self, client: Address, error: Exception) -> None:
+        self._log.bug(error, client=client.host)
 
     def _refuse(self, ip: str, reason: str) -> None:
         self.counters.connections_refused += 1
@@ -186,8 +172,3 @@ class NomadRpcServer:
             response = msgspec.to_builtins(MembersResponse.of(self._agent.identity, []))
             self._members = pack.pack(response | {"Members": [rpc_member(member) for member in members]})
         return self._members
-
-
-def rpc_member(member: SerfMember) -> dict[str, object]:
-    """Format a member for Nomad's and Serf's RPC. Unlike in the HTTP API, the IP address is raw bytes."""
-    return {**msgspec.to_builtins(MemberInfo.of(member)), "Addr": member.address.ip}

@@ -8,24 +8,28 @@ from typing import Final
 
 from msgspec import Struct
 
-from moot.agent.serf_rpc.protocol import (
-    AUTH_REQUIRED,
-    FEED_MAX,
-    VERSION,
-    WITH_BODY,
-    ObjectReader,
-    decode,
-    fields_of,
-    texts_of,
-)
+from moot.agent.serf_rpc.protocol import AUTH_REQUIRED, VERSION, WITH_BODY, fields_of
 from moot.gossip.errors import GossipError, WireError
-from moot.gossip.pack import Fields, list_of, octets, pack_typed, text, text_of, u16, u64
+from moot.gossip.pack import (
+    Cursor,
+    Fields,
+    list_of,
+    octets,
+    pack_typed,
+    text,
+    text_map_of,
+    text_of,
+    u16,
+    u64,
+    unpack_large,
+)
 from moot.gossip.record import Address
 
 TIMEOUT: Final = 120.0
 OBJECT_MAX: Final = 64 * 1024 * 1024
 """Maximum size of a response in bytes. Each member takes about 300."""
 CONTAINERS_MAX: Final = 1 << 20
+RECEIVE_BYTES: Final = 64 * 1024
 BACKLOG_MAX: Final = 1 << 16
 """Maximum number of stream records buffered while the client waits for something else."""
 
@@ -78,7 +82,7 @@ class RpcClient:
     def __init__(self, address: str, auth_key: str = "", *, timeout: float = TIMEOUT) -> None:
         host, _, port = address.rpartition(":")
         self._seq = 0
-        self._objects = ObjectReader(OBJECT_MAX)
+        self._cursor = Cursor(waits=True)
         self._records: dict[int, deque[Fields]] = {}
         """The unread records of each open stream, by Seq."""
         self._socket = socket.create_connection((host.strip("[]"), int(port)), timeout)
@@ -122,7 +126,7 @@ class RpcClient:
 
     def stats(self) -> dict[str, dict[str, str]]:
         """The agent's statistics, grouped by section."""
-        return {text_of(title): texts_of(section) for title, section in self.call("stats").items()}
+        return {text_of(title): text_map_of(section) for title, section in self.call("stats").items()}
 
     def events(self, filters: str = "*") -> Iterator[RpcEvent]:
         """Stream new events, with no timeout. `filters` uses Serf's syntax, such as `member-join,user:deploy`."""
@@ -173,15 +177,15 @@ class RpcClient:
             records.append(self._read())
 
     def _read(self) -> Fields:
-        while (data := self._objects.take()) is None:
+        while (data := self._cursor.take_object(OBJECT_MAX)) is None:
             try:
-                received = self._socket.recv(FEED_MAX)
+                received = self._socket.recv(RECEIVE_BYTES)
             except OSError as error:
                 raise RpcClosed(f"no response from the agent: {error}") from error
             if not received:
                 raise RpcClosed("the agent closed the connection")
-            self._objects.feed(received)
-        return fields_of(decode(data, CONTAINERS_MAX))
+            self._cursor.feed(received)
+        return fields_of(unpack_large(data, CONTAINERS_MAX))
 
 
 def _members(fields: Fields) -> list[RpcMember]:
@@ -194,7 +198,7 @@ def _member(value: object) -> RpcMember:
         text(fields, b"Name"),
         Address(octets(fields, b"Addr"), u16(fields, b"Port")),
         text(fields, b"Status"),
-        texts_of(fields.get(b"Tags")),
+        text_map_of(fields.get(b"Tags")),
     )
 
 

@@ -6,8 +6,8 @@ from typing import Final
 
 import trio
 
-from moot.agent.serf_rpc.protocol import ObjectReader, decode, fields_of
-from moot.gossip.pack import Fields
+from moot.agent.serf_rpc.protocol import fields_of
+from moot.gossip.pack import Cursor, Fields, unpack_large
 
 REQUEST_MAX: Final = 64 * 1024
 """Maximum size in bytes of a request's header or arguments. This is well above the size limit for user events."""
@@ -32,27 +32,27 @@ class RpcConnection:
 
     def __init__(self, stream: trio.abc.HalfCloseableStream) -> None:
         self._stream = stream
-        self._objects = ObjectReader(REQUEST_MAX)
+        self._cursor = Cursor(waits=True)
         self._outgoing, self._to_write = trio.open_memory_channel[Iterable[bytes]](0)
 
     async def read_header(self) -> Fields:
         """Wait indefinitely for the next request, and read its header. Raises the same errors as `read`."""
-        if not self._objects.has_data:
+        if not self._cursor.has_data:
             await self._receive()
         return await self.read()
 
     async def read(self) -> Fields:
         """Read the next map. Raises EndOfChannel at EOF, or WireError, TooSlowError or BrokenResourceError."""
         with trio.fail_after(REQUEST_TIMEOUT):
-            while (data := self._objects.take()) is None:
+            while (data := self._cursor.take_object(REQUEST_MAX)) is None:
                 await self._receive()
-        return fields_of(decode(data, CONTAINERS_MAX))
+        return fields_of(unpack_large(data, CONTAINERS_MAX))
 
     async def _receive(self) -> None:
         data = await self._stream.receive_some(RECEIVE_BYTES)
         if not data:
             raise trio.EndOfChannel
-        self._objects.feed(data)
+        self._cursor.feed(data)
 
     async def send(self, parts: Iterable[bytes]) -> None:
         """Queue the parts for writing, with no other data in between. Returns before they are written.

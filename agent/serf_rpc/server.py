@@ -4,12 +4,12 @@ The protocol has no TLS, so listen on a loopback address or set an authenticatio
 """
 
 import socket
-import traceback
 from typing import Final
 
 import trio
 
 from moot.agent.serf_rpc.session import ServedAgent, Session
+from moot.gossip.net.listeners import serve_clients
 from moot.gossip.net.sockets import listen_socket
 from moot.gossip.net.transport import to_address
 from moot.gossip.record import Address
@@ -29,38 +29,36 @@ class RpcServer:
 
     def __init__(self, agent: ServedAgent) -> None:
         self._agent = agent
-        self._listeners: list[trio.SocketListener] = []
+        self._listeners: list[socket.socket] = []
         self.open_count = 0
         """The number of open connections."""
 
     async def listen(self, host: str, port: int) -> Address:
         """Bind and return the address. Port 0 selects a free port. Raises OSError."""
         sock = listen_socket(host, port)
-        self._listeners = [trio.SocketListener(trio.socket.from_stdlib_socket(sock))]
+        self._listeners = [sock]
         return to_address(host, sock.getsockname()[1])
 
     async def serve(self) -> None:
         """Serve clients until cancelled, which closes all connections."""
-        await trio.serve_listeners(self._serve, self._listeners)
+        await serve_clients(self._listeners, self._serve_client, self._report_bug)
 
-    async def _serve(self, stream: trio.SocketStream) -> None:
-        """Serve one client; the caller closes the connection."""
-        log, counters = self._agent.log, self._agent.counters
+    async def _serve_client(self, stream: trio.SocketStream, client: Address) -> None:
         try:
-            client = str(to_address(*stream.socket.getpeername()[:2]))
             for level, option, value in KEEPALIVE:
                 stream.setsockopt(level, option, value)
         except OSError:  # the client has disconnected already
             return
         if self.open_count >= CONNECTIONS_MAX:
-            counters.connections_refused += 1
-            log.warn("too many clients, connection closed", client=client)
+            self._agent.counters.connections_refused += 1
+            self._agent.log.warn("too many clients, connection closed", client=client)
             return
-        counters.connections += 1
+        self._agent.counters.connections += 1
         self.open_count += 1
         try:
-            await Session(stream, self._agent, client).run()
-        except Exception as error:  # a bug should close this connection, not crash the agent
-            log.error("internal error", client=client, traceback="".join(traceback.format_exception(error)))
+            await Session(stream, self._agent, str(client)).run()
         finally:
             self.open_count -= 1
+
+    def _report_bug(self, client: Address, error: Exception) -> None:
+        self._agent.log.bug(error, client=client)

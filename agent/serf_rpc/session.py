@@ -18,19 +18,18 @@ from typing import Final, TypeAlias, TypeVar
 import msgpack
 import trio
 
-from moot.agent.config.description import runtime
 from moot.agent.event_handlers import Delivery, Event, EventFilter, parse_filter
+from moot.agent.go_formats import rpc_member, runtime
 from moot.agent.logs import Log, Logs
-from moot.agent.nomad_rpc.server import rpc_member
 from moot.agent.serf_rpc.connection import RpcConnection
-from moot.agent.serf_rpc.protocol import AUTH_REQUIRED, COMMANDS, KEY_COMMANDS, VERSION, WITHOUT_ARGUMENTS, texts_of
+from moot.agent.serf_rpc.protocol import AUTH_REQUIRED, COMMANDS, KEY_COMMANDS, VERSION, WITHOUT_ARGUMENTS
 from moot.gossip import expressions
 from moot.gossip.counters import RpcCounters
 from moot.gossip.errors import CommandError, ConfigError, WireError
 from moot.gossip.expressions import ExpressionError
 from moot.gossip.net.event_feed import Reply
 from moot.gossip.net.node import Node
-from moot.gossip.pack import Fields, flag, i64, list_of, octets, pack_typed, text, text_of, u8, u64
+from moot.gossip.pack import Fields, flag, i64, list_of, octets, pack_typed, text, text_map_of, text_of, u8, u64
 from moot.gossip.serf.events import KeyReport, MemberEvents, QueryAnswered, QueryReceived, UserEventReceived
 from moot.gossip.serf.members import SerfMember
 from moot.gossip.serf.messages import Coordinate, QueryParams
@@ -219,7 +218,7 @@ class Session:
             case "tags":
                 removed = list_of(arguments.get(b"DeleteTags"), text_of)
                 kept = {name: value for name, value in node.tags.items() if name not in removed}
-                await self._agent.set_tags(kept | texts_of(arguments.get(b"Tags")))
+                await self._agent.set_tags(kept | text_map_of(arguments.get(b"Tags")))
             case "event":
                 coalesce = flag(arguments, b"Coalesce")
                 node.user_event(text(arguments, b"Name"), octets(arguments, b"Payload"), coalesce=coalesce)
@@ -264,7 +263,7 @@ class Session:
 
     async def _find_members(self, arguments: Fields) -> list[SerfMember]:
         """Return the members that match the request's regular expressions, or all members if it has none."""
-        tags = texts_of(arguments.get(b"Tags"))
+        tags = text_map_of(arguments.get(b"Tags"))
         name, status = text(arguments, b"Name"), text(arguments, b"Status")
         try:
             expressions.check_cost((name, status, *tags.values()))
@@ -388,7 +387,7 @@ def _event_filter(arguments: Fields) -> EventFilter:
 
 
 def _query_params(arguments: Fields) -> QueryParams:
-    nodes, tags = list_of(arguments.get(b"FilterNodes"), text_of), texts_of(arguments.get(b"FilterTags"))
+    nodes, tags = list_of(arguments.get(b"FilterNodes"), text_of), text_map_of(arguments.get(b"FilterTags"))
     ack, relay_factor = flag(arguments, b"RequestAck"), u8(arguments, b"RelayFactor")
     name, payload, timeout = text(arguments, b"Name"), octets(arguments, b"Payload"), i64(arguments, b"Timeout") / 1e9
     return QueryParams(name, payload, nodes, tags, ack, relay_factor, timeout)

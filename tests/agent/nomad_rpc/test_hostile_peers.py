@@ -122,7 +122,7 @@ async def test_a_large_result_is_not_copied_for_clients_that_do_not_read_it() ->
             await until(lambda: server.rpc.counters.requests["Status.Members"] == 30)
             await trio.testing.wait_all_tasks_blocked()
         assert server.backend.fake.members_calls == 1
-        await until(lambda: not server.rpc.counters.errors and server.rpc._connections.total() == 0)
+        await until(lambda: not server.rpc.counters.errors and server.rpc._connections.total == 0)
         for stream in streams:
             await stream.aclose()
 

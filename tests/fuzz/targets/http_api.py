@@ -12,7 +12,7 @@ import trio
 from moot.agent.agent import Agent
 from moot.http.routes import build_app
 from tests.fuzz import inputs, mutations
-from tests.fuzz.agent import KEY, TOKEN, Options, ScriptedStream, gossip_seed, run_agent
+from tests.fuzz.agent import CLIENT, KEY, TOKEN, Options, ScriptedStream, gossip_seed, run_agent
 from tests.http.fakes import dev_agent
 from tests.http.test_examples import EXAMPLE, PAGE
 from tests.support.vectors import load
@@ -60,7 +60,7 @@ def check(data: bytes) -> None:
 
 async def _exchange(agent: Agent, segments: list[bytes]) -> bytes:
     stream = ScriptedStream(segments)
-    await agent.server._accept(cast(trio.SocketStream, stream))
+    await agent.server._serve_client(cast(trio.SocketStream, stream), CLIENT)
     return bytes(stream.received)
 
 

@@ -18,7 +18,7 @@ from moot.http.errors import PERMISSION_DENIED, ServerError
 from moot.http.handlers.agent_api import MembersResponse, Regions
 from tests.agent.nomad_rpc.test_recorded import ANSWERS, PLAIN
 from tests.fuzz import inputs, mutations
-from tests.fuzz.agent import TOKEN, Options, ScriptedStream, gossip_seed, run_agent
+from tests.fuzz.agent import CLIENT, TOKEN, Options, ScriptedStream, gossip_seed, run_agent
 from tests.http.fakes import server_tags
 from tests.support.rpc import unpack_all
 
@@ -50,7 +50,7 @@ def check(data: bytes) -> None:
 async def _exchange(agent: Agent, requests: bytes) -> bytes:
     stream = ScriptedStream([requests])
     assert agent.rpc_server is not None
-    await agent.rpc_server._accept(cast(trio.SocketStream, stream))
+    await agent.rpc_server._serve_client(cast(trio.SocketStream, stream), CLIENT)
     return bytes(stream.received)
 
 

@@ -10,8 +10,9 @@ from contextlib import closing
 from enum import StrEnum
 from typing import Any
 
-from moot.agent.serf_rpc.client import OBJECT_MAX, RpcClient, RpcMember
-from moot.agent.serf_rpc.protocol import VERSION, ObjectReader
+from moot.agent.serf_rpc.client import RpcClient, RpcMember
+from moot.agent.serf_rpc.protocol import VERSION
+from moot.gossip.pack import Cursor
 from tests.support.networks.hosts import Host, NetworkError
 from tests.support.processes import GOSSIP_PORT, HTTP_PORT, MOOT, SERF_RPC_PORT, TIMEOUT, within
 
@@ -36,7 +37,7 @@ class _ConnectedRpcClient(RpcClient):
 
     def __init__(self, connection: socket.socket) -> None:
         self._seq = 0
-        self._objects = ObjectReader(OBJECT_MAX)
+        self._cursor = Cursor(waits=True)
         self._records = {}
         self._socket = connection
         self.call("handshake", Version=VERSION)

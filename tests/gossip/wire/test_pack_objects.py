@@ -5,19 +5,21 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from moot.agent.serf_rpc.protocol import ObjectReader, decode
 from moot.gossip.errors import LimitExceeded, WireError
+from moot.gossip.pack import Cursor, unpack_large
 
 
 def split(data: bytes, sizes: list[int]) -> tuple[list[bytes], bool]:
     """The objects in data that arrives in pieces, and whether it ends in an error."""
-    reader, taken, sizes = ObjectReader(100_000), [], list(sizes)
+    cursor = Cursor(waits=True)
+    taken = []
+    sizes = list(sizes)
     while data:
         size = sizes.pop() if sizes else len(data)
-        reader.feed(data[:size])
+        cursor.feed(data[:size])
         data = data[size:]
         try:
-            while (found := reader.take()) is not None:
+            while (found := cursor.take_object(100_000)) is not None:
                 taken.append(found)
         except WireError:
             return taken, True
@@ -32,14 +34,14 @@ def test_any_bytes_are_objects_or_an_error(data: bytes, sizes: list[int]) -> Non
 def test_an_object_above_the_limit_is_refused_complete_or_not() -> None:
     whole = msgpack.packb(bytes(2000))
     for size in (1500, len(whole)):
-        reader = ObjectReader(1000)
-        reader.feed(whole[:size])
+        cursor = Cursor(waits=True)
+        cursor.feed(whole[:size])
         with pytest.raises(LimitExceeded):
-            reader.take()
+            cursor.take_object(1000)
 
 
 def test_many_empty_containers_are_refused() -> None:
-    assert decode(msgpack.packb([[]] * 9), 10) == [[]] * 9
+    assert unpack_large(msgpack.packb([[]] * 9), 10) == [[]] * 9
     for empty in (b"\x90", b"\x80"):
         with pytest.raises(LimitExceeded):
-            decode(b"\x9a" + empty * 10, 10)
+            unpack_large(b"\x9a" + empty * 10, 10)
