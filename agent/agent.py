@@ -5,20 +5,20 @@ As in Nomad, the exit code is 0 after a graceful leave, and 1 otherwise.
 
 import contextlib
 import os
-import resource
+import platform
 import signal
 import socket
 import time
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
-from math import inf
 from typing import Final
 
 import trio
 
+from moot import __version__
 from moot.agent.client_mode import ClientMode
 from moot.agent.config import Config
 from moot.agent.config.advice import warnings
-from moot.agent.config.description import nomad_config, startup_banner, statistics, summary
+from moot.agent.config.description import ServiceAddresses, flatten_counters, nomad_config, startup_banner
 from moot.agent.config.identity import (
     advertised_address,
     clean_directory,
@@ -28,27 +28,27 @@ from moot.agent.config.identity import (
     node_id,
 )
 from moot.agent.config.keys import apply_reloadable
-from moot.agent.config.settings import LimitsBlock
+from moot.agent.config.limits import http_limits, increase_file_limit, rpc_limits
 from moot.agent.config.tls import TlsContexts, build_contexts
+from moot.agent.go_formats import runtime
 from moot.agent.joining import retry_join_policy
 from moot.agent.logs import Logs
 from moot.agent.nomad_rpc.client import NomadRpcClient
-from moot.agent.nomad_rpc.server import NomadRpcServer, RpcLimits
+from moot.agent.nomad_rpc.server import NomadRpcServer
 from moot.agent.pool_member import PoolMember
 from moot.gossip.config import SerfConfig, SwimConfig
 from moot.gossip.counters import Counters, RpcCounters
 from moot.gossip.errors import CommandError, ConfigError, GossipError, LeaveUnderWay
 from moot.gossip.net.disk.thread import DiskThread
-from moot.gossip.net.listeners import DESCRIPTORS_PER_CONNECTION
 from moot.gossip.net.machine import Machine
 from moot.gossip.net.node import Node
 from moot.gossip.net.sockets import Zones, listen_socket
 from moot.gossip.record import Address
 from moot.gossip.text import printable
-from moot.http.agent import Identity
+from moot.http.agent import ApiSettings, Identity
 from moot.http.app import configured_headers
 from moot.http.routes import build_app
-from moot.http.server import HttpServer, Limits
+from moot.http.server import HttpServer
 from moot.http.tls import HandshakeFailed
 
 LEAVE_TIMEOUT: Final = 5.0
@@ -56,8 +56,6 @@ LEAVE_TIMEOUT: Final = 5.0
 RPC_BACKLOG: Final = 256
 THREADS_MAX: Final = 256
 """Each name without a DNS response occupies a thread, and must not delay the other names."""
-DESCRIPTORS: Final = DESCRIPTORS_PER_CONNECTION * max(Limits().connections_max, RpcLimits().connections_max)
-"""How many file descriptors the agent needs. HTTP and RPC may each use a quarter of them."""
 SIGNALS: Final = {signal.SIGINT: "interrupt", signal.SIGTERM: "terminated", signal.SIGHUP: "hangup"}
 
 
@@ -81,8 +79,6 @@ class Agent:
     ) -> None:
         self.settings = settings
         self.logs = logs
-        self.follow_log = logs.follow
-        self.log_lines = logs.written
         self._log = logs.logger("agent")
         self._reread = reread
         self._tls = self._read_tls(settings)
@@ -117,7 +113,7 @@ class Agent:
         self._app = build_app(self, logs.logger("http").debug)
         self.server = HttpServer(self._app, report=self._log_http_error)
         self._configure_http_and_tls()
-        self.started_at = time.monotonic()
+        self._started_at = time.monotonic()
         self._serving = trio.Event()
         self._reloading = trio.Lock()
         self._disk = DiskThread()
@@ -127,12 +123,14 @@ class Agent:
 
     def _client_mode(self) -> ClientMode:
         """Create the client role. If the agent is also a server, the server list defaults to the agent itself."""
-        settings, log = self.settings, self.logs.logger("nomad.client")
-        servers = (*settings.client.servers, *settings.client.retry_join)
-        self._is_own_client = settings.server.enabled and not servers
-        if self._is_own_client:
-            servers = (str(self.rpc_address),)
-        return ClientMode(servers, region=settings.region, node_id=self.node_id, rpc=self.rpc, log=log)
+        settings = self.settings
+        servers = [*settings.client.servers, *settings.client.retry_join]
+        node = None
+        if self.member is not None and not servers:
+            servers = [str(self.rpc_address)]
+            node = self.member.node
+        log = self.logs.logger("nomad.client")
+        return ClientMode(servers, region=settings.region, node_id=self.node_id, rpc=self.rpc, log=log, node=node)
 
     async def run(self) -> int:
         """Run until the agent is stopped, leaves or fails. Returns the exit code. Raises GossipError at startup."""
@@ -185,8 +183,6 @@ class Agent:
         try:
             if member is not None:
                 await member.start(nursery, scripts)
-                if self.client is not None and self._is_own_client and self.settings.in_nomad_pool:
-                    self.client.follow(member.node)
             await self._listen_http()
             await nursery.start(self.server.serve)
             if self.rpc_server is not None:
@@ -292,7 +288,6 @@ class Agent:
 
     def _configure_http_and_tls(self) -> None:
         settings = self.settings
-        self.api = settings.api
         self._app.headers = configured_headers(settings.http_api_response_headers)
         self._app.hosts = http_names(settings)
         self.server.limits = http_limits(settings.limits)
@@ -311,6 +306,10 @@ class Agent:
             log.bug(error, request=context)
 
     # ---- for the API handlers (moot.http.agent.ApiAgent)
+
+    @property
+    def api(self) -> ApiSettings:
+        return self.settings.api
 
     @property
     def pool(self) -> PoolMember:
@@ -337,9 +336,61 @@ class Agent:
     def dropped_log_lines(self) -> int:
         return self.logs.dropped
 
-    stats = statistics
-    nomad_config = nomad_config
-    summary = summary
+    @property
+    def log_lines(self) -> Mapping[str, int]:
+        return self.logs.written
+
+    def follow_log(self, sink: Callable[[str], None], *, level: str, as_json: bool) -> Callable[[], None]:
+        return self.logs.follow(sink, level=level, as_json=as_json)
+
+    def stats(self) -> dict[str, dict[str, str]]:
+        """The `stats` object of /v1/agent/self. `runtime.version` is the Python version."""
+        sections = {}
+        if self.member is not None:
+            sections["serf"] = self.member.node.stats()
+        if self.client is not None:
+            sections["client"] = self.client.stats()
+        sections["runtime"] = {
+            **runtime(),
+            "kernel.name": platform.system().lower(),
+            "version": platform.python_version(),
+        }
+        return sections
+
+    def nomad_config(self) -> dict[str, object]:
+        """The `config` object of /v1/agent/self."""
+        return nomad_config(self.settings, self._addresses(), self._own_node)
+
+    def summary(self) -> dict[str, object]:
+        """The part of /v1/moot/agent that comes from the settings and the node."""
+        node = self._own_node
+        lost = self.member.address_watch.lost() if self.member else None
+        return {
+            "counters": flatten_counters(node.counters) if node else {},
+            "encrypted": node is not None and node.encrypted,
+            "gossip_address": str(node.address) if node else "",
+            "http_addresses": list(map(str, self.http)),
+            "join_errors": self.member.joining.errors if self.member else {},
+            "label": self.settings.moot.label,
+            "lost_address": lost.host if lost else "",
+            "pid": os.getpid(),
+            "profile": self.settings.moot.profile,
+            "uptime": round(time.monotonic() - self._started_at, 3),
+            "version": __version__,
+        }
+
+    @property
+    def _own_node(self) -> Node | None:
+        return self.member.node if self.member else None
+
+    def _addresses(self) -> ServiceAddresses:
+        return ServiceAddresses(
+            http=self.http,
+            http_advertised=self.http_address,
+            rpc=self.rpc_server.address if self.rpc_server else None,
+            rpc_advertised=self.rpc_address,
+            ipc=self.member.ipc_address if self.member else None,
+        )
 
     # ---- startup output
 
@@ -350,9 +401,10 @@ class Agent:
             self.logs.write(f"==> {text}")
 
     def _print_configuration(self) -> None:
-        settings, member = self.settings, self.member
+        settings = self.settings
+        member = self.member
         if not self.logs.as_json:
-            facts = startup_banner(self)
+            facts = startup_banner(settings, self._addresses(), self._own_node)
             width = max(map(len, facts)) + 4
             lines = [f"{title:>{width}}: {printable(value)}" for title, value in facts.items()]
             self.logs.write("\n".join(["==> moot agent configuration:", "", *lines, ""]))
@@ -369,52 +421,16 @@ class Agent:
         if not self.logs.as_json:
             self.logs.write("==> moot agent started! Log data will stream in below:\n")
             return
-        member = self.member
-        addresses = {
-            "gossip": member and member.node.address,
-            "ipc": member and member.ipc_address,
-            "rpc": self.rpc_address if self.settings.serves_rpc else None,
-        }
+        addresses = {}
+        if self.member is not None:
+            addresses["gossip"] = self.member.node.address
+            if self.member.ipc_address is not None:
+                addresses["ipc"] = self.member.ipc_address
+        if self.rpc_server is not None:
+            addresses["rpc"] = self.rpc_address
         self._log.info(
-            "agent started",
-            name=self.identity.gossip_name,
-            http=str(self.http[0]),
-            pid=os.getpid(),
-            **{service: str(address) for service, address in addresses.items() if address},
+            "agent started", name=self.identity.gossip_name, http=self.http[0], pid=os.getpid(), **addresses
         )
-
-
-def http_limits(limits: LimitsBlock) -> Limits:
-    return Limits(
-        connections_per_client_max=limits.http_max_conns_per_client,
-        handshake_timeout=limits.https_handshake_timeout or inf,
-    )
-
-
-def rpc_limits(limits: LimitsBlock) -> RpcLimits:
-    return RpcLimits(
-        connections_per_client_max=limits.rpc_max_conns_per_client,
-        handshake_timeout=limits.rpc_handshake_timeout or inf,
-    )
-
-
-def increase_file_limit() -> str | None:
-    """Increase the file descriptor limit, but no more than needed, because event handlers inherit it.
-
-    Returns a warning if the system limit is too low.
-    """
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if soft == resource.RLIM_INFINITY or soft >= DESCRIPTORS:
-        return None
-    raised = DESCRIPTORS if hard == resource.RLIM_INFINITY else min(DESCRIPTORS, hard)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (raised, hard))
-    if raised == DESCRIPTORS:
-        return None
-    connections = raised // DESCRIPTORS_PER_CONNECTION
-    return (
-        f"the process can open only {raised} files, so HTTP and RPC are limited to {connections} connections each;"
-        f" raise the limit with `ulimit -Hn {DESCRIPTORS}`, or LimitNOFILE={DESCRIPTORS} for systemd"
-    )
 
 
 def _identity(settings: Config) -> Identity:

@@ -40,13 +40,23 @@ class WrongRegion(NomadRpcError):
 
 
 class ClientMode:
-    """Tracks the servers of one region, starting from the `HOST[:PORT]` addresses in `configured`."""
+    """Tracks the servers of one region, starting from the `HOST[:PORT]` addresses in `configured`.
+
+    With a `node`, the servers come from its member list instead of over RPC, until `set_servers` overrides them.
+    """
 
     def __init__(
-        self, configured: Sequence[str], *, region: str, node_id: str, rpc: NomadRpcClient, log: Log
+        self,
+        configured: Sequence[str],
+        *,
+        region: str,
+        node_id: str,
+        rpc: NomadRpcClient,
+        log: Log,
+        node: Node | None = None,
     ) -> None:
         self._servers: list[str] = []
-        self._node: Node | None = None
+        self._node = node
         self._members_version = -1
         self._configured = configured
         self._region = region
@@ -55,11 +65,7 @@ class ClientMode:
         self._log = log
         self._responded_at: float | None = None
         self._next_refresh = 0.0
-        self._problem = "no server has responded yet"
-
-    def follow(self, node: Node) -> None:
-        """Read the servers from the local member list instead of over RPC, until `set_servers` overrides them."""
-        self._node, self._problem = node, ""
+        self._problem = "no server has responded yet" if node is None else ""
 
     @property
     def problem(self) -> str:
@@ -103,7 +109,8 @@ class ClientMode:
                 if self.servers is asked:
                     self._report(failure)
                 return False
-        self._responded_at, self._problem = trio.current_time(), ""
+        self._responded_at = trio.current_time()
+        self._problem = ""
         if self.servers is asked:  # do not overwrite a list that an operator set during the call
             self._replace(found)
         return True
@@ -171,7 +178,10 @@ class ClientMode:
             return lists[0]
         if not self._servers:
             self._servers[:] = tried
-        raise next((error for error in errors if isinstance(error, WrongRegion)), errors[-1])
+        for error in errors:
+            if isinstance(error, WrongRegion):
+                raise error
+        raise errors[-1]
 
     def _addresses(self, members: Sequence[MemberInfo]) -> list[str]:
         """The RPC addresses of the region's live servers."""
@@ -230,7 +240,8 @@ class ClientMode:
             for target in addresses:
                 nursery.start_soon(ping_all, target)
         if found:
-            self._node, self._problem = None, ""
+            self._node = None
+            self._problem = ""
             self._next_refresh = trio.current_time() + REFRESH_MAX
             self._replace(found)
         return errors

@@ -86,7 +86,9 @@ def kind_and_name(event: Event) -> tuple[str, str]:
     """The pair to match against a filter, such as `("member-join", "")` or `("user", "deploy")`."""
     if isinstance(event, MemberEvents):
         return event.change.value, ""
-    return ("user", event.event.name) if isinstance(event, UserEventReceived) else ("query", event.query.name)
+    if isinstance(event, UserEventReceived):
+        return "user", event.event.name
+    return "query", event.query.name
 
 
 class Handler(Struct, frozen=True):
@@ -245,7 +247,7 @@ def _member_line(member: SerfMember) -> bytes:
 
 def _variable_name(tag: str) -> str:
     """Convert a tag name to upper case, and replace every character except A-Z and 0-9 with `_`."""
-    upper = "".join(big if len(big := char.upper()) == 1 else "_" for char in tag)
+    upper = "".join(char.upper() if len(char.upper()) == 1 else "_" for char in tag)  # Go does not turn ß into SS
     return re.sub("[^A-Z0-9_]", "_", upper)
 
 
@@ -284,10 +286,13 @@ async def run_script(
         env=variables,
         start_new_session=True,
     )
-    stdin, stdout = process.stdin, process.stdout
+    stdin = process.stdin
+    stdout = process.stdout
     assert stdin is not None
     assert stdout is not None
-    output, written_count, output_ended = bytearray(), 0, trio.Event()
+    output = bytearray()
+    written_count = 0
+    output_ended = trio.Event()
 
     async def write_input() -> None:
         with contextlib.suppress(trio.BrokenResourceError):  # a script need not read its input
@@ -399,7 +404,8 @@ class Handlers:
         self.handlers = tuple(handlers)
         if self._nursery is None:
             return
-        before, self._workers = self._workers, []
+        before = self._workers
+        self._workers = []
         for handler in handlers:
             worker = next((old for old in before if old.handler == handler), None)
             if worker is not None:

@@ -11,10 +11,10 @@ import json
 import sys
 import time
 import traceback
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Callable, Mapping
 from types import MappingProxyType
-from typing import Final, TextIO
+from typing import Final, NamedTuple, TextIO
 
 import trio
 
@@ -66,6 +66,24 @@ CHANGES: Final = {
 }
 
 
+class LogLine(NamedTuple):
+    """A formatted line of the log, and its level."""
+
+    level: str
+    text: str
+
+
+class _Follower(NamedTuple):
+    sink: Callable[[str], None]
+    level: str
+    as_json: bool
+
+
+def reaches(level: str, threshold: str) -> bool:
+    """Whether `level` is `threshold` or above. No level reaches the threshold `off`."""
+    return threshold != "off" and LEVELS.index(level) >= LEVELS.index(threshold)
+
+
 class Log:
     """A logger for one module. Keyword arguments become the fields of the line."""
 
@@ -105,7 +123,8 @@ class Logs:
         levels: Mapping[str, str] = MappingProxyType({}),
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        self.set_level(level, levels)
+        self._level = level
+        self._module_levels = levels
         self.as_json = as_json
         self.written = Counter(dict.fromkeys(LEVELS, 0))
         """The number of lines written at each level."""
@@ -114,7 +133,8 @@ class Logs:
             self._stream.describe_loss = self._describe_loss
         self._clock = clock
         self._limiter_for = per_subject(REPEATS_MAX / REPEAT_AFTER, REPEATS_MAX)
-        self._followers: list[tuple[Callable[[str], None], int, bool]] = []
+        self._followers: list[_Follower] = []
+        self._history: deque[LogLine] | None = None
 
     @property
     def dropped(self) -> int:
@@ -126,8 +146,8 @@ class Logs:
         return _format(self.as_json, "warn", "agent", text, {"count": count})
 
     def set_level(self, level: str, levels: Mapping[str, str] = MappingProxyType({})) -> None:
-        self._rank = LEVELS.index(level)
-        self._ranks = {module: LEVELS.index(name) for module, name in levels.items()}
+        self._level = level
+        self._module_levels = levels
 
     def logger(self, module: str) -> Log:
         return Log(self, module)
@@ -137,9 +157,14 @@ class Logs:
 
         The configured log level does not apply. The level `off` selects no lines.
         """
-        follower = (sink, (*LEVELS, "off").index(level), as_json)
+        follower = _Follower(sink, level, as_json)
         self._followers.append(follower)
         return lambda: self._followers.remove(follower)
+
+    def keep_history(self, count: int) -> deque[LogLine]:
+        """Start keeping the last `count` lines of all levels as text, and return the queue that holds them."""
+        self._history = deque(maxlen=count)
+        return self._history
 
     def write(self, text: str) -> None:
         """Write text to the output as is, without log formatting."""
@@ -147,13 +172,19 @@ class Logs:
 
     def add(self, level: str, module: str, text: str, fields: Mapping[str, object]) -> None:
         """Pass a line to the sinks registered with `follow`, and write it if its level is high enough."""
-        rank = LEVELS.index(level)
         lines: dict[bool, str] = {}
-        for sink, lowest, as_json in self._followers:
-            if rank >= lowest:
-                lines[as_json] = lines.get(as_json) or _format(as_json, level, module, text, fields)
-                sink(lines[as_json])
-        if rank < self._ranks.get(module, self._ranks.get(module.partition(".")[0], self._rank)):
+
+        def line(as_json: bool) -> str:
+            if as_json not in lines:
+                lines[as_json] = _format(as_json, level, module, text, fields)
+            return lines[as_json]
+
+        if self._history is not None:
+            self._history.append(LogLine(level, line(as_json=False)))
+        for follower in self._followers:
+            if reaches(level, follower.level):
+                follower.sink(line(follower.as_json))
+        if not reaches(level, self._level_of(module)):
             return
         if level in ("warn", "error"):
             limiter = self._limiter_for((module, text))
@@ -165,6 +196,10 @@ class Logs:
         self.written[level] += 1
         self.write(_format(self.as_json, level, module, text, fields))
 
+    def _level_of(self, module: str) -> str:
+        parent = module.partition(".")[0]
+        return self._module_levels.get(module) or self._module_levels.get(parent) or self._level
+
 
 def _format(as_json: bool, level: str, module: str, text: str, fields: Mapping[str, object]) -> str:
     stamp = timestamp(time.time())
@@ -172,8 +207,12 @@ def _format(as_json: bool, level: str, module: str, text: str, fields: Mapping[s
         head = {"@level": level, "@message": text, "@module": module, "@timestamp": stamp}
         plain = {key: value if isinstance(value, Scalar) else str(value) for key, value in fields.items()}
         return json.dumps(head | plain)
-    pairs = "".join(f" {key}={_quoted(str(value))}" for key, value in fields.items())
-    return f"{stamp} {f'[{level.upper()}]':<7} {module}: {printable(text)}{':' if fields else ''}{pairs}"
+    label = f"[{level.upper()}]"
+    line = f"{stamp} {label:<7} {module}: {printable(text)}"
+    if not fields:
+        return line
+    pairs = " ".join(f"{key}={_quoted(str(value))}" for key, value in fields.items())
+    return f"{line}: {pairs}"
 
 
 def _quoted(text: str) -> str:
@@ -199,7 +238,8 @@ class EventLog:
         """Maps node ids to the names of live members. Only nomad pools have node ids."""
 
     def __call__(self, event: object) -> None:
-        log, is_new = self._log, self._is_new
+        log = self._log
+        is_new = self._is_new
         match event:
             case MemberEvent():
                 self._write_change(event)
@@ -273,7 +313,9 @@ class EventLog:
         return self._limiter_for((kind, subject)).allow(trio.current_time())
 
     def _write_change(self, event: MemberEvent) -> None:
-        name, address, node_id = event.member.name, event.member.address, event.member.tags.get("id", "")
+        name = event.member.name
+        address = event.member.address
+        node_id = event.member.tags.get("id", "")
         self._log.info(CHANGES[event.change], name=name, address=address)
         if event.change not in (MemberChange.JOIN, MemberChange.UPDATE):
             if self._names.get(node_id) == name:

@@ -228,7 +228,8 @@ class PoolMember:
     def warnings(self) -> Sequence[str]:
         """Warnings about settings that are valid but probably a mistake."""
         found = [warning for warning in (self._ignored_keyring, self._overruled_key) if warning]
-        rpc, gossip = self._settings.listen("rpc")[0].host, self.node.address.host
+        rpc = self._settings.listen("rpc")[0].host
+        gossip = self.node.address.host
         if self._settings.serves_rpc and rpc not in ("0.0.0.0", "::", self.node.bind_address.host, gossip):
             found.append(
                 f"RPC listens on {rpc} only, but other servers call it at the gossip address {gossip}; set"
@@ -277,11 +278,14 @@ class EventRecorder:
                     "user-event", "", name=message.name, ltime=message.ltime, **payload_facts(message.payload)
                 )
             case QueryReceived(query):
-                sender, facts = query.source_node, payload_facts(query.payload)
+                sender = query.source_node
+                facts = payload_facts(query.payload)
                 self._ring.add("query", sender, name=query.name, ltime=query.ltime, sender=sender, **facts)
 
     def _add_change(self, event: MemberEvent) -> None:
-        member, change, name = event.member, event.change, event.member.name
+        member = event.member
+        change = event.change
+        name = member.name
         if change is MemberChange.REAP:
             self.changes.pop(name, None)
             self._flaps.pop(name, None)

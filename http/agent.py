@@ -39,10 +39,11 @@ class ApiSettings:
 class ApiAgent(Protocol):
     """The agent as the handlers see it. Use it only on the agent's event loop."""
 
-    api: ApiSettings
     identity: Identity
     node_id: str
 
+    @property
+    def api(self) -> ApiSettings: ...
     @property
     def node(self) -> Node: ...
     @property

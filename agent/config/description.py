@@ -5,21 +5,19 @@ Nomad itself. As in that sample, some durations are nanoseconds and others are s
 appear as disabled. Secrets are never included.
 """
 
-import os
-import platform
-import time
 from collections import Counter
+from collections.abc import Sequence
 from dataclasses import fields
-from typing import TYPE_CHECKING, Final
+from typing import Final
+
+from msgspec import Struct
 
 from moot import __version__
 from moot.agent.config import Config
-from moot.agent.go_formats import runtime
 from moot.gossip.counters import Counters
 from moot.gossip.durations import go_duration
-
-if TYPE_CHECKING:
-    from moot.agent.agent import Agent
+from moot.gossip.net.node import Node
+from moot.gossip.record import Address
 
 SECOND: Final = 1_000_000_000
 """One second in nanoseconds."""
@@ -30,33 +28,77 @@ VERSION: Final = {
     "VersionMetadata": "",
     "VersionPrerelease": "",
 }
-CIRCONUS: Final = (
-    *("APIApp", "APIToken", "APIURL", "BrokerID", "BrokerSelectTag", "CheckDisplayName"),
-    *("CheckForceMetricActivation", "CheckID", "CheckInstanceID", "CheckSearchTag", "CheckSubmissionURL"),
-    *("CheckTags", "SubmissionInterval"),
-)
 CONSUL: Final = {
-    **dict.fromkeys(("Addr", "Auth", "CAFile", "CertFile", "KeyFile", "Token"), ""),
-    **dict.fromkeys(("AutoAdvertise", "ClientAutoJoin", "ServerAutoJoin"), True),
-    **dict.fromkeys(("ChecksUseAdvertise", "EnableSSL", "VerifySSL"), False),
+    "Addr": "",
+    "Auth": "",
+    "AutoAdvertise": True,
+    "CAFile": "",
+    "CertFile": "",
+    "ChecksUseAdvertise": False,
+    "ClientAutoJoin": True,
     "ClientServiceName": "nomad-client",
+    "EnableSSL": False,
+    "KeyFile": "",
+    "ServerAutoJoin": True,
     "ServerServiceName": "nomad",
     "Timeout": 5 * SECOND,
+    "Token": "",
+    "VerifySSL": False,
+}
+TELEMETRY: Final = {
+    "CirconusAPIApp": "",
+    "CirconusAPIToken": "",
+    "CirconusAPIURL": "",
+    "CirconusBrokerID": "",
+    "CirconusBrokerSelectTag": "",
+    "CirconusCheckDisplayName": "",
+    "CirconusCheckForceMetricActivation": "",
+    "CirconusCheckID": "",
+    "CirconusCheckInstanceID": "",
+    "CirconusCheckSearchTag": "",
+    "CirconusCheckSubmissionURL": "",
+    "CirconusCheckTags": "",
+    "CirconusSubmissionInterval": "",
+    "CollectionInterval": "1s",
+    "DataDogAddr": "",
+    "DisableHostname": False,
+    "PublishAllocationMetrics": False,
+    "PublishNodeMetrics": False,
+    "StatsdAddr": "",
+    "StatsiteAddr": "",
+    "UseNodeName": False,
 }
 VAULT: Final = {
-    **dict.fromkeys(("Role", "TLSCaFile", "TLSCaPath", "TLSCertFile", "TLSKeyFile", "TLSServerName"), ""),
-    **dict.fromkeys(("TaskTokenTTL", "Token"), ""),
-    **dict.fromkeys(("Enabled", "TLSSkipVerify")),
     "Addr": "https://vault.service.consul:8200",
     "AllowUnauthenticated": True,
     "ConnectionRetryIntv": 30 * SECOND,
+    "Enabled": None,
+    "Role": "",
+    "TLSCaFile": "",
+    "TLSCaPath": "",
+    "TLSCertFile": "",
+    "TLSKeyFile": "",
+    "TLSServerName": "",
+    "TLSSkipVerify": None,
+    "TaskTokenTTL": "",
+    "Token": "",
 }
 
 
-def nomad_config(agent: "Agent") -> dict[str, object]:
-    """The `config` object of /v1/agent/self."""
-    settings, member = agent.settings, agent.member
-    (rpc,), (serf,) = settings.listen("rpc"), settings.listen("serf")
+class ServiceAddresses(Struct, frozen=True, kw_only=True):
+    """Where the services of a running agent are, apart from gossip. None means that a service is not running."""
+
+    http: Sequence[Address]
+    http_advertised: Address | None
+    rpc: Address | None
+    rpc_advertised: Address
+    ipc: Address | None
+
+
+def nomad_config(settings: Config, addresses: ServiceAddresses, node: Node | None) -> dict[str, object]:
+    """The `config` object of /v1/agent/self. A client-only agent has no `node`."""
+    (rpc,) = settings.listen("rpc")
+    (serf,) = settings.listen("serf")
     return {
         "Addresses": {
             "HTTP": " ".join(address.host for address in settings.listen("http")),
@@ -64,9 +106,9 @@ def nomad_config(agent: "Agent") -> dict[str, object]:
             "Serf": serf.host,
         },
         "AdvertiseAddrs": {
-            "HTTP": str(agent.http_address),
-            "RPC": str(agent.rpc_address),
-            "Serf": str(member.node.address if member else settings.advertised("serf") or ""),
+            "HTTP": str(addresses.http_advertised),
+            "RPC": str(addresses.rpc_advertised),
+            "Serf": str(node.address if node else settings.advertised("serf") or ""),
         },
         "BindAddr": str(settings.bind_addr),
         "Client": _client(settings),
@@ -85,9 +127,9 @@ def nomad_config(agent: "Agent") -> dict[str, object]:
         "LogLevel": settings.log_level.general.upper(),
         "NodeName": settings.name,
         "Ports": {
-            "HTTP": agent.http[0].port,
-            "RPC": rpc.port or agent.rpc_address.port,
-            "Serf": member.node.bind_address.port if member else serf.port,
+            "HTTP": addresses.http[0].port,
+            "RPC": rpc.port or addresses.rpc_advertised.port,
+            "Serf": node.bind_address.port if node else serf.port,
         },
         "Region": settings.region,
         "Server": _server(settings),
@@ -100,36 +142,34 @@ def nomad_config(agent: "Agent") -> dict[str, object]:
             "KeyFile": str(settings.tls.key_file or ""),
             "VerifyServerHostname": settings.tls.verify_server_hostname,
         },
-        "Telemetry": {
-            **{f"Circonus{key}": "" for key in CIRCONUS},
-            **dict.fromkeys(("DataDogAddr", "StatsdAddr", "StatsiteAddr"), ""),
-            **dict.fromkeys(
-                ("DisableHostname", "PublishAllocationMetrics", "PublishNodeMetrics", "UseNodeName"), False
-            ),
-            "CollectionInterval": "1s",
-        },
+        "Telemetry": TELEMETRY,
         "Vault": VAULT,
         "Version": VERSION,
     }
 
 
 def _client(settings: Config) -> dict[str, object]:
-    disk_usage = (99, 99) if settings.dev else (80, 70)
     return {
-        **dict.fromkeys(("AllocDir", "NetworkInterface", "NodeClass", "StateDir"), ""),
+        "AllocDir": "",
+        "NetworkInterface": "",
+        "NodeClass": "",
+        "StateDir": "",
         "ChrootEnv": {},
         "Meta": {},
         "Options": {},
         "ClientMaxPort": 14512,
         "ClientMinPort": 14000,
         "Enabled": settings.client.enabled,
-        "GCDiskUsageThreshold": disk_usage[0],
-        "GCInodeUsageThreshold": disk_usage[1],
+        "GCDiskUsageThreshold": 99 if settings.dev else 80,
+        "GCInodeUsageThreshold": 99 if settings.dev else 70,
         "GCInterval": (600 if settings.dev else 60) * SECOND,
         "MaxKillTimeout": "30s",
         "NetworkSpeed": 0,
         "Reserved": {
-            **dict.fromkeys(("CPU", "DiskMB", "IOPS", "MemoryMB"), 0),
+            "CPU": 0,
+            "DiskMB": 0,
+            "IOPS": 0,
+            "MemoryMB": 0,
             "ParsedReservedPorts": None,
             "ReservedPorts": "",
         },
@@ -139,8 +179,11 @@ def _client(settings: Config) -> dict[str, object]:
 
 def _server(settings: Config) -> dict[str, object]:
     return {
-        **dict.fromkeys(("DataDir", "EvalGCThreshold", "HeartbeatGrace"), ""),
-        **dict.fromkeys(("JobGCThreshold", "NodeGCThreshold"), ""),
+        "DataDir": "",
+        "EvalGCThreshold": "",
+        "HeartbeatGrace": "",
+        "JobGCThreshold": "",
+        "NodeGCThreshold": "",
         "BootstrapExpect": settings.server.bootstrap_expect,
         "Enabled": settings.server.enabled,
         "EnabledSchedulers": None,
@@ -154,55 +197,27 @@ def _server(settings: Config) -> dict[str, object]:
     }
 
 
-def startup_banner(agent: "Agent") -> dict[str, str]:
+def startup_banner(settings: Config, addresses: ServiceAddresses, node: Node | None) -> dict[str, str]:
     """The rows of the table that the agent prints at startup."""
-    settings, member = agent.settings, agent.member
     facts: dict[str, object] = {
-        "Name": agent.identity.gossip_name,
+        "Name": node.settings.name if node else settings.name,
         "Version": __version__,
         "Region (DC)": f"{settings.region} ({settings.datacenter})",
         "Role": settings.roles,
-        "HTTP": ", ".join(map(str, agent.http)),
-        "RPC": agent.rpc_server and f"{agent.rpc_server.address}, advertised as {agent.rpc_address}",
+        "HTTP": ", ".join(map(str, addresses.http)),
+        "RPC": addresses.rpc and f"{addresses.rpc}, advertised as {addresses.rpc_advertised}",
         "Servers": ", ".join(settings.client.servers),
     }
-    if member is not None:
-        node, encrypted = member.node, "encrypted" if member.node.encrypted else "not encrypted"
+    if node is not None:
+        encrypted = "encrypted" if node.encrypted else "not encrypted"
         facts |= {
             "Gossip": f"{node.bind_address}, advertised as {node.address}",
             "Pool": f"{settings.moot.pool}, {settings.moot.profile} profile, {encrypted}",
-            "Client RPC": member.ipc_address,
+            "Client RPC": addresses.ipc,
             "Keyring": node.settings.keyring_file,
             "Snapshot": node.settings.snapshot,
         }
     return {title: str(value) for title, value in facts.items() if value}
-
-
-def statistics(agent: "Agent") -> dict[str, dict[str, str]]:
-    """The `stats` object of /v1/agent/self. `runtime.version` is the Python version."""
-    client = {} if agent.client is None else {"client": agent.client.stats()}
-    process = {**runtime(), "kernel.name": platform.system().lower(), "version": platform.python_version()}
-    serf = {} if agent.member is None else {"serf": agent.node.stats()}
-    return {**serf, **client, "runtime": process}
-
-
-def summary(agent: "Agent") -> dict[str, object]:
-    """The part of /v1/moot/agent that comes from the settings and the node."""
-    node = agent.member.node if agent.member else None
-    lost = agent.member.address_watch.lost() if agent.member else None
-    return {
-        "counters": flatten_counters(node.counters) if node else {},
-        "encrypted": node is not None and node.encrypted,
-        "gossip_address": str(node.address) if node else "",
-        "http_addresses": list(map(str, agent.http)),
-        "join_errors": agent.member.joining.errors if agent.member else {},
-        "label": agent.settings.moot.label,
-        "lost_address": lost.host if lost else "",
-        "pid": os.getpid(),
-        "profile": agent.settings.moot.profile,
-        "uptime": round(time.monotonic() - agent.started_at, 3),
-        "version": __version__,
-    }
 
 
 def flatten_counters(counters: Counters) -> dict[str, int]:

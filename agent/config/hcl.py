@@ -70,7 +70,8 @@ def _parser() -> Lark:
 
 
 def _cause_of(error: UnexpectedToken) -> str:
-    found, expected = error.token.type, error.accepts
+    found = error.token.type
+    expected = error.accepts
     if "NUMBER" in expected:
         return NO_EXPRESSIONS if found == "NAME" else "a value is missing"
     if "RSQB" in expected:

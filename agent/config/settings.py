@@ -62,7 +62,7 @@ NOMAD_DEFAULTS: Final = {
 
 @dataclass(frozen=True)
 class Setting:
-    """What is known about a key. `description` appears in the documentation and in the help of its option."""
+    """The declaration of a key. `description` appears in the documentation and in the help of its option."""
 
     syntax: Syntax[Any]
     default: object
@@ -249,7 +249,9 @@ class Config:
 
     @property
     def roles(self) -> str:
-        return " and ".join(role for role in ("server", "client") if getattr(self, role).enabled)
+        if self.server.enabled and self.client.enabled:
+            return "server and client"
+        return "server" if self.server.enabled else "client"
 
     @property
     def serves_rpc(self) -> bool:

@@ -109,7 +109,8 @@ def _context(settings: Tls, *, server_side: bool = True, verify: bool = True) ->
 
 def _handshake_error(client: ssl.SSLContext, server: ssl.SSLContext, name: str) -> str:
     """Try a handshake in memory. Returns the reason if it fails, otherwise an empty string."""
-    to_client, to_server = ssl.MemoryBIO(), ssl.MemoryBIO()
+    to_client = ssl.MemoryBIO()
+    to_server = ssl.MemoryBIO()
     try:
         caller = client.wrap_bio(to_client, to_server, server_hostname=name)
         callee = server.wrap_bio(to_server, to_client, server_side=True)
@@ -147,7 +148,8 @@ def _check_certificates(key: str, path: Path) -> Iterator[str]:
     except ssl.SSLError:
         raise ConfigError(f"tls.{key}: {path} contains a damaged or incomplete certificate") from None
     for certificate in certificates:
-        begins, ends = certificate.not_valid_before_utc, certificate.not_valid_after_utc
+        begins = certificate.not_valid_before_utc
+        ends = certificate.not_valid_after_utc
         if now < begins:
             yield f"tls: a certificate in {path} is not valid before {begins:%Y-%m-%d %H:%M} UTC"
         elif ends - now < min(EXPIRY_WARNING, (ends - begins) / 5):

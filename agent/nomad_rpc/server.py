@@ -154,7 +154,8 @@ class NomadRpcServer:
                 raise CommandError(f"rpc: can't find service {method[: HEADER_MAX // 4]}")
 
     async def _ask_region(self, method: str, arguments: pack.Fields) -> str | list[str]:
-        region, stale = pack.text(arguments, b"Region"), pack.flag(arguments, b"AllowStale")
+        region = pack.text(arguments, b"Region")
+        stale = pack.flag(arguments, b"AllowStale")
         ask = self._regions.leader if method == "Status.Leader" else self._regions.peers
         if region in ("", self._agent.identity.region):
             return await ask(region, stale=stale)

@@ -9,7 +9,7 @@ import math
 import platform
 import re
 from base64 import b64decode
-from collections import Counter, deque
+from collections import Counter
 from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, field
@@ -20,7 +20,7 @@ import trio
 
 from moot.agent.event_handlers import Delivery, Event, EventFilter, parse_filter
 from moot.agent.go_formats import rpc_member, runtime
-from moot.agent.logs import Log, Logs
+from moot.agent.logs import Log, Logs, reaches
 from moot.agent.serf_rpc.connection import RpcConnection
 from moot.agent.serf_rpc.protocol import AUTH_REQUIRED, COMMANDS, KEY_COMMANDS, VERSION, WITHOUT_ARGUMENTS
 from moot.gossip import expressions
@@ -68,15 +68,13 @@ class LogHistory:
     """Keeps the latest log lines, and passes new ones to monitors."""
 
     def __init__(self, logs: Logs) -> None:
-        self.lines: deque[str] = deque(maxlen=LINES_MAX)
+        self.lines = logs.keep_history(LINES_MAX)
         self._logs = logs
-        logs.follow(self.lines.append, level="trace", as_json=False)
 
     @contextmanager
     def follow(self, level: str) -> Iterator[trio.MemoryReceiveChannel[str]]:
         """Follow the lines at `level` or above. If the reader falls behind, a warning replaces the lost lines."""
-        lower = tuple(LEVELS)[: tuple(LEVELS).index(level)]
-        recent = [line for line in self.lines if line.partition("[")[2].partition("]")[0] not in lower]
+        recent = [line.text for line in self.lines if reaches(line.level, LEVELS[level])]
         send, receive = trio.open_memory_channel[str](len(recent) + LINES_MAX)
         for line in recent:
             send.send_nowait(line)
@@ -138,12 +136,15 @@ class Session:
         self._query_numbers = itertools.count(1)
         self._pending: dict[int, QueryReceived] = {}
         """Queries that the client may answer, by the ID sent to the client."""
+        self._handshake_scope = trio.CancelScope()
         self._nursery: trio.Nursery
 
     async def run(self) -> None:
         """Serve until the client disconnects or has to be disconnected. The caller closes the stream."""
-        log, client = self._agent.log, self._client
-        with trio.move_on_after(HANDSHAKE_TIMEOUT) as self._handshake_scope:
+        log = self._agent.log
+        client = self._client
+        self._handshake_scope.deadline = trio.current_time() + HANDSHAKE_TIMEOUT
+        with self._handshake_scope:
             try:
                 async with trio.open_nursery() as self._nursery:
                     self._nursery.start_soon(self._connection.write)
@@ -167,11 +168,13 @@ class Session:
         if self._has_handshake and self._is_authenticated:
             self._handshake_scope.deadline = math.inf
         header = await self._connection.read_header()
-        command, seq = text(header, b"Command"), u64(header, b"Seq")
+        command = text(header, b"Command")
+        seq = u64(header, b"Seq")
         if command != "handshake" and not self._has_handshake:
             await self._respond(seq, HANDSHAKE_REQUIRED)
             raise Disconnect(HANDSHAKE_REQUIRED)
-        counters, log = self._agent.counters, self._agent.log
+        counters = self._agent.counters
+        log = self._agent.log
         counters.requests[command if command in COMMANDS else "other"] += 1
         has_arguments = command in COMMANDS - WITHOUT_ARGUMENTS
         if not self._is_authenticated and command not in ("handshake", "auth"):
@@ -256,7 +259,8 @@ class Session:
         self._has_handshake = True
 
     def _authenticate(self, key: str) -> None:
-        given, expected = (secret.encode("utf-8", "surrogateescape") for secret in (key, self._agent.auth_key))
+        given = key.encode("utf-8", "surrogateescape")
+        expected = self._agent.auth_key.encode("utf-8", "surrogateescape")
         if not hmac.compare_digest(given, expected):
             raise CommandError("Invalid authentication token")
         self._is_authenticated = True
@@ -264,7 +268,8 @@ class Session:
     async def _find_members(self, arguments: Fields) -> list[SerfMember]:
         """Return the members that match the request's regular expressions, or all members if it has none."""
         tags = text_map_of(arguments.get(b"Tags"))
-        name, status = text(arguments, b"Name"), text(arguments, b"Status")
+        name = text(arguments, b"Name")
+        status = text(arguments, b"Status")
         try:
             expressions.check_cost((name, status, *tags.values()))
             # Like Serf, add ^ and $ without grouping.
@@ -275,7 +280,8 @@ class Session:
             raise Disconnect(f"Failed to compile regex: {error}") from error
         if not any(wanted):
             return self._agent.node.members()
-        found, yield_at = [], trio.current_time() + TIME_SLICE
+        found = []
+        yield_at = trio.current_time() + TIME_SLICE
         for member in self._agent.node.members():
             values = (member.name, member.status.value, *(member.tags.get(tag, "") for tag in tags))
             if all(regex is None or regex.search(value) for regex, value in zip(wanted, values, strict=True)):
@@ -387,10 +393,15 @@ def _event_filter(arguments: Fields) -> EventFilter:
 
 
 def _query_params(arguments: Fields) -> QueryParams:
-    nodes, tags = list_of(arguments.get(b"FilterNodes"), text_of), text_map_of(arguments.get(b"FilterTags"))
-    ack, relay_factor = flag(arguments, b"RequestAck"), u8(arguments, b"RelayFactor")
-    name, payload, timeout = text(arguments, b"Name"), octets(arguments, b"Payload"), i64(arguments, b"Timeout") / 1e9
-    return QueryParams(name, payload, nodes, tags, ack, relay_factor, timeout)
+    return QueryParams(
+        name=text(arguments, b"Name"),
+        payload=octets(arguments, b"Payload"),
+        nodes=list_of(arguments.get(b"FilterNodes"), text_of),
+        tags=text_map_of(arguments.get(b"FilterTags")),
+        ack=flag(arguments, b"RequestAck"),
+        relay_factor=u8(arguments, b"RelayFactor"),
+        timeout=i64(arguments, b"Timeout") / 1e9,
+    )
 
 
 def _encode_reply(reply: Reply) -> Parts:

@@ -38,7 +38,7 @@ async def serve_clients(
             return
         try:
             await serve(stream, client)
-        except Exception as error:
+        except Exception as error:  # a bug should close this connection, not crash the agent
             report_bug(client, error)
 
     wrapped = [trio.SocketListener(trio.socket.from_stdlib_socket(listener)) for listener in listeners]

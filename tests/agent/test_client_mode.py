@@ -6,6 +6,7 @@ import trio
 from moot.agent import client_mode
 from moot.agent.client_mode import ClientMode
 from moot.agent.nomad_rpc.client import NomadRpcClient, NomadRpcError
+from moot.gossip.net.node import Node
 from moot.gossip.serf.members import MemberStatus
 from moot.http.agent import ApiSettings
 from moot.http.handlers.agent_api import MembersResponse
@@ -17,9 +18,9 @@ from tests.support.rpc import RecordingLog
 DEAD = "127.46.8.99:4647"
 
 
-def client(*configured: str) -> ClientMode:
+def client(*configured: str, node: Node | None = None) -> ClientMode:
     rpc = NomadRpcClient("global", is_server=False)
-    return ClientMode(configured, region="global", node_id="id", rpc=rpc, log=RecordingLog())
+    return ClientMode(configured, region="global", node_id="id", rpc=rpc, log=RecordingLog(), node=node)
 
 
 def join(*servers: Server) -> None:
@@ -53,8 +54,7 @@ async def test_the_list_follows_the_alive_servers_of_the_region() -> None:
 async def test_an_agent_with_both_roles_follows_its_member_list_until_servers_are_set() -> None:
     async with serving_rpc("127.46.8.1") as first, serving_rpc("127.46.8.2", "s2") as second:
         join(first)
-        mode = client()
-        mode.follow(first.backend.node)
+        mode = client(node=first.backend.node)
         assert mode.servers == [first.address]
         join(first, second)
         assert sorted(mode.servers) == [first.address, second.address]

@@ -14,11 +14,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from moot.agent.agent import http_limits, increase_file_limit, rpc_limits
 from moot.agent.config import Config
 from moot.agent.config.advice import warnings
 from moot.agent.config.files import BYTES_MAX, config_files, load
 from moot.agent.config.keys import KEYS, VARIABLES, apply_reloadable
+from moot.agent.config.limits import http_limits, increase_file_limit, rpc_limits
 from moot.agent.config.values import LogLevels
 from moot.agent.event_handlers import parse_handler
 from moot.cli.main import run

@@ -12,8 +12,10 @@ import pytest
 import trio
 
 from moot.agent.event_handlers import Event
+from moot.agent.logs import LogLine
 from moot.agent.serf_rpc import session as rpc_session
 from moot.agent.serf_rpc.protocol import AUTH_REQUIRED
+from moot.agent.serf_rpc.session import LEVELS
 from moot.gossip.net.targets import JoinOutcome
 from moot.gossip.record import Ticket
 from moot.gossip.serf.events import KeyReport, MemberChange, MemberEvents, QueryAcked, QueryAnswered
@@ -22,6 +24,12 @@ from moot.gossip.serf.messages import Coordinate, KeyResponse
 from tests.agent.serf_rpc.conversations import Conversation, by_seq, conversations, ids
 from tests.gossip.golden.wire_vectors import VERSION_NAMES
 from tests.support.rpc import ADDRESS, FakeAgent, canonical, query_event, serf_member, session, unpack_all, user_event
+
+
+def log_line_of(text: str) -> LogLine:
+    """A line of the real agent's log, such as `2026/01/02 03:04:05 [ERR] agent: text`."""
+    level = text.partition("[")[2].partition("]")[0]
+    return LogLine(LEVELS[level], text)
 
 
 class Script:
@@ -57,7 +65,7 @@ class Script:
             if not error:
                 self.events[seq] = [event_of(record) for record in rest]
         elif command == "monitor":
-            agent.served.log_history.lines.extend(record["Log"] for record in rest)
+            agent.served.log_history.lines.extend(log_line_of(record["Log"]) for record in rest)
         elif command == "query":
             agent.refusals.setdefault("query", []).append(error)
             agent.replies = [reply_of(record) for record in rest if record["Type"] != "done"]
