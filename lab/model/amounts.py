@@ -1,8 +1,8 @@
-"""Fractions such as `10%`, and the type of a duration in a scenario file."""
+"""Amounts in operations and scenario files: durations such as `50ms`, and fractions such as `10%`."""
 
 import re
 from abc import ABC
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, TypeAlias
 
 from moot.gossip.durations import SECONDS_MAX, parse_duration
 from moot.gossip.errors import ConfigError
@@ -18,7 +18,7 @@ else:
 
         def __new__(cls, value: object) -> float:
             if isinstance(value, str):
-                return parse_duration(value, bare_seconds=True)
+                return parse_seconds(value)
             if isinstance(value, bool) or not isinstance(value, int | float) or not 0 <= value <= SECONDS_MAX:
                 raise ConfigError("must be a duration such as 5s, or a number of seconds")
             return float(value)
@@ -26,22 +26,25 @@ else:
     Seconds.register(float)
 
 
-def from_text(kind: type[Any], value: object) -> object:
-    """A msgspec `dec_hook` that decodes `Seconds` and subclasses of `str`, such as `Operation`."""
-    if issubclass(kind, str) and not isinstance(value, str):
-        raise ConfigError("must be a string")
-    return kind(value)
+def decode_seconds(_kind: type[Seconds], value: object) -> Seconds:
+    """The msgspec `dec_hook` for structs with fields of the type `Seconds`."""
+    return Seconds(value)  # type: ignore[arg-type]  # mypy knows Seconds only as float
 
 
-def share(text: str) -> float:
+def parse_seconds(text: str) -> float:
+    """Parse a duration such as `1m30s`, or a plain number of seconds. Raises ConfigError."""
+    return parse_duration(text, bare_seconds=True)
+
+
+def parse_share(text: str) -> float:
     """Parse `10%` or `0.1` into a fraction from 0 to 1. Raises ConfigError."""
-    match = _SHARE.fullmatch(text)
-    amount = float(match[1]) / (100.0 if match[2] else 1.0) if match else -1.0
-    if not 0.0 <= amount <= 1.0:
-        raise ConfigError(f"{text!r} is not a fraction; use a value from 0% to 100%, or from 0 to 1")
-    return amount
+    if match := _SHARE.fullmatch(text):
+        share = float(match[1]) / 100 if match[2] else float(match[1])
+        if share <= 1.0:
+            return share
+    raise ConfigError(f"{text!r} is not a fraction; use a value from 0% to 100%, or from 0 to 1")
 
 
-def share_text(amount: float) -> str:
-    """Format a fraction as a percentage. The inverse of `share`."""
-    return f"{amount * 100:.4f}".rstrip("0").removesuffix(".") + "%"
+def format_share(share: float) -> str:
+    """Format a fraction as a percentage. The inverse of `parse_share`."""
+    return f"{share * 100:.4f}".rstrip("0").removesuffix(".") + "%"

@@ -3,69 +3,94 @@
 import re
 from collections.abc import Sequence
 from fnmatch import fnmatchcase
+from typing import Final, TypeAlias
 
 from moot.gossip.errors import ConfigError
 
-CLONE = "~"
+Selector: TypeAlias = tuple[str, ...]
+"""The items of a selector, such as `("1-5", "!3")`. A selector is *resolved* if all its items are names."""
+ALL: Final[Selector] = ("all",)
+CLONE: Final = "~"
 """The separator in a clone's name: `moot-3~2` is a clone of `moot-3`, and both join the pool as `moot-3`."""
-_RANGE = re.compile(r"(\d{1,9})(?:-(\d{1,9}))?")
-_FORBIDDEN = re.compile(r"[\s<>→↔]")
+_RANGE: Final = re.compile(r"(\d{1,9})(?:-(\d{1,9}))?")
+_FORBIDDEN: Final = re.compile(r"[\s<>→↔]")
 
 
-def check(selector: str) -> str:
-    """Check a selector's syntax, and return it unchanged. Raises ConfigError."""
-    if not selector or _FORBIDDEN.search(selector) or not all(part.strip("!") for part in selector.split(",")):
-        raise ConfigError(f"{selector!r} is not a selector; use names, numbers, ranges or globs, joined by commas")
-    return selector
+def parse_selector(text: str) -> Selector:
+    """Split a selector into its items. Raises ConfigError."""
+    items = tuple(text.split(","))
+    if _FORBIDDEN.search(text) or not all(item.strip("!") for item in items):
+        raise ConfigError(f"{text!r} is not a selector; use names, numbers, ranges or globs, joined by commas")
+    return items
 
 
-def select(selector: str, names: Sequence[str]) -> list[str]:
-    """Return the selected members in the order of `names`. Members are numbered from 1.
+def format_selector(selector: Selector) -> str:
+    return ",".join(selector)
+
+
+def select(selector: Selector, names: Sequence[str]) -> Selector:
+    """Resolve a selector to names, in the order of `names`. Members are numbered from 1.
 
     An exact name takes precedence over a number or glob. A selector that has only exclusions selects all remaining
     members. Raises ConfigError if any item of the selector matches no member.
     """
-    parts = check(selector).split(",")
-    selected = {name for part in parts if part[0] != "!" for name in _members_of(part, names)}
-    if all(part[0] == "!" for part in parts):
-        selected = set(names)
-    selected.difference_update(name for part in parts if part[0] == "!" for name in _members_of(part[1:], names))
-    return [name for name in names if name in selected]
+    included = [item for item in selector if not item.startswith("!")]
+    excluded = [item[1:] for item in selector if item.startswith("!")]
+    selected = {name for item in included or ALL for name in _members_of(item, names)}
+    selected -= {name for item in excluded for name in _members_of(item, names)}
+    return tuple(name for name in names if name in selected)
 
 
-def _members_of(part: str, names: Sequence[str]) -> Sequence[str]:
-    if part in names:
-        return [part]
-    if part == "all":
+def _members_of(item: str, names: Sequence[str]) -> Sequence[str]:
+    if item in names:
+        return [item]
+    if item == "all":
         return names
-    if span := _RANGE.fullmatch(part):
-        first, last = int(span[1]), int(span[2] or span[1])
+    if span := _RANGE.fullmatch(item):
+        first = int(span[1])
+        last = int(span[2] or span[1])
         if not 1 <= first <= last <= len(names):
-            raise ConfigError(f"there is no member {part}; they are numbered from 1 to {len(names)}")
+            raise ConfigError(f"there is no member {item}; they are numbered from 1 to {len(names)}")
         return names[first - 1 : last]
-    selected = [name for name in names if fnmatchcase(name, part)]
+    selected = [name for name in names if fnmatchcase(name, item)]
     if not selected:
-        raise ConfigError(f"there is no member {part}")
+        raise ConfigError(f"there is no member {item}")
     return selected
 
 
-def select_one(selector: str, names: Sequence[str]) -> str:
-    """Return the one name that matches, or the selector itself if none does. Raises ConfigError if several do."""
-    try:
-        selected = select(selector, names)
-    except ConfigError:
-        return selector
+def select_one(selector: Selector, names: Sequence[str]) -> str:
+    """Resolve a selector to one name. A name that is not in `names` is returned as it is, because a pool can have
+    members that the cluster did not start.
+
+    Raises ConfigError if the selector matches several members, or has a number that is out of range.
+    """
+    if len(selector) == 1 and not _RANGE.fullmatch(selector[0]) and not _matches_any(selector, names):
+        return selector[0]
+    selected = select(selector, names)
     if len(selected) != 1:
-        raise ConfigError(f"{selector} must select exactly one member")
+        raise ConfigError(f"{format_selector(selector)} must select exactly one member")
     return selected[0]
 
 
-def numbered(numbers: Sequence[int]) -> str:
-    """Format sorted member numbers as a selector, such as `1-3,5`."""
+def _matches_any(selector: Selector, names: Sequence[str]) -> bool:
+    try:
+        select(selector, names)
+    except ConfigError:
+        return False
+    return True
+
+
+def numbered(numbers: Sequence[int]) -> Selector:
+    """A short selector for sorted member numbers, such as `1-3,5`."""
     spans: list[tuple[int, int]] = []
     for number in numbers:
         if spans and spans[-1][1] == number - 1:
             spans[-1] = (spans[-1][0], number)
         else:
             spans.append((number, number))
-    return ",".join(f"{first}" if first == last else f"{first}-{last}" for first, last in spans)
+    return tuple(f"{first}" if first == last else f"{first}-{last}" for first, last in spans)
+
+
+def original_of(name: str) -> str:
+    """The agent that a clone was made from. Any other agent is its own original."""
+    return name.partition(CLONE)[0]

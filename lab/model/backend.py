@@ -1,0 +1,86 @@
+"""What the interpreter needs in order to run operations. The supervisor and the simulator implement this."""
+
+import enum
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Final, Protocol
+
+from msgspec import Struct
+
+from moot.lab.model.operations import Operation, Reply, Request
+from moot.lab.model.operations.faults import ActiveFaults
+from moot.lab.model.spec import AgentSpec
+
+REQUEST_TIMEOUT: Final = 120.0
+"""How long a member may take to carry out a request, in seconds."""
+
+
+class ProcessState(enum.StrEnum):
+    NEW = "new"
+    """The agent has an address, but its process has not started yet."""
+    RUNNING = "running"
+    PAUSED = "stopped"
+    ENDED = "ended"
+
+
+class Signal(enum.Enum):
+    KILL = enum.auto()
+    TERMINATE = enum.auto()
+    """End the process without a leave, but let it save its state."""
+    PAUSE = enum.auto()
+    RESUME = enum.auto()
+
+
+class Startup(Struct, frozen=True):
+    """How to start an agent. It retries until it has joined one of `peers`. `fresh` discards its snapshot."""
+
+    name: str
+    peers: tuple[str, ...] = ()
+    fresh: bool = False
+
+
+class Backend(Protocol):
+    """Runs the processes of a cluster. The interpreter has checked each call, so a backend checks nothing again.
+
+    A backend reports to the interpreter with `on_starting`, `on_change` and `observe`. Methods raise GossipError if
+    they fail.
+    """
+
+    def state(self, name: str) -> ProcessState: ...
+
+    def check(self, operation: Operation) -> None:
+        """Raise Unsupported if a resolved operation cannot take effect here."""
+
+    async def attach(self, agent: AgentSpec) -> None:
+        """Give a new address to an agent that is not running."""
+
+    async def start(self, startups: Sequence[Startup]) -> None:
+        """Start processes, and wait until they are listening."""
+
+    async def signal(self, names: Sequence[str], signal: Signal) -> None:
+        """Send a signal to processes, and wait until it has taken effect."""
+
+    async def set_faults(self, faults: ActiveFaults) -> None:
+        """Replace all faults, and wait until they apply to every running member."""
+
+    async def call(self, name: str, request: Request) -> Reply:
+        """Make a member carry out a request, and wait for the result, for at most REQUEST_TIMEOUT.
+
+        The subject of a force-leave or prune is given by its name in the pool. After a leave, the process exits.
+        """
+
+
+class Scheduler(Protocol):
+    """Runs the interpreter's tasks, on trio or in virtual time."""
+
+    @property
+    def now(self) -> float:
+        """Seconds since the cluster started."""
+
+    def spawn(self, task: Callable[[], Awaitable[None]]) -> None:
+        """Run a task in the background."""
+
+    async def until(self, condition: Callable[[], bool]) -> None:
+        """Wait until a condition is true. It is checked again after each call to `notify`."""
+
+    def notify(self) -> None:
+        """Announce a change that may have made a condition true."""

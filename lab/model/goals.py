@@ -1,0 +1,83 @@
+"""Conditions on the views that a step can wait for, such as `agreed`, `3 failed` and `groups 2`."""
+
+import re
+from collections.abc import Sequence
+from typing import TypeAlias, assert_never
+
+from msgspec import Struct
+
+from moot.gossip.errors import ConfigError
+from moot.lab.model.selectors import Selector, format_selector, original_of, parse_selector, select
+from moot.lab.model.views import Status, Views, agreed, alive_in, groups
+
+
+class _Goal(Struct, frozen=True, tag_field="kind", forbid_unknown_fields=True): ...
+
+
+class Agreed(_Goal, frozen=True, tag="agreed"):
+    """Every running agent sees all running agents, and no others, as alive."""
+
+
+class Groups(_Goal, frozen=True, tag="groups"):
+    """The running agents form this many pools, each of which has agreed."""
+
+    count: int
+
+
+class HasStatus(_Goal, frozen=True, tag="status"):
+    """Every running agent sees these members with this status. In text, `Status.NONE` is written as `gone`."""
+
+    members: Selector
+    status: Status
+
+
+Goal: TypeAlias = Agreed | Groups | HasStatus
+
+
+def parse_goal(text: str) -> Goal:
+    """Raises ConfigError if the text is not a goal."""
+    match text.split():
+        case ["agreed"]:
+            return Agreed()
+        case ["groups", count] if re.fullmatch("[1-9][0-9]{0,4}", count):
+            return Groups(int(count))
+        case [members, "alive" | "failed" | "left" as status]:
+            return HasStatus(parse_selector(members), Status(status))
+        case [members, "gone"]:
+            return HasStatus(parse_selector(members), Status.NONE)
+        case _:
+            raise ConfigError(f"{text!r} is not a goal; write agreed, NAME alive|failed|left|gone, or groups N")
+
+
+def format_goal(goal: Goal) -> str:
+    match goal:
+        case Agreed():
+            return "agreed"
+        case Groups(count):
+            return f"groups {count}"
+        case HasStatus(members, status):
+            return f"{format_selector(members)} {'gone' if status is Status.NONE else status}"
+        case _:
+            assert_never(goal)
+
+
+def is_reached(goal: Goal, views: Views, names: Sequence[str]) -> bool:
+    """Whether a goal holds in the views of all running agents.
+
+    `names` lists all members in order. Raises ConfigError if the goal selects a member that does not exist.
+    """
+    match goal:
+        case Agreed():
+            return agreed(views)
+        case Groups(count):
+            pools = groups(views)
+            return len(pools) == count and all(
+                alive_in(views[pool[0]]) == set(map(original_of, pool)) for pool in pools
+            )
+        case HasStatus(members, status):
+            wanted = select(members, names)
+            return bool(views) and all(
+                view.get(name, Status.NONE) is status for view in views.values() for name in wanted
+            )
+        case _:
+            assert_never(goal)

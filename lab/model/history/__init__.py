@@ -1,0 +1,163 @@
+"""A history describes a real or simulated run as typed records in chronological order.
+
+A file has one JSON object per line. The first is the header, and the rest are records, whose type is in `t`:
+
+```json
+{"moot-history": 2, "scenario": "crash", "seed": 1, "source": "processes", "names": ["moot-1", "moot-2"]}
+{"t":"life","at":0.01243,"agent":"moot-1","what":"started","address":"127.77.0.1:4648"}
+{"t":"seen","at":0.571,"observer":"moot-1","subject":"moot-2","status":"alive","incarnation":1}
+{"t":"command","at":2.6,"operation":{"verb":"kill","members":["moot-2"]},"display":{"text":"kill moot-2",…}}
+```
+
+Fields with default values are omitted. `display` is derived from the other fields for the live page, so that the
+page neither parses nor formats operations. It is ignored when a file is read.
+"""
+
+import json
+from collections.abc import Iterable, Iterator
+from hashlib import blake2b
+from typing import Final, Literal, TypeVar
+
+from msgspec import Struct, ValidationError, convert, to_builtins
+
+from moot.gossip.errors import ConfigError
+from moot.lab.model.goals import format_goal
+from moot.lab.model.history.records import Command, FaultBegan, FaultEnded, Record, Seen, Time, Waited
+from moot.lab.model.operations import inverse, names_in
+from moot.lab.model.operations.syntax import format_operation
+
+FORMAT: Final = 2
+R = TypeVar("R", bound=Record)
+
+
+class History(Struct, tag_field="moot-history", tag=FORMAT):
+    """The records of a run. `names` lists the members.
+
+    For a run on real agents, `began` is the Unix start time, which is used to match records to log lines.
+    """
+
+    names: list[str] = []
+    scenario: str = ""
+    seed: int = 0
+    source: Literal["simulator", "processes"] = "simulator"
+    began: Time = 0.0
+    records: list[Record] = []
+
+    def add(self, record: Record) -> None:
+        self.records.append(record)
+
+    def of(self, kind: type[R]) -> list[R]:
+        return [record for record in self.records if isinstance(record, kind)]
+
+    def digest(self) -> str:
+        """A hash of all view changes. For a simulated run it depends only on the scenario and the seed."""
+        lines = (
+            f"{seen.at:.6f} {seen.observer} {seen.subject} {seen.status} {seen.suspected} {seen.incarnation}\n"
+            for seen in self.of(Seen)
+        )
+        return blake2b("".join(lines).encode(errors="surrogatepass"), digest_size=8).hexdigest()
+
+    def header(self) -> dict[str, object]:
+        """The content of the file's first line."""
+        header: dict[str, object] = {
+            "moot-history": FORMAT,
+            "scenario": self.scenario,
+            "seed": self.seed,
+            "source": self.source,
+            "names": self.names,
+        }
+        if self.began:
+            header["began"] = self.began
+        return header
+
+    def dump(self) -> Iterator[str]:
+        """Yield the lines of the history file, without trailing newlines."""
+        yield json.dumps(self.header())
+        yield from map(encode_record, self.records)
+
+
+class Display(Struct, omit_defaults=True):
+    """What the live page shows of an operation or goal.
+
+    `names` are the agents that an operation mentions, `undo` is the text of its inverse, and `reply` is its result.
+    """
+
+    text: str
+    names: list[str] = []
+    undo: str = ""
+    reply: str = ""
+
+
+def _display(record: Record) -> Display | None:
+    if isinstance(record, Waited):
+        return Display(format_goal(record.goal))
+    if not isinstance(record, Command | FaultBegan | FaultEnded):
+        return None
+    display = Display(format_operation(record.operation), names_in(record.operation))
+    if undo := inverse(record.operation):
+        display.undo = format_operation(undo)
+    if isinstance(record, Command) and record.reply is not None:
+        display.reply = str(record.reply)
+    return display
+
+
+def encode_record(record: Record) -> str:
+    """Encode a record as one line of ASCII. Times are rounded to microseconds."""
+    # drop default values by hand, because msgspec's omit_defaults compares floats by identity
+    defaults = dict(zip(reversed(record.__struct_fields__), reversed(record.__struct_defaults__), strict=False))
+    fields = {
+        key: round(value, 6) if isinstance(value, float) else value
+        for key, value in to_builtins(record).items()
+        if value != defaults.get(key)
+    }
+    if display := _display(record):
+        fields["display"] = to_builtins(display)
+    return json.dumps(fields, separators=(",", ":"))
+
+
+def decode_record(line: str | bytes) -> Record:
+    """Parse one line into a record. Raises ConfigError."""
+    fields = _object(line)
+    fields.pop("display", None)
+    try:
+        record: Record = convert(fields, Record)
+    except ValidationError as error:
+        raise ConfigError(str(error)) from None
+    return record
+
+
+def load(lines: Iterable[str]) -> History:
+    """Parse the lines of a history file. Raises ConfigError with the number of the invalid line."""
+    remaining = iter(lines)
+    history = _decode_header(next(remaining, ""))
+    for number, line in enumerate(remaining, 2):
+        try:
+            history.add(decode_record(line))
+        except ConfigError as error:
+            raise ConfigError(f"line {number}: {error}") from None
+    return history
+
+
+def _decode_header(line: str) -> History:
+    try:
+        fields = _object(line)
+    except ConfigError:
+        fields = {}
+    if "moot-history" not in fields:
+        raise ConfigError("line 1: not a history header")
+    if fields["moot-history"] != FORMAT:
+        raise ConfigError("line 1: another version of moot wrote this history; run the scenario again")
+    try:
+        return convert(fields, History)
+    except ValidationError as error:
+        raise ConfigError(f"line 1: {error}") from None
+
+
+def _object(line: str | bytes) -> dict[str, object]:
+    try:  # use json, because msgspec rejects the lone surrogates that represent non-UTF-8 bytes in names
+        fields = json.loads(line)
+    except (ValueError, RecursionError):
+        raise ConfigError("not JSON") from None
+    if not isinstance(fields, dict):
+        raise ConfigError("not a JSON object")
+    return fields

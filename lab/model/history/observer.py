@@ -1,0 +1,113 @@
+"""From an engine's events to records, and from records to the current views."""
+
+from collections.abc import Callable, Sequence
+from hashlib import blake2b
+
+from msgspec.structs import replace
+
+from moot.gossip.serf.events import MemberChange, MemberEvent, MemberLeaving, UserEventReceived
+from moot.gossip.swim import events as swim
+from moot.lab.model.history.records import EventDelivered, KeyState, Life, LifeEvent, Record, Refuted, Seen
+from moot.lab.model.views import Status
+
+
+class Observer:
+    """Turns the events of one process of the agent `name` into records, and passes each record to `add`.
+
+    The records contain the members' names in the pool. `Interpreter.observe` replaces them with agent names.
+    """
+
+    def __init__(self, name: str, add: Callable[[Record], None]) -> None:
+        self._name = name
+        self._add = add
+        self._listed: dict[str, Seen] = {}
+        """The last record about each member that the agent lists."""
+        self._keys: tuple[str, ...] | None = None
+
+    def on_event(self, at: float, event: swim.ProtocolEvent) -> None:
+        """Record an event of the agent's engine. Events with no matching record type are ignored."""
+        match event:
+            case MemberEvent():
+                self._on_member_event(at, event)
+            case MemberLeaving(member=member) if last := self._listed.get(member.name):
+                incarnation = max(member.record.incarnation, last.incarnation or 0)
+                changed = replace(last, at=at, status=Status(member.status.value), accuser="", confirmed=0)
+                self._see(replace(changed, incarnation=incarnation, ltime=member.ltime))
+            # SWIM keeps probing a pruned member, but that is not part of the view, which no longer lists it.
+            case swim.MemberSuspected(member=member, source=accuser) if last := self._listed.get(member.name):
+                changed = replace(last, at=at, suspected=True, incarnation=member.incarnation)
+                self._see(replace(changed, accuser=accuser, confirmed=0))
+            case swim.SuspicionLifted(member=member) if last := self._listed.get(member.name):
+                changed = replace(last, at=at, suspected=False, incarnation=member.incarnation)
+                self._see(replace(changed, accuser="", confirmed=0))
+            case swim.SuspicionExpired(member=member, confirmed=confirmed) if last := self._listed.get(member.name):
+                self._see(replace(last, at=at, suspected=True, incarnation=member.incarnation, confirmed=confirmed))
+            case swim.Refutation(incarnation=incarnation, source=accuser):
+                self._add(Refuted(at, self._name, incarnation, accuser))
+            case UserEventReceived(event=received):
+                payload = received.payload.decode(errors="replace")
+                self._add(EventDelivered(at, self._name, received.name, payload, received.ltime))
+
+    def on_keys(self, at: float, keys: Sequence[bytes]) -> None:
+        """Record the agent's keys (primary key first) if they have changed."""
+        hashes = tuple(blake2b(key, digest_size=6).hexdigest() for key in keys)
+        if hashes != self._keys:
+            self._keys = hashes
+            self._add(KeyState(at, self._name, hashes))
+
+    def _on_member_event(self, at: float, event: MemberEvent) -> None:
+        member = event.member
+        status = Status.NONE if event.change is MemberChange.REAP else Status(member.status.value)
+        seen = Seen(
+            at,
+            self._name,
+            member.name,
+            status,
+            incarnation=member.record.incarnation,
+            ltime=member.ltime,
+            accuser=event.source,
+            address=str(member.address),
+        )
+        last = self._listed.get(member.name)
+        if last is not None and status is Status.FAILED:
+            seen = replace(seen, accuser=event.source or last.accuser, confirmed=last.confirmed)
+        elif last is not None and status in (Status.LEFT, Status.NONE):
+            # intents carry no incarnation, so the Serf layer's value may be older than the last one recorded
+            seen = replace(seen, incarnation=max(member.record.incarnation, last.incarnation or 0))
+        self._see(seen)
+
+    def _see(self, seen: Seen) -> None:
+        if seen.status is Status.NONE:
+            self._listed.pop(seen.subject, None)
+        else:
+            self._listed[seen.subject] = seen
+        self._add(seen)
+
+
+class CurrentViews:
+    """The latest view of each observer, according to the records so far."""
+
+    def __init__(self) -> None:
+        self._statuses: dict[str, dict[str, Status]] = {}
+        self._suspects: dict[str, set[str]] = {}
+
+    def view(self, observer: str) -> dict[str, Status]:
+        return self._statuses.setdefault(observer, {})
+
+    def suspects(self, observer: str) -> set[str]:
+        """The listed members that the observer suspects."""
+        return self._suspects.setdefault(observer, set())
+
+    def apply(self, record: Record) -> None:
+        if isinstance(record, Seen):
+            if record.status is Status.NONE:
+                self.view(record.observer).pop(record.subject, None)
+            else:
+                self.view(record.observer)[record.subject] = record.status
+            if record.suspected:
+                self.suspects(record.observer).add(record.subject)
+            else:
+                self.suspects(record.observer).discard(record.subject)
+        elif isinstance(record, Life) and record.what is LifeEvent.STARTED:
+            self._statuses.pop(record.agent, None)
+            self._suspects.pop(record.agent, None)

@@ -1,0 +1,175 @@
+"""The records of a history. `at` is the time in seconds since the run began, on a single clock.
+
+Operations and goals in records are resolved, so they contain the names of agents. The one exception is an operation
+that was refused, because its selectors may be the reason.
+"""
+
+import enum
+import sys
+from typing import Annotated, TypeAlias
+
+from msgspec import Meta, Struct
+
+from moot.lab.model.goals import Goal
+from moot.lab.model.operations import Fault, Operation, Reply
+from moot.lab.model.views import Status
+
+Time: TypeAlias = Annotated[float, Meta(ge=-sys.float_info.max, le=sys.float_info.max)]
+"""A finite number of seconds."""
+SAMPLE_INTERVAL = 1.0
+"""Seconds between samples of an agent's metrics."""
+
+
+class _Record(Struct, frozen=True, forbid_unknown_fields=True, tag_field="t"):
+    at: Time
+
+
+class Seen(_Record, frozen=True, tag="seen"):
+    """An observer's view of a subject changed, or the observer learned of a newer incarnation.
+
+    `status` is Serf's, and `suspected` is SWIM's. `accuser` is the member that reported the subject as suspect or
+    failed, and `confirmed` is how many confirmations the observer received. `incarnation` and `ltime` are None if
+    the observer's program does not reveal them.
+    """
+
+    observer: str
+    subject: str
+    status: Status
+    suspected: bool = False
+    incarnation: int | None = None
+    ltime: int | None = None
+    accuser: str = ""
+    confirmed: int = 0
+    address: str = ""
+
+
+class LifeEvent(enum.StrEnum):
+    """What can happen to an agent's process."""
+
+    STARTED = "started"
+    PAUSED = "stopped"
+    RESUMED = "continued"
+    LEAVING = "leaving"
+    LEFT = "left"
+    """It exited after it was asked to leave."""
+    KILLED = "killed"
+    ENDED = "ended"
+    """It exited by itself."""
+
+
+EXITS = (LifeEvent.LEFT, LifeEvent.KILLED, LifeEvent.ENDED)
+
+
+class Life(_Record, frozen=True, tag="life"):
+    """An agent's process changed state. For a clone that starts, `member` is the agent whose name it claims."""
+
+    agent: str
+    what: LifeEvent
+    member: str = ""
+    address: str = ""
+
+
+class FaultBegan(_Record, frozen=True, tag="fault-began"):
+    operation: Fault
+
+
+class FaultEnded(_Record, frozen=True, tag="fault-ended"):
+    """`operation` is the same as in the fault's FaultBegan record."""
+
+    operation: Fault
+
+
+class Command(_Record, frozen=True, tag="command"):
+    """An operation finished after `seconds`. `error` is empty if it succeeded."""
+
+    operation: Operation
+    seconds: Time = 0.0
+    error: str = ""
+    reply: Reply = None
+
+    @property
+    def began(self) -> float:
+        return self.at - self.seconds
+
+
+class Waited(_Record, frozen=True, tag="waited"):
+    """A wait for a goal ended after `seconds`. `is_startup` marks the wait for the initial pools to form."""
+
+    goal: Goal
+    seconds: Time
+    reached: bool
+    is_startup: bool = False
+
+
+class EventSent(_Record, frozen=True, tag="event-sent"):
+    """An agent was asked to send a user event."""
+
+    agent: str
+    name: str
+    payload: str = ""
+
+
+class EventDelivered(_Record, frozen=True, tag="event-delivered"):
+    """An agent delivered a user event."""
+
+    agent: str
+    name: str
+    payload: str = ""
+    ltime: int = 0
+
+
+class Refuted(_Record, frozen=True, tag="refuted"):
+    """An agent refuted an accusation by raising its incarnation number."""
+
+    agent: str
+    incarnation: int
+    accuser: str = ""
+
+
+class KeyState(_Record, frozen=True, tag="keys"):
+    """Short hashes of an agent's gossip keys, with the primary key first."""
+
+    agent: str
+    keys: tuple[str, ...]
+
+
+class Sample(_Record, frozen=True, tag="sample"):
+    """Measurements of an agent. None means not measured.
+
+    `bytes` and `messages` count what the agent has sent so far. `health` is its health score, and `ltime` is its
+    Lamport time.
+    """
+
+    agent: str
+    bytes: int | None = None
+    messages: int | None = None
+    health: int | None = None
+    ltime: int | None = None
+
+
+class HttpProbe(_Record, frozen=True, tag="http"):
+    """A request was sent to an agent's API. `seconds` is the response time, or None if there was no response."""
+
+    agent: str
+    seconds: Time | None = None
+
+
+class Ended(_Record, frozen=True, tag="ended"):
+    """The run ended; the history is complete."""
+
+
+Record: TypeAlias = (
+    Seen
+    | Life
+    | FaultBegan
+    | FaultEnded
+    | Command
+    | Waited
+    | EventSent
+    | EventDelivered
+    | Refuted
+    | KeyState
+    | Sample
+    | HttpProbe
+    | Ended
+)

@@ -1,0 +1,422 @@
+"""The meaning of each operation, for both backends: its preconditions, its steps, and the records that it writes.
+
+Operations on the same member run one after another, in the order in which they were given. A request such as `leave`
+only waits its turn to begin, so that `kill` or `stop` can interrupt it.
+"""
+
+from collections.abc import AsyncIterator, Callable, Collection, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Final, assert_never
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from moot.gossip.errors import ConfigError, GossipError
+from moot.lab.model import goals
+from moot.lab.model import operations as op
+from moot.lab.model.backend import Backend, ProcessState, Scheduler, Signal, Startup
+from moot.lab.model.errors import ClusterError, Refused
+from moot.lab.model.history.observer import CurrentViews
+from moot.lab.model.history.records import (
+    Command,
+    EventSent,
+    FaultBegan,
+    FaultEnded,
+    Life,
+    LifeEvent,
+    Record,
+    Refuted,
+    Seen,
+)
+from moot.lab.model.operations import Operation, Reply
+from moot.lab.model.operations.faults import ActiveFaults, apply
+from moot.lab.model.operations.keys import without_key
+from moot.lab.model.roster import Roster
+from moot.lab.model.selectors import CLONE, original_of
+from moot.lab.model.spec import ClusterSpec
+from moot.lab.model.views import Views
+
+PEERS_MAX: Final = 3
+"""How many running members a starting agent tries to join, unless the operation names them."""
+_FAULTS: Final = "<faults>"
+_ROSTER: Final = "<roster>"
+"""Besides members, operations take turns at the faults and at the roster. No member can have these names."""
+
+
+class Outcome(Struct, frozen=True):
+    """A finished operation, resolved and without keys. `agents` are those whose processes it changed."""
+
+    operation: Operation
+    agents: tuple[str, ...] = ()
+    reply: Reply = None
+
+
+@dataclass(eq=False)
+class _Job:
+    """An operation in progress. `claims` is what it needs for itself while it has its turn."""
+
+    operation: Operation
+    claims: set[str]
+    agents: tuple[str, ...] = ()
+    replies: list[Reply] = field(default_factory=list)
+    calls_left: int = 0
+    has_begun: bool = False
+    is_done: bool = False
+    error: GossipError | None = None
+
+
+class Interpreter:
+    """Runs operations on a backend, and passes the records of the cluster to `add`."""
+
+    def __init__(
+        self, spec: ClusterSpec, backend: Backend, scheduler: Scheduler, add: Callable[[Record], None]
+    ) -> None:
+        self.roster = Roster(spec)
+        self.current = CurrentViews()
+        self.faults: ActiveFaults = ()
+        self._spec = spec
+        self._backend = backend
+        self._scheduler = scheduler
+        self._add = add
+        self._jobs: list[_Job] = []
+        """The unfinished operations, oldest first."""
+        self._signalled: dict[str, float] = {}
+        """The time at which each process was sent a signal that has not taken effect yet."""
+        self._leaving: set[str] = set()
+        self._left: set[str] = set()
+        """The members whose last process has left, which empties the snapshot."""
+
+    # the state of the cluster
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether any operation is still in progress."""
+        return bool(self._jobs)
+
+    def in_state(self, state: ProcessState, names: Sequence[str]) -> list[str]:
+        return [name for name in names if self._backend.state(name) is state]
+
+    def views(self) -> Views:
+        """The views of all members that are running and not paused."""
+        return {name: self.current.view(name) for name in self.in_state(ProcessState.RUNNING, self.roster.members)}
+
+    def is_reached(self, goal: goals.Goal) -> bool:
+        """Whether all agents have started, and the goal holds. Raises ConfigError for an unknown member."""
+        is_reached = goals.is_reached(goal, self.views(), self.roster.members)
+        return is_reached and not self.in_state(ProcessState.NEW, self.roster.names)
+
+    # reports from the backend
+
+    def on_starting(self, name: str, address: str) -> None:
+        """Record that a process is about to start at this gossip address."""
+        self._left.discard(name)
+        original = original_of(name) if CLONE in name else ""
+        self._record(Life(self._scheduler.now, name, LifeEvent.STARTED, original, address))
+
+    def on_change(self, name: str, *, by_signal: bool = False) -> None:
+        """Record that a process has paused, resumed or exited. `by_signal` means that a signal has ended it."""
+        signalled_at = self._signalled.pop(name, None)
+        match self._backend.state(name):
+            case ProcessState.PAUSED:
+                event = LifeEvent.PAUSED
+            case ProcessState.RUNNING:
+                event = LifeEvent.RESUMED
+            case _ if by_signal or signalled_at is not None:
+                event = LifeEvent.KILLED
+            case _ if name in self._leaving:
+                event = LifeEvent.LEFT
+            case _:
+                event = LifeEvent.ENDED
+        if self._backend.state(name) is ProcessState.ENDED and name in self._leaving:
+            self._leaving.remove(name)
+            self._left.add(name)
+        # A process may be affected as soon as the signal is sent, but is certain to run only once that is reported.
+        at = self._scheduler.now if signalled_at is None or event is LifeEvent.RESUMED else signalled_at
+        self._record(Life(at, name, event))
+        self._scheduler.notify()
+
+    def observe(self, record: Record) -> None:
+        """Record what an agent has observed. Names in the pool are replaced with the names of agents."""
+        agent_name = self.roster.agent_name
+        if isinstance(record, Seen):
+            record = replace(record, subject=agent_name(record.subject), accuser=agent_name(record.accuser))
+        elif isinstance(record, Refuted):
+            record = replace(record, accuser=agent_name(record.accuser))
+        self._record(record)
+
+    def _record(self, record: Record) -> None:
+        self.current.apply(record)
+        self._add(record)
+
+    # running operations
+
+    async def start_cluster(self) -> None:
+        """Start all agents. Each member joins the first member of its initial pool. Raises GossipError."""
+        for agent in self.roster.agents.values():
+            await self._backend.attach(agent)
+        startups = []
+        for first, *others in self._spec.pools:
+            startups += [Startup(first), *(Startup(name, (first,)) for name in others)]
+        servers = tuple(self.roster.members[:PEERS_MAX])
+        startups += [Startup(name, servers) for name, agent in self.roster.agents.items() if not agent.is_member]
+        await self._backend.start(startups)
+
+    async def run(self, operation: Operation) -> Outcome:
+        """Run an operation, and wait until it has finished.
+
+        Raises Refused if nothing has changed, and another GossipError if the operation failed after it had begun.
+        Only the latter is recorded. The operation continues if the caller is cancelled.
+        """
+        job = self._submit(operation)
+        await self._scheduler.until(lambda: job.is_done)
+        if job.error is not None:
+            raise job.error
+        return Outcome(without_key(job.operation), job.agents, _combined(job.replies))
+
+    async def begin(self, operation: Operation) -> None:
+        """Like `run`, but leave a request in the background once it has been sent. Its result is only recorded."""
+        job = self._submit(operation)
+        await self._scheduler.until(lambda: job.has_begun or job.is_done)
+        if job.error is not None and not job.has_begun:
+            raise job.error
+
+    def _submit(self, operation: Operation) -> _Job:
+        try:
+            resolved = self.roster.resolve(operation)
+        except ConfigError as error:
+            raise Refused(str(error)) from None
+        self._backend.check(resolved)
+        job = _Job(resolved, self._claims(resolved))
+        self._jobs.append(job)
+        self._scheduler.spawn(partial(self._run_job, job))
+        return job
+
+    def _claims(self, operation: Operation) -> set[str]:
+        match operation:
+            case op.Clear():
+                return {_FAULTS, *self.roster.names}
+            case op.Heal() | op.LinkOperation() | op.Partition():
+                return {_FAULTS}
+            case op.Slow() | op.SetClock() | op.FillDisk() | op.Flood():
+                return {_FAULTS}
+            case op.Add() | op.Clone():
+                return {_ROSTER}
+            case op.MemberOperation(members):
+                return set(members)
+            case op.PoolRequest():
+                return set(operation.by)
+            case _:
+                assert_never(operation)
+
+    async def _run_job(self, job: _Job) -> None:
+        try:
+            await self._carry_out(job)
+        except GossipError as error:
+            job.error = error
+        except BaseException:  # a bug or a shutdown, which must not look like success to the caller
+            job.error = ClusterError("the operation was aborted by an internal error")
+            raise
+        finally:
+            job.is_done = True
+            self._jobs.remove(job)
+            self._scheduler.notify()
+
+    async def _carry_out(self, job: _Job) -> None:
+        async with self._turn(job):
+            job.operation = self._checked(job.operation)
+            began = self._scheduler.now
+            try:
+                await self._dispatch(job)
+            except GossipError as error:
+                job.error = ClusterError(str(error))
+        if job.calls_left:
+            job.has_begun = True
+            self._scheduler.notify()
+            await self._scheduler.until(lambda: not job.calls_left)
+        now = self._scheduler.now
+        error_text = "" if job.error is None else str(job.error)
+        self._record(Command(now, without_key(job.operation), now - began, error_text, _combined(job.replies)))
+
+    @asynccontextmanager
+    async def _turn(self, job: _Job) -> AsyncIterator[None]:
+        """Wait until no older operation claims the same members, and release the claims at the end."""
+
+        def is_first() -> bool:
+            older = self._jobs[: self._jobs.index(job)]
+            return all(job.claims.isdisjoint(other.claims) for other in older)
+
+        if isinstance(job.operation, op.Start):  # it needs its members to exit first, so it must not block `kill`
+            claims, job.claims = job.claims, set()
+            await self._scheduler.until(lambda: not self.in_state(ProcessState.RUNNING, list(self._leaving & claims)))
+            job.claims = claims
+        try:
+            await self._scheduler.until(is_first)
+            yield
+        finally:
+            job.claims = set()
+            self._scheduler.notify()
+
+    # preconditions
+
+    def _checked(self, operation: Operation) -> Operation:
+        """Raises Refused if a member is in the wrong state. Narrows `by` to the member that will get the request."""
+        match operation:
+            case op.Kill(members) | op.Pause(members) | op.Resume(members):
+                self._require(members, ProcessState.RUNNING, ProcessState.PAUSED)
+            case op.Start(members):
+                self._require(members, ProcessState.ENDED)
+            case op.Leave(members) | op.Join(members):
+                self._require(members, ProcessState.RUNNING)
+                if leaving := [name for name in members if name in self._leaving]:
+                    raise Refused(f"{leaving[0]} is leaving")
+            case op.PoolRequest():
+                running = self.in_state(ProcessState.RUNNING, operation.by)
+                if not running:
+                    raise Refused("none of the selected agents is running")
+                return replace(operation, by=(min(running, key=lambda name: name in self._leaving),))
+        return operation
+
+    def _require(self, names: Sequence[str], *allowed: ProcessState) -> None:
+        for name in names:
+            state = self._backend.state(name)
+            if state in allowed:
+                continue
+            if state is ProcessState.RUNNING:
+                raise Refused(f"{name} is running; use `restart`")
+            if state is ProcessState.PAUSED:
+                raise Refused(f"{name} is paused; resume it with `cont {name}`")
+            raise Refused(f"{name} is not running")
+
+    # effects
+
+    async def _dispatch(self, job: _Job) -> None:
+        match operation := job.operation:
+            case op.Kill(members):
+                job.agents = members
+                await self._signal(members, Signal.KILL)
+            case op.Pause(members):
+                job.agents = members
+                await self._signal(self.in_state(ProcessState.RUNNING, members), Signal.PAUSE)
+            case op.Resume(members):
+                job.agents = members
+                await self._signal(self.in_state(ProcessState.PAUSED, members), Signal.RESUME)
+            case op.Start() | op.Restart() | op.Move():
+                job.agents = operation.members
+                await self._restart(operation)
+            case op.Add() | op.Clone():
+                await self._create(job, operation)
+            case op.Leave() | op.Join() | op.PoolRequest():
+                self._send(job, operation)
+            case op.Clear():
+                await self._set_faults(())
+                await self._signal(self.in_state(ProcessState.PAUSED, self.roster.names), Signal.RESUME)
+            case _:
+                await self._set_faults(apply(self.faults, operation))
+
+    async def _signal(self, names: Sequence[str], signal: Signal) -> None:
+        self._signalled |= dict.fromkeys(names, self._scheduler.now)
+        try:
+            await self._backend.signal(names, signal)
+        finally:
+            for name in names:
+                self._signalled.pop(name, None)
+
+    async def _set_faults(self, faults: ActiveFaults) -> None:
+        """A fault begins when the first member applies it, and ends when the last member has removed it."""
+        before, self.faults = self.faults, faults
+        for fault in faults:
+            if fault not in before:
+                self._record(FaultBegan(self._scheduler.now, fault))
+        try:
+            await self._backend.set_faults(faults)
+        finally:
+            for fault in before:
+                if fault not in faults:
+                    self._record(FaultEnded(self._scheduler.now, fault))
+
+    async def _restart(self, operation: op.Start | op.Restart | op.Move) -> None:
+        names = operation.members
+        await self._signal([name for name in names if self._backend.state(name) is not ProcessState.ENDED], Signal.TERMINATE)
+        if isinstance(operation, op.Move):
+            for name in names:
+                await self._backend.attach(self.roster.agents[name])
+        fresh = operation.fresh or not self._spec.snapshots
+        startups = []
+        for name in names:
+            has_snapshot = not fresh and name not in self._left and self.roster.agents[name].is_member
+            needs_peers = operation.via or self._spec.join_on_restart or not has_snapshot
+            startups.append(Startup(name, self._peers(name, names, operation.via) if needs_peers else (), fresh))
+        await self._backend.start(startups)
+
+    async def _create(self, job: _Job, operation: op.Add | op.Clone) -> None:
+        agents = self.roster.new_agents(operation)
+        for agent in agents:
+            await self._backend.attach(agent)
+        self.roster.add(agents)
+        names = job.agents = tuple(agent.name for agent in agents)
+        job.claims.update(names)
+        if isinstance(operation, op.Add) and operation.alone:
+            await self._backend.start([Startup(name) for name in names])
+        else:
+            via = operation.via if isinstance(operation, op.Clone) else ()
+            await self._backend.start([Startup(name, self._peers(name, names, via)) for name in names])
+
+    def _peers(self, name: str, starting: Collection[str], via: Sequence[str]) -> tuple[str, ...]:
+        """The members that an agent joins: those in `via`, or a few running ones, or one that starts with it."""
+        if via:
+            return tuple(other for other in via if other != name)
+        agents = self.roster.agents
+        same_pool = [other for other in self.roster.members if agents[other].label == agents[name].label]
+        running = [other for other in self.in_state(ProcessState.RUNNING, same_pool) if other not in self._leaving]
+        peers = running[:PEERS_MAX] or [other for other in same_pool if other in starting][:1]
+        return tuple(other for other in peers if other != name)
+
+    def _send(self, job: _Job, request: op.Request) -> None:
+        """Begin a request in the background on each of its members."""
+        calls: dict[str, op.Request] = {}
+        match request:
+            case op.Leave(members):
+                job.agents = members
+                for name in members:
+                    self._leaving.add(name)
+                    self._record(Life(self._scheduler.now, name, LifeEvent.LEAVING))
+                    calls[name] = op.Leave((name,))
+            case op.Join(members, targets):
+                for name in members:
+                    calls[name] = op.Join((name,), tuple(target for target in targets if target != name))
+            case op.ForceLeave(member) | op.Prune(member):
+                calls[request.by[0]] = replace(request, member=(self.roster.member_name(member[0]),))
+            case op.SendEvent(name, payload):
+                self._record(EventSent(self._scheduler.now, request.by[0], name, payload))
+                calls[request.by[0]] = request
+            case _:
+                calls[request.by[0]] = request
+        job.calls_left = len(calls)
+        for name, call in calls.items():
+            self._scheduler.spawn(partial(self._call, job, name, call))
+
+    async def _call(self, job: _Job, name: str, request: op.Request) -> None:
+        try:
+            job.replies.append(await self._backend.call(name, request))
+            if isinstance(request, op.Leave):
+                await self._scheduler.until(lambda: name not in self._leaving)
+        except GossipError as error:
+            job.error = job.error or ClusterError(str(error))
+            if isinstance(request, op.Leave):
+                self._leaving.discard(name)
+        except BaseException:  # a bug or a shutdown, which must not look like success to the caller
+            job.error = ClusterError("the operation was aborted by an internal error")
+            raise
+        finally:
+            job.calls_left -= 1
+            self._scheduler.notify()
+
+
+def _combined(replies: Sequence[Reply]) -> Reply:
+    """One reply for a request that went to several members."""
+    joins = [reply for reply in replies if isinstance(reply, op.Joined)]
+    if joins:
+        return op.Joined(sum(join.reached for join in joins), sum(join.targets for join in joins))
+    return replies[0] if replies else None

@@ -1,0 +1,110 @@
+"""The faults that are active, as a tuple of resolved operations in the order in which they began.
+
+A member fault is listed once for each member, so that it can end for each of them separately.
+"""
+
+from collections.abc import Hashable, Iterable
+from typing import Final, TypeAlias, assert_never
+
+from msgspec.structs import replace
+
+from moot.gossip.faults.model import Faults
+from moot.gossip.record import Transport
+from moot.lab.model import operations as op
+from moot.lab.model.operations import Fault, Links, Protocol, inverse
+from moot.lab.model.operations.syntax import format_operation
+from moot.lab.model.selectors import ALL, Selector
+
+ActiveFaults: TypeAlias = tuple[Fault, ...]
+_TRANSPORTS: Final[dict[Protocol | None, Transport | None]] = {"udp": "packet", "tcp": "stream", None: None}
+
+
+def apply(active: ActiveFaults, operation: Fault | op.Heal | op.Clear) -> ActiveFaults:
+    """The faults that are active after a resolved operation."""
+    places = {_place(fault): fault for fault in active}
+    match operation:
+        case op.Clear():
+            return ()
+        case op.Heal():
+            return tuple(fault for fault in active if not _heals(operation, fault))
+        case op.LinkOperation() | op.Partition():
+            places[_place(operation)] = operation
+        case op.MemberOperation(members):
+            for name in members:
+                fault = replace(operation, members=(name,))
+                if inverse(fault) is None:  # this is the form that ends the fault, such as `slow 3 off`
+                    places.pop(_place(fault), None)
+                else:
+                    places[_place(fault)] = fault
+        case _:
+            assert_never(operation)
+    return tuple(places.values())
+
+
+def effects(active: Iterable[Fault]) -> Faults:
+    """What the faults do to messages, clocks and disks. Floods are missing, because they come from an attacker."""
+    faults = Faults()
+    for fault in active:
+        match fault:
+            case op.LinkOperation(links=links):
+                faults.links[format_operation(fault)] = replace(
+                    fault.effect,
+                    source=_end(links.source),
+                    to=_end(links.to),
+                    both_ways=links.both_ways,
+                    transport=_TRANSPORTS[links.protocol],
+                )
+            case op.Partition(groups):
+                faults.partition(*groups)
+            case op.Slow(members, delay):
+                faults.slow |= dict.fromkeys(members, delay)
+            case op.SetClock(members, clock):
+                faults.clocks |= dict.fromkeys(members, clock)
+            case op.FillDisk(members):
+                faults.disk_full.update(members)
+            case op.Flood():
+                continue
+            case _:
+                assert_never(fault)
+    return faults
+
+
+def flooded(active: Iterable[Fault]) -> list[str]:
+    """The members that are being flooded."""
+    return [name for fault in active if isinstance(fault, op.Flood) for name in fault.members]
+
+
+def _end(selector: Selector) -> frozenset[str] | None:
+    return None if selector == ALL else frozenset(selector)
+
+
+def _place(fault: Fault) -> Hashable:
+    """A key that two faults share if the later one replaces the earlier one."""
+    match fault:
+        case op.LinkOperation(links=links):
+            return fault.verb, _directions(links), links.protocol
+        case op.Partition():
+            return fault.verb
+        case op.MemberOperation(members):
+            return fault.verb, members
+        case _:
+            assert_never(fault)
+
+
+def _directions(links: Links) -> frozenset[tuple[Selector, Selector]]:
+    """The (source, target) pairs, which are the same for `a<>b` and `b<>a`."""
+    forward = (links.source, links.to)
+    return frozenset([forward, (links.to, links.source)] if links.both_ways else [forward])
+
+
+def _heals(heal: op.Heal, fault: Fault) -> bool:
+    if isinstance(fault, op.Partition):
+        return heal.kind in (None, fault.verb)
+    if not isinstance(fault, op.LinkOperation):
+        return False
+    is_cut = fault.effect.loss == 1.0  # `heal cut` also ends a loss of 100%
+    if heal.kind not in (None, fault.verb) and not (heal.kind == "cut" and is_cut):
+        return False
+    if heal.links is None:
+        return heal.protocol in (None, fault.links.protocol)
+    return heal.links.protocol == fault.links.protocol and _directions(heal.links) == _directions(fault.links)

@@ -1,0 +1,31 @@
+"""Gossip keys in operations and scenarios, which can name a key instead of containing it."""
+
+from base64 import b64decode
+from hashlib import blake2b, sha256
+
+from msgspec.structs import replace
+
+from moot.lab.model.operations import KeyRequest, Operation
+
+
+def key_of(name: str) -> bytes:
+    """Derive an encryption key from a name, so that a scenario can say `key install my-key` and hold no secrets.
+
+    If the name is a base64-encoded key of 16, 24 or 32 bytes, that key is returned instead.
+    """
+    return _literal_key(name) or blake2b(name.encode(), digest_size=32, person=b"moot lab key").digest()
+
+
+def without_key(operation: Operation) -> Operation:
+    """An operation that is safe to record. A key in base64 is replaced with a name, such as `key-531350a7`."""
+    if isinstance(operation, KeyRequest) and (key := _literal_key(operation.key)):
+        return replace(operation, key=f"key-{sha256(key).hexdigest()[:8]}")  # the id that `moot keys` shows
+    return operation
+
+
+def _literal_key(word: str) -> bytes | None:
+    try:
+        key = b64decode(word, validate=True)
+    except ValueError:
+        return None
+    return key if len(key) in (16, 24, 32) else None

@@ -1,0 +1,352 @@
+"""Operations as text, such as `loss 10% 1>2 udp`, `partition 1,2 3-5` and `kill 3`.
+
+The command line, scenarios and the live page share this grammar. MEMBERS is a selector, and WAY names links: `a>b`
+for one direction, `a<>b` for both, or `a` for all links to and from that member. A trailing `udp` or `tcp` limits a
+fault to that protocol. Arguments in brackets are optional.
+"""
+
+import re
+from collections import deque
+from collections.abc import Callable, Sequence
+from typing import Final, NamedTuple, TypeVar, assert_never
+
+from moot.gossip.credentials import UNSUPPORTED, may_hold_credentials
+from moot.gossip.durations import format_duration
+from moot.gossip.errors import ConfigError
+from moot.gossip.faults.model import Clock
+from moot.lab.model import operations as op
+from moot.lab.model.amounts import format_share, parse_seconds, parse_share
+from moot.lab.model.operations import Links, Operation, Protocol
+from moot.lab.model.selectors import ALL, Selector, format_selector, parse_selector
+
+Word = TypeVar("Word", bound=str)
+S = TypeVar("S", bound=op.StartOperation)
+PROTOCOLS: Final[tuple[Protocol, ...]] = ("udp", "tcp")
+_ARROW: Final = re.compile("(<>|>|↔|→)")
+
+
+class _WrongForm(Exception):
+    """An operation has too few or too many arguments."""
+
+
+class _Arguments:
+    """The words that follow a verb. Each method consumes the words that it reads."""
+
+    def __init__(self, words: Sequence[str]) -> None:
+        self.rest = deque(words)
+
+    def word(self) -> str:
+        if not self.rest:
+            raise _WrongForm
+        return self.rest.popleft()
+
+    def one_of(self, choices: Sequence[Word]) -> Word | None:
+        """The next word, if it is one of the choices."""
+        for choice in choices:
+            if self.rest and self.rest[0] == choice:
+                self.rest.popleft()
+                return choice
+        return None
+
+    def flag(self, word: str) -> bool:
+        return self.one_of([word]) is not None
+
+    def members(self) -> Selector:
+        return parse_selector(self.word())
+
+    def by(self) -> Selector:
+        return self.members() if self.flag("by") else ALL
+
+    @property
+    def has_way(self) -> bool:
+        return bool(self.rest) and self.rest[0] not in PROTOCOLS
+
+    def links(self) -> Links:
+        """Read `[WAY] [udp|tcp]`."""
+        if not self.has_way:
+            return Links(protocol=self.one_of(PROTOCOLS))
+        source, *rest = _ARROW.split(self.word(), maxsplit=1)
+        arrow, to = rest or ("<>", "all")
+        ends = [parse_selector(source), parse_selector(to)]
+        both_ways = arrow in ("<>", "↔") and ends != [ALL, ALL]
+        if both_ways and ends[0] == ALL:
+            ends.reverse()  # `all<>a` is the same as `a`
+        return Links(ends[0], ends[1], both_ways, self.one_of(PROTOCOLS))
+
+
+def _read_delay(args: _Arguments) -> op.Delay:
+    delay, _, variation = args.word().replace("+-", "±").partition("±")
+    return op.Delay(parse_seconds(delay), parse_seconds(variation or "0"), links=args.links())
+
+
+def _read_partition(args: _Arguments) -> op.Partition:
+    groups = [args.members()]
+    while args.rest:
+        groups.append(args.members())
+    return op.Partition(tuple(groups))
+
+
+def _read_slow(args: _Arguments) -> op.Slow:
+    return op.Slow(args.members(), 0.0 if args.flag("off") else parse_seconds(args.word()))
+
+
+def _read_clock(args: _Arguments) -> op.SetClock:
+    members = args.members()
+    if args.flag("right"):
+        return op.SetClock(members, Clock())
+    if args.flag("drift"):
+        return op.SetClock(members, Clock(drift=_parse_signed(args.word(), parse_share)))
+    offset = _parse_signed(args.word(), parse_seconds)
+    drift = _parse_signed(args.word(), parse_share) if args.flag("drift") else 0.0
+    return op.SetClock(members, Clock(offset, drift))
+
+
+def _parse_signed(text: str, parse: Callable[[str], float]) -> float:
+    if text.startswith("-"):
+        return -parse(text[1:])
+    return parse(text.removeprefix("+"))
+
+
+def _read_heal(args: _Arguments) -> op.Heal:
+    if not args.rest:
+        return op.Heal()
+    if args.flag("partition"):
+        return op.Heal("partition")
+    kind = args.one_of([str(fault.__struct_config__.tag) for fault in op.LinkOperation.__subclasses__()])
+    if kind is None:
+        raise _WrongForm
+    if args.has_way:
+        return op.Heal(kind, args.links())
+    return op.Heal(kind, protocol=args.one_of(PROTOCOLS))
+
+
+def _read_start(kind: type[S], args: _Arguments) -> S:
+    members = args.members()
+    via = args.members() if args.flag("via") else ()
+    return kind(members, via, fresh=args.flag("fresh"))
+
+
+def _read_add(args: _Arguments) -> op.Add:
+    count = int(args.word()) if args.rest and re.fullmatch("[1-9][0-9]{0,2}", args.rest[0]) else 1
+    return op.Add(count, "serf" if args.flag("serf") else "moot", alone=args.flag("alone"))
+
+
+def _read_join(args: _Arguments) -> op.Join:
+    members = args.members()
+    targets = args.word()
+    if may_hold_credentials(targets):
+        raise ConfigError(f"{UNSUPPORTED}; name members or addresses")
+    return op.Join(members, parse_selector(targets))
+
+
+def _read_event(args: _Arguments) -> op.SendEvent:
+    name = args.word()
+    payload = args.word() if len(args.rest) in (1, 3) else ""  # `by MEMBER` is two words
+    return op.SendEvent(name, payload, by=args.by())
+
+
+def _read_key(args: _Arguments) -> op.KeyRequest:
+    match args.word():
+        case "list":
+            return op.KeyRequest("list", by=args.by())
+        case "install" | "use" | "remove" as action:
+            return op.KeyRequest(action, args.word(), by=args.by())
+        case _:
+            raise _WrongForm
+
+
+class Verb(NamedTuple):
+    """The form of a verb's arguments, a line of help, and the function that reads the arguments."""
+
+    arguments: str
+    help: str
+    read: Callable[[_Arguments], Operation]
+
+
+VERBS: Final[dict[str, Verb]] = {
+    "kill": Verb("MEMBERS", "Kill agents (SIGKILL).", lambda args: op.Kill(args.members())),
+    "stop": Verb("MEMBERS", "Pause agents (SIGSTOP).", lambda args: op.Pause(args.members())),
+    "cont": Verb("MEMBERS", "Resume paused agents (SIGCONT).", lambda args: op.Resume(args.members())),
+    "start": Verb(
+        "MEMBERS [via MEMBERS] [fresh]",
+        "Start agents that have exited. `via` names members to join; `fresh` discards the saved state.",
+        lambda args: _read_start(op.Start, args),
+    ),
+    "restart": Verb(
+        "MEMBERS [via MEMBERS] [fresh]",
+        "Restart agents. They do not leave the pool first.",
+        lambda args: _read_start(op.Restart, args),
+    ),
+    "move": Verb(
+        "MEMBERS [via MEMBERS] [fresh]",
+        "Restart agents at new addresses.",
+        lambda args: _read_start(op.Move, args),
+    ),
+    "clone": Verb(
+        "MEMBERS [via MEMBERS] [fresh]",
+        "Start a second agent with the same name at another address.",
+        lambda args: _read_start(op.Clone, args),
+    ),
+    "add": Verb("[N] [serf] [alone]", "Start new agents. They join the others, unless you add `alone`.", _read_add),
+    "leave": Verb("MEMBERS", "Make agents leave the pool and exit.", lambda args: op.Leave(args.members())),
+    "partition": Verb(
+        "GROUPS",
+        "Split the pool into groups, such as `1,2 3-5`. Any remaining members form another group.",
+        _read_partition,
+    ),
+    "cut": Verb(
+        "[WAY] [udp|tcp]",
+        "Block traffic: 'a>b' one way, 'a<>b' both ways, or 'a' for all traffic to and from that member.",
+        lambda args: op.Cut(links=args.links()),
+    ),
+    "loss": Verb(
+        "PERCENT [WAY] [udp|tcp]",
+        "Drop a fraction of packets, such as 10%. TCP retransmits lost packets, so it only gets slower.",
+        lambda args: op.Loss(parse_share(args.word()), links=args.links()),
+    ),
+    "delay": Verb("DELAY [WAY] [udp|tcp]", "Delay all messages, for example by 50ms±20ms.", _read_delay),
+    "duplicate": Verb(
+        "PERCENT [WAY] [udp|tcp]",
+        "Deliver a fraction of packets twice.",
+        lambda args: op.Duplicate(parse_share(args.word()), links=args.links()),
+    ),
+    "reorder": Verb(
+        "PERCENT TIME [WAY] [udp|tcp]",
+        "Delay some packets so that later ones overtake them; `10% 50ms` delays one in ten by 50ms.",
+        lambda args: op.Reorder(parse_share(args.word()), parse_seconds(args.word()), links=args.links()),
+    ),
+    "slow": Verb(
+        "MEMBERS DELAY|off",
+        "Make agents handle each message late, for example by 300ms; `off` removes the delay.",
+        _read_slow,
+    ),
+    "clock": Verb(
+        "MEMBERS [OFFSET] [drift PERCENT]|right",
+        "Make clocks jump (`+5s`) or run at the wrong speed (`drift 1%`); `right` resets them.",
+        _read_clock,
+    ),
+    "disk-full": Verb(
+        "MEMBERS [off]",
+        "Make snapshot writes fail as on a full disk.",
+        lambda args: op.FillDisk(args.members(), on=not args.flag("off")),
+    ),
+    "flood": Verb(
+        "MEMBERS [off]",
+        "Flood agents with garbage, decompression bombs and forged messages, all unencrypted.",
+        lambda args: op.Flood(args.members(), on=not args.flag("off")),
+    ),
+    "join": Verb("MEMBERS TARGETS", "Make agents join TARGETS, which are members or addresses.", _read_join),
+    "force-leave": Verb(
+        "MEMBER [by MEMBER]",
+        "Mark a failed member as left.",
+        lambda args: op.ForceLeave(args.members(), by=args.by()),
+    ),
+    "prune": Verb(
+        "MEMBER [by MEMBER]",
+        "Remove a failed member from all member lists.",
+        lambda args: op.Prune(args.members(), by=args.by()),
+    ),
+    "event": Verb("NAME [PAYLOAD] [by MEMBER]", "Send a user event.", _read_event),
+    "query": Verb("NAME [by MEMBER]", "Send a query.", lambda args: op.SendQuery(args.word(), by=args.by())),
+    "key": Verb(
+        "list|install KEY|use KEY|remove KEY [by MEMBER]",
+        "Send a key request to all members. KEY is a key in base64, or any name to derive a key from.",
+        _read_key,
+    ),
+    "heal": Verb("[KIND [WAY] [udp|tcp]]", "Remove all network faults, or only one kind, such as loss.", _read_heal),
+    "clear": Verb("", "End all faults, and resume paused agents. Killed agents stay dead.", lambda _: op.Clear()),
+}
+
+
+def parse_operation(text: str) -> Operation:
+    """Parse an operation. Raises ConfigError, with the correct form, if the text is invalid."""
+    name, *words = text.split() or [""]
+    if name not in VERBS:
+        raise ConfigError(f"there is no operation {name!r}; choose from {', '.join(sorted(VERBS))}")
+    args = _Arguments(words)
+    try:
+        operation = VERBS[name].read(args)
+        if args.rest:
+            raise _WrongForm
+    except _WrongForm:
+        raise ConfigError(f"write it as: {name} {VERBS[name].arguments}".strip()) from None
+    return operation
+
+
+def format_operation(operation: Operation) -> str:
+    """The text of an operation. The inverse of `parse_operation`."""
+    return " ".join(word for word in [operation.verb, *_arguments_of(operation)] if word)
+
+
+def _arguments_of(operation: Operation) -> list[str]:
+    """The words that follow the verb. Omitted arguments are empty strings."""
+    match operation:
+        case op.Loss() | op.Duplicate():
+            return [format_share(operation.share), *_links(operation.links)]
+        case op.Delay(delay, variation):
+            spread = f"±{format_duration(variation)}" if variation else ""
+            return [format_duration(delay) + spread, *_links(operation.links)]
+        case op.Reorder(share, delay):
+            return [format_share(share), format_duration(delay), *_links(operation.links)]
+        case op.Cut():
+            return ["all"] if operation.links == Links() else _links(operation.links)
+        case op.Partition(groups):
+            return [format_selector(group) for group in groups]
+        case op.Slow(members, delay):
+            return [format_selector(members), format_duration(delay) if delay else "off"]
+        case op.SetClock(members, clock):
+            return [format_selector(members), *_clock(clock)]
+        case op.FillDisk(members, on) | op.Flood(members, on):
+            return [format_selector(members), "" if on else "off"]
+        case op.Heal(kind, links, protocol):
+            if links is None:
+                return [kind or "", protocol or ""]
+            return [kind or "", _way(links), links.protocol or ""]
+        case op.Clear():
+            return []
+        case op.Kill(members) | op.Pause(members) | op.Resume(members) | op.Leave(members):
+            return [format_selector(members)]
+        case op.StartOperation(members, via, fresh):
+            return [format_selector(members), f"via {format_selector(via)}" if via else "", "fresh" if fresh else ""]
+        case op.Add(count, program, alone):
+            return [str(count), "" if program == "moot" else program, "alone" if alone else ""]
+        case op.Join(members, targets):
+            return [format_selector(members), format_selector(targets)]
+        case op.ForceLeave(member) | op.Prune(member):
+            return [format_selector(member), _by(operation)]
+        case op.SendEvent(name, payload):
+            return [name, payload, _by(operation)]
+        case op.SendQuery(name):
+            return [name, _by(operation)]
+        case op.KeyRequest(action, key):
+            return [action, key, _by(operation)]
+        case _:
+            assert_never(operation)
+
+
+def _links(links: Links) -> list[str]:
+    is_everywhere = links.source == ALL and links.to == ALL
+    return ["" if is_everywhere else _way(links), links.protocol or ""]
+
+
+def _way(links: Links) -> str:
+    source = format_selector(links.source)
+    if links.to == ALL and (links.both_ways or links.source == ALL):
+        return source
+    return f"{source}{'<>' if links.both_ways else '>'}{format_selector(links.to)}"
+
+
+def _clock(clock: Clock) -> list[str]:
+    if clock == Clock():
+        return ["right"]
+    offset = _format_signed(clock.offset, format_duration) if clock.offset else ""
+    drift = f"drift {_format_signed(clock.drift, format_share)}" if clock.drift else ""
+    return [offset, drift]
+
+
+def _format_signed(amount: float, format_amount: Callable[[float], str]) -> str:
+    return f"{'-' if amount < 0 else '+'}{format_amount(abs(amount))}"
+
+
+def _by(request: op.PoolRequest) -> str:
+    return "" if request.by == ALL else f"by {format_selector(request.by)}"

@@ -1,0 +1,113 @@
+"""The agents of a cluster, their numbers, and what the selectors of an operation mean."""
+
+from collections.abc import Iterable, Sequence
+from typing import assert_never
+
+from msgspec.structs import replace
+
+from moot.gossip.errors import ConfigError
+from moot.lab.model import operations as op
+from moot.lab.model.goals import Goal, HasStatus
+from moot.lab.model.operations import Operation, map_selectors
+from moot.lab.model.selectors import CLONE, Selector, format_selector, original_of, select, select_one
+from moot.lab.model.spec import AgentSpec, ClusterSpec
+
+
+class Roster:
+    """All agents that a cluster has had. Agents are never removed, so their numbers stay valid."""
+
+    def __init__(self, spec: ClusterSpec) -> None:
+        self._spec = spec
+        self.agents: dict[str, AgentSpec] = {}
+        self.members: list[str] = []
+        """The names of the members. Clones come last, so that `moot-4` is always number 4."""
+        self.names: list[str] = []
+        """The names of all agents: the members, and then the clients."""
+        self._by_member: dict[str, str] = {}
+        self.add(spec.agents())
+
+    def add(self, agents: Iterable[AgentSpec]) -> None:
+        for agent in agents:
+            self.agents[agent.name] = agent
+            self._by_member.setdefault(agent.member, original_of(agent.name))
+        members = [name for name, agent in self.agents.items() if agent.is_member]
+        self.members = sorted(members, key=lambda name: CLONE in name)
+        self.names = [*self.members, *(name for name, agent in self.agents.items() if not agent.is_member)]
+
+    def new_agents(self, operation: op.Add | op.Clone) -> list[AgentSpec]:
+        """The agents that a resolved operation would create. Pass them to `add` once they exist."""
+        if isinstance(operation, op.Add):
+            first = 1 + sum(CLONE not in name for name in self.members)
+            numbers = range(first, first + operation.count)
+            return [self._spec.agent(f"{self._spec.prefix}-{number}", operation.program) for number in numbers]
+        clones = []
+        for original in dict.fromkeys(map(original_of, operation.members)):
+            number = 1 + sum(original_of(name) == original for name in self.agents)
+            clones.append(replace(self.agents[original], name=f"{original}{CLONE}{number}"))
+        return clones
+
+    def agent_name(self, member: str) -> str:
+        """The agent with this name in the pool. A member that the cluster did not start keeps its name."""
+        return self._by_member.get(member, member)
+
+    def member_name(self, agent: str) -> str:
+        """The inverse of `agent_name`."""
+        return self.agents[agent].member if agent in self.agents else agent
+
+    def resolve(self, operation: Operation) -> Operation:
+        """Replace the selectors of an operation with names. Raises ConfigError if a member does not exist."""
+        match operation:
+            case op.LinkOperation() | op.Heal():
+                return map_selectors(operation, self._members)
+            case op.Partition(groups):
+                return op.Partition(self._disjoint([self._members(group) for group in groups]))
+            case op.Slow() | op.SetClock() | op.FillDisk() | op.Flood():
+                return replace(operation, members=self._members(operation.members))
+            case op.Kill() | op.Pause() | op.Resume() | op.Leave():
+                return replace(operation, members=self._agents(operation.members))
+            case op.StartOperation(members, via):
+                return replace(operation, members=self._agents(members), via=self._members(via) if via else ())
+            case op.Join(members, targets):
+                return self._resolve_join(self._members(members), targets)
+            case op.ForceLeave(member) | op.Prune(member):
+                return replace(operation, member=(select_one(member, self.members),), by=self._members(operation.by))
+            case op.PoolRequest():
+                return replace(operation, by=self._members(operation.by))
+            case op.Clear() | op.Add():
+                return operation
+            case _:
+                assert_never(operation)
+
+    def resolve_goal(self, goal: Goal) -> Goal:
+        """Replace the selector of a goal with names. Raises ConfigError if a member does not exist."""
+        return replace(goal, members=self._members(goal.members)) if isinstance(goal, HasStatus) else goal
+
+    def _members(self, selector: Selector) -> Selector:
+        return _not_empty(selector, select(selector, self.members))
+
+    def _agents(self, selector: Selector) -> Selector:
+        return _not_empty(selector, select(selector, self.names))
+
+    def _disjoint(self, groups: Sequence[Selector]) -> tuple[Selector, ...]:
+        grouped: set[str] = set()
+        for group in groups:
+            if twice := [name for name in group if name in grouped]:
+                raise ConfigError(f"{twice[0]} is in two groups of the partition")
+            grouped.update(group)
+        return tuple(groups)
+
+    def _resolve_join(self, members: Selector, targets: Selector) -> op.Join:
+        """Targets with a dot or a colon are addresses, and stay as they are."""
+        addresses = tuple(target for target in targets if "." in target or ":" in target)
+        selector = tuple(target for target in targets if target not in addresses)
+        resolved = (*(self._members(selector) if selector else ()), *addresses)
+        joining = tuple(name for name in members if resolved != (name,))
+        if not joining:
+            raise ConfigError(f"{members[0]} cannot join itself; name another member")
+        return op.Join(joining, resolved)
+
+
+def _not_empty(selector: Selector, names: Selector) -> Selector:
+    if not names:
+        raise ConfigError(f"{format_selector(selector)} selects no member")
+    return names
