@@ -338,7 +338,9 @@ class Interpreter:
 
     async def _restart(self, operation: op.Start | op.Restart | op.Move) -> None:
         names = operation.members
-        await self._signal([name for name in names if self._backend.state(name) is not ProcessState.ENDED], Signal.TERMINATE)
+        await self._signal(
+            [name for name in names if self._backend.state(name) is not ProcessState.ENDED], Signal.TERMINATE
+        )
         if isinstance(operation, op.Move):
             for name in names:
                 await self._backend.attach(self.roster.agents[name])

@@ -44,7 +44,7 @@ class AgentSpec(Struct, frozen=True):
 
 
 class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A cluster, as in the `[cluster]` table of a scenario. Raises ConfigError if the fields contradict each other."""
+    """A cluster, as in the `[cluster]` table of a scenario. Raises ConfigError if it is inconsistent."""
 
     size: Annotated[int, Meta(ge=1, le=10_000)] = 5
     prefix: Annotated[str, Meta(pattern=r"^[A-Za-z0-9][A-Za-z0-9_-]{0,39}\Z")] = "moot"
@@ -134,7 +134,9 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
     def check_for_processes(self) -> None:
         """Raises ConfigError if only the simulator can run this cluster."""
         if self.size > PROCESSES_MAX:
-            raise ConfigError(f"a cluster can have at most {PROCESSES_MAX} members; use the simulator for larger pools")
+            raise ConfigError(
+                f"a cluster can have at most {PROCESSES_MAX} members; use the simulator for larger pools"
+            )
         if self.serf and (self.pool != "serf" or self.label or self.labels):
             raise ConfigError("real serf agents need a serf pool without labels (--pool serf)")
 
