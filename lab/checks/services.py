@@ -2,136 +2,190 @@
 
 from bisect import bisect_right
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from math import inf
 
 from moot.gossip.text import count
+from moot.lab.checks.checker import Checker, Count, exceeds
 from moot.lab.checks.timeline import Timeline
 from moot.lab.checks.verdicts import Evidence, Verdict, holds, took, unknown, violated
-from moot.lab.model.history import UNANSWERED, Command, EventDelivered, EventSent, KeyState, Sample, Waited
+from moot.lab.model.amounts import Seconds
+from moot.lab.model.goals import format_goal
+from moot.lab.model.history.records import Command, EventDelivered, EventSent, HttpProbe, KeyState, Waited
+from moot.lab.model.operations.syntax import format_operation
 
 
-def delivery(run: Timeline, *, within: float = 30.0) -> Verdict:
+class Delivery(Checker):
     """Every agent that keeps running receives each user event exactly once, in at most `within` seconds.
 
     Events trigger handler scripts, so a lost or repeated event means a lost or repeated action.
     """
-    sent: dict[tuple[str, str], list[float]] = {}
-    for event in run.history.of(EventSent):
-        sent.setdefault((event.name, event.payload), []).append(event.at)
-    wrong: list[Evidence] = []
-    judged = undecided = 0
-    for (name, payload), sends in sent.items():
-        delivered = [
-            record for record in run.history.of(EventDelivered) if (record.name, record.payload) == (name, payload)
-        ]
-        for agent, lives in run.lives.items():
-            arrivals = [record.at for record in delivered if record.agent == agent]
-            for life in lives:
-                own = [at for at in arrivals if life.began <= at <= life.ended]
-                repeats = [at for number, at in enumerate(own, 1) if number > bisect_right(sends, at)]
-                if repeats:
-                    wrong.append(Evidence(repeats[0], f"{agent} got {name} {len(own)} times"))
-            expected = [at for at in sends if run.runs(agent, at, min(at + within, run.end))]
+
+    within: Seconds = 30.0
+
+    def judge(self, run: Timeline) -> Verdict:
+        wrong: list[Evidence] = []
+        judged = 0
+        undecided = 0
+        for agent, sends, deliveries in _events_by_agent(run):
+            wrong += _repeats(run, agent, sends, deliveries)
+            expected = [sent for sent in sends if run.runs(agent, sent.at, min(sent.at + self.within, run.end))]
             judged += len(expected)
-            for at, arrived in zip(expected, _matched(expected, arrivals, within), strict=True):
-                if at + within < arrived < inf:
-                    text = f"{agent} did not get {name} until {took(arrived - at)} after it was sent"
-                    wrong.append(Evidence(arrived, text))
-                elif arrived == inf and at + within > run.end:
+            for sent, delivery in zip(expected, self._matched(expected, deliveries), strict=True):
+                deadline = sent.at + self.within
+                missing = f"{agent} did not get {sent.name}"
+                if delivery is None and deadline > run.end:
                     undecided += 1
-                elif arrived == inf:
-                    text = f"{agent} did not get {name} within {took(within)}"
-                    wrong.append(Evidence(at + within, text))
-    if wrong:
-        return violated(f"events were missing, late or repeated {count(len(wrong), 'time')}", wrong, judged=judged)
-    if undecided or not judged:
-        return unknown("the run ended too early after an event" if undecided else "no event was sent")
-    return holds(f"every event was delivered within {took(within)}", judged=judged)
+                elif delivery is None:
+                    wrong.append(Evidence(deadline, f"{missing} within {took(self.within)}", sent))
+                elif delivery.at > deadline:
+                    text = f"{missing} until {took(delivery.at - sent.at)} after it was sent"
+                    wrong.append(Evidence(delivery.at, text, delivery))
+        if wrong:
+            summary = f"events were missing, late or repeated {count(len(wrong), 'time')}"
+            return violated(summary, wrong, judged=judged)
+        if undecided:
+            return unknown("the run ended too early after an event")
+        if not judged:
+            return unknown("no event was sent")
+        return holds(f"every event was delivered within {took(self.within)}", judged=judged)
+
+    def _matched(
+        self, sends: Sequence[EventSent], deliveries: Sequence[EventDelivered]
+    ) -> list[EventDelivered | None]:
+        """Pair each send of a repeated event with a delivery, preferring those that were on time."""
+        unused = list(deliveries)
+        matches: dict[int, EventDelivered] = {}
+        for limit in (self.within, inf):
+            for index, sent in enumerate(sends):
+                candidates = [delivery for delivery in unused if sent.at <= delivery.at <= sent.at + limit]
+                if candidates and index not in matches:
+                    matches[index] = candidates[0]
+                    unused.remove(candidates[0])
+        return [matches.get(index) for index in range(len(sends))]
 
 
-def _matched(sends: Sequence[float], arrivals: Sequence[float], within: float) -> list[float]:
-    """Pair each send of a repeated event with an arrival time (`inf` if none), preferring on-time arrivals."""
-    rest = list(arrivals)
-    found = [inf] * len(sends)
-    for limit in (within, inf):
-        for number, sent in enumerate(sends):
-            if found[number] == inf:
-                found[number] = next((at for at in rest if sent <= at <= sent + limit), inf)
-                if found[number] < inf:
-                    rest.remove(found[number])
-    return found
+def _events_by_agent(run: Timeline) -> Iterator[tuple[str, list[EventSent], list[EventDelivered]]]:
+    """For each distinct event and each agent, yield the agent, the event's sends, and its deliveries there."""
+    sends: dict[tuple[str, str], list[EventSent]] = {}
+    for sent in run.history.of(EventSent):
+        sends.setdefault((sent.name, sent.payload), []).append(sent)
+    deliveries: dict[tuple[str, str, str], list[EventDelivered]] = {}
+    for delivery in run.history.of(EventDelivered):
+        deliveries.setdefault((delivery.name, delivery.payload, delivery.agent), []).append(delivery)
+    for name, payload in sends:
+        for agent in run.lives:
+            yield agent, sends[name, payload], deliveries.get((name, payload, agent), [])
 
 
-def key_coverage(run: Timeline) -> Verdict:
+def _repeats(
+    run: Timeline, agent: str, sends: Sequence[EventSent], deliveries: Sequence[EventDelivered]
+) -> Iterator[Evidence]:
+    """Yield evidence for each of an agent's processes that delivered an event more often than it had been sent."""
+    sent_at = [sent.at for sent in sends]
+    for life in run.lives[agent]:
+        own = [delivery for delivery in deliveries if life.began <= delivery.at <= life.ended]
+        for number, delivery in enumerate(own, 1):
+            if number > bisect_right(sent_at, delivery.at):
+                yield Evidence(delivery.at, f"{agent} got {delivery.name} {len(own)} times", delivery)
+                break
+
+
+class KeyCoverage(Checker):
     """At the end of the run all agents have the same keys and the same primary key.
 
     An agent cannot read messages that are encrypted with a key that it lacks.
     """
-    last = {state.agent: state for state in run.history.of(KeyState)}
-    running = [last[agent] for agent in run.lives if agent in last and run.life_at(agent, run.end)]
-    if not running:
-        return unknown("no agent reported its keys")
-    keyrings = {state.agent: (*state.keys[:1], *sorted(state.keys[1:])) for state in running}
-    keys, number = Counter(keyrings.values()).most_common(1)[0]
-    common = ", ".join(keys) or "no key"
-    other = [
-        Evidence(state.at, f"{state.agent} has {', '.join(state.keys) or 'no key'}; most agents have {common}")
-        for state in running
-        if keyrings[state.agent] != keys
-    ]
-    if other:
-        return violated(f"{count(len(other), 'agent')} with different keys", other, same=number, agents=len(running))
-    return holds(f"{count(number, 'agent')} with {common}", same=number, agents=len(running))
+
+    def judge(self, run: Timeline) -> Verdict:
+        last = {state.agent: state for state in run.history.of(KeyState)}
+        states = [last[agent] for agent in run.lives if agent in last and run.life_at(agent, run.end)]
+        if not states:
+            return unknown("no agent reported its keys")
+        common, same = Counter(_keyring(state) for state in states).most_common(1)[0]
+        others = [
+            Evidence(state.at, f"{state.agent} has {_listed(state.keys)}; most agents have {_listed(common)}", state)
+            for state in states
+            if _keyring(state) != common
+        ]
+        if others:
+            summary = f"{count(len(others), 'agent')} with different keys"
+            return violated(summary, others, same=same, agents=len(states))
+        return holds(f"{count(same, 'agent')} with {_listed(common)}", same=same, agents=len(states))
 
 
-def answered(run: Timeline, *, within: float = 1.0) -> Verdict:
+def _keyring(state: KeyState) -> tuple[str, ...]:
+    """The primary key, and then the others in sorted order."""
+    return (*state.keys[:1], *sorted(state.keys[1:]))
+
+
+def _listed(keys: Sequence[str]) -> str:
+    return ", ".join(keys) or "no key"
+
+
+class Answered(Checker):
     """Every agent that is not paused answers each HTTP request in at most `within` seconds.
 
     An agent's API can hang even though its gossip still works.
     """
-    late = []
-    latencies = []
-    for sample in run.history.of(Sample):
-        if sample.http != -1.0 and run.runs(sample.agent, sample.at, sample.at):
-            latencies.append(sample.http)
-            if sample.http == UNANSWERED:
-                late.append(Evidence(sample.at, f"{sample.agent} did not answer"))
-            elif sample.http > within:
-                late.append(Evidence(sample.at, f"{sample.agent} answered after {took(sample.http)}"))
-    slowest = max(latencies, default=0.0)
-    if late:
-        return violated(f"{count(len(late), 'answer')} late or missing", late, slowest=slowest, asked=len(latencies))
-    if not latencies:
-        return unknown("no HTTP response times were measured")
-    return holds(f"{len(latencies)} answers within {took(slowest)}", slowest=slowest, asked=len(latencies))
+
+    within: Seconds = 1.0
+
+    def judge(self, run: Timeline) -> Verdict:
+        probes = [probe for probe in run.history.of(HttpProbe) if run.runs(probe.agent, probe.at, probe.at)]
+        if not probes:
+            return unknown("no HTTP response times were measured")
+        late = []
+        for probe in probes:
+            if probe.seconds is None:
+                late.append(Evidence(probe.at, f"{probe.agent} did not answer", probe))
+            elif probe.seconds > self.within:
+                late.append(Evidence(probe.at, f"{probe.agent} answered after {took(probe.seconds)}", probe))
+        slowest = max((probe.seconds for probe in probes if probe.seconds is not None), default=0.0)
+        if late:
+            return violated(f"{count(len(late), 'answer')} late or missing", late, slowest=slowest, asked=len(probes))
+        return holds(f"{count(len(probes), 'answer')} within {took(slowest)}", slowest=slowest, asked=len(probes))
 
 
-def commands(run: Timeline, *, failed: float = 0.0, within: float = inf) -> Verdict:
+class Commands(Checker):
     """Commands succeed in time. `failed` limits the number of failures, and `within` is the time limit in seconds."""
-    given = run.history.of(Command)
-    wrong = [Evidence(command.at, f"{command.operation}: {command.error}") for command in given if command.error]
-    slow = [command for command in given if command.seconds > within]
-    late = [Evidence(command.at, f"{command.operation} took {took(command.seconds)}") for command in slow]
-    slowest = max((command.seconds for command in given), default=0.0)
-    evidence = (wrong if len(wrong) > failed else []) + late
-    if evidence:
-        summary = f"{count(len(evidence), 'command')} failed or took too long"
-        return violated(summary, evidence, failed=len(wrong), slowest=slowest)
-    if not given:
-        return unknown("no command was run")
-    return holds(f"{count(len(given), 'command')} within {took(slowest)}", failed=len(wrong), slowest=slowest)
+
+    failed: Count = 0
+    within: Seconds | None = None
+
+    def judge(self, run: Timeline) -> Verdict:
+        commands = run.history.of(Command)
+        if not commands:
+            return unknown("no command was run")
+        failures = [command for command in commands if command.error]
+        evidence = []
+        for command in commands:
+            text = format_operation(command.operation)
+            if command.error and len(failures) > self.failed:
+                evidence.append(Evidence(command.at, f"{text}: {command.error}", command))
+            if exceeds(command.seconds, self.within):
+                evidence.append(Evidence(command.at, f"{text} took {took(command.seconds)}", command))
+        slowest = max(command.seconds for command in commands)
+        if evidence:
+            summary = f"{count(len(evidence), 'command')} failed or took too long"
+            return violated(summary, evidence, failed=len(failures), slowest=slowest)
+        summary = f"{count(len(commands), 'command')} within {took(slowest)}"
+        return holds(summary, failed=len(failures), slowest=slowest)
 
 
-def reached(run: Timeline) -> Verdict:
+class Reached(Checker):
     """Every step that waits for a goal reaches it in time."""
-    waits = run.history.of(Waited)
-    missed = [
-        Evidence(wait.at, f"{wait.goal}: not within {took(wait.seconds)}") for wait in waits if not wait.reached
-    ]
-    if missed:
-        return violated(f"{count(len(missed), 'goal')} not reached in time", missed, waits=len(waits))
-    if not waits:
-        return unknown("no step waited for a goal")
-    longest = max(wait.seconds for wait in waits)
-    return holds(f"{count(len(waits), 'goal')} reached within {took(longest)}", waits=len(waits), longest=longest)
+
+    def judge(self, run: Timeline) -> Verdict:
+        waits = run.history.of(Waited)
+        if not waits:
+            return unknown("no step waited for a goal")
+        missed = []
+        for wait in waits:
+            if not wait.reached:
+                goal = "ready" if wait.is_startup else format_goal(wait.goal)
+                missed.append(Evidence(wait.at, f"{goal}: not within {took(wait.seconds)}", wait))
+        if missed:
+            return violated(f"{count(len(missed), 'goal')} not reached in time", missed, waits=len(waits))
+        longest = max(wait.seconds for wait in waits)
+        return holds(f"{count(len(waits), 'goal')} reached within {took(longest)}", waits=len(waits), longest=longest)

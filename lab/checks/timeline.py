@@ -1,21 +1,22 @@
 """Indexes a history, so that checkers can look up processes, views and faults at any time."""
 
 from bisect import bisect_left, bisect_right
-from collections import Counter
-from collections.abc import Iterator, Sequence, Set
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
-from math import inf, nextafter
+from math import inf
 from operator import attrgetter
 from typing import Final, NamedTuple
 
-from moot.gossip.faults.model import Faults
-from moot.lab.model.history import Command, FaultBegan, FaultEnded, History, Life, Refuted, Seen
-from moot.lab.model.operations import Operation, apply
+from moot.lab.model.history import History
+from moot.lab.model.history.records import EXITS, FaultBegan, FaultEnded, Life, LifeEvent, Refuted, Seen
+from moot.lab.model.operations import Fault
+from moot.lab.model.operations.faults import effects
+from moot.lab.model.views import Status
 
-GONE: Final = ("failed", "left", "none")
-RUNNING: Final = ("alive", "suspect", "leaving")
-"""GONE and RUNNING together cover every status in a view; `none` means not listed."""
+GONE: Final = (Status.FAILED, Status.LEFT, Status.NONE)
+RUNNING: Final = (Status.ALIVE, Status.LEAVING)
+"""GONE and RUNNING together cover every status in a view."""
 
 
 class Span(NamedTuple):
@@ -24,49 +25,75 @@ class Span(NamedTuple):
     began: float
     ended: float
 
+    def covers(self, at: float) -> bool:
+        return self.began <= at < self.ended
+
 
 @dataclass(slots=True)
 class Lifetime:
     """One run of an agent's process. `member` is its name in the pool, which two agents can share.
 
-    `exit_reason` is `killed`, `left` or `ended`. It is empty while the process runs.
+    `exit` is the record of the process's exit. If there is none, `ended` is `inf`.
     """
 
     agent: str
     member: str
     began: float
     ended: float = inf
-    exit_reason: str = ""
+    exit: Life | None = None
     leaving_at: float = inf
+
+    def covers(self, at: float) -> bool:
+        return self.began <= at < self.ended
+
+    @property
+    def has_left(self) -> bool:
+        """Whether the process exited after a graceful leave."""
+        return self.exit is not None and self.exit.what is LifeEvent.LEFT
+
+    @property
+    def has_crashed(self) -> bool:
+        """Whether the process exited without beginning to leave."""
+        return self.exit is not None and not self.has_left and self.leaving_at == inf
+
+
+class Cuts(NamedTuple):
+    """The agents that one agent cannot reach, and those that cannot reach it, because both UDP and TCP are cut."""
+
+    unreached: frozenset[str]
+    unheard: frozenset[str]
+
+    @property
+    def either_way(self) -> frozenset[str]:
+        return self.unreached | self.unheard
+
+    @property
+    def both_ways(self) -> frozenset[str]:
+        return self.unreached & self.unheard
 
 
 class Period:
     """An interval during which the faults did not change."""
 
-    def __init__(self, began: float, ended: float, operations: Sequence[str], agents: Sequence[str]) -> None:
-        self.began, self.ended = began, ended
-        self.faults = Faults()
-        floods = [text for text in operations if not apply(self.faults, Operation(text), agents)]
-        links = self.faults.links.values()
-        self.has_cuts = bool(self.faults.groups) or any(fault.loss == 1.0 for fault in links)
-        self.affects_all = bool(floods or self.faults.slow) or any(
-            fault.loss < 1.0 or fault.transport is not None for fault in links
-        )
-        """Whether the faults can make agents misjudge each other even when no link between them is cut."""
+    def __init__(self, began: float, ended: float, active: Sequence[Fault], agents: Sequence[str]) -> None:
+        self.began = began
+        self.ended = ended
+        self.faults = effects(active)
+        self.has_cuts = bool(self.faults.sides) or any(fault.loss == 1.0 for fault in self.faults.links.values())
         self._agents = agents
-        self._cuts: dict[str, tuple[frozenset[str], frozenset[str]]] = {}
+        self._cuts: dict[str, Cuts] = {}
 
-    def cuts(self, agent: str) -> tuple[frozenset[str], frozenset[str]]:
-        """The agents that `agent` cannot reach, and those that cannot reach it, because both UDP and TCP are cut."""
-
-        def is_cut(source: str, to: str) -> bool:
-            return self.faults.is_cut(source, to, "packet") and self.faults.is_cut(source, to, "stream")
-
+    def cuts(self, agent: str) -> Cuts:
         if agent not in self._cuts:
-            others = [other for other in self._agents if other != agent]
-            unreached = frozenset(other for other in others if is_cut(agent, other))
-            self._cuts[agent] = unreached, frozenset(other for other in others if is_cut(other, agent))
+            others = [other for other in self._agents if other != agent] if self.has_cuts else []
+            self._cuts[agent] = Cuts(
+                unreached=frozenset(other for other in others if self._is_cut(agent, other)),
+                unheard=frozenset(other for other in others if self._is_cut(other, agent)),
+            )
         return self._cuts[agent]
+
+    def _is_cut(self, source: str, to: str) -> bool:
+        return self.faults.is_cut(source, to, "packet") and self.faults.is_cut(source, to, "stream")
 
 
 class Timeline:
@@ -77,98 +104,85 @@ class Timeline:
         self.end = max((record.at for record in history.records), default=0.0)
         self.changes = history.of(Seen)
         self.views: dict[tuple[str, str], list[Seen]] = {}
-        """The view changes for each (observer, subject) pair, including those from before the observer restarted."""
+        """The view changes for each (observer, subject) pair. When the observer restarts, the status becomes NONE."""
         self.lives: dict[str, list[Lifetime]] = {}
-        self.stops: dict[str, list[Span]] = {}
-        """The intervals during which each agent was paused."""
-        self.faults: list[tuple[Span, str]] = []
-        """Each fault's time span and operation, sorted by start time."""
-        self.disturbances: list[float] = []
-        """The times of faults and operations that change views. The initial starts are not included."""
+        self.pauses: dict[str, list[Span]] = {}
+        self.faults: list[tuple[Span, Fault]] = []
+        """Each fault and its time span, sorted by start time."""
         self.refutations: dict[str, list[Refuted]] = {}
         self.accusations: dict[tuple[str, str], list[float]] = {}
-        """The times of suspect and failed records, keyed by (observer, member) and also by (accuser, member)."""
+        """When members were suspected or seen as failed, keyed by (observer, member) and by (accuser, member)."""
         self._subjects: dict[str, set[str]] = {}
         self._read(history)
-        self._find_disturbances(history)
         self.lifetimes = [life for lives in self.lives.values() for life in lives]
         self.lives_by_member: dict[str, list[Lifetime]] = {}
         for life in self.lifetimes:
             self.lives_by_member.setdefault(life.member, []).append(life)
         agents = list(dict.fromkeys([*history.names, *self.lives]))
         marks = sorted({at for span, _ in self.faults for at in span} | {-inf, inf})
-        self._periods: list[Period] = []
-        for began, ended in pairwise(marks):
-            active = [operation for span, operation in self.faults if span.began <= began < span.ended]
-            self._periods.append(Period(began, ended, active, agents))
+        self._periods = [Period(began, ended, self.faults_at(began), agents) for began, ended in pairwise(marks)]
 
     def _read(self, history: History) -> None:
-        active: dict[str, float] = {}
+        active: dict[Fault, float] = {}
         for record in history.records:
             match record:
-                case Seen(at, observer, subject):
-                    self.views.setdefault((observer, subject), []).append(record)
-                    self._subjects.setdefault(observer, set()).add(subject)
-                    if record.status in ("suspect", "failed"):
-                        for agent in {observer, record.accuser}:
-                            self.accusations.setdefault((agent, subject), []).append(at)
+                case Seen():
+                    self._read_seen(record)
                 case Life():
                     self._read_life(record)
                 case Refuted(agent=agent):
                     self.refutations.setdefault(agent, []).append(record)
-                case FaultBegan(at, operation):
-                    active[operation] = at
-                case FaultEnded(at, operation) if operation in active:
-                    self.faults.append((Span(active.pop(operation), at), operation))
-        self.faults += [(Span(began, inf), operation) for operation, began in active.items()]
-        self.faults.sort(key=lambda fault: fault[0].began)
+                case FaultBegan(at, fault):
+                    active[fault] = at
+                case FaultEnded(at, fault) if fault in active:
+                    self.faults.append((Span(active.pop(fault), at), fault))
+        self.faults += [(Span(began, inf), fault) for fault, began in active.items()]
+        self.faults.sort(key=lambda entry: entry[0].began)
+
+    def _read_seen(self, seen: Seen) -> None:
+        self.views.setdefault((seen.observer, seen.subject), []).append(seen)
+        self._subjects.setdefault(seen.observer, set()).add(seen.subject)
+        if seen.suspected or seen.status is Status.FAILED:
+            for agent in {seen.observer, seen.accuser}:
+                self.accusations.setdefault((agent, seen.subject), []).append(seen.at)
 
     def _read_life(self, record: Life) -> None:
-        at, agent, what = record.at, record.agent, record.what
-        lives, stops = self.lives.setdefault(agent, []), self.stops.setdefault(agent, [])
-        if what == "started":
-            for subject in self._subjects.get(agent, ()):
-                views = self.views[agent, subject]
-                views.append(Seen(at, agent, subject, views[-1].status, "none"))
-            lives.append(Lifetime(agent, record.member or agent, at))
-        elif what == "stopped":
-            stops.append(Span(at, inf))
-        elif what != "leaving" and stops and stops[-1].ended == inf:
-            stops[-1] = Span(stops[-1].began, at)
-        if lives and not lives[-1].exit_reason:
-            if what == "leaving":
-                lives[-1].leaving_at = at
-            elif what in ("killed", "left", "ended"):
-                lives[-1].ended, lives[-1].exit_reason = at, what
-
-    def _find_disturbances(self, history: History) -> None:
-        changes = [record for record in history.records if isinstance(record, Life | FaultBegan | FaultEnded)]
-        commands = [(command.at - command.seconds, command.operation) for command in history.of(Command)]
-        non_starts = [change.at for change in changes if not isinstance(change, Life) or change.what != "started"]
-        first = min([*non_starts, *(at for at, _ in commands)], default=inf)
-        times = {change.at for change in changes}
-        times |= {at for at, text in commands if text.startswith(("join ", "force-leave ", "prune "))}
-        self.disturbances = sorted(at for at in times if at >= first)
+        lives = self.lives.setdefault(record.agent, [])
+        pauses = self.pauses.setdefault(record.agent, [])
+        if record.what is LifeEvent.STARTED:
+            for subject in self._subjects.get(record.agent, ()):
+                self.views[record.agent, subject].append(Seen(record.at, record.agent, subject, Status.NONE))
+            lives.append(Lifetime(record.agent, record.member or record.agent, record.at))
+        elif record.what is LifeEvent.PAUSED:
+            pauses.append(Span(record.at, inf))
+        elif record.what is not LifeEvent.LEAVING and pauses and pauses[-1].ended == inf:
+            pauses[-1] = Span(pauses[-1].began, record.at)
+        if lives and lives[-1].exit is None:
+            if record.what is LifeEvent.LEAVING:
+                lives[-1].leaving_at = record.at
+            elif record.what in EXITS:
+                lives[-1].ended = record.at
+                lives[-1].exit = record
 
     # agents
 
     def life_at(self, agent: str, at: float) -> Lifetime | None:
         """The agent's lifetime at time `at`, if it was running or paused."""
-        return next((life for life in self.lives.get(agent, ()) if life.began <= at < life.ended), None)
+        return next((life for life in self.lives.get(agent, ()) if life.covers(at)), None)
 
     def crashes(self) -> list[Lifetime]:
         """The lifetimes that ended without a graceful leave."""
-        return [life for life in self.lifetimes if life.exit_reason in ("killed", "ended") and life.leaving_at == inf]
+        return [life for life in self.lifetimes if life.has_crashed]
 
     def running(self, at: float) -> set[str]:
         """The agents that were running or paused at time `at`."""
-        return {life.agent for life in self.lifetimes if life.began <= at < life.ended}
+        return {life.agent for life in self.lifetimes if life.covers(at)}
 
     def runs(self, agent: str, since: float, until: float) -> bool:
         """Whether an agent ran throughout the interval without being paused."""
-        return any(life.began <= since and until <= life.ended for life in self.lives.get(agent, ())) and not any(
-            stop.began <= until and since <= stop.ended for stop in self.stops.get(agent, ())
-        )
+        was_up = any(life.began <= since and until <= life.ended for life in self.lives.get(agent, ()))
+        was_paused = any(pause.began <= until and since <= pause.ended for pause in self.pauses.get(agent, ()))
+        return was_up and not was_paused
 
     def absent_until(self, member: str, since: float) -> float:
         """When the member next starts, or else when the run ends. Returns `since` if the member is already up."""
@@ -178,17 +192,18 @@ class Timeline:
     # views
 
     def view(self, observer: str, subject: str, at: float) -> Seen:
-        """An observer's view of a subject at the given time."""
+        """An observer's view of a subject at the given time. An observer that is down lists no member."""
         views = self.views.get((observer, subject), [])
-        place = bisect_right(views, at, key=attrgetter("at"))
-        known = place and self.life_at(observer, at)
-        return views[place - 1] if known else Seen(at, observer, subject, "none", "none")
+        earlier = bisect_right(views, at, key=attrgetter("at"))
+        if earlier and self.life_at(observer, at):
+            return views[earlier - 1]
+        return Seen(at, observer, subject, Status.NONE)
 
-    def status(self, observer: str, subject: str, at: float) -> str:
+    def status(self, observer: str, subject: str, at: float) -> Status:
         return self.view(observer, subject, at).status
 
     def first_seen(
-        self, observer: str, subject: str, statuses: Sequence[str], since: float, until: float = inf
+        self, observer: str, subject: str, statuses: Collection[Status], since: float, until: float = inf
     ) -> float:
         """The first time in the interval at which the observer sees the subject in one of `statuses`, or `inf`."""
         if self.status(observer, subject, since) in statuses:
@@ -199,6 +214,10 @@ class Timeline:
 
     # faults
 
+    def faults_at(self, at: float) -> list[Fault]:
+        """The faults that were active at time `at`, oldest first."""
+        return [fault for span, fault in self.faults if span.covers(at)]
+
     def periods(self, since: float, until: float) -> Iterator[Period]:
         """The periods that overlap the interval."""
         first = bisect_left(self._periods, since, key=attrgetter("ended"))
@@ -206,60 +225,3 @@ class Timeline:
             if period.began > until:
                 return
             yield period
-
-    # agreement
-
-    def quiet_periods(self) -> Iterator[tuple[float, float]]:
-        """The intervals between disturbances, during which views must converge. The last may have zero length."""
-        for at, following in pairwise([*self.disturbances, inf]):
-            if self._comparable(at):
-                yield at, min(following, self.end)
-
-    def _comparable(self, at: float) -> Set[str]:
-        """The agents whose views of each other must converge after a disturbance."""
-        after = nextafter(at, inf)
-        period = next(self.periods(after, after))
-        awake = frozenset(agent for agent in self.running(at) if self.runs(agent, after, after))
-        if period.affects_all:
-            return frozenset()
-        if not period.has_cuts:
-            return awake
-        groups = [awake - frozenset.intersection(*period.cuts(agent)) for agent in awake]
-        together = max(groups, key=len, default=awake)
-        apart = awake - together
-        # compare views in the largest group only if it is a fully connected majority, cut off from all other agents
-        clean = all(awake & frozenset.union(*period.cuts(agent)) == apart for agent in together)
-        return together if clean and len(apart) < len(together) else frozenset()
-
-    def agreement(self, at: float, until: float, listed: bool) -> tuple[float, dict[str, Counter[str]]]:
-        """The time at which the views converged in a quiet period (or `inf`), and the statuses still in dispute.
-
-        If `listed` is true, views must also agree about members that are down. Suspect members count as alive.
-        """
-        observers = self._comparable(at)
-        running = {life.agent: life.member for life in self.lifetimes if life.began <= at < life.ended}
-        members = {running[agent] for agent in observers}
-        subjects = ({subject for _, subject in self.views} - set(running.values())) | members
-        views = {
-            subject: {
-                observer: self.status(observer, subject, at).replace("suspect", "alive") for observer in observers
-            }
-            for subject in subjects
-        }
-
-        def is_disputed(subject: str) -> bool:
-            statuses = set(views[subject].values())
-            if subject in members:
-                return statuses != {"alive"}
-            return "alive" in statuses or (listed and len(statuses) > 1)
-
-        disputed = {subject for subject in views if is_disputed(subject)}
-        agreed_at = inf if disputed else at
-        for seen in self.changes[bisect_right(self.changes, at, key=attrgetter("at")) :]:
-            if seen.at > until or seen.at == until < self.end:
-                break
-            if seen.observer in views.get(seen.subject, ()):
-                views[seen.subject][seen.observer] = seen.status.replace("suspect", "alive")
-                (disputed.add if is_disputed(seen.subject) else disputed.discard)(seen.subject)
-                agreed_at = inf if disputed else min(agreed_at, seen.at)
-        return agreed_at, {subject: Counter(views[subject].values()) for subject in sorted(disputed)}

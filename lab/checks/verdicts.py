@@ -7,11 +7,13 @@ from math import isfinite
 from msgspec import Struct
 
 from moot.gossip.durations import format_duration
+from moot.lab.model.history.records import Record, Seen
+from moot.lab.model.views import Status
 
 EVIDENCE_MAX = 20
 
 
-class Outcome(enum.Enum):
+class Outcome(enum.StrEnum):
     """Whether a property holds; UNKNOWN if the history has too little data to judge."""
 
     HOLDS = "holds"
@@ -20,10 +22,11 @@ class Outcome(enum.Enum):
 
 
 class Evidence(Struct, frozen=True):
-    """An observation that supports a verdict."""
+    """An observation that supports a verdict. `record` is the part of the history that it is about."""
 
     at: float
     text: str
+    record: Record | None = None
 
 
 class Verdict(Struct, frozen=True):
@@ -55,3 +58,8 @@ def violated(summary: str, evidence: Sequence[Evidence], **figures: float) -> Ve
 def took(seconds: float) -> str:
     """A duration as text, rounded to a millisecond."""
     return format_duration(round(seconds, 3)) if isfinite(seconds) else "forever"
+
+
+def describe(seen: Seen) -> str:
+    """A member's status in a view as one word, which is `suspect` for an alive member under suspicion."""
+    return "suspect" if seen.suspected and seen.status is Status.ALIVE else seen.status.value

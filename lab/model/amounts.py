@@ -33,7 +33,7 @@ def decode_seconds(_kind: type[Seconds], value: object) -> Seconds:
 
 def parse_seconds(text: str) -> float:
     """Parse a duration such as `1m30s`, or a plain number of seconds. Raises ConfigError."""
-    return parse_duration(text, bare_seconds=True)
+    return round(parse_duration(text, bare_seconds=True), 9)  # so that `1234ms` equals `1.234s` exactly
 
 
 def parse_share(text: str) -> float:
@@ -41,7 +41,7 @@ def parse_share(text: str) -> float:
     if match := _SHARE.fullmatch(text):
         share = float(match[1]) / 100 if match[2] else float(match[1])
         if share <= 1.0:
-            return share
+            return round(share, 9)  # so that `10.1%` equals `0.101` exactly
     raise ConfigError(f"{text!r} is not a fraction; use a value from 0% to 100%, or from 0 to 1")
 
 

@@ -1,6 +1,18 @@
 """The errors of clusters and operations, on processes and in the simulator."""
 
-from moot.gossip.errors import GossipError
+from moot.gossip.errors import ConfigError, GossipError
+
+
+class InvalidField(ConfigError):
+    """A field of a cluster or scenario is invalid. `key` is the field's name in a scenario file."""
+
+    def __init__(self, key: str, problem: str) -> None:
+        super().__init__(key, problem)
+        self.key = key
+        self.problem = problem
+
+    def __str__(self) -> str:
+        return f"{self.key}: {self.problem}"
 
 
 class ClusterError(GossipError):

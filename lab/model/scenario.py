@@ -26,13 +26,13 @@ The simulator and real agents run the same files. `moot.lab.runs.scenario_file` 
 """
 
 from collections.abc import Mapping
-from typing import Annotated, Literal, Self, TypeAlias
+from typing import Literal, Self, TypeAlias
 
-from msgspec import Meta, Struct, field
+from msgspec import Struct, field
 from msgspec.structs import replace
 
-from moot.gossip.errors import ConfigError
 from moot.lab.model.amounts import Seconds
+from moot.lab.model.errors import InvalidField
 from moot.lab.model.goals import Goal
 from moot.lab.model.operations import Operation
 from moot.lab.model.selectors import ALL, Selector
@@ -47,7 +47,7 @@ class _AnyStep(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
     def __post_init__(self) -> None:
         if self.at is not None and self.after:
-            raise ConfigError("after: cannot be combined with at")
+            raise InvalidField("after", "cannot be combined with at")
 
     @property
     def delay(self) -> float:
@@ -79,7 +79,7 @@ class Wait(_AnyStep, frozen=True, kw_only=True, tag=True):
 class RandomFaults(_AnyStep, frozen=True, kw_only=True, tag=True):
     """Inject random faults, one at a time. A new one starts every `every` seconds, for `lasts` seconds in all."""
 
-    faults: Annotated[tuple[str, ...], Meta(min_length=1)] = field(name="random")
+    faults: tuple[str, ...] = field(name="random")
     lasts: Seconds = field(name="for")
     every: Seconds = 5.0
     members: Selector = ALL
@@ -87,10 +87,11 @@ class RandomFaults(_AnyStep, frozen=True, kw_only=True, tag=True):
     def __post_init__(self) -> None:
         super().__post_init__()
         if not self.every:
-            raise ConfigError("every: must be above zero")
+            raise InvalidField("every", "must be above zero")
 
 
 AnyStep: TypeAlias = Step | Wait | RandomFaults
+Expected: TypeAlias = Literal["holds", "violated", "any"]
 
 
 class Expect(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -100,10 +101,10 @@ class Expect(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """
 
     check: str
-    bounds: Mapping[str, float | bool] = field(default_factory=dict)
-    on: Literal["", "simulator", "processes"] = ""
-    verdict: Literal["holds", "violated", "any"] = "holds"
-    serf: Literal["", "holds", "violated", "any"] = ""
+    bounds: Mapping[str, int | float | bool] = field(default_factory=dict)
+    on: Literal["simulator", "processes"] | None = None
+    verdict: Expected = "holds"
+    serf: Expected | None = None
 
 
 class Scenario(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -114,9 +115,9 @@ class Scenario(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     source: tuple[str, ...] = ()
     settle: Seconds = 0.0
     cluster: ClusterSpec = ClusterSpec()
-    steps: Annotated[tuple[AnyStep, ...], Meta(max_length=1000)] = field(default=(), name="step")
+    steps: tuple[AnyStep, ...] = field(default=(), name="step")
     expects: tuple[Expect, ...] = field(default=(), name="expect")
 
     def __post_init__(self) -> None:
         if not self.name or self.name.strip() != self.name or "\n" in self.name:
-            raise ConfigError("name: must be one non-empty line without surrounding spaces")
+            raise InvalidField("name", "must be one non-empty line without surrounding spaces")

@@ -11,6 +11,7 @@ from moot.gossip.config import PROFILES, SerfConfig, SwimConfig
 from moot.gossip.errors import ConfigError
 from moot.gossip.serf.pools import PoolKind, pool_label
 from moot.lab.model.amounts import Seconds
+from moot.lab.model.errors import InvalidField
 from moot.lab.model.goals import Agreed, Goal, Groups
 from moot.lab.model.selectors import Selector, original_of, select
 
@@ -21,6 +22,7 @@ SETTING_TYPES: Final[dict[str, Any]] = {
     for info in (*dataclasses.fields(SwimConfig), *dataclasses.fields(SerfConfig))
 }
 """The type of each key in `ClusterSpec.settings`."""
+SIZE_MAX: Final = 10_000
 PROCESSES_MAX: Final = 200
 """The maximum number of members in a cluster of processes."""
 CLIENTS_MAX: Final = 50
@@ -46,7 +48,7 @@ class AgentSpec(Struct, frozen=True):
 class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A cluster, as in the `[cluster]` table of a scenario. Raises ConfigError if it is inconsistent."""
 
-    size: Annotated[int, Meta(ge=1, le=10_000)] = 5
+    size: Annotated[int, Meta(ge=1, le=SIZE_MAX)] = 5
     prefix: Annotated[str, Meta(pattern=r"^[A-Za-z0-9][A-Za-z0-9_-]{0,39}\Z")] = "moot"
     """Members are named `PREFIX-1`, `PREFIX-2` and so on."""
     profile: Profile = "local"
@@ -72,14 +74,14 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
 
     def __post_init__(self) -> None:
         if self.serf > self.size:
-            raise ConfigError(f"serf: must be at most the cluster size ({self.size})")
+            raise InvalidField("serf", f"must be at most the cluster size ({self.size})")
         if self.clients and self.pool != "nomad":
-            raise ConfigError("clients: only nomad pools have clients")
+            raise InvalidField("clients", "only nomad pools have clients")
         if self.labels and len(self.labels) != len(self.islands):
-            raise ConfigError("labels: must have one label per island")
+            raise InvalidField("labels", "must have one label per island")
         in_islands = [name for island in self.islands for name in select(island, self.names)]
         if len(set(in_islands)) < len(in_islands):
-            raise ConfigError("islands: a member cannot be in two islands")
+            raise InvalidField("islands", "a member cannot be in two islands")
         self.apply_settings(PROFILES[self.profile], SerfConfig())
 
     @property
@@ -126,7 +128,7 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
     def apply_settings(self, swim: SwimConfig, serf: SerfConfig) -> tuple[SwimConfig, SerfConfig]:
         """Copy an agent's configuration with `settings` applied. Raises ConfigError."""
         if unknown := [name for name in self.settings if name not in SETTING_TYPES]:
-            raise ConfigError(f"settings: there is no setting {unknown[0]}")
+            raise InvalidField("settings", f"there is no setting {unknown[0]}")
         for_swim: dict[str, Any] = {name: value for name, value in self.settings.items() if hasattr(swim, name)}
         for_serf: dict[str, Any] = {name: value for name, value in self.settings.items() if name not in for_swim}
         return dataclasses.replace(swim, **for_swim), dataclasses.replace(serf, **for_serf)

@@ -17,8 +17,9 @@ from msgspec.structs import replace
 from moot.gossip.errors import ConfigError
 from moot.lab.model import history
 from moot.lab.model.history import History
-from moot.lab.model.scenario import RandomFaults, Scenario, load
+from moot.lab.model.scenario import RandomFaults, Scenario
 from moot.lab.runs.results import Result, judge
+from moot.lab.runs.scenario_file import load
 
 SCENARIOS: Final = files("moot.lab.runs") / "scenarios"
 SUFFIX: Final = ".toml"

@@ -2,50 +2,75 @@
 
 from collections.abc import Callable, Sequence
 from random import Random
-from typing import Final
+from typing import Final, TypeAlias
 
-from moot.lab.model.operations import Operation
+from moot.gossip.errors import ConfigError
+from moot.gossip.faults.model import Clock
+from moot.lab.model import operations as op
+from moot.lab.model.operations import Links, Operation
+from moot.lab.model.selectors import ALL, Selector
 
-FaultGenerator = Callable[[Random, Sequence[str]], str]
-
-
-def _on_member(template: str) -> FaultGenerator:
-    return lambda rng, names: template.format(rng.choice(names))
-
-
-def _on_link(template: str) -> FaultGenerator:
-    return lambda rng, names: (
-        template.format(*rng.sample(names, 2)) if len(names) > 1 else template.format(names[0], "all")
-    )
+FaultGenerator: TypeAlias = Callable[[Random, Sequence[str]], Operation]
 
 
-def _partition(rng: Random, names: Sequence[str]) -> str:
-    count = rng.randint(1, max(1, len(names) - 1))
-    return f"partition {','.join(sorted(rng.sample(names, count)))}"
+def _member(rng: Random, names: Sequence[str]) -> Selector:
+    return (rng.choice(names),)
+
+
+def _share(rng: Random) -> float:
+    return rng.randint(1, 30) / 100
+
+
+def _delay(rng: Random) -> float:
+    return rng.randint(10, 200) / 1000
+
+
+def _partition(rng: Random, names: Sequence[str]) -> op.Partition:
+    size = rng.randint(1, max(1, len(names) - 1))
+    group = tuple(sorted(rng.sample(names, size)))
+    return op.Partition((group,))
+
+
+def _cut(rng: Random, names: Sequence[str]) -> op.Cut:
+    if len(names) == 1:
+        return op.Cut(links=Links((names[0],), ALL))
+    source, to = rng.sample(names, 2)
+    return op.Cut(links=Links((source,), (to,)))
 
 
 FAULT_GENERATORS: Final[dict[str, FaultGenerator]] = {
-    "kill": _on_member("kill {}"),
-    "stop": _on_member("stop {}"),
-    "restart": _on_member("restart {}"),
-    "leave": _on_member("leave {}"),
+    "kill": lambda rng, names: op.Kill(_member(rng, names)),
+    "stop": lambda rng, names: op.Pause(_member(rng, names)),
+    "restart": lambda rng, names: op.Restart(_member(rng, names)),
+    "leave": lambda rng, names: op.Leave(_member(rng, names)),
     "partition": _partition,
-    "cut": _on_link("cut {}>{}"),
-    "loss": lambda rng, names: f"loss {rng.randint(1, 30)}%",
-    "delay": lambda rng, names: f"delay {rng.randint(10, 200)}ms",
-    "duplicate": lambda rng, names: f"duplicate {rng.randint(1, 30)}%",
-    "reorder": lambda rng, names: f"reorder {rng.randint(1, 30)}% {rng.randint(10, 200)}ms",
-    "slow": lambda rng, names: f"slow {rng.choice(names)} {rng.randint(100, 2000)}ms",
-    "clock": lambda rng, names: f"clock {rng.choice(names)} +{rng.randint(1, 60)}s",
+    "cut": _cut,
+    "loss": lambda rng, names: op.Loss(_share(rng)),
+    "delay": lambda rng, names: op.Delay(_delay(rng)),
+    "duplicate": lambda rng, names: op.Duplicate(_share(rng)),
+    "reorder": lambda rng, names: op.Reorder(_share(rng), _delay(rng)),
+    "slow": lambda rng, names: op.Slow(_member(rng, names), rng.randint(100, 2000) / 1000),
+    "clock": lambda rng, names: op.SetClock(_member(rng, names), Clock(offset=float(rng.randint(1, 60)))),
 }
 
 
+def check_kinds(kinds: Sequence[str]) -> None:
+    """Raises ConfigError unless there is at least one kind of fault, and each can be generated."""
+    choices = ", ".join(FAULT_GENERATORS)
+    if not kinds:
+        raise ConfigError(f"name at least one kind of fault; choose from {choices}")
+    for kind in kinds:
+        if kind not in FAULT_GENERATORS:
+            raise ConfigError(f"{kind!r} is not a random fault; choose from {choices}")
+
+
 def draw(
-    seed: int, faults: Sequence[str], names: Sequence[str], lasts: float, every: float
+    seed: int, kinds: Sequence[str], names: Sequence[str], lasts: float, every: float
 ) -> list[tuple[float, Operation]]:
     """Generate random faults of the given kinds for the named members, as (start in seconds, operation) pairs."""
     rng = Random(f"monkey/{seed}")  # with another prefix, each seed would give different faults
-    return [
-        (number * every, Operation(FAULT_GENERATORS[rng.choice(faults)](rng, names)))
-        for number in range(int(lasts / every))
-    ]
+    faults = []
+    for number in range(int(lasts / every)):
+        generate = FAULT_GENERATORS[rng.choice(kinds)]
+        faults.append((number * every, generate(rng, names)))
+    return faults

@@ -6,10 +6,11 @@ from typing import NamedTuple
 
 from msgspec import Struct, field
 
-from moot.lab.checks.membership import CHECKERS
+from moot.lab.checks.registry import checker_for
 from moot.lab.checks.timeline import Timeline
 from moot.lab.checks.verdicts import Outcome, Verdict
-from moot.lab.model.history import History, Waited
+from moot.lab.model.history import History
+from moot.lab.model.history.records import Waited
 from moot.lab.model.scenario import Expect, Scenario, Wait
 
 
@@ -43,7 +44,9 @@ class Result(Struct, frozen=True):
     def outcome(self) -> Outcome:
         """The worst outcome of all verdicts."""
         outcomes = {verdict.outcome for _, verdict in self.verdicts}
-        return next((worst for worst in (Outcome.VIOLATED, Outcome.UNKNOWN) if worst in outcomes), Outcome.HOLDS)
+        if Outcome.VIOLATED in outcomes:
+            return Outcome.VIOLATED
+        return Outcome.UNKNOWN if Outcome.UNKNOWN in outcomes else Outcome.HOLDS
 
     @property
     def as_expected(self) -> bool:
@@ -58,26 +61,22 @@ class Result(Struct, frozen=True):
         return 2 if unexpected or not self.verdicts else 0
 
     def is_expected(self, expect: Expect, verdict: Verdict) -> bool:
-        return self.expected(expect) in ("", verdict.outcome.value)
+        return self.expected(expect) in (None, verdict.outcome)
 
-    def expected(self, expect: Expect) -> str:
-        """The expected outcome, which may differ for real serf agents. Empty if any outcome is acceptable."""
+    def expected(self, expect: Expect) -> Outcome | None:
+        """The expected outcome, which may differ for real serf agents. None if any outcome is acceptable."""
         mostly_serf = self.history.source == "processes" and self.scenario.cluster.mostly_serf
         outcome = expect.serf if mostly_serf and expect.serf else expect.verdict
-        return "" if outcome == "any" else outcome
+        return None if outcome == "any" else Outcome(outcome)
 
 
 def judge(scenario: Scenario, history: History) -> tuple[tuple[Expect, Verdict], ...]:
     """Run the scenario's checkers, plus the `reached` checker if a step waited or the cluster never formed."""
     timeline = Timeline(history)
-    expects = [expect for expect in scenario.expects if expect.on in ("", history.source)]
+    expects = [expect for expect in scenario.expects if expect.on in (None, history.source)]
     recorded = history.of(Waited)  # a cluster that was operated by hand records no waits
     waits = bool(recorded) and any(isinstance(step, Wait) for step in scenario.steps)
     failed = any(not waited.reached for waited in recorded)
     if (waits or failed) and all(expect.check != "reached" for expect in expects):
-        expects.append(Expect(check="reached", bounds={}))
-    return tuple((expect, _check(timeline, expect)) for expect in expects)
-
-
-def _check(timeline: Timeline, expect: Expect) -> Verdict:
-    return CHECKERS[expect.check](timeline, **{key.replace("-", "_"): bound for key, bound in expect.bounds.items()})
+        expects.append(Expect(check="reached"))
+    return tuple((expect, checker_for(expect).judge(timeline)) for expect in expects)

@@ -7,9 +7,13 @@ from typing import Final, TypeAlias
 from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
-from moot.lab.model.operations import ARROW, SELECTORS, Operation
-from moot.lab.model.scenario import AnyStep, Goal, RandomFaults, Scenario, Step, Wait
-from moot.lab.model.selectors import CLONE, numbered, select
+from moot.lab.model import operations as op
+from moot.lab.model.goals import HasStatus
+from moot.lab.model.operations import Operation, map_selectors
+from moot.lab.model.roster import Roster
+from moot.lab.model.scenario import AnyStep, RandomFaults, Scenario, Step, Wait
+from moot.lab.model.selectors import ALL, CLONE, Selector, numbered, original_of, select
+from moot.lab.model.spec import ClusterSpec
 from moot.lab.runs.nemesis import draw
 
 JITTER: Final = 0.25
@@ -36,12 +40,17 @@ def expand_random_steps(scenario: Scenario, seed: int, names: Sequence[str] = ()
     """
     steps: list[AnyStep] = []
     for step in scenario.steps:
-        steps += _drawn(step, seed, names or scenario.cluster.names) if isinstance(step, RandomFaults) else [step]
+        if isinstance(step, RandomFaults):
+            steps += _drawn(step, seed, names or scenario.cluster.names)
+        else:
+            steps.append(step)
     return replace(scenario, steps=tuple(steps))
 
 
 def _shifted(step: AnyStep, rng: Random) -> AnyStep:
-    return step.with_delay(round(step.delay * (1 + JITTER * (2 * rng.random() - 1)) + SHIFT * rng.random(), 3))
+    factor = 1 + JITTER * (2 * rng.random() - 1)
+    shift = SHIFT * rng.random()
+    return step.with_delay(round(step.delay * factor + shift, 3))
 
 
 def _drawn(spec: RandomFaults, seed: int, names: Sequence[str]) -> list[AnyStep]:
@@ -52,84 +61,102 @@ def _drawn(spec: RandomFaults, seed: int, names: Sequence[str]) -> list[AnyStep]
     for offset, fault in faults:
         steps.append(Step(do=(fault,), after=offset - previous, lasts=spec.every, lenient=True))
         previous = offset
-    steps.append(Step(do=(Operation("clear"),), after=spec.lasts + spec.every - previous))
-    return [replace(steps[0], at=spec.at, after=0.0).with_delay(spec.delay + steps[0].after), *steps[1:]]
+    steps.append(Step(do=(op.Clear(),), after=spec.lasts + spec.every - previous))
+    first = replace(steps[0], at=spec.at, after=0.0).with_delay(spec.delay + steps[0].after)
+    return [first, *steps[1:]]
 
 
 def renumber(scenario: Scenario, mapping: Renumbering) -> Scenario:
     """Renumber a scenario's members, and drop steps that involve only removed members."""
     cluster = scenario.cluster
-    names = cluster.names
-    islands = [renumber_selector(island, names, mapping) for island in cluster.islands]
-    labels = [label for label, island in zip(cluster.labels, islands, strict=False) if island]
+    renumberer = _Renumberer(cluster, mapping)
+    islands = [renumberer.selector(island) for island in cluster.islands]
     smaller = replace(
         cluster,
         size=len(mapping),
         serf=min(cluster.serf, len(mapping) - 1),
         islands=tuple(island for island in islands if island),
-        labels=tuple(labels),
+        labels=tuple(label for label, island in zip(cluster.labels, islands, strict=False) if island),
     )
-    steps = (_renumber_step(step, names, mapping) for step in scenario.steps)
+    steps = [renumberer.step(step) for step in scenario.steps]
     return replace(scenario, cluster=smaller, steps=tuple(step for step in steps if step is not None))
 
 
-def _renumber_step(step: AnyStep, names: Sequence[str], mapping: Renumbering) -> AnyStep | None:
-    """Renumber a step's members. Returns None if they were all removed."""
-    if isinstance(step, Step):
-        operations = [_renumber_operation(operation, names, mapping) for operation in step.do]
-        do = tuple(operation for operation in operations if operation is not None)
-        return replace(step, do=do) if do else None
-    if isinstance(step, Wait):
-        if not step.until.members:
-            return step
-        members = renumber_selector(step.until.members, names, mapping)
-        return replace(step, until=Goal(f"{members} {step.until.kind}")) if members else None
-    members = renumber_selector(step.members, names, mapping)
-    return replace(step, members=members) if members else None
+class _Renumberer:
+    """Renumbers the steps of one scenario, which must be passed in order, because steps can create members."""
+
+    def __init__(self, cluster: ClusterSpec, mapping: Renumbering) -> None:
+        self._prefix = cluster.prefix
+        self._roster = Roster(cluster)
+        self._numbers = {self._roster.members[old - 1]: new for old, new in mapping.items()}
+        """The new number of each member that is kept, keyed by its old name."""
+
+    def step(self, step: AnyStep) -> AnyStep | None:
+        """Returns None if the step's members were all removed."""
+        match step:
+            case Step():
+                operations = [self._operation(operation) for operation in step.do]
+                kept = tuple(operation for operation in operations if operation is not None)
+                return replace(step, do=kept) if kept else None
+            case Wait(until=HasStatus() as goal):
+                members = self.selector(goal.members)
+                return replace(step, until=replace(goal, members=members)) if members else None
+            case RandomFaults():
+                members = self.selector(step.members)
+                return replace(step, members=members) if members else None
+            case _:
+                return step
+
+    def selector(self, selector: Selector) -> Selector:
+        """The result is empty if the selected members were all removed."""
+        if selector == ALL:
+            return ALL
+        try:
+            selected = select(selector, self._roster.members)
+        except ConfigError:
+            return selector  # an address, or a member that the cluster did not start
+        numbers = []
+        clones = []
+        for name in selected:
+            number = self._numbers.get(original_of(name))
+            if number is not None and CLONE in name:
+                clones.append(f"{self._prefix}-{number}{name.removeprefix(original_of(name))}")
+            elif number is not None:
+                numbers.append(number)
+        return (*numbered(sorted(numbers)), *clones)
+
+    def _operation(self, operation: Operation) -> Operation | None:
+        renumbered = map_selectors(operation, self.selector)
+        if isinstance(operation, op.Add | op.Clone):
+            self._create(operation)
+        return _without_removed_members(renumbered)
+
+    def _create(self, operation: op.Add | op.Clone) -> None:
+        """Add the members that an operation creates. They keep their order, after the initial members."""
+        if isinstance(operation, op.Clone):
+            operation = replace(operation, members=select(operation.members, self._roster.members))
+        agents = self._roster.new_agents(operation)
+        self._roster.add(agents)
+        if isinstance(operation, op.Add):
+            for agent in agents:
+                self._numbers[agent.name] = len(self._numbers) + 1
 
 
-def _renumber_operation(operation: Operation, names: Sequence[str], mapping: Renumbering) -> Operation | None:
-    """Renumber an operation's members. Returns None if a selector other than `via` or `by` becomes empty."""
-    parts = {}
-    for part in SELECTORS:
-        if selector := operation.parts.get(part):
-            if part == "GROUPS":
-                groups = [renumber_selector(group, names, mapping) for group in selector.split()]
-                parts[part] = " ".join(filter(None, groups))
-            else:
-                ends = [
-                    end if ARROW.fullmatch(end) else renumber_selector(end, names, mapping)
-                    for end in ARROW.split(selector)
-                ]
-                parts[part] = "".join(ends) if all(ends) else ""
-            if not parts[part] and part not in ("VIA", "BY"):
-                return None
-    return operation.with_parts(**parts)
-
-
-def renumber_selector(selector: str, names: Sequence[str], mapping: Renumbering) -> str:
-    """Renumber the members in a selector. The result is empty if they were all removed."""
-    if CLONE in selector:
-        parts = selector.split(",")
-        others = ",".join(part for part in parts if CLONE not in part)
-        clones = [_renumber_clone(part, names, mapping) for part in parts if CLONE in part]
-        return ",".join(filter(None, (renumber_selector(others, names, mapping) if others else "", *clones)))
-    if selector == "all":
-        return selector
-    try:
-        selected = select(selector, names)
-    except ConfigError:
-        return selector  # not a member of the initial cluster
-    return numbered(
-        sorted(mapping[number] for number, name in enumerate(names, 1) if name in selected and number in mapping)
-    )
-
-
-def _renumber_clone(name: str, names: Sequence[str], mapping: Renumbering) -> str:
-    """Renumber a clone: `moot-3~2` becomes `moot-5~2` if member 3 is now 5. Empty if the member was removed."""
-    member, clone, number = name.partition(CLONE)
-    bare = member.removeprefix("!")
-    if bare not in names:
-        return name
-    new_number = mapping.get(names.index(bare) + 1)
-    return f"{member.removesuffix(bare)}{names[new_number - 1]}{clone}{number}" if new_number else ""
+def _without_removed_members(operation: Operation) -> Operation | None:
+    """Repair an operation whose selectors may have become empty. Returns None if it has nothing left to act on."""
+    match operation:
+        case op.LinkOperation(links=links) | op.Heal(links=op.Links() as links):
+            return operation if links.source and links.to else None
+        case op.Partition(groups):
+            kept = tuple(group for group in groups if group)
+            return op.Partition(kept) if kept else None
+        case op.Join(members, targets):
+            return operation if members and targets else None
+        case op.MemberOperation(members):
+            return operation if members else None
+        case op.ForceLeave(member) | op.Prune(member) if not member:
+            return None
+        case op.PoolRequest():
+            return replace(operation, by=operation.by or ALL)
+        case _:
+            return operation

@@ -89,7 +89,7 @@ class Command(_Record, frozen=True, tag="command"):
 
     @property
     def began(self) -> float:
-        return self.at - self.seconds
+        return round(self.at - self.seconds, 9)  # without rounding, it could seem to precede simultaneous records
 
 
 class Waited(_Record, frozen=True, tag="waited"):

@@ -1,0 +1,138 @@
+"""The checker for agreement between views. `moot.lab.model.views` defines what it means to agree."""
+
+from bisect import bisect_right
+from collections import Counter
+from collections.abc import Set
+from itertools import pairwise
+from math import inf, nextafter
+from operator import attrgetter
+from typing import NamedTuple
+
+from moot.gossip.text import count
+from moot.lab.checks.checker import Checker
+from moot.lab.checks.timeline import Timeline
+from moot.lab.checks.verdicts import Evidence, Verdict, holds, took, unknown, violated
+from moot.lab.model.amounts import Seconds
+from moot.lab.model.history.records import Command, FaultBegan, FaultEnded, Life, LifeEvent, Record
+from moot.lab.model.operations import ForceLeave, Join, Prune
+from moot.lab.model.views import Status, is_settled
+
+
+class _Agreement(NamedTuple):
+    """When the views came to agree for good, or `inf`, and the statuses of the members that are still in dispute."""
+
+    at: float
+    disputed: dict[str, Counter[Status]]
+
+
+class Convergence(Checker):
+    """After a disturbance, views agree on the running members in at most `within` seconds, and stay in agreement.
+
+    Disturbances are joins, force-leaves, prunes, faults that begin or end, and agents starting, pausing or exiting.
+    Each restarts the clock. If `listed` is set, views must also agree about members that are gone. Paused agents are
+    ignored.
+
+    Only faults that separate running agents excuse disagreement. Two agents are separated if both UDP and TCP are
+    blocked in at least one direction, by a partition, a cut or a loss of 100%. If a minority is cut off completely,
+    the majority must still agree. Any other separation excuses all views, because accusations spread by gossip.
+    """
+
+    within: Seconds = 60.0
+    listed: bool = False
+
+    def judge(self, run: Timeline) -> Verdict:
+        disturbances = _disturbances(run)
+        late = []
+        settled = []
+        cut_short = False
+        for at, following in pairwise([*sorted(disturbances), inf]):
+            observers = _observers_that_must_agree(run, at)
+            if not observers:
+                continue
+            until = min(following, run.end)
+            agreement = self._agreement(run, observers, at, until)
+            if at < until and agreement.at - at <= self.within:
+                settled.append(agreement.at - at)
+            elif until - at >= self.within:
+                late.append(Evidence(at + self.within, _describe(agreement, at), disturbances[at]))
+            elif until == run.end:
+                cut_short = True
+        slowest = max(settled, default=0.0)
+        if late:
+            return violated(f"views did not agree within {took(self.within)}", late, slowest=slowest)
+        if not disturbances:
+            return unknown("there was no disturbance")
+        if cut_short:
+            return unknown("the run ended too early after the last disturbance; increase `settle`")
+        if not settled:
+            return unknown("faults and disturbances left no time to agree")
+        return holds(f"views agreed at most {took(slowest)} after a disturbance", slowest=slowest, times=len(settled))
+
+    def _agreement(self, run: Timeline, observers: Set[str], at: float, until: float) -> _Agreement:
+        """Follow the observers' views from one disturbance to the next."""
+        member_of = {life.agent: life.member for life in run.lifetimes if life.covers(at)}
+        running = {member_of[agent] for agent in observers}
+        down = {subject for _, subject in run.views} - set(member_of.values())
+        statuses = {
+            subject: {observer: run.status(observer, subject, at) for observer in observers}
+            for subject in running | down
+        }
+
+        def is_disputed(subject: str) -> bool:
+            different = set(statuses[subject].values())
+            return not is_settled(different, is_running=subject in running) or (self.listed and len(different) > 1)
+
+        disputed = {subject for subject in statuses if is_disputed(subject)}
+        agreed_at = inf if disputed else at
+        for seen in run.changes[bisect_right(run.changes, at, key=attrgetter("at")) :]:
+            belongs_to_next_disturbance = seen.at == until and until < run.end
+            if seen.at > until or belongs_to_next_disturbance:
+                break
+            if seen.observer not in observers or seen.subject not in statuses:
+                continue
+            statuses[seen.subject][seen.observer] = seen.status
+            if is_disputed(seen.subject):
+                disputed.add(seen.subject)
+            else:
+                disputed.discard(seen.subject)
+            agreed_at = inf if disputed else min(agreed_at, seen.at)
+        return _Agreement(agreed_at, {subject: Counter(statuses[subject].values()) for subject in sorted(disputed)})
+
+
+def _disturbances(run: Timeline) -> dict[float, Record]:
+    """The records that restart the clock, keyed by time. The starts before the first operation are not included."""
+    disturbances: dict[float, Record] = {}
+    first = inf
+    for record in run.history.records:
+        match record:
+            case Life(what=LifeEvent.STARTED):
+                disturbances[record.at] = record
+            case Life() | FaultBegan() | FaultEnded():
+                disturbances[record.at] = record
+                first = min(first, record.at)
+            case Command():
+                if isinstance(record.operation, Join | ForceLeave | Prune):
+                    disturbances[record.began] = record
+                first = min(first, record.began)
+    return {at: record for at, record in disturbances.items() if at >= first}
+
+
+def _observers_that_must_agree(run: Timeline, at: float) -> Set[str]:
+    """The agents whose views of each other must converge after a disturbance at this time."""
+    after = nextafter(at, inf)
+    period = next(run.periods(after, after))
+    awake = frozenset(agent for agent in run.running(at) if run.runs(agent, after, after))
+    if not period.has_cuts:
+        return awake
+    largest = max((awake - period.cuts(agent).both_ways for agent in awake), key=len, default=awake)
+    rest = awake - largest
+    is_clean_split = all(awake & period.cuts(agent).either_way == rest for agent in largest)
+    return largest if is_clean_split and len(rest) < len(largest) else frozenset()
+
+
+def _describe(agreement: _Agreement, disturbed_at: float) -> str:
+    if not agreement.disputed:
+        return f"views agreed {took(agreement.at - disturbed_at)} after the last disturbance"
+    member, statuses = next(iter(agreement.disputed.items()))
+    opinions = ", ".join(f"{status} in {count(views, 'view')}" for status, views in sorted(statuses.items()))
+    return f"no agreement; {member} is {opinions}"

@@ -1,0 +1,34 @@
+"""The checkers that scenarios can name."""
+
+from typing import Final
+
+import msgspec
+
+from moot.lab.checks import convergence, failures, membership, services
+from moot.lab.checks.checker import Checker
+from moot.lab.model.amounts import decode_seconds
+from moot.lab.model.scenario import Expect
+
+_BUILT_IN: Final[tuple[type[Checker], ...]] = (
+    failures.Completeness,
+    failures.Detection,
+    failures.Accuracy,
+    failures.Flaps,
+    convergence.Convergence,
+    membership.Zombie,
+    membership.Resurrection,
+    membership.LeftStaysLeft,
+    membership.NeverFalls,
+    services.Delivery,
+    services.KeyCoverage,
+    services.Answered,
+    services.Commands,
+    services.Reached,
+)
+CHECKERS: Final[dict[str, type[Checker]]] = {checker.name(): checker for checker in _BUILT_IN}
+"""The checkers by their names in scenario files."""
+
+
+def checker_for(expect: Expect) -> Checker:
+    """The checker that an expectation names, with the expectation's bounds."""
+    return msgspec.convert(expect.bounds, CHECKERS[expect.check], dec_hook=decode_seconds)
