@@ -48,6 +48,7 @@ from moot.gossip.text import printable
 from moot.http.agent import ApiSettings, Identity
 from moot.http.app import configured_headers
 from moot.http.routes import build_app
+from moot.http.schema import AgentState
 from moot.http.server import HttpServer
 from moot.http.tls import HandshakeFailed
 
@@ -361,23 +362,23 @@ class Agent:
         """The `config` object of /v1/agent/self."""
         return nomad_config(self.settings, self._addresses(), self._own_node)
 
-    def summary(self) -> dict[str, object]:
+    def summary(self) -> AgentState:
         """The part of /v1/moot/agent that comes from the settings and the node."""
         node = self._own_node
         lost = self.member.address_watch.lost() if self.member else None
-        return {
-            "counters": flatten_counters(node.counters) if node else {},
-            "encrypted": node is not None and node.encrypted,
-            "gossip_address": str(node.address) if node else "",
-            "http_addresses": list(map(str, self.http)),
-            "join_errors": self.member.joining.errors if self.member else {},
-            "label": self.settings.moot.label,
-            "lost_address": lost.host if lost else "",
-            "pid": os.getpid(),
-            "profile": self.settings.moot.profile,
-            "uptime": round(time.monotonic() - self._started_at, 3),
-            "version": __version__,
-        }
+        return AgentState(
+            counters=flatten_counters(node.counters) if node else {},
+            encrypted=node is not None and node.encrypted,
+            gossip_address=str(node.address) if node else "",
+            http_addresses=list(map(str, self.http)),
+            join_errors=self.member.joining.errors if self.member else {},
+            label=self.settings.moot.label,
+            lost_address=lost.host if lost else "",
+            pid=os.getpid(),
+            profile=self.settings.moot.profile,
+            uptime=round(time.monotonic() - self._started_at, 3),
+            version=__version__,
+        )
 
     @property
     def _own_node(self) -> Node | None:

@@ -14,7 +14,7 @@ from moot.gossip.net.node import Node
 from moot.gossip.net.targets import PortError, ResolveError, resolve_target
 from moot.gossip.record import Address
 from moot.gossip.serf.pools import is_nomad_server
-from moot.http.handlers.agent_api import MemberInfo, MembersResponse
+from moot.http.schema.nomad import MemberInfo, MembersResponse
 
 PORT: Final = 4647
 TIMEOUT: Final = 5.0

@@ -8,7 +8,7 @@ import msgspec
 import trio
 
 from moot.gossip.serf.members import SerfMember
-from moot.http.handlers.agent_api import MemberInfo
+from moot.http.schema.nomad import MemberInfo
 
 _cpu_count = functools.cache(os.cpu_count)  # cached because it reads a file and clients poll the statistics
 

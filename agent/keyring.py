@@ -14,9 +14,8 @@ import hashlib
 import re
 from base64 import b64decode, b64encode
 from collections.abc import Sequence
-from typing import Final, Literal
+from typing import Final
 
-import msgspec
 import trio
 
 from moot.gossip.errors import ConfigError
@@ -25,8 +24,8 @@ from moot.gossip.serf.events import KeyReport
 from moot.gossip.serf.members import MemberStatus
 from moot.gossip.serf.messages import KeyResponse
 from moot.gossip.serf.sent_queries import key_report
-from moot.http.agent import KeyOperation
 from moot.http.errors import UnsafeKeyChange
+from moot.http.schema import Key, KeyChange, KeyHolder, KeyListing, KeyOperation, Status
 
 ATTEMPTS: Final = 3
 """How many times to send an operation if some live member does not answer."""
@@ -51,55 +50,6 @@ def key_id(key: bytes) -> str:
     return hashlib.sha256(key).hexdigest()[:8]
 
 
-class KeyHolder(msgspec.Struct, kw_only=True):
-    """A member that has not left, and the ids of its keys."""
-
-    name: str
-    status: str
-    state: Literal["answered", "refused", "silent", "unreachable"]
-    keys: list[str] = []
-    """Key ids, starting with the primary key."""
-    primary: str = ""
-    text: str = ""
-    """The member's reason for refusing, or a note that its key list was truncated."""
-
-    def lacks(self, key: str) -> bool:
-        """Whether the member is known to lack a key."""
-        return self.state == "answered" and key not in self.keys and not self.text.startswith("truncated")
-
-
-class Key(msgspec.Struct, omit_defaults=True):
-    """A key's id, and the members that have it, lack it, use it as their primary key, or did not answer."""
-
-    id: str
-    holders: list[str]
-    lacking: list[str]
-    unknown: list[str]
-    primary_of: list[str]
-    key: str = ""
-    """The key itself, in base64."""
-
-
-class KeyListing(msgspec.Struct):
-    """All keys, with the most widely used first. `asked` is the number of live members that were queried."""
-
-    asked: int
-    keys: list[Key]
-    members: list[KeyHolder]
-
-
-class KeyChange(msgspec.Struct, kw_only=True):
-    """The result of a key operation for each member. `failed` maps member names to error messages."""
-
-    operation: KeyOperation
-    id: str
-    asked: int
-    done: list[str]
-    failed: dict[str, str]
-    silent: list[str]
-    unreachable: list[str]
-
-
 class PoolKeys:
     """Runs key operations across the pool, one operation at a time.
 
@@ -114,18 +64,20 @@ class PoolKeys:
         """List all keys by id. If `show` is true, include the keys themselves."""
         async with self._lock:
             found = await self._list()
-        for key in () if show else found.keys:
-            key.key = ""
+        if not show:
+            for key in found.keys:
+                key.key = ""
         return found
 
     async def change(self, operation: KeyOperation, given: str, *, force: bool) -> KeyChange:
         """Install, use or remove a key (base64 or id). Raises ConfigError or (without `force`) UnsafeKeyChange."""
-        key = b"" if re.fullmatch("[0-9a-f]{8}", given) else _decode(given)
+        key = None if re.fullmatch("[0-9a-f]{8}", given) else _decode(given)
         must_check = operation != "install" and not force
         async with self._lock:
-            if must_check or not key:
+            if must_check or key is None:
                 listing = await self._list()
-                key = key or _find(listing, given)
+                if key is None:
+                    key = _find(listing, given)
                 if must_check:
                     check_change(listing, operation, key_id(key))
             report = await self.ask(operation, key)
@@ -157,8 +109,9 @@ class PoolKeys:
                 holders.append(KeyHolder(name=name, status="failed", state="unreachable"))
             else:
                 holders.append(KeyHolder(name=name, status=status.value, state="silent"))
-        order = sorted(texts, key=lambda key: (-sum(member.primary == key for member in holders), key))
-        return KeyListing(report.asked, [_key(key, texts[key], holders) for key in order], holders)
+        keys = [_key(key, text, holders) for key, text in texts.items()]
+        keys.sort(key=lambda key: (-len(key.primary_of), key.id))
+        return KeyListing(report.asked, keys, holders)
 
     async def ask(self, operation: str, key: bytes = b"") -> KeyReport:
         """Send an operation, retrying while any live member is silent. The report combines all attempts."""
@@ -193,10 +146,11 @@ def _key(key: str, text: str, holders: Sequence[KeyHolder]) -> Key:
     having = [member.name for member in holders if key in member.keys]
     lacking = [member.name for member in holders if member.lacks(key)]
     unknown = [member.name for member in holders if member.name not in having and member.name not in lacking]
-    return Key(key, having, lacking, unknown, [member.name for member in holders if member.primary == key], text)
+    primary_of = [member.name for member in holders if member.primary == key]
+    return Key(id=key, holders=having, lacking=lacking, unknown=unknown, primary_of=primary_of, key=text)
 
 
-def _holder(name: str, status: str, answer: KeyResponse, texts: dict[str, str]) -> KeyHolder:
+def _holder(name: str, status: Status, answer: KeyResponse, texts: dict[str, str]) -> KeyHolder:
     """Build a KeyHolder from a member's answer, and add its keys to `texts` by id."""
     if not answer.result:
         return KeyHolder(name=name, status=status, state="refused", text=answer.text or "it refused without a reason")
@@ -224,7 +178,8 @@ def check_change(listing: KeyListing, operation: KeyOperation, key: str) -> None
         needed = sorted({member.primary for member in listing.members if member.primary})
     at_risk = [member for member in listing.members if not set(needed) <= set(member.keys)]
     installed = {known.id for known in listing.keys}  # only these can be given by id
-    reasons, hints = [], []
+    reasons = []
+    hints = []
     for member in at_risk:
         if lacking := [key for key in needed if member.lacks(key)]:
             reason = f"lacks {', '.join(lacking)}"
@@ -235,8 +190,10 @@ def check_change(listing: KeyListing, operation: KeyOperation, key: str) -> None
         elif member.state == "unreachable":
             reason = "has failed, so its keys are unknown"
             hints.append(f"bring {member.name} back first, or mark it as left: moot force-leave {member.name}")
+        elif member.state == "refused":
+            reason = f"says: {member.text}"
         else:
-            reason = f"says: {member.text}" if member.state == "refused" else "did not list all its keys"
+            reason = "did not list all its keys"
         reasons.append(f"{member.name} {reason}")
     if at_risk:
         hints.append("or use --force to continue without them; members that lack the key will be cut off")

@@ -36,18 +36,19 @@ from moot.gossip.serf.members import MemberStatus, SerfMember
 from moot.gossip.swim.events import MemberSuspected, NameConflict, Refutation, SuspicionLifted
 from moot.gossip.swim.members import Member
 from moot.gossip.text import tag_text
-from moot.http.encoding import payload_facts, timestamp
+from moot.http.encoding import base64_of, text_of, timestamp
 from moot.http.event_ring import EventRing
+from moot.http.schema import Change, EventDetails, EventKind, EventMember
 
 IPC_PORT: Final = 7373
 """The default port of Serf's client RPC."""
 LOG_TIMEOUT: Final = 2.0
 """How long to wait at shutdown for the last events to be logged, in seconds."""
 KINDS: Final = {
-    MemberChange.JOIN: "joined",
-    MemberChange.LEAVE: "left",
-    MemberChange.FAILED: "failed",
-    MemberChange.UPDATE: "updated",
+    MemberChange.JOIN: EventKind.JOINED,
+    MemberChange.LEAVE: EventKind.LEFT,
+    MemberChange.FAILED: EventKind.FAILED,
+    MemberChange.UPDATE: EventKind.UPDATED,
 }
 
 
@@ -242,7 +243,7 @@ class EventRecorder:
     """Records a node's events in a ring buffer for the HTTP API. Create the recorder before starting the node."""
 
     def __init__(self, node: Node, ring: EventRing) -> None:
-        self.changes: dict[str, object] = {}
+        self.changes: dict[str, Change] = {}
         """The most recent event of each listed member, by name."""
         self._ring = ring
         self._node = node
@@ -254,73 +255,83 @@ class EventRecorder:
             case MemberEvent():
                 self._add_change(event)
             case MemberLeaving(member):
-                self._add("leaving" if member.status is MemberStatus.LEAVING else "staying", describe_member(member))
+                kind = EventKind.LEAVING if member.status is MemberStatus.LEAVING else EventKind.STAYING
+                self._add(kind, describe_member(member))
             case MemberSuspected(member, accuser):
-                self._add("suspected", self._describe_record(member), accuser)
+                self._add(EventKind.SUSPECTED, self._describe_record(member), accuser)
             case SuspicionLifted(member):
-                self._add("refuted", self._describe_record(member))
+                self._add(EventKind.REFUTED, self._describe_record(member))
             case Refutation(incarnation, accuser):
-                own_name = self._node.settings.name
-                if own := self._node.member(own_name):
-                    # push/pulls do not name the accuser, so the engine substitutes this member's name
-                    source = "" if accuser == own_name else accuser
-                    self._add("refuted", {**describe_member(own), "incarnation": incarnation}, source)
+                self._add_refutation(incarnation, accuser)
             case NameConflict(existing, offered):
-                self._ring.add(
-                    "conflict", existing.name, member=self._describe_record(existing), other=str(offered.address)
-                )
+                described = self._describe_record(existing)
+                self._ring.add(EventDetails(kind=EventKind.CONFLICT, member=described, other=str(offered.address)))
             case PeerUnreadable(peer):
-                self._ring.add("refused", "", name=peer.host, reason="no key decrypts its messages")
-            case StreamRefused(peer, reason):
-                self._ring.add("refused", "", name=peer.host, reason=reason)
+                reason = "no key decrypts its messages"
+                self._ring.add(EventDetails(kind=EventKind.REFUSED, name=peer.host, reason=reason, mismatch="key"))
+            case StreamRefused(peer, reason, mismatch):
+                self._ring.add(EventDetails(kind=EventKind.REFUSED, name=peer.host, reason=reason, mismatch=mismatch))
             case UserEventReceived(message):
-                self._ring.add(
-                    "user-event", "", name=message.name, ltime=message.ltime, **payload_facts(message.payload)
-                )
+                self._add_message(EventKind.USER_EVENT, message.name, message.ltime, message.payload)
             case QueryReceived(query):
-                sender = query.source_node
-                facts = payload_facts(query.payload)
-                self._ring.add("query", sender, name=query.name, ltime=query.ltime, sender=sender, **facts)
+                self._add_message(EventKind.QUERY, query.name, query.ltime, query.payload, query.source_node)
 
     def _add_change(self, event: MemberEvent) -> None:
         member = event.member
-        change = event.change
         name = member.name
-        if change is MemberChange.REAP:
+        if event.change is MemberChange.REAP:
             self.changes.pop(name, None)
             self._flaps.pop(name, None)
-            kind = "pruned" if name in self._node.serf.membership.pruned else "reaped"
-            self._ring.add(kind, name, member=describe_member(member))
+            kind = EventKind.PRUNED if name in self._node.serf.membership.pruned else EventKind.REAPED
+            self._ring.add(EventDetails(kind=kind, member=describe_member(member)))
             return
-        facts = describe_member(member)
-        if change in (MemberChange.JOIN, MemberChange.UPDATE) and member.tags:
-            facts["tags"] = member.tags
-        self._add(KINDS[change], facts, event.source if change is MemberChange.FAILED else "")
+        described = describe_member(member)
+        if event.change in (MemberChange.JOIN, MemberChange.UPDATE):
+            described.tags = dict(member.tags)
+        self._add(KINDS[event.change], described, event.source if event.change is MemberChange.FAILED else "")
         flaps = self._node.flaps(name)
-        if change is MemberChange.JOIN and flaps > self._flaps.get(name, 0):
+        if event.change is MemberChange.JOIN and flaps > self._flaps.get(name, 0):
             self._flaps[name] = flaps
-            self._ring.add("flapped", name, member=describe_member(member), flaps=flaps)
+            self._ring.add(EventDetails(kind=EventKind.FLAPPED, member=describe_member(member), flaps=flaps))
 
-    def _add(self, kind: str, facts: dict[str, object], accuser: str = "") -> None:
-        name = str(facts["name"])
-        if self._node.member(name) is not None:  # otherwise the entry would never be removed
-            self.changes[name] = {"accuser": accuser, "kind": kind, "time": timestamp(time.time())}
-        self._ring.add(kind, name, member=facts, accuser=accuser)
+    def _add_refutation(self, incarnation: int, accuser: str) -> None:
+        own = self._node.member(self._node.settings.name)
+        if own is None:
+            return
+        described = describe_member(own)
+        described.incarnation = incarnation
+        # push/pulls do not name the accuser, so the engine substitutes this member's name
+        self._add(EventKind.REFUTED, described, "" if accuser == own.name else accuser)
 
-    def _describe_record(self, record: Member) -> dict[str, object]:
+    def _add_message(self, kind: EventKind, name: str, ltime: int, payload: bytes, sender: str = "") -> None:
+        text = text_of(payload) or ""
+        self._ring.add(
+            EventDetails(kind=kind, name=name, ltime=ltime, sender=sender, payload=base64_of(payload), text=text)
+        )
+
+    def _add(self, kind: EventKind, member: EventMember, accuser: str = "") -> None:
+        if self._node.member(member.name) is not None:  # otherwise the entry would never be removed
+            self.changes[member.name] = Change(kind=kind, time=timestamp(time.time()), accuser=accuser)
+        self._ring.add(EventDetails(kind=kind, member=member, accuser=accuser))
+
+    def _describe_record(self, record: Member) -> EventMember:
         """Describe a member as SWIM knows it. Serf's entry may be missing or different."""
         existing = self._node.member(record.name)
-        facts = describe_member(existing) if existing else {"status": MemberStatus.NONE.value}
-        own = {"name": record.name, "address": str(record.address), "incarnation": record.incarnation}
-        return {**facts, **own}
+        return EventMember(
+            name=record.name,
+            address=str(record.address),
+            status=existing.status.value if existing else "none",
+            incarnation=record.incarnation,
+            ltime=existing.ltime if existing else 0,
+        )
 
 
-def describe_member(member: SerfMember) -> dict[str, object]:
-    """Describe a member for the event stream. `ltime` is omitted if it is 0."""
-    return {
-        "name": member.name,
-        "address": str(member.address),
-        "status": member.status.value,
-        "incarnation": member.record.incarnation,
-        **({"ltime": member.ltime} if member.ltime else {}),
-    }
+def describe_member(member: SerfMember) -> EventMember:
+    """Describe a member for the event stream, without its tags."""
+    return EventMember(
+        name=member.name,
+        address=str(member.address),
+        status=member.status.value,
+        incarnation=member.record.incarnation,
+        ltime=member.ltime,
+    )

@@ -6,12 +6,12 @@ import os
 import re
 import signal
 import sys
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import partial, wraps
 from shutil import get_terminal_size
 from textwrap import wrap
 from types import FrameType
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 import click
 
@@ -22,6 +22,7 @@ from moot.gossip.text import printable
 from moot.http.client.api import DEFAULT_URL, ApiClient, ApiError, Product
 from moot.http.client.environment import TOKEN_VARIABLES, with_standard_port
 from moot.http.client.inspection import member_list
+from moot.http.client.nomad import Member
 from moot.lab.cluster.access import connect, reachable_clusters
 
 if TYPE_CHECKING:
@@ -140,9 +141,10 @@ def find_agent() -> tuple[str, str]:
     return DEFAULT_URL, ""
 
 
-def names_of(member: Mapping[str, Any]) -> list[str]:
+def names_of(member: Member) -> list[str]:
     """A member's full name and, in a Nomad pool, also its name without the region."""
-    full, region = member["Name"], (member["Tags"] or {}).get("region")
+    full = member["Name"]
+    region = member["Tags"].get("region")
     return [full, full.removesuffix(f".{region}")] if region else [full]
 
 
@@ -152,11 +154,13 @@ def full_names(client: ApiClient, names: Iterable[str]) -> list[str]:
     return [full_name(listed.node, listed.members, name) for name in names]
 
 
-def full_name(observer: str, members: Collection[Mapping[str, Any]], name: str) -> str:
+def full_name(observer: str, members: Collection[Member], name: str) -> str:
     """Resolve a name, with or without its region, to a member's full name. Raises ClickException."""
     matches = [member["Name"] for member in members if name in names_of(member)]
-    if name in matches or len(matches) == 1:
-        return name if name in matches else str(matches[0])
+    if name in matches:
+        return name
+    if len(matches) == 1:
+        return matches[0]
     from difflib import get_close_matches
 
     known = {alias: member["Name"] for member in members for alias in names_of(member)}
@@ -202,7 +206,18 @@ def pairs_of(_ctx: click.Context, _param: click.Parameter, values: Iterable[str]
 
 def print_json(value: object) -> None:
     """Print a JSON document: indented on a terminal, otherwise on one line."""
-    click.echo(json.dumps(value, indent=2 if sys.stdout.isatty() else None))
+    click.echo(json_text(value, indent=2 if sys.stdout.isatty() else None))
+
+
+def json_text(value: object, indent: int | None = None) -> str:
+    """Encode a value, which may contain structs, as JSON in ASCII."""
+    return json.dumps(value, indent=indent, default=_struct_fields)
+
+
+def _struct_fields(value: object) -> object:
+    import msgspec  # already loaded if there is a struct
+
+    return msgspec.to_builtins(value, order="sorted")
 
 
 def echo(line: str, *, err: bool = False) -> None:
@@ -230,7 +245,7 @@ def print_table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> None:
         return text + " " * (width - len(cell))
 
     for *cells, last in table:
-        print_wrapped("".join(map(pad, cells, widths)), last)
+        print_wrapped("".join(pad(cell, width) for cell, width in zip(cells, widths, strict=False)), last)
 
 
 class Interrupted(KeyboardInterrupt):

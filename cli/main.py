@@ -23,19 +23,19 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "agent": ("agent", "Run an agent."),
     "members": ("pool.members", "List the members of the pool."),
     "why": ("pool.why", "Diagnose problems with the pool, and suggest fixes."),
-    "view": ("pool.members", "Show what one agent knows about each member."),
+    "view": ("pool.details", "Show what one agent knows about each member."),
     "events": ("pool.events", "Follow what happens in the pool."),
     "monitor": ("pool.events", "Follow the log of an agent."),
-    "join": ("pool.members", "Make an agent join a pool."),
-    "leave": ("pool.members", "Make an agent leave its pool and exit."),
-    "force-leave": ("pool.members", "Mark failed members as left."),
-    "info": ("pool.members", "Show the addresses, state and counters of an agent."),
+    "join": ("pool.membership", "Make an agent join a pool."),
+    "leave": ("pool.membership", "Make an agent leave its pool and exit."),
+    "force-leave": ("pool.membership", "Mark failed members as left."),
+    "info": ("pool.details", "Show the addresses, state and counters of an agent."),
     "event": ("pool.events", "Send a user event to the pool."),
     "query": ("pool.events", "Send a query to the pool, and print the responses."),
     "keys": ("pool.keys", "List and change the encryption keys of the pool."),
     "keygen": ("pool.keys", "Generate an encryption key."),
-    "rtt": ("pool.members", "Estimate the round-trip time between two members."),
-    "tags": ("pool.members", "Show or change the tags of an agent."),
+    "rtt": ("pool.details", "Estimate the round-trip time between two members."),
+    "tags": ("pool.details", "Show or change the tags of an agent."),
     "config": ("agent", "Check and show the configuration of an agent."),
     "cluster": ("lab.cluster", "Run a cluster of agents on this machine."),
     "chaos": ("lab.chaos", "Inject faults into a running cluster, and repair them."),
@@ -56,13 +56,15 @@ class LazyGroup(click.Group):
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
         name, _, rest = super().resolve_command(ctx, args)
-        return name, load_command(name) if name else None, rest
+        command = load_command(name) if name else None
+        return name, command, rest
 
 
 def load_command(name: str) -> click.Command:
+    module_name, _ = COMMANDS[name]
     gc.disable()  # imports create many objects, but hardly any garbage
     try:
-        module = importlib.import_module(f"moot.cli.{COMMANDS[name][0]}")
+        module = importlib.import_module(f"moot.cli.{module_name}")
     finally:
         gc.enable()
     command: click.Command = getattr(module, name.replace("-", "_"))

@@ -8,7 +8,8 @@ import hmac
 import posixpath
 import re
 import time
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from http import HTTPStatus
 from typing import Final, Literal, TypeVar
 from urllib.parse import quote
 
@@ -22,6 +23,7 @@ from moot.http.encoding import encode
 from moot.http.errors import PERMISSION_DENIED, TOKEN_NOT_FOUND, AccessDenied, ServerError, UnsafeKeyChange
 from moot.http.hosts import check_host, check_origin
 from moot.http.messages import HTML, JSON, Headers, HttpError, Parameters, Request, Response, text_response
+from moot.http.schema import KeyRefusal
 from moot.http.unserved import not_served
 
 GET: Final = frozenset({"GET"})
@@ -29,14 +31,27 @@ PUT: Final = frozenset({"PUT", "POST"})
 
 TRUE: Final = frozenset({"1", "t", "T", "TRUE", "true", "True"})
 FALSE: Final = frozenset({"0", "f", "F", "FALSE", "false", "False"})
+VALUES_MAX: Final = 64
+"""Maximum number of values of a repeatable query parameter."""
 HTML_ESCAPES: Final = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&quot;", "'": "&#x27;"})
 SET_BY_SERVER: Final = frozenset(
     {"connection", "content-encoding", "content-length", "content-type", "date", "transfer-encoding", "vary"}
 )
 
-Handler = Callable[[Request], Awaitable[object]]
-"""A request handler, which returns a Response or a value to send as JSON."""
-T = TypeVar("T", bound=msgspec.Struct)
+Handler = Callable[[Request], Awaitable[Struct | str | list[str] | Response | None]]
+"""A request handler. It returns a value to send as JSON, None for an empty body, or a complete Response.
+
+The OpenAPI document shows the first line of its docstring, and the schema of its return type.
+"""
+T = TypeVar("T", bound=Struct)
+
+
+class Content(Struct, frozen=True):
+    """A response body, for the OpenAPI document. `kind` is its type or, in a stream, the type of each item."""
+
+    media_type: str
+    kind: object
+    description: str = "success"
 
 
 class Route(Struct, frozen=True):
@@ -53,9 +68,15 @@ class Route(Struct, frozen=True):
     """Whether cross-origin reads are allowed when the operator sets Access-Control-Allow-Origin."""
     checks_query: bool = False
     """Whether to validate the query parameters `stale`, `wait`, `index` and `per_page`."""
-    parameters: str = ""
-    """Space-separated names of the other query parameters. Only the OpenAPI document uses this field and `body`."""
-    body: type[msgspec.Struct] | None = None
+
+    # Only the OpenAPI document uses the following fields.
+    parameters: Sequence[str] = ()
+    """The names of the handler's own query parameters."""
+    body: type[Struct] | None = None
+    sends: Content | None = None
+    """The body of a successful response, if the handler's return type does not show it."""
+    errors: Mapping[int, Content] = {}
+    """The bodies of errors that are not plain text, by status."""
 
 
 class App:
@@ -81,8 +102,14 @@ class App:
             response = text_response(error.status, str(error))
         if self._log is not None:
             duration = go_duration(time.perf_counter() - started)
-            fields = {"method": request.method, "path": request.path, "status": response.status}
-            self._log("request complete", **fields, duration=duration, client=request.client)
+            self._log(
+                "request complete",
+                method=request.method,
+                path=request.path,
+                status=response.status,
+                duration=duration,
+                client=request.client,
+            )
         return response
 
     async def _respond(self, request: Request) -> Response:
@@ -91,8 +118,13 @@ class App:
             return text_response(404, not_served(request.path))
         try:
             self._check(route, request)
-            result = await route.handler(request)
-            response = result if isinstance(result, Response) else json_response(result, request)
+            match await route.handler(request):
+                case Response() as complete:
+                    response = complete
+                case None:
+                    response = Response()
+                case content:
+                    response = json_response(content, request)
         except (HttpError, GossipError) as error:
             response = error_response(error, request)
         response.headers = self.headers
@@ -100,10 +132,11 @@ class App:
 
     def _check(self, route: Route, request: Request) -> None:
         """Run the checks in the order given in the module docstring. Raises HttpError or AccessDenied."""
-        roles = {"any": True, "server": self._agent.identity.is_server, "client": self._agent.client is not None}
         if request.method not in route.methods:
             raise HttpError(405, "Invalid method")
-        if not roles[route.role]:
+        if route.role == "server" and not self._agent.identity.is_server:
+            raise HttpError(501, "Invalid method")
+        if route.role == "client" and self._agent.client is None:
             raise HttpError(501, "Invalid method")
         if request.method != "GET" or not route.allows_cors:
             check_origin(request)
@@ -123,7 +156,7 @@ def error_response(error: HttpError | GossipError, request: Request) -> Response
         case AccessDenied():
             return text_response(403, str(error))
         case UnsafeKeyChange():
-            return json_response({"error": str(error), "hints": error.hints}, request, 409)
+            return json_response(KeyRefusal(str(error), error.hints), request, 409)
         case CommandError() | ServerError():
             return text_response(500, str(error))
     raise error
@@ -169,7 +202,19 @@ def read_bool(text: str, error: str) -> bool:
 
 def read_switch(request: Request, name: str) -> bool:
     """Parse a boolean query parameter. A parameter without a value, such as `?stale`, is true. Raises HttpError."""
-    return name in request.query and read_bool(request.query.first(name) or "true", f"{name} must be true or false")
+    if name not in request.query:
+        return False
+    return read_bool(request.query.first(name) or "true", f"{name} must be true or false")
+
+
+def read_values(request: Request, parameter: str, missing_message: str) -> Sequence[str]:
+    """All values of a required query parameter. Raises HttpError if there are none or too many."""
+    values = request.query.all(parameter)
+    if not values:
+        raise HttpError(400, missing_message)
+    if len(values) > VALUES_MAX:
+        raise HttpError(400, f"more than {VALUES_MAX} values of {parameter}")
+    return values
 
 
 def read_body(request: Request, kind: type[T]) -> T:
@@ -189,17 +234,20 @@ def json_response(content: object, request: Request, status: int = 200) -> Respo
 def redirect(request: Request) -> Response | None:
     """Redirect `/` to `/ui/`, and a path with `//`, `/./` or `/../` to its normalized form. Otherwise return None."""
     path = clean_path(request.path)
-    status, reason = 301, "Moved Permanently"
-    if path == request.path == "/":
-        path, status, reason = "/ui/", 307, "Temporary Redirect"
-    elif path == request.path:
+    if request.path == "/":
+        path = "/ui/"
+        status = HTTPStatus.TEMPORARY_REDIRECT
+    elif path != request.path:
+        status = HTTPStatus.MOVED_PERMANENTLY
+    else:
         return None
     location = quote(path, safe="/$&+,:;=@~!*'()", errors="surrogateescape")
-    location += f"?{request.query.text}" if request.query.text else ""
+    if request.query.text:
+        location += f"?{request.query.text}"
     if request.method not in ("GET", "HEAD"):
-        return Response(status=status, headers=(("Location", location),))
-    body = f'<a href="{escape_html(location)}">{reason}</a>.\n\n'.encode()
-    return Response(body, HTML, status, (("Location", location),))
+        return Response(status=status.value, headers=(("Location", location),))
+    body = f'<a href="{escape_html(location)}">{status.phrase}</a>.\n\n'.encode()
+    return Response(body, HTML, status.value, (("Location", location),))
 
 
 def escape_html(text: str) -> str:

@@ -1,6 +1,5 @@
 """How the API writes JSON, times and payloads."""
 
-import contextlib
 import json
 import re
 from base64 import b64encode
@@ -10,7 +9,7 @@ from typing import Final
 import msgspec
 
 SURROGATE: Final = re.compile("[\ud800-\udfff]")
-_ENCODER: Final = msgspec.json.Encoder(order="sorted", enc_hook=dict)  # the hook converts read-only mappings
+_ENCODER: Final = msgspec.json.Encoder(order="sorted")
 
 
 def encode(content: object, *, pretty: bool = False) -> bytes:
@@ -18,7 +17,7 @@ def encode(content: object, *, pretty: bool = False) -> bytes:
     try:
         compact = _ENCODER.encode(content)
     except UnicodeEncodeError:  # invalid UTF-8 is rare, so this slow path is acceptable
-        plain = msgspec.to_builtins(content, enc_hook=dict)
+        plain = msgspec.to_builtins(content)
         text = json.dumps(plain, ensure_ascii=False, separators=(",", ":"), sort_keys=True)
         compact = SURROGATE.sub("\N{REPLACEMENT CHARACTER}", text).encode()
     return msgspec.json.format(compact, indent=4) + b"\n" if pretty else compact
@@ -29,9 +28,13 @@ def timestamp(at: float) -> str:
     return datetime.fromtimestamp(at, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
-def payload_facts(payload: bytes) -> dict[str, str]:
-    """A payload as base64 and, if it is UTF-8, as text."""
-    fields = {"payload": b64encode(payload).decode()}
-    with contextlib.suppress(UnicodeDecodeError):
-        fields["text"] = payload.decode()
-    return fields
+def base64_of(payload: bytes) -> str:
+    return b64encode(payload).decode()
+
+
+def text_of(payload: bytes) -> str | None:
+    """A payload as text, or None if it is not UTF-8."""
+    try:
+        return payload.decode()
+    except UnicodeDecodeError:
+        return None

@@ -5,20 +5,20 @@ from collections import Counter
 from typing import Final, NamedTuple
 
 import trio
+from msgspec.structs import asdict
 
 from moot.http.encoding import encode, timestamp
+from moot.http.schema import Event, EventDetails, EventKind
 
-KINDS: Final = (
-    *("joined", "suspected", "refuted", "failed", "leaving", "staying", "left", "updated", "flapped", "conflict"),
-    *("refused", "reaped", "pruned", "user-event", "query"),
-)
+KINDS: Final = tuple(kind for kind in EventKind if kind is not EventKind.GAP)
+"""The kinds of events that the ring stores. Only a stream has gaps."""
 
 
 class StoredEvent(NamedTuple):
     """An event in the ring. `member` names its subject, or the sender of a query. `at` is Unix time."""
 
     number: int
-    kind: str
+    kind: EventKind
     member: str
     at: float
     data: bytes
@@ -35,7 +35,7 @@ class EventRing:
         self.run = run
         self.last = 0
         """Sequence number of the newest event, or 0 if there have been no events."""
-        self.counts = Counter(dict.fromkeys(KINDS, 0))
+        self.counts = Counter[str](dict.fromkeys(KINDS, 0))
         """The number of events of each kind since the agent started."""
         self.size = 0
         self._events_max = events_max
@@ -48,18 +48,21 @@ class EventRing:
         """Sequence number of the oldest buffered event, or `last + 1` if the buffer is empty."""
         return self.last + 1 - len(self._events)
 
-    def add(self, kind: str, name: str, /, **fields: object) -> None:
-        """Add an event about the named member. Fields with empty values are omitted."""
+    def add(self, details: EventDetails) -> None:
+        """Give an event its id and time, and store it."""
         self.last += 1
-        self.counts[kind] += 1
+        self.counts[details.kind] += 1
         now = time.time()
-        head = {"id": f"{self.run}.{self.last}", "kind": kind, "time": timestamp(now)}
-        data = encode(head | {key: value for key, value in fields.items() if value})
-        self._events[self.last] = StoredEvent(self.last, kind, name, now, data)
+        data = encode(Event(id=self.id_of(self.last), time=timestamp(now), **asdict(details)))
+        subject = details.member.name if details.member else details.sender
+        self._events[self.last] = StoredEvent(self.last, details.kind, subject, now, data)
         self.size += len(data)
         while len(self._events) > self._events_max or self.size > self._bytes_max:
             self.size -= len(self._events.pop(self.first).data)
         self._readers.unpark_all()
+
+    def id_of(self, number: int) -> str:
+        return f"{self.run}.{number}"
 
     def after(self, number: int, count: int) -> list[StoredEvent]:
         """Return up to `count` events that follow the given sequence number, oldest first."""

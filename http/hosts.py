@@ -54,8 +54,14 @@ def check_origin(request: Request) -> None:
     Browsers send Origin with every state-changing request. Over plain HTTP, the page must have come from
     an IP address or `localhost`, because any other name is open to DNS rebinding.
     """
-    host, origin = request.headers.get("host", "").lower(), request.headers.get("origin", "").lower()
-    own = [f"https://{host}"] if request.secure else [f"http://{host}", f"https://{host}"] * is_local(host)
+    host = request.headers.get("host", "").lower()
+    origin = request.headers.get("origin", "").lower()
+    if request.secure:
+        own = [f"https://{host}"]
+    elif is_local(host):
+        own = [f"http://{host}", f"https://{host}"]
+    else:
+        own = []
     is_own_site = request.headers.get("sec-fetch-site", "none") in ("same-origin", "none")
     if not is_own_site or (origin and origin not in own):
         raise HttpError(403, "requests from other sites are refused")

@@ -15,6 +15,7 @@ TEXT: Final = "text/plain; charset=utf-8"
 HTML: Final = "text/html; charset=utf-8"
 LINES: Final = "application/x-ndjson"
 """One JSON object per line."""
+EVENT_STREAM: Final = "text/event-stream"
 BAD_ESCAPE: Final = re.compile("%(?![0-9a-fA-F]{2})")
 
 Headers = tuple[tuple[str, str], ...]
@@ -109,8 +110,10 @@ def head_of(response: Response, is_compressed: bool = False) -> bytes:
 @lru_cache(maxsize=256)
 def _head_lines(status: int, content_type: str, headers: Headers, is_compressed: bool) -> bytes:
     all_headers = [("Vary", "Accept-Encoding"), *headers]
-    all_headers += [("Content-Type", content_type)] if content_type else []
-    all_headers += [("Content-Encoding", "gzip")] if is_compressed else []
+    if content_type:
+        all_headers.append(("Content-Type", content_type))
+    if is_compressed:
+        all_headers.append(("Content-Encoding", "gzip"))
     lines = "".join(f"{name}: {value}\r\n" for name, value in all_headers)
     return f"HTTP/1.1 {status} {HTTPStatus(status).phrase}\r\n{lines}".encode("latin-1")
 

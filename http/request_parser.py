@@ -28,7 +28,8 @@ class RequestParser:
 
     def _reset(self) -> None:
         """Forget the request that is being parsed."""
-        self.in_request = self.expects_continue = False
+        self.in_request = False
+        self.expects_continue = False
         self._url = b""
         self._header_lines = bytearray()
         """All headers except `Upgrade`, as they arrived."""
@@ -59,8 +60,10 @@ class RequestParser:
             if self.requests:  # after CONNECT, the input is not HTTP
                 self.requests[-1].keep_alive = False
         except httptools.HttpParserInvalidMethodError:
-            is_http = b" HTTP/1." in data
-            self._fail(405 if is_http else 400, "Invalid method" if is_http else "this is not an HTTP request")
+            if b" HTTP/1." in data:
+                self._fail(405, "Invalid method")
+            else:
+                self._fail(400, "this is not an HTTP request")
         except httptools.HttpParserError as error:
             self._fail(400, str(error))
         return b""
@@ -124,7 +127,15 @@ class RequestParser:
         except ValueError:
             self._fail(400, "invalid escape in the path")
         if self.error is None:
-            method, keep_alive = self._parser.get_method().decode(), self._parser.should_keep_alive()
-            connection = (self._client, self._secure, keep_alive)
-            self.requests.append(Request(method, path, query, self._headers, bytes(self._body), *connection))
+            request = Request(
+                method=self._parser.get_method().decode(),
+                path=path,
+                query=query,
+                headers=self._headers,
+                body=bytes(self._body),
+                client=self._client,
+                secure=self._secure,
+                keep_alive=self._parser.should_keep_alive(),
+            )
+            self.requests.append(request)
         self._reset()

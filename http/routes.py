@@ -1,106 +1,123 @@
 """The agent's route table, which also drives request checks and the OpenAPI document."""
 
-import importlib
-from collections.abc import Callable, Sequence
-from functools import partial
-from typing import Final
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, Final
 
-import msgspec
-
-from moot import __version__
-from moot.gossip.net.disk.thread import DiskThread
+from moot.http import openapi, schema
 from moot.http.agent import ApiAgent
-from moot.http.app import GET, PUT, App, Route
+from moot.http.app import GET, PUT, App, Content, Handler, Route, json_response
 from moot.http.handlers.agent_api import LEADER_TIMEOUT, AgentApi, Regions
 from moot.http.handlers.event_stream import StreamApi
-from moot.http.handlers.moot_api import EventBody, KeyBody, MootApi, QueryBody, TagsBody
-from moot.http.messages import Request, Response
+from moot.http.handlers.moot_api import MootApi
+from moot.http.handlers.view import ViewApi
+from moot.http.messages import EVENT_STREAM, HTML, JSON, LINES, TEXT, Request, Response
+from moot.http.schema.nomad import Health, MetricsResponse
 
-SCHEMAS: Final = "#/components/schemas/{name}"
-COMMON_PARAMETERS: Final = "stale wait index per_page"
+KEY_ERRORS: Final = {409: Content(JSON, schema.KeyRefusal, "the change could cut members off")}
 
 
 def build_app(agent: ApiAgent, log: Callable[..., None] | None = None, leader_timeout: float = LEADER_TIMEOUT) -> App:
-    """Build the API. Nomad's read endpoints accept cross-origin requests if the operator enables them."""
-    nomad, moot, streams = AgentApi(agent, Regions(agent, leader_timeout)), MootApi(agent), StreamApi(agent)
-    public = partial(Route, GET, needs_token=False, allows_cors=True)
-    status = partial(public, checks_query=True)
-    read, write = (partial(Route, methods, role="server") for methods in (GET, PUT))
-    both = partial(Route, GET | PUT, allows_cors=True)
+    """Build the API. `leader_timeout` is how long a request waits for a leader, in seconds."""
+
+    async def describe(request: Request) -> Response:
+        """Describe these endpoints with OpenAPI."""
+        return json_response(openapi.document(routes), request)
+
     routes = [
-        status("/v1/agent/members", nomad.members, needs_token=True),
-        both("/v1/agent/self", nomad.self_),
-        write("/v1/agent/join", nomad.join, parameters="address", needs_token=False),
-        write("/v1/agent/force-leave", nomad.force_leave, parameters="node prune"),
-        both("/v1/agent/servers", nomad.servers, role="client", parameters="address", needs_token=False),
-        status("/v1/agent/health", nomad.health, parameters="type"),
-        Route(GET, "/v1/agent/monitor", streams.monitor, parameters="log_level log_json plain", needs_token=False),
-        status("/v1/status/leader", nomad.leader, parameters="region"),
-        status("/v1/status/peers", nomad.peers, parameters="region"),
-        status("/v1/regions", nomad.regions),
-        public("/v1/metrics", partial(metrics, agent, DiskThread()), parameters="format"),
-        # moot's own endpoints
-        Route(GET, "/v1/moot/agent", moot.agent),
-        Route(PUT, "/v1/moot/leave", moot.leave),
-        write("/v1/moot/join", moot.join, parameters="address"),
-        write("/v1/moot/force-leave", moot.force_leave, parameters="name prune"),
-        read("/v1/moot/view", moot.view),
-        read("/v1/moot/events", streams.events, parameters="kind member after since follow"),
-        write("/v1/moot/event", moot.event, body=EventBody),
-        write("/v1/moot/query", moot.query, body=QueryBody),
-        read("/v1/moot/keys", moot.keys, parameters="show"),
-        write("/v1/moot/keys/install", partial(moot.change_keys, "install"), body=KeyBody),
-        write("/v1/moot/keys/use", partial(moot.change_keys, "use"), body=KeyBody),
-        write("/v1/moot/keys/remove", partial(moot.change_keys, "remove"), body=KeyBody),
-        Route(GET | PUT, "/v1/moot/tags", moot.tags, role="server", body=TagsBody),
-        read("/v1/moot/rtt", moot.round_trip, parameters="from to"),
-        public("/ui/", moot.page),
+        *_nomad_routes(agent, leader_timeout),
+        *_moot_routes(agent),
+        Route(GET, "/v1/moot/openapi", describe, needs_token=False, sends=Content(JSON, dict[str, Any])),
     ]
-    routes.append(Route(GET, "/v1/moot/openapi", partial(openapi, routes), needs_token=False))
     return App(agent, routes, log)
 
 
-async def metrics(agent: ApiAgent, disk: DiskThread, request: Request) -> Response:
-    """Show the metrics, as JSON or for Prometheus."""
-    # prometheus_client takes 40 ms to load, and few agents need it
-    await disk.run(importlib.import_module, "moot.http.handlers.metrics")
-    from moot.http.handlers.metrics import respond
+def _nomad_routes(agent: ApiAgent, leader_timeout: float) -> list[Route]:
+    """Nomad's endpoints. Those for reading accept cross-origin requests if the operator enables them."""
+    nomad = AgentApi(agent, Regions(agent, leader_timeout))
+    return [
+        Route(GET, "/v1/agent/members", nomad.members, allows_cors=True, checks_query=True),
+        Route(GET | PUT, "/v1/agent/self", nomad.self_, allows_cors=True),
+        Route(PUT, "/v1/agent/join", nomad.join, role="server", needs_token=False, parameters=["address"]),
+        Route(PUT, "/v1/agent/force-leave", nomad.force_leave, role="server", parameters=["node", "prune"]),
+        Route(
+            GET | PUT,
+            "/v1/agent/servers",
+            nomad.servers,
+            role="client",
+            needs_token=False,
+            allows_cors=True,
+            parameters=["address"],
+            sends=Content(JSON, list[str], "the servers; the body is empty after PUT"),
+        ),
+        Route(
+            GET,
+            "/v1/agent/monitor",
+            StreamApi(agent).monitor,
+            needs_token=False,
+            parameters=["log_level", "log_json", "plain"],
+            sends=Content(JSON, dict[str, str], "a stream of frames, whose `Data` is a part of the log in base64"),
+        ),
+        Route(
+            GET,
+            "/v1/metrics",
+            nomad.metrics,
+            needs_token=False,
+            allows_cors=True,
+            parameters=["format"],
+            sends=Content(JSON, MetricsResponse, "the metrics; plain text if `format` is `prometheus`"),
+        ),
+        _status("/v1/agent/health", nomad.health, ["type"], {500: Content(TEXT, Health, "a role is unhealthy")}),
+        _status("/v1/status/leader", nomad.leader, ["region"]),
+        _status("/v1/status/peers", nomad.peers, ["region"]),
+        _status("/v1/regions", nomad.regions),
+    ]
 
-    return respond(agent, request)
+
+def _status(path: str, handler: Handler, parameters: Sequence[str] = (), errors: Mapping[int, Content] = {}) -> Route:
+    """One of Nomad's status endpoints, which need no token."""
+    return Route(
+        GET,
+        path,
+        handler,
+        needs_token=False,
+        allows_cors=True,
+        checks_query=True,
+        parameters=parameters,
+        errors=errors,
+    )
 
 
-async def openapi(routes: Sequence[Route], request: Request) -> object:
-    """Describe these endpoints with OpenAPI.
-
-    The summaries are the first lines of the handlers' docstrings.
-    """
-    bodies = [route.body for route in routes if route.body is not None]
-    _, schemas = msgspec.json.schema_components(bodies, ref_template=SCHEMAS)
-    return {
-        "openapi": "3.1.0",
-        "info": {"title": "moot", "version": __version__},
-        "components": {
-            "schemas": schemas,
-            "securitySchemes": {"token": {"type": "apiKey", "in": "header", "name": "X-Nomad-Token"}},
-        },
-        "paths": {
-            route.path: {method.lower(): _operation(route, method) for method in sorted(route.methods)}
-            for route in routes
-        },
-    }
-
-
-def _operation(route: Route, method: str) -> dict[str, object]:
-    names = f"{route.parameters} pretty {COMMON_PARAMETERS if route.checks_query else ''}".split()
-    schema = {"type": "array", "items": {"type": "string"}}
-    operation: dict[str, object] = {
-        "summary": (getattr(route.handler, "func", route.handler).__doc__ or "").partition("\n")[0],
-        "parameters": [{"name": name, "in": "query", "schema": schema} for name in names],
-        "responses": {"200": {"description": "success"}, "default": {"description": "the error as plain text"}},
-    }
-    if route.needs_token:
-        operation["security"] = [{}, {"token": []}]
-    if route.body is not None and method != "GET":
-        reference = {"$ref": SCHEMAS.format(name=route.body.__name__)}
-        operation["requestBody"] = {"required": True, "content": {"application/json": {"schema": reference}}}
-    return operation
+def _moot_routes(agent: ApiAgent) -> list[Route]:
+    moot = MootApi(agent)
+    view = ViewApi(agent)
+    return [
+        Route(GET, "/v1/moot/agent", moot.agent),
+        Route(PUT, "/v1/moot/leave", moot.leave),
+        Route(PUT, "/v1/moot/join", moot.join, role="server", parameters=["address"]),
+        Route(PUT, "/v1/moot/force-leave", moot.force_leave, role="server", parameters=["name", "prune"]),
+        Route(GET, "/v1/moot/view", view.view, role="server", sends=Content(JSON, schema.View)),
+        Route(GET, "/v1/moot/rtt", view.round_trip, role="server", parameters=["from", "to"]),
+        Route(
+            GET,
+            "/v1/moot/events",
+            StreamApi(agent).events,
+            role="server",
+            parameters=["kind", "member", "after", "since", "follow"],
+            sends=Content(EVENT_STREAM, schema.Event, "a stream; the schema describes the data of each event"),
+        ),
+        Route(PUT, "/v1/moot/event", moot.event, role="server", body=schema.EventBody),
+        Route(
+            PUT,
+            "/v1/moot/query",
+            moot.query,
+            role="server",
+            body=schema.QueryBody,
+            sends=Content(LINES, schema.QueryLine, "a stream; the schema describes each line"),
+        ),
+        Route(GET, "/v1/moot/keys", moot.keys, role="server", parameters=["show"]),
+        Route(PUT, "/v1/moot/keys/install", moot.install_key, role="server", body=schema.KeyBody),
+        Route(PUT, "/v1/moot/keys/use", moot.use_key, role="server", body=schema.KeyBody, errors=KEY_ERRORS),
+        Route(PUT, "/v1/moot/keys/remove", moot.remove_key, role="server", body=schema.KeyBody, errors=KEY_ERRORS),
+        Route(GET | PUT, "/v1/moot/tags", moot.tags, role="server", body=schema.TagsBody),
+        Route(GET, "/ui/", moot.page, needs_token=False, allows_cors=True, sends=Content(HTML, str)),
+    ]

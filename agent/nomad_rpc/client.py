@@ -15,7 +15,7 @@ from moot.gossip.net.streams import wrong_port
 from moot.gossip.pack import unpack_large
 from moot.gossip.record import Address
 from moot.http.errors import PERMISSION_DENIED, TOKEN_NOT_FOUND, AccessDenied, ServerError
-from moot.http.handlers.agent_api import MembersResponse
+from moot.http.schema.nomad import MembersResponse
 
 RESPONSE_MAX: Final = 16 * 1024 * 1024
 """Maximum size of a result in bytes. A list of 10,000 members needs a third of this."""

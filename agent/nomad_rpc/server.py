@@ -20,7 +20,7 @@ from moot.gossip.record import Address
 from moot.http.agent import ApiAgent
 from moot.http.app import check_token
 from moot.http.errors import AccessDenied, ServerError
-from moot.http.handlers.agent_api import NO_PATH, MembersResponse, Regions
+from moot.http.handlers.agent_api import NO_PATH, Regions, members_response
 
 REQUEST_MAX: Final = 16 * 1024
 """Maximum size of a request's arguments in bytes. Real requests need a few hundred."""
@@ -170,6 +170,6 @@ class NomadRpcServer:
         if self._members_version != version:
             self._members_version = version
             members = sorted(self._agent.node.members(), key=lambda member: member.name)
-            response = msgspec.to_builtins(MembersResponse.of(self._agent.identity, []))
+            response = msgspec.to_builtins(members_response(self._agent.identity, []))
             self._members = pack.pack(response | {"Members": [rpc_member(member) for member in members]})
         return self._members

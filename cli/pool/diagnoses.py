@@ -3,14 +3,15 @@
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from shlex import quote
-from typing import Any, Final, Literal
+from typing import Final, Literal
 
 from msgspec import Struct, field
 
 from moot.gossip.text import address_of, count, with_join_hint
+from moot.http.client.nomad import Member
+from moot.http.schema import Event, EventKind, MemberView
 from moot.http.situations import DESCRIPTIONS, Situation
 
-Row = Mapping[str, Any]
 PORT_ANSWERS: Final = "answers"
 REFUTATION_THRESHOLD: Final = 3
 """A member that has recently refuted this many suspicions is reported as a problem."""
@@ -47,18 +48,18 @@ class Facts(Struct, frozen=True, kw_only=True):
     product: Literal["moot", "nomad", "consul", "serf"] = "moot"
     address: str = ""
     """The observer's API address, if suggested commands need it."""
-    members: Mapping[str, Row]
+    members: Mapping[str, Member]
     """The entries of /v1/agent/members, by name."""
     ports: Mapping[str, str] = field(default_factory=dict)
     """The result of probing gossip ports, such as PORT_ANSWERS: those of failed and left members, and those of the
     servers if they have no leader."""
     leader_problem: str = ""
     """Evidence that a Nomad or Consul agent cannot reach a leader; empty if it can."""
-    view: Mapping[str, Row] = field(default_factory=dict)
+    view: Mapping[str, MemberView] = field(default_factory=dict)
     """The entries of /v1/moot/view, by name."""
     unanswered: Collection[str] = ()
     """Live members that did not answer the observer's query."""
-    events: Sequence[Row] = ()
+    events: Sequence[Event] = ()
     """Events from the last few minutes."""
     join_errors: Mapping[str, str] = field(default_factory=dict)
     """The errors of the last attempt to join, by address."""
@@ -71,7 +72,8 @@ class Facts(Struct, frozen=True, kw_only=True):
 
     def tag(self, name: str, key: str) -> str:
         """The value of a member's tag, or "" if the member or the tag is unknown."""
-        return str((self.members.get(name, {}).get("Tags") or {}).get(key, ""))
+        member = self.members.get(name)
+        return member["Tags"].get(key, "") if member else ""
 
     def servers(self, *statuses: str) -> list[str]:
         """The Nomad or Consul servers in the observer's region that have one of these statuses."""
@@ -108,8 +110,10 @@ class Problem(Struct, frozen=True):
             return "; ".join(dict.fromkeys(commands))
         template = DESCRIPTIONS[self.situation].command
         command = template.format(names=" ".join(names), **fields)
-        needs_address = template and facts.address and "--address" not in template
-        return f"{command} --address {quote(facts.address)}" if needs_address else command
+        names_an_agent = "{host}" in template
+        if command and facts.address and not names_an_agent:
+            command += f" --address {quote(facts.address)}"
+        return command
 
 
 def find_problems(facts: Facts) -> list[Problem]:
@@ -118,10 +122,12 @@ def find_problems(facts: Facts) -> list[Problem]:
         evidence = f"{facts.lost_address} is no longer on this host"
         return [Problem(Situation.LOST, [facts.observer], evidence, list(facts.members))]
     # a failed join already explains any refused messages
-    causes = [*_lost_leader(facts), *(list(_failed_joins(facts)) or _refused(facts)), *_wrong_addresses(facts)]
+    rejections = list(_failed_joins(facts)) or list(_refused(facts))
+    causes = [*_lost_leader(facts), *rejections, *_wrong_addresses(facts)]
     explained = {name for problem in causes for name in problem.members}
     effects = [*_silent(facts, explained), *_gone(facts, explained), *_missing_servers(facts)]
-    return [*causes, *(problem for problem in effects if problem.members), *_duplicates(facts), *_accusations(facts)]
+    effects = [problem for problem in effects if problem.members]
+    return [*causes, *effects, *_duplicates(facts), *_accusations(facts)]
 
 
 def _lost_leader(facts: Facts) -> Iterator[Problem]:
@@ -144,27 +150,29 @@ def _wrong_addresses(facts: Facts) -> Iterator[Problem]:
     """Find members that advertise an unreachable address."""
     hosts = {name: row["Addr"] for name, row in facts.members.items() if row["Status"] != "left"}
     local = [name for name, host in hosts.items() if host.startswith("127.") or host == "::1"]
-    heard = {event["member"]["name"] for event in facts.events if event["kind"] in ("refuted", "flapped")}
+    heard = {
+        event.member.name
+        for event in facts.events
+        if event.member and event.kind in (EventKind.REFUTED, EventKind.FLAPPED)
+    }
     for name, host in hosts.items():
         if host in ("0.0.0.0", "::") or (name in local and len(local) < len(hosts)):
             yield Problem(Situation.ADDRESS, [name], f"its address is {host}")
         elif name in heard and name in facts.view:
-            contacts = [facts.view[name][protocol] for protocol in ("udp", "tcp")]
-            if all(contact["state"] == "silent" and not contact["answered"] for contact in contacts):
+            contacts = [facts.view[name].udp, facts.view[name].tcp]
+            if all(contact.state == "silent" and not contact.answered for contact in contacts):
                 yield Problem(Situation.ADDRESS, [name], f"it sends messages, but has never answered at {host}")
 
 
 def _refused(facts: Facts) -> Iterator[Problem]:
     """Find senders with the wrong key or label. Members are identified by name, strangers by host."""
     reasons = {
-        (event["name"], Situation.LABEL if "label" in event["reason"] else Situation.KEY): event["reason"]
-        for event in facts.events
-        if event["kind"] == "refused"
+        (event.name, event.mismatch): event.reason for event in facts.events if event.kind is EventKind.REFUSED
     }
-    for (host, situation), reason in reasons.items():
+    for (host, mismatch), reason in reasons.items():
         names = [name for name in facts.with_status("failed") if facts.members[name]["Addr"] == host]
         if names:
-            yield Problem(situation, names, reason)
+            yield Problem(Situation.LABEL if mismatch == "label" else Situation.KEY, names, reason)
         else:
             yield Problem(Situation.STRANGER, [host], reason)
 
@@ -178,8 +186,9 @@ def _silent(facts: Facts, explained: Collection[str]) -> Iterator[Problem]:
     groups: dict[Situation, list[str]] = {Situation.UDP: [], Situation.SILENT: []}
     for name in facts.unanswered:
         if name in facts.view and name not in explained:
-            states = [facts.view[name][protocol]["state"] for protocol in ("udp", "tcp")]
-            groups[Situation.UDP if states == ["silent", "answers"] else Situation.SILENT].append(name)
+            member = facts.view[name]
+            is_udp_blocked = member.udp.state == "silent" and member.tcp.state == "answers"
+            groups[Situation.UDP if is_udp_blocked else Situation.SILENT].append(name)
     for situation, names in groups.items():
         yield Problem(situation, names, f"no answer to a query from {facts.observer}")
 
@@ -221,7 +230,9 @@ def _duplicates(facts: Facts) -> Iterator[Problem]:
     for node_id, names in ids.items():
         if node_id and len(names) > 1:
             yield Problem(Situation.ID, names, f"node id {node_id}")
-    conflicts = {event["member"]["name"]: event["other"] for event in facts.events if event["kind"] == "conflict"}
+    conflicts = {
+        event.member.name: event.other for event in facts.events if event.member and event.kind is EventKind.CONFLICT
+    }
     for name, other in conflicts.items():
         if name in facts.members and other != address_of(facts.members[name]):  # otherwise the name has since moved
             yield Problem(Situation.NAME, [name], f"the other agent is at {other}")
@@ -229,31 +240,35 @@ def _duplicates(facts: Facts) -> Iterator[Problem]:
 
 def _accusations(facts: Facts) -> Iterator[Problem]:
     """Find members that were wrongly suspected or forced to leave, and members that wrongly suspect others."""
-    kinds: dict[str, list[str]] = defaultdict(list)
+    kinds: dict[str, list[EventKind]] = defaultdict(list)
     accusers: dict[str, set[str]] = defaultdict(set)
     alive = sorted({facts.observer, *facts.with_status("alive")})
     for event in facts.events:
-        if "member" in event:
-            kinds[event["member"]["name"]].append(event["kind"])
-            accusers[event["member"]["name"]].update(filter(None, [event.get("accuser")]))
-    refuted = [name for name in alive if "refuted" in kinds[name]]
+        if event.member:
+            kinds[event.member.name].append(event.kind)
+            if event.accuser:
+                accusers[event.member.name].add(event.accuser)
+    refuted = [name for name in alive if EventKind.REFUTED in kinds[name]]
     explained = set()
-    for accuser in (*alive, *(name for name, state in facts.ports.items() if state == PORT_ANSWERS)):
+    answering = [name for name, state in facts.ports.items() if state == PORT_ANSWERS]
+    for accuser in [*alive, *answering]:
         accused = [name for name in refuted if accusers[name] == {accuser}]  # accused only by this member
         if len(accused) > 1:
             yield Problem(Situation.ACCUSING, [accuser], f"refuted by {abridge(accused)}", accused)
             explained.update(accused)
     for name in refuted:
-        times = kinds[name].count("refuted")
+        times = kinds[name].count(EventKind.REFUTED)
         if times >= REFUTATION_THRESHOLD and name not in explained:
             by = abridge(sorted(accusers[name])) or "others"
             yield Problem(Situation.REFUTING, [name], f"it refuted {times} suspicions raised by {by}")
     for name in alive:
-        if "staying" in kinds[name]:
+        if EventKind.STAYING in kinds[name]:
             yield Problem(Situation.FORCED, [name], "it was marked as leaving, but is alive again")
 
 
 def abridge(items: Sequence[str]) -> str:
     """Join the first few items with commas, and say how many were omitted."""
-    more = [f"{len(items) - LISTED_MAX} more"] if len(items) > LISTED_MAX else []
-    return ", ".join([*items[:LISTED_MAX], *more])
+    listed = list(items[:LISTED_MAX])
+    if len(items) > LISTED_MAX:
+        listed.append(f"{len(items) - LISTED_MAX} more")
+    return ", ".join(listed)

@@ -6,7 +6,7 @@ from base64 import b64decode
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing
 from datetime import datetime
-from typing import Any
+from typing import assert_never
 
 import click
 
@@ -19,6 +19,7 @@ from moot.cli.console import (
     input_of,
     inspected,
     json_option,
+    json_text,
     names_of,
     pairs_of,
     parsed_by,
@@ -28,6 +29,7 @@ from moot.gossip.durations import parse_duration
 from moot.gossip.text import count, printable
 from moot.http.client.api import ApiClient, EventFollower, Unreachable
 from moot.http.client.inspection import member_list
+from moot.http.schema import Event, EventKind, QueryAck, QueryAsked, QueryDone, QueryReply, QueryResponse
 
 RECONNECT_INTERVAL = 1.0
 
@@ -55,12 +57,11 @@ def event(name: str, payload: str, coalesce: bool, client: ApiClient, as_json: b
     PAYLOAD is text, or - for standard input. Name and payload are limited to about 470 bytes (512 once encoded).
     The command does not wait for delivery.
     """
-    content = input_of(payload)
-    client.event(name, content, coalesce=coalesce)
+    sent = client.event(name, input_of(payload), coalesce=coalesce)
     if as_json:
-        print_json({"name": name, "size": len(content), "coalesce": coalesce})
+        print_json(sent)
     else:
-        echo(f"event {name} sent with {count(len(content), 'byte')}")
+        echo(f"event {sent.name} sent with {count(sent.size, 'byte')}")
 
 
 @click.command("events")
@@ -93,21 +94,25 @@ def events(
     With --json, each line is a JSON object; see docs/events.md. If the connection is lost, the command reconnects and
     resumes where it left off. If the agent has discarded events in the meantime, a `gap` event is printed.
     """
-    since = since or ("start" if no_follow else "")
-    is_duration = since[-1:] in ("s", "m", "h")
+    if no_follow and not since:
+        since = "start"
     known = member_list(client).members if members else []
     full = {name: member["Name"] for member in known for name in names_of(member)}
     query = [("kind", kind) for kind in kinds]
     query += [("member", full.get(name, name)) for name in members]  # allow unknown names, which may join later
-    query += [("since" if is_duration else "after", since)] if since else []
-    query += [("follow", "false")] if no_follow else []
+    if since.endswith(("s", "m", "h")):
+        query.append(("since", since))
+    elif since:
+        query.append(("after", since))
+    if no_follow:
+        query.append(("follow", "false"))
     for number, event in enumerate(_reconnecting(EventFollower(client, query)), 1):
-        click.echo(json.dumps(event) if as_json else event_line(event))
+        click.echo(json_text(event) if as_json else event_line(event))
         if number == limit:
             return
 
 
-def _reconnecting(follower: EventFollower) -> Iterator[Mapping[str, Any]]:
+def _reconnecting(follower: EventFollower) -> Iterator[Event]:
     """Yield events, and reconnect as needed. Raises Unreachable if the first connection fails."""
     was_connected = False
     while True:
@@ -123,27 +128,29 @@ def _reconnecting(follower: EventFollower) -> Iterator[Mapping[str, Any]]:
         time.sleep(RECONNECT_INTERVAL)
 
 
-def event_line(event: Mapping[str, Any]) -> str:
+def event_line(event: Event) -> str:
     """An event as text, such as `12:03:04 suspected  web-2.global 10.0.0.2:4648 accused by web-1.global`."""
-    clock = datetime.fromisoformat(event["time"]).astimezone().strftime("%H:%M:%S")
-    if event["kind"] == "gap":
-        parts = [count(event["lost"], "event is", "events are") if event.get("lost") else "events may be", "missing"]
-    else:
-        member = event.get("member")
-        parts = [member["name"], member["address"]] if member else [event["name"]]
-        labels = {
-            "accuser": "accused by",
-            "sender": "from",
-            "other": "also claimed by",
-            "flaps": "flaps:",
-            "reason": "because",
-        }
-        parts += [f"{label} {event[key]}" for key, label in labels.items() if event.get(key)]
-        if event.get("text"):
-            parts.append(repr(event["text"]))
-        elif event.get("payload"):
-            parts.append("with a binary payload; see --json")
-    return f"{clock} {event['kind']:<10} {' '.join(map(printable, parts))}"
+    clock = datetime.fromisoformat(event.time).astimezone().strftime("%H:%M:%S")
+    return f"{clock} {event.kind:<10} {printable(_event_details(event))}"
+
+
+def _event_details(event: Event) -> str:
+    if event.kind is EventKind.GAP:
+        return f"{count(event.lost, 'event is', 'events are')} missing" if event.lost else "events may be missing"
+    parts = [event.member.name, event.member.address] if event.member else [event.name]
+    labelled = {
+        "accused by": event.accuser,
+        "from": event.sender,
+        "also claimed by": event.other,
+        "flaps:": event.flaps,
+        "because": event.reason,
+    }
+    parts += [f"{label} {value}" for label, value in labelled.items() if value]
+    if event.text:
+        parts.append(repr(event.text))
+    elif event.payload:
+        parts.append("with a binary payload; see --json")
+    return " ".join(parts)
 
 
 @click.command("query")
@@ -178,10 +185,11 @@ def query(
     name: str,
     payload: str,
     nodes: Sequence[str],
+    tags: Mapping[str, str],
     timeout: float | None,
+    relay_factor: int,
     client: ApiClient,
     as_json: bool,
-    **options: object,
 ) -> None:
     """Send a query to every member of the pool, and print the responses as they arrive.
 
@@ -189,26 +197,38 @@ def query(
     `response` or `done`. The exit code is 0 even if no member responds.
     """
     nodes = full_names(client, nodes) if nodes else ()
-    replies = client.query(name, input_of(payload), nodes=nodes, timeout=timeout or 0.0, **options)
+    replies = client.query(
+        name, input_of(payload), nodes=nodes, tags=tags, timeout=timeout or 0.0, relay_factor=relay_factor
+    )
     with closing(replies):
         for reply in replies:
-            click.echo(json.dumps(reply) if as_json else reply_text(reply))
+            click.echo(json_text(reply) if as_json else reply_text(reply))
 
 
-def reply_text(reply: Mapping[str, Any]) -> str:
-    """Format a reply to a query. Multi-line text starts on the line after the member's name."""
-    sender = printable(reply.get("from", ""))
-    match reply["type"]:
-        case "asked":
-            return f"waiting up to {reply['timeout']:g} s for responses"
-        case "ack":
-            return f"{sender} received the query"
-        case "done":
-            return f"{count(reply['acks'], 'ack')}, {count(reply['responses'], 'response')}"
-    if "text" not in reply:
-        return f"{sender}: {count(len(b64decode(reply['payload'])), 'byte')}; see --json"
-    lines = [printable(line) for line in reply["text"].splitlines()]
-    return f"{sender}: {''.join(lines)}" if len(lines) < 2 else "\n  ".join([f"{sender}:", *lines])
+def reply_text(reply: QueryReply) -> str:
+    """Format one line of a query's results."""
+    match reply:
+        case QueryAsked():
+            return f"waiting up to {reply.timeout:g} s for responses"
+        case QueryAck():
+            return f"{printable(reply.sender)} received the query"
+        case QueryResponse():
+            return _response_text(reply)
+        case QueryDone():
+            return f"{count(reply.acks, 'ack')}, {count(reply.responses, 'response')}"
+        case _:
+            assert_never(reply)
+
+
+def _response_text(response: QueryResponse) -> str:
+    """Text with several lines starts on the line after the member's name."""
+    sender = printable(response.sender)
+    if response.text is None:
+        return f"{sender}: {count(len(b64decode(response.payload)), 'byte')}; see --json"
+    lines = [printable(line) for line in response.text.splitlines()]
+    if len(lines) > 1:
+        return "\n  ".join([f"{sender}:", *lines])
+    return f"{sender}: {''.join(lines)}"
 
 
 @click.command("monitor")

@@ -3,20 +3,19 @@
 import base64
 import secrets
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
-from typing import Any
 
 import click
+from msgspec import Struct
 
 from moot.cli.console import client_options, echo, input_of, print_json, print_table
 from moot.gossip.text import count, printable
 from moot.http.client.api import ApiClient, ApiError, KeyChangeRefused
+from moot.http.schema import KeyHolder, KeyListing, KeyOperation
 
 TRIES = 3
 """Maximum number of attempts for each step of a rotation."""
-Member = Mapping[str, Any]
-"""A member in the response of /v1/moot/keys."""
 DONE = {"install": "installed", "use": "used", "remove": "removed"}
 
 
@@ -68,35 +67,37 @@ def list_command(show: bool, client: ApiClient, as_json: bool) -> None:
     The exit code is 1 if a live member does not answer, or lacks a key that another member encrypts with.
     """
     listing = client.keys(show=show)
-    members = listing["members"]
+    members = listing.members
     if as_json:
         print_json(listing)
     else:
-        answered = sum(member["state"] == "answered" for member in members)
+        answered = sum(member.state == "answered" for member in members)
         click.echo(f"{answered} of {count(len(members), 'member')} listed their keys")
-        rows = [[key["id"], str(len(key["holders"])), str(len(key["primary_of"]))] for key in listing["keys"]]
+        head = ["Id", "Held by", "Primary on"]
+        rows = [[key.id, str(len(key.holders)), str(len(key.primary_of))] for key in listing.keys]
         if show:
-            rows = [[*row, key["key"]] for row, key in zip(rows, listing["keys"], strict=True)]
-        print_table(["Id", "Held by", "Primary on", *["Key"] * show], rows)
+            head.append("Key")
+            for row, key in zip(rows, listing.keys, strict=True):
+                row.append(key.key)
+        print_table(head, rows)
         for problem in _problems(listing):
             echo(problem)
-    primaries = {member["primary"] for member in members if member["primary"]}
-    unlisted = any(member["state"] in ("silent", "refused") for member in members)
-    if unlisted or any(key["lacking"] for key in listing["keys"] if key["id"] in primaries):
+    primaries = {member.primary for member in members if member.primary}
+    unlisted = any(member.state in ("silent", "refused") for member in members)
+    if unlisted or any(key.lacking for key in listing.keys if key.id in primaries):
         raise click.ClickException("some members may lack a key that is in use; run `moot keys install ID`")
 
 
-def _problems(listing: Mapping[str, Any]) -> Iterator[str]:
-    for key in listing["keys"]:
-        yield from (f"{name} lacks {key['id']}" for name in key["lacking"])
-    for member in listing["members"]:
-        name, status = member["name"], member["status"]
-        if member["state"] == "silent":
-            yield f"{name} is {status} and did not answer"
-        elif member["state"] == "unreachable":
-            yield f"{name} {status}, so its keys are unknown"
-        elif member["text"]:
-            yield f"{name} says: {member['text']}"
+def _problems(listing: KeyListing) -> Iterator[str]:
+    for key in listing.keys:
+        yield from (f"{name} lacks {key.id}" for name in key.lacking)
+    for member in listing.members:
+        if member.state == "silent":
+            yield f"{member.name} is {member.status} and did not answer"
+        elif member.state == "unreachable":
+            yield f"{member.name} {member.status}, so its keys are unknown"
+        elif member.text:
+            yield f"{member.name} says: {member.text}"
 
 
 @keys.command()
@@ -125,25 +126,30 @@ def remove_command(key: str, force: bool, client: ApiClient, as_json: bool) -> N
     _change("remove", key, force, client, as_json)
 
 
-def _change(operation: str, key: str, force: bool, client: ApiClient, as_json: bool) -> None:
+def _change(operation: KeyOperation, key: str, force: bool, client: ApiClient, as_json: bool) -> None:
     try:
         change = client.change_keys(operation, key, force=force)
-    except KeyChangeRefused as refusal:
+    except KeyChangeRefused as error:
         if as_json:
-            print_json(refusal.details)
-        raise KeyChangeFailed(str(refusal), refusal.details["hints"]) from None
-    done, key_id, members = DONE[operation], change["id"], count(change["asked"], "member")
+            print_json(error.refusal)
+        raise KeyChangeFailed(str(error), error.refusal.hints) from None
+    done = DONE[operation]
+    members = count(change.asked, "member")
     if as_json:
         print_json(change)
     else:
-        click.echo(f"key {key_id} {done} on {len(change['done'])} of {members}")
-        for name in change["unreachable"]:
+        click.echo(f"key {change.id} {done} on {len(change.done)} of {members}")
+        for name in change.unreachable:
             echo(f"{name} is listed as failed, so it was not asked")
-    failed = [f"{name}: {reason}" for name, reason in change["failed"].items()]
-    failed += [f"{name}: no answer" for name in change["silent"]]
+    failed = [f"{name}: {reason}" for name, reason in change.failed.items()]
+    failed += [f"{name}: no answer" for name in change.silent]
     if failed:
-        again = f"fix the cause and try again: moot keys {operation} {key_id}{' --force' * force}"
-        raise KeyChangeFailed(f"key {key_id} not {done} on {len(failed)} of {members}: {'; '.join(failed)}", [again])
+        again = f"fix the cause and try again: moot keys {operation} {change.id}"
+        if force:
+            again += " --force"
+        raise KeyChangeFailed(
+            f"key {change.id} not {done} on {len(failed)} of {members}: {'; '.join(failed)}", [again]
+        )
 
 
 @keys.command()
@@ -176,6 +182,14 @@ def rotate_command(new: str | None, keep_old: bool, force: bool, client: ApiClie
         click.echo(f"rotated to {rotation.id}; `moot keys list --show` prints the key")
 
 
+class Step(Struct):
+    """A completed step of a rotation: `check`, or the name of a key operation."""
+
+    step: str
+    text: str
+    seconds: float
+
+
 class Rotation:
     """Replaces the keys of a pool. After each step, all live members can still decrypt each other's messages.
 
@@ -187,7 +201,7 @@ class Rotation:
         self._force = force
         self._keep_old = keep_old
         self._quiet = quiet
-        self.steps: list[dict[str, Any]] = []
+        self.steps: list[Step] = []
         self.id = ""
         """The id of the new key. Set as soon as any member may have received it."""
         self.old: list[str] = []
@@ -196,35 +210,41 @@ class Rotation:
         """Replace all keys with a new one, given as base64 or by its id. Raises KeyChangeFailed or ApiError."""
         began = time.monotonic()
         listing = self._client.keys()
-        if problems := self._problems(listing["members"], lambda member: ""):
-            failed = [member["name"] for member in listing["members"] if member["state"] == "unreachable"]
+        if problems := self._problems(listing.members, lambda member: ""):
+            failed = [member.name for member in listing.members if member.state == "unreachable"]
             hints = [f"bring {name} back first, or mark it as left: moot force-leave {name}" for name in failed]
             hints.append("or ignore failed members with --force" if failed else "try again in a moment")
             raise KeyChangeFailed(f"nothing was changed: {'; '.join(problems)}", hints)
-        installed = [key["id"] for key in listing["keys"]]
-        members = count(sum(member["state"] == "answered" for member in listing["members"]), "member")
+        installed = [key.id for key in listing.keys]
+        members = count(sum(member.state == "answered" for member in listing.members), "member")
         self._record("check", f"{members}, keys: {', '.join(installed)}", began)
-        self._step("install", new, lambda member: "" if self.id in member["keys"] else f"lacks {self.id}")
+        self._step("install", new, lambda member: "" if self.id in member.keys else f"lacks {self.id}")
         self.old = [key for key in installed if key != self.id]
-        self._step("use", self.id, lambda member: "" if member["primary"] == self.id else f"does not use {self.id}")
-        for old in () if self._keep_old else self.old:
-            self._step("remove", old, partial(_still_has, old))
+        self._step("use", self.id, lambda member: "" if member.primary == self.id else f"does not use {self.id}")
+        if not self._keep_old:
+            for old in self.old:
+                self._step("remove", old, partial(_still_has, old))
 
     def recovery_hints(self) -> list[str]:
         """Hints on how to resume or roll back an interrupted rotation."""
         if not self.id:
             return ["start again: moot keys rotate"]
-        flags = "".join([" --keep-old" * self._keep_old, " --force" * self._force])
-        back = [f"or go back to the old key: moot keys use {key}" for key in self.old[:1]]
-        return [f"resume once that is fixed: moot keys rotate --new {self.id}{flags}", *back]
+        resume = f"resume once that is fixed: moot keys rotate --new {self.id}"
+        if self._keep_old:
+            resume += " --keep-old"
+        if self._force:
+            resume += " --force"
+        if not self.old:
+            return [resume]
+        return [resume, f"or go back to the old key: moot keys use {self.old[0]}"]
 
     def _record(self, step: str, text: str, began: float) -> None:
         seconds = time.monotonic() - began
-        self.steps.append({"step": step, "text": text, "seconds": round(seconds, 3)})
+        self.steps.append(Step(step, text, round(seconds, 3)))
         if not self._quiet:
             echo(f"{step:<8} {text} ({seconds:.1f} s)")
 
-    def _step(self, operation: str, key: str, problem: Callable[[Member], str]) -> None:
+    def _step(self, operation: KeyOperation, key: str, problem: Callable[[KeyHolder], str]) -> None:
         """Retry an operation until all members have applied it, that is, until `problem` returns "" for each."""
         began = time.monotonic()
         for _ in range(TRIES):
@@ -232,35 +252,35 @@ class Rotation:
                 change = self._client.change_keys(operation, key, force=self._force)
             except KeyChangeRefused as refusal:
                 raise KeyChangeFailed(f"stopped at {operation}: {refusal}", self.recovery_hints()) from refusal
-            self.id = self.id or change["id"]
-            members = self._client.keys()["members"]
+            self.id = self.id or change.id
+            members = self._client.keys().members
             problems = self._problems(members, problem)
             if not problems:
-                done = count(sum(member["state"] == "answered" for member in members), "member")
-                self._record(operation, f"{change['id']}, seen on {done}", began)
+                done = count(sum(member.state == "answered" for member in members), "member")
+                self._record(operation, f"{change.id}, seen on {done}", began)
                 return
-        if operation == "install" and not any(self.id in member["keys"] for member in members):
+        if operation == "install" and not any(self.id in member.keys for member in members):
             self.id = ""
-        reasons = "; ".join([*problems, *(f"{name}: {reason}" for name, reason in change["failed"].items())])
+        reasons = "; ".join([*problems, *(f"{name}: {reason}" for name, reason in change.failed.items())])
         raise KeyChangeFailed(f"stopped at {operation}: {reasons}", self.recovery_hints())
 
-    def _problems(self, members: Sequence[Member], problem: Callable[[Member], str]) -> list[str]:
+    def _problems(self, members: Sequence[KeyHolder], problem: Callable[[KeyHolder], str]) -> list[str]:
         """The members that prevent the next step, with the reasons."""
         problems = []
         for member in members:
-            match member["state"]:
+            match member.state:
                 case "answered":
                     reason = problem(member)
                 case "unreachable":
                     reason = "" if self._force else "failed, so it cannot get the key"
                 case "silent":
                     reason = "did not answer"
-                case _:
-                    reason = f"says: {member['text']}"
+                case "refused":
+                    reason = f"says: {member.text}"
             if reason:
-                problems.append(f"{member['name']} {reason}")
+                problems.append(f"{member.name} {reason}")
         return problems
 
 
-def _still_has(key: str, member: Member) -> str:
-    return f"still has {key}" if key in member["keys"] else ""
+def _still_has(key: str, member: KeyHolder) -> str:
+    return f"still has {key}" if key in member.keys else ""

@@ -20,11 +20,13 @@ from moot.cli.console import (
     print_json,
     print_wrapped,
 )
-from moot.cli.pool.diagnoses import PORT_ANSWERS, Facts, Problem, Row, abridge, find_problems
+from moot.cli.pool.diagnoses import PORT_ANSWERS, Facts, Problem, abridge, find_problems
 from moot.gossip.errors import GossipError
 from moot.gossip.text import count, printable
 from moot.http.client.api import ApiClient, ApiError, EventFollower, Unreachable
-from moot.http.client.inspection import Member, leader_problem, member_list
+from moot.http.client.inspection import leader_problem, member_list
+from moot.http.client.nomad import Member
+from moot.http.schema import QueryAck
 from moot.http.situations import DESCRIPTIONS, explain
 from moot.lab.cluster.access import cluster_token
 
@@ -79,7 +81,7 @@ def why(member: str | None, address: str | None, as_json: bool) -> int:
         subject = f" with {name}" if name else ""
         echo(f"{facts.observer} sees {count(len(facts.members), 'member')} and {summary}{subject}")
         _print(facts, problems, unchecked)
-    return int(bool(problems))
+    return 1 if problems else 0
 
 
 def _print(facts: Facts, problems: Sequence[Problem], unchecked: Sequence[str]) -> None:
@@ -112,7 +114,7 @@ def _ask_moot(client: ApiClient, address: str) -> Facts:
     listed = member_list(client)
     members = _by_name(listed.members)
     try:
-        rows = client.view()["members"]
+        rows = client.view().members
     except ApiError as error:
         if error.status != 501:
             raise
@@ -121,17 +123,17 @@ def _ask_moot(client: ApiClient, address: str) -> Facts:
     for _ in range(2):  # tolerate one lost packet
         if missing:
             with closing(client.query(PING, timeout=PING_TIMEOUT)) as replies:
-                missing -= {reply["from"] for reply in replies if reply["type"] == "ack"}
+                missing -= {reply.sender for reply in replies if isinstance(reply, QueryAck)}
     summary = client.agent()
     return Facts(
         observer=listed.observer,
         address=address,
         members=members,
-        view={row["name"]: row for row in rows},
+        view={row.name: row for row in rows},
         unanswered=sorted(missing),
         events=list(EventFollower(client, [("since", SINCE), ("follow", "false")])),
-        join_errors=summary["join_errors"],
-        lost_address=summary.get("lost_address", ""),  # older agents do not report it
+        join_errors=summary.join_errors,
+        lost_address=summary.lost_address,
     )
 
 
@@ -156,19 +158,20 @@ def _ask_serf(address: str, error: Unreachable) -> Facts:
     key = cluster_token(address) or os.environ.get("SERF_RPC_AUTH", "")
     try:
         with RpcClient(address, key, timeout=5.0) as serf:
-            name, members = serf.stats()["agent"]["name"], serf.members()
+            name = serf.stats()["agent"]["name"]
+            members = serf.members()
     except RpcError as refusal:
         raise click.ClickException(f"{address}: {refusal}; set SERF_RPC_AUTH to the agent's RPC key") from None
     except (OSError, GossipError, ValueError):
         raise click.ClickException(f"{error} For a serf agent, give its RPC port, 7373 by default.") from None
     rows = [
-        {
-            "Name": member.name,
-            "Addr": member.address.host,
-            "Port": member.address.port,
-            "Status": member.status,
-            "Tags": dict(member.tags),
-        }
+        Member(
+            Name=member.name,
+            Addr=member.address.host,
+            Port=member.address.port,
+            Status=member.status,
+            Tags=dict(member.tags),
+        )
         for member in members
     ]
     return Facts(observer=name, product="serf", address=address, members=_by_name(rows))
@@ -202,7 +205,7 @@ def _unchecked(facts: Facts) -> list[str]:
     return lines
 
 
-def _probe_port(member: Row) -> tuple[str, str]:
+def _probe_port(member: Member) -> tuple[str, str]:
     """Return a member's name and its gossip port's state. A paused process accepts connections but never answers."""
     try:
         with socket.create_connection((member["Addr"], member["Port"]), PORT_TIMEOUT) as connection:

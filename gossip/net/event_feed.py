@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Hashable, Iterator
 from contextlib import contextmanager
-from typing import TypeAlias
+from typing import Literal, TypeAlias
 
 import trio
 from msgspec import Struct
@@ -33,6 +33,7 @@ class StreamRefused(Struct, frozen=True):
 
     peer: Address
     reason: str
+    mismatch: Literal["key", "label"]
 
 
 class EventsLost(Struct, frozen=True):

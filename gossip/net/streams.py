@@ -198,7 +198,8 @@ class Streams:
         except WireError as error:
             counters.refused[error.kind] += 1
             if error.kind == "label" or isinstance(error, CryptoError):
-                self._refused.add(StreamRefused(source, error.detail), (source.ip, error.kind))
+                refusal = StreamRefused(source, error.detail, "label" if error.kind == "label" else "key")
+                self._refused.add(refusal, (source.ip, error.kind))
         except (OSError, trio.BrokenResourceError, trio.TooSlowError, StreamError):
             counters.streams_broken += 1
         finally:

@@ -7,7 +7,8 @@ from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Final
 
 from moot.gossip.errors import ConfigError
-from moot.http.client.api import VARIABLE_PREFIXES, ApiClient, Product, reason_of
+from moot.http.client.api import VARIABLE_PREFIXES, ApiClient, Product
+from moot.http.client.response import reason_of
 
 if TYPE_CHECKING:
     import ssl

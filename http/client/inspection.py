@@ -2,20 +2,15 @@
 
 import os
 from collections.abc import Mapping
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 from urllib.parse import urlsplit
 
 from moot.gossip.errors import ConfigError
 from moot.gossip.text import natural
 from moot.http.client.api import ApiClient, ApiError, NotAnAgent, Product, Unreachable, Untrusted
 from moot.http.client.environment import client_of, consul_url, is_consul_address
+from moot.http.client.nomad import Member, read_consul_member
 
-Member = dict[str, Any]
-"""An entry of Nomad's /v1/agent/members."""
-
-MEMBER_KEYS: Final = {"Name", "Addr", "Port", "Status", "Tags"}
-CONSUL_STATUSES: Final = {0: "none", 1: "alive", 2: "leaving", 3: "left", 4: "failed"}
-"""Consul reports Serf's statuses as numbers."""
 LEADER_TIMEOUT: Final = 3.0
 """How long a leader may take to respond, in seconds. Raft replaces a leader that is silent for 1 to 10 s."""
 LEADER_READS: Final[Mapping[Product, tuple[str, Mapping[str, str]]]] = {
@@ -96,28 +91,26 @@ def _status_of(client: ApiClient, path: str) -> int:
 
 def member_list(client: ApiClient) -> MemberList:
     """Ask an agent for its members. Consul's are converted to Nomad's format. Raises ApiError."""
-    try:
-        found = _consul_members(client) if client.product == "consul" else _nomad_members(client)
-        found.members.sort(key=lambda member: natural(member["Name"]))
-    except (KeyError, TypeError):
-        raise NotAnAgent(client.url) from None
-    if not all(member.keys() >= MEMBER_KEYS for member in found.members):
-        raise NotAnAgent(client.url)
+    found = _consul_members(client) if client.product == "consul" else _nomad_members(client)
+    found.members.sort(key=lambda member: natural(member["Name"]))
     return found
 
 
 def _nomad_members(client: ApiClient) -> MemberList:
     response = client.members()
-    return MemberList(response["ServerName"], response["ServerRegion"], response["ServerDC"], [*response["Members"]])
+    return MemberList(response["ServerName"], response["ServerRegion"], response["ServerDC"], response["Members"])
 
 
 def _consul_members(client: ApiClient) -> MemberList:
     rows = client.get("/v1/agent/members", list)
     if not rows:  # Consul omits the members that the token may not read; an agent always knows itself
         raise ApiError(403, "", "Consul lists no members, because the token may not read nodes")
-    members = [{**row, "Status": CONSUL_STATUSES[row["Status"]]} for row in rows]
     try:
-        config = client.get("/v1/agent/self", dict)["Config"]
+        members = [read_consul_member(row) for row in rows]
+    except ValueError as error:
+        raise NotAnAgent(client.url, problem=str(error)) from None
+    try:
+        itself = client.get("/v1/agent/self", dict)
     except ApiError as error:
         if error.status != 403:
             raise
@@ -125,7 +118,10 @@ def _consul_members(client: ApiClient) -> MemberList:
         url = urlsplit(client.url)
         at_host = [member["Name"] for member in members if member["Addr"] == url.hostname]
         return MemberList(at_host[0] if len(at_host) == 1 else url.netloc, "", "", members)
-    return MemberList(config["NodeName"], "", config["Datacenter"], members)
+    match itself:
+        case {"Config": {"NodeName": str(node), "Datacenter": str(datacenter)}}:
+            return MemberList(node, "", datacenter, members)
+    raise NotAnAgent(client.url, problem="it does not report its name and datacenter")
 
 
 def leader_problem(client: ApiClient) -> str:

@@ -6,69 +6,31 @@ a majority of the region's servers are running. The leader has no special duties
 report different leaders.
 """
 
+import importlib
 import re
 from collections.abc import Sequence
 from operator import attrgetter
 from typing import Final, NamedTuple, TypeVar
 
-import msgspec
 import trio
 
 from moot.gossip.errors import CommandError
+from moot.gossip.net.disk.thread import DiskThread
 from moot.gossip.record import Address
 from moot.gossip.serf.members import MemberStatus, SerfMember
 from moot.gossip.serf.pools import PROGRAMS_REGION, is_nomad_server
 from moot.http.agent import ApiAgent, Identity
-from moot.http.app import check_token, json_response, read_bool, read_switch, sent_token
+from moot.http.app import check_token, json_response, read_bool, read_switch, read_values, sent_token
 from moot.http.encoding import encode
 from moot.http.errors import ServerError
 from moot.http.messages import TEXT, HttpError, Request, Response
+from moot.http.schema.nomad import Health, JoinResponse, MemberInfo, MembersResponse, RoleHealth, SelfResponse
 
 T = TypeVar("T")
 
-VALUES_MAX: Final = 64
 LEADER_TIMEOUT: Final = 5.0
 """How long a request waits for a leader, in seconds."""
 NO_PATH: Final = "No path to region"
-VERSIONS: Final = ("protocol_min", "protocol_max", "protocol_cur", "delegate_min", "delegate_max", "delegate_cur")
-
-
-class MemberInfo(msgspec.Struct, rename="pascal"):
-    """A member as the API lists it. The defaults describe a client-only agent."""
-
-    addr: str | None = None
-    delegate_cur: int = 0
-    delegate_max: int = 0
-    delegate_min: int = 0
-    name: str = ""
-    port: int = 0
-    protocol_cur: int = 0
-    protocol_max: int = 0
-    protocol_min: int = 0
-    status: str = "none"
-    tags: dict[str, str] | None = None
-
-    @classmethod
-    def of(cls, member: SerfMember) -> "MemberInfo":
-        address, status = member.address, member.status.value
-        versions = dict(zip(VERSIONS, member.versions, strict=True))
-        return cls(
-            addr=address.host, port=address.port, name=member.name, status=status, tags=dict(member.tags), **versions
-        )
-
-
-class MembersResponse(msgspec.Struct):
-    """The response body of /v1/agent/members and of the `Status.Members` RPC."""
-
-    members: list[MemberInfo] = msgspec.field(name="Members")
-    server_dc: str = msgspec.field(name="ServerDC")
-    server_name: str = msgspec.field(name="ServerName")
-    server_region: str = msgspec.field(name="ServerRegion")
-
-    @classmethod
-    def of(cls, identity: Identity, members: Sequence[SerfMember]) -> "MembersResponse":
-        rows = [MemberInfo.of(member) for member in members]
-        return cls(rows, identity.datacenter, identity.node_name, identity.region)
 
 
 class RegionServer(NamedTuple):
@@ -96,10 +58,10 @@ class Regions:
 
     def servers(self) -> list[RegionServer]:
         """The servers in the member list, sorted by name. Cached until a member changes."""
-        node, identity = self._agent.node, self._agent.identity
+        node = self._agent.node
         if self._version != node.members_version:
             self._version = node.members_version
-            found = [server_of(member, identity) for member in node.members()]
+            found = [server_of(member, self._agent.identity) for member in node.members()]
             self._servers = sorted([server for server in found if server], key=attrgetter("name"))
         return self._servers
 
@@ -159,11 +121,13 @@ class Regions:
         """Call a server in the region. A client-only agent calls any known server. Raises ServerError."""
         agent = self._agent
         if agent.identity.is_server:
-            servers, error = self.alive(region), NO_PATH
+            servers = self.alive(region)
+            if not servers:
+                raise ServerError(NO_PATH)
         else:
-            servers, error = agent.client.servers if agent.client else [], "no servers"
-        if not servers:
-            raise ServerError(error)
+            servers = agent.client.servers if agent.client else []
+            if not servers:
+                raise ServerError("no servers")
         return await agent.rpc.call_any(servers, method, kind, region=region, stale=stale, token=token)
 
     def _must_forward(self, region: str) -> bool:
@@ -175,7 +139,8 @@ class Regions:
 
 def server_of(member: SerfMember, identity: Identity) -> RegionServer | None:
     """Describe a member as a server. Returns None for a member of a nomad pool that is not a Nomad server."""
-    tags, address = member.tags, member.address
+    tags = member.tags
+    address = member.address
     if identity.pool == "nomad" and not is_nomad_server(tags):
         return None
     port = tags.get("port", "")
@@ -184,46 +149,56 @@ def server_of(member: SerfMember, identity: Identity) -> RegionServer | None:
     return RegionServer(member.name, region, str(rpc_address), member.status, "bootstrap" in tags)
 
 
+def members_response(identity: Identity, members: Sequence[SerfMember]) -> MembersResponse:
+    """The member list of the server with this identity."""
+    return MembersResponse(
+        members=[MemberInfo.of(member) for member in members],
+        server_dc=identity.datacenter,
+        server_name=identity.node_name,
+        server_region=identity.region,
+    )
+
+
 class AgentApi:
     """The handlers of Nomad's endpoints."""
 
     def __init__(self, agent: ApiAgent, regions: Regions) -> None:
         self._agent = agent
         self._regions = regions
+        self._disk = DiskThread()
         self._version = -1
         self._members: dict[bool, Response] = {}
         """The cached member list for each value of `pretty`."""
 
-    async def members(self, request: Request) -> object:
+    async def members(self, request: Request) -> MembersResponse | Response:
         """List the members of all regions, sorted by name."""
         agent = self._agent
         if not agent.identity.is_server:
             return await self._regions.ask("Status.Members", MembersResponse, token=sent_token(request))
-        pretty, version = request.query.flag("pretty"), agent.node.members_version
-        if version != self._version:
-            self._version, self._members = version, {}
+        if self._version != agent.node.members_version:
+            self._version = agent.node.members_version
+            self._members.clear()
+        pretty = request.query.flag("pretty")
         if pretty not in self._members:
             members = sorted(agent.node.members(), key=attrgetter("name"))
-            self._members[pretty] = json_response(MembersResponse.of(agent.identity, members), request)
+            self._members[pretty] = json_response(members_response(agent.identity, members), request)
         return self._members[pretty]
 
-    async def self_(self, request: Request) -> object:
+    async def self_(self, request: Request) -> SelfResponse:
         """Show the agent's configuration, member entry and statistics."""
-        agent, member = self._agent, None
+        agent = self._agent
+        member = None
         stats = agent.stats()
         if agent.identity.is_server:
             member = agent.node.member(agent.identity.gossip_name)
             stats["nomad"] = self._server_stats()
-        return {
-            "config": agent.nomad_config(),
-            "member": MemberInfo() if member is None else MemberInfo.of(member),
-            "stats": stats,
-        }
+        info = MemberInfo() if member is None else MemberInfo.of(member)
+        return SelfResponse(config=agent.nomad_config(), member=info, stats=stats)
 
     def _server_stats(self) -> dict[str, str]:
-        name, region = self._agent.identity.gossip_name, self._agent.identity.region
+        name = self._agent.identity.gossip_name
         own = next((server for server in self._regions.servers() if server.name == name), None)
-        leader = self._regions.current_leader(region)
+        leader = self._regions.current_leader(self._agent.identity.region)
         return {
             "bootstrap": str(own is not None and own.bootstrap).lower(),
             "known_regions": str(len(self._regions.known())),
@@ -232,55 +207,72 @@ class AgentApi:
             "server": "true",
         }
 
-    async def join(self, request: Request) -> object:
+    async def join(self, request: Request) -> JoinResponse:
         """Join a pool. The status is 200 even if no address could be joined."""
-        addresses = values_of(request, "address", "missing address to join")
+        addresses = read_values(request, "address", "missing address to join")
         try:
             outcomes = await self._agent.node.join(addresses)
         except CommandError as error:
-            return {"error": str(error), "num_joined": 0}
+            return JoinResponse(num_joined=0, error=str(error))
         errors = [outcome.error for outcome in outcomes if outcome.error is not None]
         joined = len(outcomes) - len(errors)
-        return {"error": "" if joined else multi_error(errors), "num_joined": joined}
+        return JoinResponse(num_joined=joined, error="" if joined else multi_error(errors))
 
-    async def force_leave(self, request: Request) -> object:
+    async def force_leave(self, request: Request) -> None:
         """Mark a failed member as left. The request succeeds even if the name is unknown."""
         name = request.query.first("node")
         if not name:
             raise HttpError(400, "missing node to force leave")
         prune = read_bool(request.query.first("prune"), "invalid prune value")
         await self._agent.node.force_leave(name, prune=prune)
-        return Response()
 
-    async def servers(self, request: Request) -> object:
+    async def servers(self, request: Request) -> list[str] | None:
         """List a client agent's servers. PUT replaces them, keeping only the new addresses that respond to a ping."""
         client = self._agent.client
         assert client is not None, "the route requires the client role"
         if request.method == "GET":
             check_token(self._agent.api.token, sent_token(request))
             return sorted(client.servers)
-        addresses = values_of(request, "address", "missing server address")
+        addresses = read_values(request, "address", "missing server address")
         check_token(self._agent.api.token, sent_token(request))
         errors = await client.set_servers(addresses)
         if len(errors) == len(addresses):
             raise HttpError(400, multi_error(errors))
-        return Response()
+        return None
 
-    async def health(self, request: Request) -> object:
+    async def health(self, request: Request) -> Health | Response:
         """Check the health of the agent's client and server roles. The status is 500 if either is unhealthy."""
-        agent, problems = self._agent, {}
-        roles = request.query.all("type") or ["client"] * (agent.client is not None) + ["server"]
+        agent = self._agent
+        roles = list(request.query.all("type"))
+        if not roles:
+            if agent.client is not None:
+                roles.append("client")
+            if agent.identity.is_server:
+                roles.append("server")
+        health = Health()
         if "client" in roles:
-            problems["client"] = agent.client.problem if agent.client else "client not enabled"
-        if "server" in roles and agent.identity.is_server:
-            try:
-                problems["server"] = "" if await self.leader(request) else "no leader"
-            except ServerError as error:
-                problems["server"] = str(error)
-        elif "server" in request.query.all("type"):
-            problems["server"] = "server not enabled"
-        content = {role: {"message": problem or "ok", "ok": not problem} for role, problem in problems.items()}
-        return Response(encode(content), TEXT, 500) if any(problems.values()) else content
+            health.client = _role_health(agent.client.problem if agent.client else "client not enabled")
+        if "server" in roles:
+            health.server = _role_health(await self._server_problem(request))
+        if any(role is not None and not role.ok for role in (health.client, health.server)):
+            return Response(encode(health), TEXT, 500)
+        return health
+
+    async def _server_problem(self, request: Request) -> str:
+        if not self._agent.identity.is_server:
+            return "server not enabled"
+        try:
+            return "" if await self.leader(request) else "no leader"
+        except ServerError as error:
+            return str(error)
+
+    async def metrics(self, request: Request) -> Response:
+        """Show the metrics, as JSON or for Prometheus."""
+        # prometheus_client takes 40 ms to load, and few agents need it
+        await self._disk.run(importlib.import_module, "moot.http.handlers.metrics")
+        from moot.http.handlers.metrics import respond
+
+        return respond(self._agent, request)
 
     async def leader(self, request: Request) -> str:
         """Show the RPC address of the region's leader."""
@@ -295,14 +287,8 @@ class AgentApi:
         return await self._regions.names()
 
 
-def values_of(request: Request, parameter: str, missing_message: str) -> Sequence[str]:
-    """All values of a required query parameter. Raises HttpError if there are none or too many."""
-    values = request.query.all(parameter)
-    if not values:
-        raise HttpError(400, missing_message)
-    if len(values) > VALUES_MAX:
-        raise HttpError(400, f"more than {VALUES_MAX} values of {parameter}")
-    return values
+def _role_health(problem: str) -> RoleHealth:
+    return RoleHealth(ok=not problem, message=problem or "ok")
 
 
 def multi_error(errors: Sequence[str]) -> str:

@@ -21,7 +21,8 @@ from moot.http.app import check_query, check_token, read_bool, sent_token
 from moot.http.encoding import encode, timestamp
 from moot.http.errors import ServerError
 from moot.http.event_ring import KINDS, EventRing, StoredEvent
-from moot.http.messages import JSON, HttpError, Parameters, Request, Response, Send, Stream
+from moot.http.messages import EVENT_STREAM, JSON, HttpError, Parameters, Request, Response, Send, Stream
+from moot.http.schema import Event, EventKind
 
 RETRY: Final = 2000
 """How long browsers wait before reconnecting, in milliseconds."""
@@ -64,18 +65,20 @@ class StreamApi:
 
         ring = self._agent.pool.events
         write = partial(write_events, ring, position_of(request, ring), is_wanted, follow)
-        return Response(content_type="text/event-stream", stream=Stream(write))
+        return Response(content_type=EVENT_STREAM, stream=Stream(write))
 
     async def monitor(self, request: Request) -> Response:
         """Follow the log of the agent."""
-        query, agent = request.query, self._agent
+        query = request.query
+        agent = self._agent
         level = query.first("log_level") or "INFO"
         if level.strip().lower() not in LEVELS:
             raise HttpError(400, f"Unknown log level: {level}")
         is_json = read_option(query, "log_json", "log json")
         is_plain = read_option(query, "plain", "plain")
         read_option(query, "log_include_location", "log_include_location")  # validated as in Nomad, then ignored
-        server, node = query.first("server_id"), query.first("node_id")
+        server = query.first("server_id")
+        node = query.first("node_id")
         if server and node:
             raise HttpError(400, "Cannot target node and server simultaneously")
         check_query(query)
@@ -100,7 +103,8 @@ def read_option(query: Parameters, name: str, title: str) -> bool:
 
 def position_of(request: Request, ring: EventRing) -> int | None:
     """The event number to resume after; None if the client's position predates a restart of the agent."""
-    after, since = request.query.first("after"), request.query.first("since")
+    after = request.query.first("after")
+    since = request.query.first("since")
     if after and since:
         raise HttpError(400, "give either `after` or `since`, not both")
     if after not in ("", "start") and not re.fullmatch(r"[0-9a-f]{1,32}\.[0-9]{1,15}", after):
@@ -126,17 +130,19 @@ async def write_events(
 ) -> None:
     """Send the events after a position, and report any gaps."""
     at = position or 0
-    out = b"retry: %d\nid: %b.%d\n\n" % (RETRY, ring.run.encode(), at)
+    out = f"retry: {RETRY}\nid: {ring.id_of(at)}\n\n".encode()
     if position is None:
         at = ring.first - 1
         out += _gap(ring, at, "restart", None)
     while True:
         if at < ring.first - 1:
-            lost, at = ring.first - 1 - at, ring.first - 1
+            lost = ring.first - 1 - at
+            at += lost
             out += _gap(ring, at, "overrun", lost)
         for event in ring.after(at, BATCH):
             at = event.number
-            out += _encode_event(ring, at, event.data) if is_wanted(event) else b""
+            if is_wanted(event):
+                out += _encode_event(ring, at, event.data)
         if out:
             await send(out)
             heartbeat_at = trio.current_time() + HEARTBEAT
@@ -150,17 +156,17 @@ async def write_events(
             await ring.wait(at)
             await trio.sleep(BATCH_DELAY)
         if waiting.cancelled_caught:  # include the id, so that a reconnecting client skips filtered-out events
-            out = b": still here\nid: %b.%d\n\n" % (ring.run.encode(), at)
+            out = f": still here\nid: {ring.id_of(at)}\n\n".encode()
 
 
 def _encode_event(ring: EventRing, number: int, data: bytes) -> bytes:
-    return b"id: %b.%d\ndata: %b\n\n" % (ring.run.encode(), number, data)
+    return b"id: %b\ndata: %b\n\n" % (ring.id_of(number).encode(), data)
 
 
 def _gap(ring: EventRing, number: int, reason: str, lost: int | None) -> bytes:
     """Encode a `gap` event, which reports that events up to the given sequence number were lost."""
-    head = {"id": f"{ring.run}.{number}", "kind": "gap", "time": timestamp(time.time())}
-    return _encode_event(ring, number, encode({**head, "reason": reason, "lost": lost}))
+    gap = Event(id=ring.id_of(number), time=timestamp(time.time()), kind=EventKind.GAP, reason=reason, lost=lost)
+    return _encode_event(ring, number, encode(gap))
 
 
 class LogTail:
@@ -187,13 +193,15 @@ class LogTail:
         lines = bytes(self._lines)
         self._lines.clear()
         if self._lost:
-            now, text = timestamp(time.time()), "lines dropped, the reader is too slow"
+            now = timestamp(time.time())
+            text = "lines dropped, the reader is too slow"
             line = f"{now} [WARN]  http.monitor: {text}: count={self._lost}".encode()
             if self._is_json:
                 entry = {"@timestamp": now, "@level": "warn", "@module": "http.monitor", "@message": text}
                 line = encode(entry | {"count": self._lost})
             lines += line + b"\n"
-        self._lost, self.filled = 0, trio.Event()
+        self._lost = 0
+        self.filled = trio.Event()
         return lines
 
 
@@ -215,6 +223,7 @@ def pieces(text: bytes, size_max: int) -> Iterator[bytes]:
     """Split text at line ends into pieces of at most `size_max` bytes. Longer lines are split too."""
     start = 0
     while start < len(text):
-        end = text.rfind(b"\n", start, start + size_max) + 1 or start + size_max
+        newline = text.rfind(b"\n", start, start + size_max)
+        end = start + size_max if newline < 0 else newline + 1
         yield text[start:end]
         start = end

@@ -20,6 +20,7 @@ from moot.gossip.serf.members import MemberStatus
 from moot.http.agent import ApiAgent
 from moot.http.app import json_response
 from moot.http.messages import HttpError, Request, Response
+from moot.http.schema.nomad import Gauge, MetricsResponse
 
 FORMAT: Final = "text/plain; version=0.0.4; charset=utf-8"
 
@@ -83,7 +84,7 @@ COUNTERS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
 def respond(agent: ApiAgent, request: Request) -> Response:
     metrics = Metrics(agent)
     if request.query.first("format") != "prometheus":
-        return json_response(metrics.nomad_json(), request)
+        return json_response(metrics.for_nomad(), request)
     if not agent.api.prometheus_metrics:
         raise HttpError(415, "Prometheus is not enabled")
     registry = CollectorRegistry()
@@ -132,16 +133,13 @@ class Metrics(Collector):
         text = "Round-trip times of probes that were answered directly."
         yield HistogramMetricFamily("moot_gossip_probe_rtt_seconds", text, buckets, rtts.total)
 
-    def nomad_json(self) -> dict[str, object]:
-        """Return the metrics in Nomad's format. All are gauges, because the agent does not aggregate over time."""
+    def for_nomad(self) -> MetricsResponse:
+        """Return the metrics in Nomad's format."""
         samples = [sample for metric in self.collect() for sample in metric.samples]
-        return {
-            "Counters": [],
-            "Gauges": [{"Labels": sample.labels, "Name": sample.name, "Value": sample.value} for sample in samples],
-            "Points": [],
-            "Samples": [],
-            "Timestamp": time.strftime("%Y-%m-%d %H:%M:%S +0000 UTC", time.gmtime()),
-        }
+        return MetricsResponse(
+            timestamp=time.strftime("%Y-%m-%d %H:%M:%S +0000 UTC", time.gmtime()),
+            gauges=[Gauge(name=sample.name, labels=sample.labels, value=sample.value) for sample in samples],
+        )
 
 
 def _labelled(family: CounterMetricFamily | GaugeMetricFamily, values: Mapping[str, float]) -> Metric:

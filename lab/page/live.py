@@ -74,9 +74,9 @@ class LivePage:
         async def ask(observer: ClusterAgent, *, with_tags: bool) -> None:
             api = ApiClient(observer.url, token=self._supervisor.token_for(observer.http), timeout=1.0)
             with suppress(ApiError):
-                for member in (await trio.to_thread.run_sync(api.view, abandon_on_cancel=True))["members"]:
-                    if member["name"] == subject.member:
-                        views[observer.name] = member
+                for view in (await trio.to_thread.run_sync(api.view, abandon_on_cancel=True)).members:
+                    if view.name == subject.member:
+                        views[observer.name] = view
                 if with_tags:
                     for member in (await trio.to_thread.run_sync(api.members, abandon_on_cancel=True))["Members"]:
                         if member["Name"] == subject.member:

@@ -5,7 +5,7 @@ import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final
+from typing import Final
 
 import trio
 
@@ -13,6 +13,7 @@ from moot.gossip.errors import ConfigError
 from moot.gossip.text import address_of
 from moot.http.client.api import ApiClient, ApiError, EventFollower
 from moot.http.client.inspection import MemberList, member_list
+from moot.http.schema import EventMember, MemberView
 from moot.lab.cluster.access import connect
 from moot.lab.cluster.records import Records
 from moot.lab.model.history import Life, Seen
@@ -77,17 +78,17 @@ class RemotePool:
     def _stream(self, client: ApiClient, observer: str) -> None:
         """Record a moot server's detailed view, then its events. Raises ApiError when the connection ends."""
 
-        def record(member: Mapping[str, Any], status: str, accuser: str = "") -> None:
-            now, incarnation = self._records.now(), member["incarnation"]
-            seen = Seen(now, observer, member["name"], "", status, incarnation, accuser=accuser)
+        def record(member: MemberView | EventMember, status: str, accuser: str = "") -> None:
+            now, incarnation = self._records.now(), member.incarnation
+            seen = Seen(now, observer, member.name, "", status, incarnation, accuser=accuser)
             trio.from_thread.run_sync(self._records.add, seen)
 
-        for member in client.view()["members"]:
-            record(member, "suspect" if member["suspicion"] else member["status"])
+        for member in client.view().members:
+            record(member, "suspect" if member.suspicion else member.status)
         for event in EventFollower(client, [("since", OVERLAP)]):
-            if "member" in event:
-                status = STATUSES.get(event["kind"], event["member"]["status"])
-                record(event["member"], status, event.get("accuser", ""))
+            if event.member:
+                status = STATUSES.get(event.kind, event.member.status)
+                record(event.member, status, event.accuser)
 
     # on the event loop
 
@@ -111,4 +112,4 @@ class RemotePool:
 
 
 def _is_moot_server(client: ApiClient) -> bool:
-    return client.product == "moot" and bool(client.agent()["gossip_address"])
+    return client.product == "moot" and bool(client.agent().gossip_address)

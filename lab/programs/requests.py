@@ -4,7 +4,7 @@ from base64 import b64encode
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from math import inf
-from typing import Final
+from typing import Final, cast
 
 import trio
 
@@ -12,6 +12,7 @@ from moot.agent.serf_rpc.client import RpcClient
 from moot.gossip.errors import CommandError, GossipError
 from moot.gossip.pack import i64
 from moot.http.client.api import ApiClient, ApiError
+from moot.http.schema import KeyOperation, QueryResponse
 from moot.lab.cluster.model import ClusterAgent
 from moot.lab.cluster.records import Records
 from moot.lab.model.history import UNANSWERED, Sample
@@ -42,23 +43,21 @@ def _over_http(agent: ClusterAgent, operation: Operation, token: str) -> str:
         case "leave":
             api.leave(timeout=TIMEOUT)
         case "join":
-            results = api.call("PUT", "/v1/moot/join", {"address": parts["TARGETS"].split(",")})["results"]
-            errors = [str(result["error"]) for result in results if result["error"]]
+            results = api.join_each(parts["TARGETS"].split(",")).results
+            errors = [result.error for result in results if result.error]
             return _joined(len(results) - len(errors), len(results), errors[0] if errors else "")
         case "force-leave" | "prune":
             api.force_leave(parts["MEMBER"], prune=operation.verb == "prune")
         case "event":
             api.event(parts["NAME"], parts["PAYLOAD"].encode())
         case "query":
-            return f"{sum(reply['type'] == 'response' for reply in api.query(parts['NAME']))} responses"
+            return f"{sum(isinstance(reply, QueryResponse) for reply in api.query(parts['NAME']))} responses"
         case "key" if parts["KEY"] == "list":
-            _check_missing(
-                member["name"] for member in api.keys()["members"] if member["state"] in ("silent", "refused")
-            )
+            _check_missing(member.name for member in api.keys().members if member.state in ("silent", "refused"))
         case "key":
             change, word = parts["KEY"].split()
-            done = api.change_keys(change, b64encode(key_of(word)).decode(), force=True)
-            _check_missing([*done["failed"], *done["silent"]])
+            done = api.change_keys(cast(KeyOperation, change), b64encode(key_of(word)).decode(), force=True)
+            _check_missing([*done.failed, *done.silent])
     return ""
 
 

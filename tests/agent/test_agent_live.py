@@ -56,7 +56,7 @@ def test_a_dev_agent_has_the_tags_versions_and_settings_of_a_nomad_server() -> N
             "rpc_addr": "127.0.0.1", "port": agent.started["rpc"].rpartition(":")[2], "raft_vsn": "3",
             "bootstrap": "1", "expect": "1", "rack": "7",
         }  # fmt: skip
-        versions = [member[layer + kind] for layer in ("Protocol", "Delegate") for kind in ("Min", "Max", "Cur")]
+        versions = [member.get(layer + kind) for layer in ("Protocol", "Delegate") for kind in ("Min", "Max", "Cur")]
         assert versions == [1, 5, 2, 2, 5, 4]
         config = agent.api.self_()["config"]
         assert (config["DevMode"], config["EnableDebug"], config["LogLevel"]) == (True, True, "DEBUG")
@@ -64,7 +64,7 @@ def test_a_dev_agent_has_the_tags_versions_and_settings_of_a_nomad_server() -> N
 
 def test_http_listens_at_several_addresses() -> None:
     with run_agent("--http-addr", "127.0.0.1 127.0.0.2") as agent:
-        first, second = agent.api.agent()["http_addresses"]
+        first, second = agent.api.agent().http_addresses
         assert first == agent.started["http"]
         assert second.startswith("127.0.0.2:")
         assert ApiClient(second).self_()["config"] == agent.api.self_()["config"]
@@ -216,13 +216,13 @@ def test_a_killed_pool_forms_again_with_its_rotated_key(tmp_path: Path) -> None:
         first, second = start(pool, 1, "--encrypt", KEY), start(pool, 2, "--encrypt", KEY)
         pool.join()
         ask(first, "keys", "rotate")
-        (key,) = first.api.keys()["keys"]
+        (key,) = first.api.keys().keys
         snapshot = tmp_path / "2" / "moot" / "local.snapshot"
         until(lambda: first.started["gossip"] in snapshot.read_text(), "the peer in the snapshot")
         pool.close()
         first, second = start(pool, 1, "--encrypt", KEY), start(pool, 2)
         wait_until_joined(first, second)
-        assert [entry["id"] for entry in second.api.keys()["keys"]] == [key["id"]]
+        assert [entry.id for entry in second.api.keys().keys] == [key.id]
         warning = f"the configured key {key_id(base64.b64decode(KEY))} is not used, because "
         assert warning in first.log_text()
         assert warning not in second.log_text()

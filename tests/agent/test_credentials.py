@@ -70,7 +70,7 @@ def test_requests_to_join_show_no_credentials() -> None:
         with pytest.raises(RpcError, match="not supported") as over_rpc:
             rpc.call("join", Existing=ADDRESSES)
         with pytest.raises(ApiError, match="not supported") as servers:
-            agent.api.call("PUT", "/v1/agent/servers", {"address": ADDRESSES})
+            agent.api.request("PUT", "/v1/agent/servers", {"address": ADDRESSES})
         command = moot("join", *ADDRESSES, MOOT_ADDR=agent.url.replace("//", "//user:canary@"))
         assert "provider=aws ***: failed: passwords and cloud lookups are not supported" in command.stderr
         shown = [over_rpc.value, servers.value, command.stderr, agent.api.join(ADDRESSES), agent.api.self_()]

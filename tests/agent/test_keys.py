@@ -6,11 +6,10 @@ from functools import partial
 from types import SimpleNamespace
 from typing import Any, cast
 
-import msgspec
 import pytest
 import trio
 
-from moot.agent.keyring import ATTEMPTS, KeyHolder, PoolKeys, key_id
+from moot.agent.keyring import ATTEMPTS, PoolKeys, key_id
 from moot.cli.pool.keys import TRIES, KeyChangeFailed, Rotation
 from moot.gossip.errors import ConfigError
 from moot.gossip.net.node import Node
@@ -18,9 +17,9 @@ from moot.gossip.serf.events import KeyReport
 from moot.gossip.serf.members import MemberStatus
 from moot.gossip.serf.messages import KeyResponse
 from moot.gossip.wire.keyring import Keyring
-from moot.http.agent import KeyOperation
 from moot.http.client.api import KeyChangeRefused
 from moot.http.errors import UnsafeKeyChange
+from moot.http.schema import KeyChange, KeyHolder, KeyListing, KeyOperation, KeyRefusal
 from tests.http.fakes import NEW, OLD, OTHER, FakeNode, fake_member, text_of
 
 OLD_ID, NEW_ID, OTHER_ID = map(key_id, (OLD, NEW, OTHER))
@@ -198,20 +197,20 @@ def rotate(
     """The names of the steps. `before` may change the pool before an operation, whose name it gets."""
     pool_keys = keys_of(node)
 
-    def keys() -> object:
-        return msgspec.to_builtins(trio.run(pool_keys.listing))
+    def keys() -> KeyListing:
+        return trio.run(pool_keys.listing)
 
-    def change_keys(operation: KeyOperation, key: str, *, force: bool) -> object:
+    def change_keys(operation: KeyOperation, key: str, *, force: bool) -> KeyChange:
         before(operation)
         try:
-            return msgspec.to_builtins(trio.run(partial(pool_keys.change, operation, key, force=force)))
+            return trio.run(partial(pool_keys.change, operation, key, force=force))
         except UnsafeKeyChange as refusal:
-            raise KeyChangeRefused({"error": str(refusal), "hints": refusal.hints}) from None
+            raise KeyChangeRefused(KeyRefusal(str(refusal), refusal.hints)) from None
 
     client: Any = SimpleNamespace(keys=keys, change_keys=change_keys)
     rotation = Rotation(client, force=force, keep_old=keep_old)
     rotation.run(new)
-    return " ".join(step["step"] for step in rotation.steps)
+    return " ".join(step.step for step in rotation.steps)
 
 
 def stopped(node: FakeNode, before: Callable[[str], object] = no_change, *, force: bool = False) -> KeyChangeFailed:

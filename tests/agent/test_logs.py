@@ -156,7 +156,12 @@ async def test_every_event_that_matters_is_one_line() -> None:
     events = [
         *(MemberEvent(change, member()) for change in MemberChange),
         *(MemberSuspected(WEB, "db"), SuspicionLifted(WEB), ProbeFailed(WEB, 1, 0), CrashProven(WEB), Paused(8.04)),
-        *(StreamPingOnly(WEB), MergeRefused(HERE, "no"), PushPullFailed(HERE, "no"), StreamRefused(HERE, "no")),
+        *(
+            StreamPingOnly(WEB),
+            MergeRefused(HERE, "no"),
+            PushPullFailed(HERE, "no"),
+            StreamRefused(HERE, "no", "key"),
+        ),
         *(CommandDone(Ticket(1), "late"), UserEventReceived(UserEvent(3, "deploy")), EventsLost(4)),
         QueryReceived(Query(3, 1, HERE, "db", (), 0, 0, 1, "load"), 9.0),
         QueueBacklog("event", 130, 0),

@@ -9,6 +9,7 @@ import trio
 
 from moot.agent.nomad_rpc.client import NomadRpcClient, NomadRpcError
 from moot.http.client.api import ApiClient, ApiError
+from moot.http.schema import QueryResponse
 from tests.support.agents import NOT_RELOADED, Agent, run_agent
 from tests.support.certificates import Authority
 from tests.support.processes import TIMEOUT
@@ -16,9 +17,9 @@ from tests.support.processes import TIMEOUT
 pytestmark = pytest.mark.live
 
 
-def answers(agent: Agent) -> list[str]:
+def answers(agent: Agent) -> list[str | None]:
     """The responses of the agent's event handler to a query."""
-    return [line["text"] for line in agent.api.query("q", b"", timeout=TIMEOUT) if line["type"] == "response"]
+    return [line.text for line in agent.api.query("q", b"", timeout=TIMEOUT) if isinstance(line, QueryResponse)]
 
 
 def test_a_reload_applies_what_needs_no_restart_and_names_the_rest(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -27,7 +28,7 @@ def test_a_reload_applies_what_needs_no_restart_and_names_the_rest(monkeypatch: 
     moot = {"tags": {"rack": "7", "old": "x"}, "event_handlers": ["query:q=echo one"]}
     config = {"region": "eu", "datacenter": "file", "moot": moot}
     with run_agent("--node", "flag", config=config) as agent:
-        agent.api.call("PUT", "/v1/moot/tags", body={"set": {"mine": "1"}})
+        agent.api.change_tags({"mine": "1"})
         assert answers(agent) == ["one\n"]
         assert agent.request("GET", "/v1/agent/self", {"Host": "other.example"}).status == 403
         moot = {
@@ -41,7 +42,7 @@ def test_a_reload_applies_what_needs_no_restart_and_names_the_rest(monkeypatch: 
         agent.reload({"moot": moot, **headers, **ignored})
         changed = agent.wait_for("some changes need a restart of the agent")["settings"]
         assert changed == "region, server.retry_max"
-        tags = agent.api.call("GET", "/v1/moot/tags")["tags"]
+        tags = agent.api.tags().tags
         expected = {"rack": "8", "new": "y", "from": "variable", "mine": "1", "dc": "variable", "region": "eu"}
         assert expected.items() <= tags.items()
         assert "old" not in tags
@@ -64,7 +65,7 @@ def test_a_mistake_in_the_new_configuration_keeps_the_old_one() -> None:
         ):
             assert reason in agent.reload(settings, NOT_RELOADED)["reason"]
         assert answers(agent) == ["one\n"]
-        assert agent.api.call("GET", "/v1/moot/tags")["tags"]["rack"] == "7"
+        assert agent.api.tags().tags["rack"] == "7"
         assert "Traceback" not in agent.log_text()
 
 

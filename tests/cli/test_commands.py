@@ -12,13 +12,16 @@ from typing import Any
 
 import click
 import pytest
+from msgspec import convert
 
 from moot.cli import main
 from moot.cli.console import STOP_SIGNALS, Interrupted, exit_on_signal
 from moot.cli.pool.events import event_line, reply_text
 from moot.gossip.text import join_hint
 from moot.http.client.api import ApiClient
+from moot.http.schema import Change, Clocks, Contact, Event, EventKind, QueryResponse, Suspicion, View
 from tests.cli.commands import moot
+from tests.cli.responses import member_view
 from tests.support.agents import run_agent
 from tests.support.processes import MOOT
 
@@ -192,14 +195,14 @@ TIME = "2026-11-24T00:07:26.123Z"
     ],
 )
 def test_an_event_is_a_line_without_control_characters(event: Mapping[str, Any], expected: str) -> None:
-    line = event_line({"time": TIME, **event})
+    line = event_line(convert({"id": "a.1", "time": TIME, **event}, Event))
     assert expected in line
     assert line.isprintable()
 
 
 def test_responses_are_printed_without_control_characters() -> None:
-    def text(**content: str) -> str:
-        return reply_text({"type": "response", "from": "n1", **content})
+    def text(text: str | None = None, payload: str = "") -> str:
+        return reply_text(QueryResponse(sender="n1", payload=payload, text=text))
 
     assert text(text="0.5\n") == "n1: 0.5"
     assert text(text="a\n\x1b[31mb\n") == "n1:\n  a\n  \\x1b[31mb"
@@ -207,16 +210,12 @@ def test_responses_are_printed_without_control_characters() -> None:
 
 
 def test_a_view_shows_suspicions(monkeypatch: pytest.MonkeyPatch) -> None:
-    def row(name: str, state: str, **more: object) -> dict[str, object]:
-        contact = {"tried": None, "answered": None, "reason": ""}
-        change = {"kind": "joined", "time": "2026-11-23T23:47:26.123Z"}
-        known = {"status": "alive", "incarnation": 4, "flaps": 0, "suspicion": None, "change": change}
-        links = {"udp": {"state": state, **contact}, "tcp": {"state": "unknown", **contact}}
-        return {"name": name, **known, **links, "rtt": {"measured": 0.0009, "estimated": None}, **more}
-
-    suspicion = {"accusers": ["a", "c\x1b"], "until": "2026-11-24T00:07:30.000Z"}
-    rows = [row("a", "self"), row("b", "silent"), row("c", "silent", suspicion=suspicion, change=None)]
-    answer = {"name": "a", "time": TIME, "health_score": 3, "members": rows}
+    joined = Change(kind=EventKind.JOINED, time="2026-11-23T23:47:26.123Z", accuser="")
+    silent = Contact(state="silent", tried=TIME, answered=None, reason="")
+    until = "2026-11-24T00:07:30.000Z"
+    suspicion = Suspicion(accusers=["a", "c\x1b"], confirmations=1, confirmations_wanted=2, since=TIME, until=until)
+    rows = [member_view("a"), member_view("b", udp=silent, change=joined), member_view("c", suspicion=suspicion)]
+    answer = View(name="a", time=TIME, health_score=3, clocks=Clocks(member=1, event=1, query=1), members=rows)
     monkeypatch.setattr(ApiClient, "view", lambda _: answer)
     monkeypatch.setattr(ApiClient, "request", lambda *_: b'{"openapi": "3.1.0"}')  # the agent is moot
     caption, _, _, second, third, suspected = moot("view", "--address", "x").stdout.splitlines()

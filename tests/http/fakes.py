@@ -25,6 +25,7 @@ from moot.gossip.wire.keyring import Keyring
 from moot.http.agent import ApiSettings, Identity
 from moot.http.event_ring import EventRing
 from moot.http.handlers.event_stream import LEVELS
+from moot.http.schema import AgentState, EventDetails, EventKind, EventMember
 from moot.http.server import HttpCounters
 
 VERSIONS = bytes((1, 5, 2, 2, 5, 4))
@@ -53,6 +54,11 @@ def fake_member(
     return SerfMember(Member(name, Address.parse(ip, port), 1, lower, meta, VERSIONS), status)
 
 
+def member_event(kind: str, name: str, **more: Any) -> EventDetails:
+    member = EventMember(name=name, address="127.0.0.3:4648", status="alive", incarnation=1)
+    return EventDetails(kind=EventKind(kind), member=member, **more)
+
+
 def text_of(key: bytes) -> str:
     """A key in base64."""
     return b64encode(key).decode()
@@ -66,7 +72,7 @@ class FakeNode:
         self.members_version = 0
         self.members_calls = 0
         self.calls: list[tuple[object, ...]] = []
-        self.refusal = ""
+        self.refusal: CommandError | None = None
         """If set, all commands fail with this error."""
         self.answers: Answers
         """The replies to the next query."""
@@ -102,7 +108,7 @@ class FakeNode:
     def _record(self, *call: object) -> None:
         self.calls.append(call)
         if self.refusal:
-            raise CommandError(self.refusal)
+            raise self.refusal
 
     async def join(self, addresses: Sequence[str]) -> list[JoinOutcome]:
         self._record("join", *addresses)
@@ -171,7 +177,7 @@ class FakeApiAgent:
 
     def add_event(self, kind: str, name: str = "s2.global", **more: Any) -> None:
         """Add an event about a member."""
-        self.pool.events.add(kind, name, member={"name": name}, **more)
+        self.pool.events.add(member_event(kind, name, **more))
 
     def stats(self) -> dict[str, dict[str, str]]:
         return {}
@@ -179,8 +185,20 @@ class FakeApiAgent:
     def nomad_config(self) -> dict[str, object]:
         return {}
 
-    def summary(self) -> dict[str, object]:
-        return {}
+    def summary(self) -> AgentState:
+        return AgentState(
+            version="0.1.0",
+            pid=1,
+            uptime=1.0,
+            profile="lan",
+            label="",
+            encrypted=True,
+            gossip_address="127.0.0.2:4648",
+            http_addresses=[],
+            lost_address="",
+            join_errors={},
+            counters={},
+        )
 
     async def leave(self) -> None:
         self.has_left = True

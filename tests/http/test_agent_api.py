@@ -10,10 +10,11 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from moot.gossip.counters import Durations
+from moot.gossip.errors import CommandError
 from moot.gossip.serf.members import MemberStatus
 from moot.http.agent import ApiSettings
-from moot.http.handlers.agent_api import MembersResponse
 from moot.http.handlers.metrics import COUNTERS
+from moot.http.schema.nomad import MembersResponse
 from tests.http.fakes import FakeApiAgent, dev_agent, fake_member, identity, server_tags, three_servers
 from tests.http.servers import RunningServer, serving_api
 
@@ -36,7 +37,7 @@ async def test_names_may_have_any_bytes_and_errors_of_the_node_are_returned(
 ) -> None:
     await live.request("PUT", "/v1/agent/force-leave?node=a%20b+c%E9.global&prune=T")
     assert agent.fake.calls == [("force_leave", "a b c\udce9.global", True)]
-    agent.fake.refusal = "timed out"
+    agent.fake.refusal = CommandError("timed out")
     response = await live.request("PUT", "/v1/agent/force-leave?node=x")
     assert (response.status, response.text) == (500, "timed out")
     response = await live.request("PUT", "/v1/agent/join?address=x")

@@ -1,13 +1,14 @@
 """ApiClient with a real server, and with services that are not agents."""
 
 import itertools
+import re
 from collections.abc import Callable
 from typing import TypeVar
 
 import pytest
 import trio
 
-from moot.http.client.api import ApiClient, ApiError, Unreachable
+from moot.http.client.api import ApiClient, ApiError, EventFollower, Unreachable
 from moot.http.messages import Request, Response
 from tests.http.fakes import FakeApiAgent, three_servers
 from tests.http.servers import RunningServer, serving, serving_api
@@ -32,9 +33,9 @@ async def test_names_arrive_unchanged(agent: FakeApiAgent, live: RunningServer) 
 async def test_an_agent_describes_itself_and_leaves(agent: FakeApiAgent, live: RunningServer) -> None:
     assert (await in_thread(live, ApiClient.self_))["member"]["Name"] == "s1.global"
     summary = await in_thread(live, ApiClient.agent)
-    assert [summary[key] for key in ("name", "gossip_name", "pool")] == ["s1", "s1.global", "nomad"]
-    assert summary["members"] == {"alive": 3}
-    assert summary["http"]["requests"] == 2
+    assert (summary.name, summary.gossip_name, summary.pool) == ("s1", "s1.global", "nomad")
+    assert summary.members == {"alive": 3}
+    assert summary.http["requests"] == 2
     await in_thread(live, ApiClient.leave)
     assert agent.has_left
     assert (await live.request("PUT", "/v1/moot/leave")).json() == {"gossip_name": "s1.global"}
@@ -147,3 +148,28 @@ def test_a_malformed_log_is_an_error(body: bytes) -> None:
 def test_a_response_must_be_a_json_object(body: bytes) -> None:
     with answering(OK + body) as (address, _), pytest.raises(ApiError, match="does not speak the agent's API"):
         ApiClient(address).members()
+
+
+@pytest.mark.parametrize(
+    ("call", "body", "problem"),
+    [
+        (
+            ApiClient.tags,
+            b'{"name": "a", "tags": {"rack": 7}}',
+            "/v1/moot/tags is invalid (Expected `str`, got `int`",
+        ),
+        (ApiClient.view, b"{}", "/v1/moot/view is invalid (Object missing required field `name`)"),
+        (ApiClient.agent, b'{"version": "\xff"}', "/v1/moot/agent is invalid"),
+        (ApiClient.keys, b'{"": ' + b"[" * 99_999, "/v1/moot/keys is invalid"),
+        (ApiClient.members, b'{"Members": []}', "the response is not a member list"),
+        (lambda api: api.join(["a"]), b'{"error": ""}', "missing required field `num_joined`"),
+        (lambda api: list(api.query("q")), b'{"type": "ack"}\n', "missing required field `from`"),
+        (lambda api: list(EventFollower(api)), b"data: [\n", "/v1/moot/events is invalid"),
+    ],
+    ids=["tags", "view", "agent", "keys", "members", "join", "query", "events"],
+)
+def test_a_response_of_the_wrong_shape_is_an_error_that_says_what_is_wrong(
+    call: Callable[[ApiClient], object], body: bytes, problem: str
+) -> None:
+    with answering(OK + body) as (address, _), pytest.raises(ApiError, match=re.escape(problem)):
+        call(ApiClient(address))

@@ -18,10 +18,11 @@ from moot.gossip.wire.packet import PacketCodec
 from moot.http.event_ring import EventRing
 from moot.http.handlers import event_stream
 from moot.http.handlers.event_stream import LOG_FRAME, LogTail, pieces
-from moot.http.handlers.moot_api import MootApi
+from moot.http.handlers.view import ViewApi
 from moot.http.messages import Request
+from moot.http.schema import EventDetails, EventKind
 from moot.http.server import Limits
-from tests.http.fakes import NODE_ID, RUN, FakeApiAgent, identity, three_servers
+from tests.http.fakes import NODE_ID, RUN, FakeApiAgent, identity, member_event, three_servers
 from tests.http.servers import RunningServer, serving_api
 from tests.support.pool import PATIENCE, open_pool, settings_of, until
 
@@ -50,20 +51,21 @@ async def past(live: RunningServer, query: str, last: str = "") -> list[str]:
 
 def test_an_event_has_only_the_facts_that_are_known() -> None:
     ring = EventRing("aa")
-    ring.add("suspected", "b\udcff", member={"name": "b\udcff"}, accuser="", flaps=0)
+    ring.add(member_event("suspected", "b\udcff", accuser="", flaps=0))
     (event,) = ring.after(0, 10)
     data = json.loads(event.data)
     assert data.pop("time").endswith("Z")
-    assert data == {"id": "aa.1", "kind": "suspected", "member": {"name": "b\ufffd"}}
+    member = {"name": "b\ufffd", "address": "127.0.0.3:4648", "status": "alive", "incarnation": 1}
+    assert data == {"id": "aa.1", "kind": "suspected", "member": member}
 
 
 def test_the_ring_is_limited_in_events_and_bytes() -> None:
-    ring = EventRing("aa", events_max=10, bytes_max=1000)
+    ring = EventRing("aa", events_max=10, bytes_max=2000)
     for _ in range(25):
-        ring.add("joined", "a")
+        ring.add(member_event("joined", "a"))
     assert (ring.first, ring.last) == (16, 25)
     assert [event.number for event in ring.after(0, 3)] == [16, 17, 18]
-    ring.add("user-event", "", payload="x" * 1000)
+    ring.add(EventDetails(kind=EventKind.USER_EVENT, payload="x" * 2000))
     assert (ring.first, ring.last, ring.size) == (27, 26, 0)
 
 
@@ -117,7 +119,7 @@ async def test_filtered_out_events_do_not_delay_heartbeats(nursery: trio.Nursery
     ring, sent = EventRing(RUN), trio.testing.MemorySendStream()
     nursery.start_soon(event_stream.write_events, ring, 0, lambda event: False, True, sent.send_all)
     for _ in range(25):
-        ring.add("joined", "a")
+        ring.add(member_event("joined", "a"))
         await trio.sleep(1)
     assert sent.get_data_nowait().count(b": still here") == 2
 
@@ -158,7 +160,7 @@ async def test_a_client_that_does_not_read_is_disconnected_and_delays_no_others(
             await slow.until(lambda response: response.body != b"")
             while len(live.server.streams) == 2:
                 for _ in range(50):
-                    agent.pool.events.add("user-event", "", payload="x" * 8000)
+                    agent.pool.events.add(EventDetails(kind=EventKind.USER_EVENT, payload="x" * 8000))
                 await trio.sleep(0.01)
             agent.add_event("failed")
             await fast.until(lambda response: b'"failed"' in response.body)
@@ -266,7 +268,7 @@ class Observer:
         agent = FakeApiAgent(identity(name, pool="serf"))
         agent.node = self.node
         agent.pool.changes = EventRecorder(self.node, self.ring).changes
-        self._api = MootApi(agent)
+        self._api = ViewApi(agent)
 
     def events(self, *kinds: str) -> list[dict[str, Any]]:
         """The events of these kinds so far."""

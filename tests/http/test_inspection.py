@@ -10,6 +10,7 @@ import trio
 from moot.http.client.api import ApiClient, ApiError, NotAnAgent
 from moot.http.client.environment import with_standard_port
 from moot.http.client.inspection import MemberList, identify, member_list
+from moot.http.client.nomad import Member
 from moot.http.messages import Request, Response
 from tests.http.servers import serving
 
@@ -72,7 +73,9 @@ async def test_a_server_that_is_not_an_agent_receives_no_token(bodies: Mapping[s
     assert api.tokens == set()
 
 
-@pytest.mark.parametrize("members", [None, [{"Name": "a"}], ["a"]])
+@pytest.mark.parametrize(
+    "members", [None, [{"Name": "a"}], ["a"], [ROW | {"Status": 1}], [ROW | {"Status": "alive", "Tags": {"a": 1}}]]
+)
 async def test_an_invalid_member_list_is_an_error(members: object) -> None:
     listed = {"ServerName": "a", "ServerRegion": "global", "ServerDC": "dc1", "Members": members}
     with pytest.RaisesGroup(NotAnAgent, allow_unwrapped=True):
@@ -98,4 +101,5 @@ def test_a_client_for_another_product_sends_only_get_requests() -> None:
 
 
 def test_the_observer_is_named_with_its_region_even_if_another_region_has_the_same_node() -> None:
-    assert MemberList("a", "us", "dc1", [{"Name": "a.eu"}, {"Name": "a.us"}]).observer == "a.us"
+    members = [Member(Name=name, Addr="127.0.0.1", Port=1, Status="alive", Tags={}) for name in ("a.eu", "a.us")]
+    assert MemberList("a", "us", "dc1", members).observer == "a.us"

@@ -8,6 +8,7 @@ from unittest.mock import ANY, AsyncMock
 import pytest
 import trio
 
+from moot.gossip.errors import CommandError, MessageTooLarge
 from moot.gossip.net.event_feed import Answers, Reply
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.events import QueryAcked, QueryAnswered, QueryDone
@@ -62,7 +63,7 @@ async def test_events_have_payloads_as_base64_or_text(agent: FakeApiAgent, live:
 async def test_wrong_events_and_queries_are_rejected(
     agent: FakeApiAgent, live: RunningServer, body: dict[str, object], text: str
 ) -> None:
-    agent.fake.refusal = "it exceeds 512 bytes"
+    agent.fake.refusal = MessageTooLarge("it exceeds 512 bytes")
     for path in ("event", "query") if "tags" not in body else ("query",):
         status, error = await put(live, path, body)
         assert (status, error[: len(text)]) == (400, text)
@@ -171,7 +172,7 @@ async def test_a_force_leave_says_why_nothing_changed(
     name: str, before: str, after: str, done: bool, note: str
 ) -> None:
     agent = three_servers(MemberStatus.LEFT)
-    agent.fake.refusal = "timed out"
+    agent.fake.refusal = CommandError("timed out")
     async with serving_api(agent) as live:
         (result,) = (await live.request("POST", f"/v1/moot/force-leave?name={name}")).json()["results"]
     assert (result["before"], result["after"], result["done"]) == (before, after, done)

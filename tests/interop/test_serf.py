@@ -39,10 +39,10 @@ def test_http_lists_real_agents_and_explains_why_a_member_stays_or_fails(pool: S
     for member in moot_agent.api.members()["Members"]:
         assert f"{member['Addr']}:{member['Port']}" == pool.agents[member["Name"]].address
         assert (member["Status"], member["Tags"]) == ("alive", {"rack": "7"})
-        assert tuple(member[key] for key in versions) == (1, 5, 2, 2, 5, 5)
+        assert tuple(member.get(key) for key in versions) == (1, 5, 2, 2, 5, 5)
     until(lambda: moot("why", "--address", moot_agent.api.url).returncode == 0, "all answer")
-    (result,) = moot_agent.api.call("PUT", "/v1/moot/force-leave", {"name": ["s0"]})["results"]
-    assert (result["before"], result["after"], result["done"]) == ("alive", "alive", False)
+    (result,) = moot_agent.api.force_leave_each(["s0"]).results
+    assert (result.before, result.after, result.done) == ("alive", "alive", False)
 
     def is_refuted() -> bool:
         serf_agent.output("force-leave", "m1")

@@ -32,7 +32,7 @@ def test_an_agent_joins_only_consuls_lan_pool_and_leaves_crashes_to_probes() -> 
                 assert "the name c1 belongs to a Consul agent" in ask(namesake, "join", lan, code=1)
             server.kill()  # now the agent has to find the crash by itself
             agent.wait_for_status("c1", "failed")
-            counters = agent.api.agent()["counters"]
+            counters = agent.api.agent().counters
             assert counters["unsent.ECONNREFUSED"] > 0
             assert (counters["refusals"], counters["crashes_proven"]) == (0, 0)
 
@@ -58,4 +58,4 @@ def test_alertmanagers_still_join_each_other_after_moot_has_tried() -> None:
             third = site.alertmanager(3, seed)
             expected = {f"{peer.host}:9094" for peer in (first, second, third)}
             until(lambda: all(peers_of(peer) == expected for peer in (first, second, third)), "one cluster")
-            assert agent.api.agent()["counters"]["packets_out"] == 0
+            assert agent.api.agent().counters["packets_out"] == 0

@@ -94,9 +94,9 @@ def test_a_flood_reaches_members_until_it_is_ended(mixed: Cluster) -> None:
 def test_a_flood_carries_the_label_of_its_victim(label: str, effective: str) -> None:
     with run_cluster(size=1, label=label) as cluster:
         api = ApiClient(cluster.status().agents[0].url)
-        assert api.agent()["label"] == effective
+        assert api.agent().label == effective
         cluster.do("flood 1")
-        until(lambda: api.agent()["counters"]["refutations"] > 0, "a forged message that the agent reads")
+        until(lambda: api.agent().counters["refutations"] > 0, "a forged message that the agent reads")
 
 
 def test_random_faults_are_undone_at_the_end_and_on_ctrl_c(mixed: Cluster) -> None:

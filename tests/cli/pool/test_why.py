@@ -1,24 +1,25 @@
 """The rules of `moot why`: facts about a pool, and the problems that they indicate."""
 
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import Any, Literal
 
 import pytest
 
 from moot.cli.pool.diagnoses import PORT_ANSWERS, Facts, Problem, find_problems
+from moot.http.client.nomad import Member
+from moot.http.schema import Contact, Event, EventKind, MemberView
 from moot.http.situations import DESCRIPTIONS, Situation
+from tests.cli.responses import TIME, event, member_view
 
 HOSTS = {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3", "d": "10.0.0.4"}
-NO_ANSWER = {"state": "silent", "answered": None}
-ANSWER = {"state": "answers", "answered": "2026-11-24T00:07:26.123Z"}
+NO_ANSWER = Contact(state="silent", tried=TIME, answered=None, reason="")
+ANSWER = Contact(state="answers", tried=TIME, answered=TIME, reason="")
 
 
-def facts(
-    events: Sequence[Mapping[str, Any]] = (), hosts: Mapping[str, str] = HOSTS, ids: str = "1234", **more: Any
-) -> Facts:
+def facts(events: Sequence[Event] = (), hosts: Mapping[str, str] = HOSTS, ids: str = "1234", **more: Any) -> Facts:
     """The view of `a`. Keywords can be the names of members, with their statuses."""
     members = {
-        name: {"Name": name, "Addr": host, "Port": 4648, "Status": more.pop(name, "alive"), "Tags": {"id": node_id}}
+        name: Member(Name=name, Addr=host, Port=4648, Status=more.pop(name, "alive"), Tags={"id": node_id})
         for (name, host), node_id in zip(hosts.items(), ids, strict=False)
     }
     return Facts(observer="a", members=members, events=events, **more)
@@ -32,21 +33,20 @@ def consul_servers(**more: Any) -> Facts:
     return known
 
 
-def event(kind: str, name: str, accuser: str = "") -> dict[str, Any]:
-    return {"kind": kind, "member": {"name": name}, "accuser": accuser}
+def refused(host: str, mismatch: Literal["key", "label"]) -> Event:
+    return Event(id="a.1", time=TIME, kind=EventKind.REFUSED, name=host, reason="refused", mismatch=mismatch)
 
 
-def refused(host: str, reason: str) -> dict[str, Any]:
-    return {"kind": "refused", "name": host, "reason": reason}
+def view(name: str, udp: Contact, tcp: Contact) -> dict[str, MemberView]:
+    return {name: member_view(name, udp=udp, tcp=tcp)}
 
 
-def view(name: str, udp: Mapping[str, Any], tcp: Mapping[str, Any]) -> dict[str, Any]:
-    return {name: {"address": f"{HOSTS[name]}:4648", "udp": udp, "tcp": tcp}}
-
-
-def refuted(name: str, *accusers: str) -> list[dict[str, Any]]:
+def refuted(name: str, *accusers: str) -> list[Event]:
     """Suspicions of a member, each of which it refutes."""
-    return [entry for accuser in accusers for entry in (event("suspected", name, accuser), event("refuted", name))]
+    events = []
+    for accuser in accusers:
+        events += [event("suspected", name, accuser=accuser), event("refuted", name)]
+    return events
 
 
 CASES: dict[str, tuple[Facts, list[tuple[str, str, str]]]] = {
@@ -86,7 +86,7 @@ CASES: dict[str, tuple[Facts, list[tuple[str, str, str]]]] = {
     "no answers at all": (facts(unanswered=["b", "c", "d"]), [("unheard", "a", "")]),
     "the observer misses its own answer, too": (facts(ids="12", unanswered=["a", "b"]), [("unheard", "a", "")]),
     "a newcomer with a wrong key": (
-        facts([refused("x", "no key")], ids="1", join_errors={"x": "no key"}),
+        facts([refused("x", "key")], ids="1", join_errors={"x": "no key"}),
         [("alone", "a", "moot join ADDRESS")],
     ),
     "some answers are missing": (
@@ -100,20 +100,20 @@ CASES: dict[str, tuple[Facts, list[tuple[str, str, str]]]] = {
     "an address of the machine itself": (facts(hosts={**HOSTS, "b": "127.0.0.1"}), [("address", "b", "")]),
     "two agents with one id": (facts(ids="1223"), [("id", "b c", "")]),
     "two agents with one name": (
-        facts([{**event("conflict", "b"), "other": "10.0.0.9:4648"}]),
+        facts([event("conflict", "b", other="10.0.0.9:4648")]),
         [("name", "b", "")],
     ),
-    "a conflict that ended when the name moved": (facts([{**event("conflict", "b"), "other": "10.0.0.2:4648"}]), []),
+    "a conflict that ended when the name moved": (facts([event("conflict", "b", other="10.0.0.2:4648")]), []),
     "the host has lost the agent's address": (
         facts(unanswered=["b", "c", "d"], lost_address="10.0.0.1"),
         [("lost", "a", "")],
     ),
-    "another label": (facts([refused(HOSTS["d"], "wrong label")], d="failed"), [("label", "d", "moot info")]),
+    "another label": (facts([refused(HOSTS["d"], "label")], d="failed"), [("label", "d", "moot info")]),
     "strangers, which must not be given the label or the key": (
-        facts([refused("10.0.0.9", "wrong label"), refused("10.0.0.8", "no key")]),
+        facts([refused("10.0.0.9", "label"), refused("10.0.0.8", "key")]),
         [("stranger", "10.0.0.9", ""), ("stranger", "10.0.0.8", "")],
     ),
-    "another key": (facts([refused(HOSTS["d"], "no key")], d="failed"), [("key", "d", "moot keys list --show")]),
+    "another key": (facts([refused(HOSTS["d"], "key")], d="failed"), [("key", "d", "moot keys list --show")]),
     "one accuses others": (
         facts([*refuted("b", *"dddd"), *refuted("c", "d")]),
         [("accusing", "d", "moot why --address 10.0.0.4")],

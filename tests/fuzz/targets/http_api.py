@@ -100,7 +100,7 @@ def _recorded_requests() -> Iterator[bytes]:
 def _other_requests() -> Iterator[bytes]:
     """A request for each parameter and each header that the server knows."""
     for route in build_app(dev_agent()).routes.values():
-        for parameter in route.parameters.split():
+        for parameter in route.parameters:
             yield _request(min(route.methods), f"{route.path}?{parameter}=1&pretty")
     for name, value in HEADERS.items():
         yield _request("GET", "/v1/moot/events", headers={name: value})

@@ -6,10 +6,12 @@ from pathlib import Path
 import pytest
 
 from moot.cli.pool.diagnoses import PORT_ANSWERS, Facts, find_problems
+from moot.http.client.nomad import Member
 from moot.http.situations import DESCRIPTIONS, Situation
 from moot.lab.model.history import Command, FaultBegan, Life, Record, Refuted, Seen
 from moot.lab.page.report import write_report
 from moot.lab.runs import library, simulation
+from tests.cli.responses import event
 from tests.lab.page.pages import ERROR_EVENTS, recorded, shows, text, until
 from tests.support.chromium import Chromium
 from tests.support.runs import crash, fault, history, saw
@@ -124,13 +126,16 @@ def facts_of(records: Sequence[Record]) -> Facts:
             case Life(agent=name, what="killed"):
                 killed.add(name)
             case Seen(subject=name, status="suspect", accuser=accuser):
-                events.append({"kind": "suspected", "member": {"name": name}, "accuser": accuser})
+                events.append(event("suspected", name, accuser=accuser))
             case Seen(subject=name, status=status, before=before):
                 statuses[name] = status
-                events.append({"kind": "staying" if before == "leaving" else status, "member": {"name": name}})
+                if before == "leaving":
+                    events.append(event("staying", name))
             case Refuted(agent=name, accuser=accuser):
-                events.append({"kind": "refuted", "member": {"name": name}, "accuser": accuser})
-    members = {name: {"Addr": name, "Port": 1, "Status": status, "Tags": {}} for name, status in statuses.items()}
+                events.append(event("refuted", name, accuser=accuser))
+    members = {
+        name: Member(Name=name, Addr=name, Port=1, Status=status, Tags={}) for name, status in statuses.items()
+    }
     ports = {name: "" if name in killed else PORT_ANSWERS for name, status in statuses.items() if status != "alive"}
     return Facts(observer="b", members=members, ports=ports, events=events)
 

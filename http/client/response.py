@@ -1,0 +1,109 @@
+"""Reads an HTTP response from a blocking socket, and describes why a connection failed."""
+
+import re
+import socket
+
+import httptools
+
+READ_SIZE = 65_536
+HEAD_MAX = 262_144
+"""Maximum size of a response's headers, in bytes."""
+NO_RESPONSE = "connection closed without a response"
+NOT_HTTP = "the response is not HTTP"
+TIMED_OUT = "timed out"
+INCOMPLETE = "the response is incomplete"
+TLS_HINTS = {
+    "CERTIFICATE_REQUIRED|HANDSHAKE_FAIL": "it requires a client certificate: {0}_CLIENT_CERT and {0}_CLIENT_KEY",
+    "UNKNOWN_CA|CERTIFICATE_|BAD_CERTIFICATE|DECRYPT_ERROR": "it rejected the client certificate; check"
+    " {0}_CLIENT_CERT and {0}_CLIENT_KEY",
+    "WRONG_VERSION|RECORD_LAYER|HTTP_REQUEST": "it does not speak TLS: use http:// (the default port is 4646)",
+}
+"""Advice after a failed handshake, keyed by a regular expression for OpenSSL's reason code. `{0}` is a prefix."""
+
+
+class ClientResponse:
+    """The response to one request. httptools calls the `on_...` methods while it parses. Raises OSError."""
+
+    def __init__(self, connection: socket.socket, request: bytes) -> None:
+        self.phrase = ""
+        self._socket = connection
+        self._parser = httptools.HttpResponseParser(self)
+        self._body = bytearray()
+        self._received = 0
+        self._has_headers = False
+        self._is_complete = False
+        self._ends_with_connection = True
+        connection.sendall(request)
+        while not self._has_headers:
+            self._receive()
+        self.status = self._parser.get_status_code()
+
+    def read(self, end: bytes = b"") -> bytes:
+        """Read the body up to and including the byte `end`, or all of it if `end` is omitted."""
+        searched = 0
+        while not self._is_complete and (not end or self._body.find(end, searched) < 0):
+            searched = len(self._body)
+            self._receive()
+        found = self._body.find(end) if end else -1
+        size = len(self._body) if found < 0 else found + 1
+        part = bytes(self._body[:size])
+        del self._body[:size]
+        return part
+
+    def _receive(self) -> None:
+        data = self._socket.recv(READ_SIZE)
+        if not data:
+            if not (self._has_headers and self._ends_with_connection):
+                raise ConnectionError(INCOMPLETE if self._received else NO_RESPONSE)
+            self._is_complete = True
+            return
+        self._received += len(data)
+        try:
+            self._parser.feed_data(data)
+        except httptools.HttpParserError:
+            raise ConnectionError(NOT_HTTP) from None
+        if self._received > HEAD_MAX and not self._has_headers:
+            raise ConnectionError(NOT_HTTP)
+
+    def on_status(self, phrase: bytes) -> None:
+        self.phrase += phrase.decode("latin-1")
+
+    def on_header(self, name: bytes, _value: bytes) -> None:
+        if name.lower() in (b"content-length", b"transfer-encoding"):
+            self._ends_with_connection = False
+
+    def on_headers_complete(self) -> None:
+        self._has_headers = True
+
+    def on_body(self, body: bytes) -> None:
+        self._body += body
+
+    def on_message_complete(self) -> None:
+        self._is_complete = True
+
+
+def explain_failure(error: OSError, prefix: str) -> str:
+    """The reason for a failed request. For TLS errors it names the variables to set, which begin with `prefix`."""
+    match error:
+        case TimeoutError():
+            return TIMED_OUT
+        case socket.gaierror():
+            return "the host name is unknown"
+        case ConnectionResetError():
+            return NO_RESPONSE
+    if message := getattr(error, "verify_message", ""):
+        is_name_mismatch = "mismatch" in message
+        hint = "TLS_SERVER_NAME sets the expected name" if is_name_mismatch else "CACERT sets the CA file"
+        return f"its certificate is not trusted: {message.rstrip('.')}; {prefix}_{hint}"
+    if reason := getattr(error, "reason", ""):
+        hints = (hint.format(prefix) for expression, hint in TLS_HINTS.items() if re.search(expression, reason))
+        return next(hints, f"TLS failed: {reason_of(error)}")
+    return reason_of(error)
+
+
+def reason_of(error: OSError) -> str:
+    """A short description of an OS or TLS error, in lower case."""
+    if reason := getattr(error, "reason", ""):  # set on `ssl.SSLError`
+        return str(reason).lower().replace("_", " ")
+    text = error.strerror or str(error)
+    return text[:1].lower() + text[1:]
