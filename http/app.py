@@ -179,7 +179,9 @@ def check_token(token: str, sent: str) -> None:
 
 def check_query(query: Parameters) -> None:
     """Check the parameters that Nomad's clients add to reads. Only `stale` has an effect. Raises HttpError."""
-    wait, index, per_page = query.first("wait"), query.first("index"), query.first("per_page")
+    wait = query.first("wait")
+    index = query.first("index")
+    per_page = query.first("per_page")
     if query.first("stale") not in TRUE | FALSE | {""}:
         raise HttpError(400, "Expect `true` or `false` for `stale` query string parameter")
     if wait:

@@ -223,8 +223,10 @@ class HttpConnection:
                 if self._server.tls is not None and not await self._start_tls(self._server.tls):
                     return
                 try:
-                    while (request := await self._next_request()) is not None and await self._serve(request):
-                        pass
+                    while (request := await self._next_request()) is not None:
+                        stays_open = await self._serve(request)
+                        if not stays_open:
+                            break
                 except HttpError as error:
                     await self._reject(error)
             if self.scope.cancelled_caught and trio.current_time() >= self.scope.deadline and self.phase != "idle":
@@ -260,14 +262,16 @@ class HttpConnection:
             else:
                 await self._linger()  # so that the client receives the alert
         else:
-            self._stream, self._secure = stream, True
+            self._stream = stream
+            self._secure = True
         return self._secure
 
     # ---- receiving
 
     def _enter(self, phase: Phase, timeout: float = math.inf) -> None:
         """Enter a phase and set its deadline. Reusing one cancel scope saves a fifth of the CPU time."""
-        self.phase, self.since = phase, trio.current_time()
+        self.phase = phase
+        self.since = trio.current_time()
         self.scope.deadline = self.since + timeout
 
     async def _next_request(self) -> Request | None:
@@ -379,7 +383,8 @@ class HttpConnection:
                     coding = b"Transfer-Encoding: chunked\r\n" if chunked else b""
                     await self._write(head_of(response) + coding + b"Connection: close\r\n\r\n")
                     await stream.write(send)
-                    await self._write(b"0\r\n\r\n" if chunked else b"")
+                    if chunked:
+                        await self._write(b"0\r\n\r\n")
             except Exception as error:  # a bug in the stream's writer
                 self._server.report_fault(context, error)
             finally:

@@ -132,6 +132,6 @@ DESCRIPTIONS: Final[Mapping[Situation, Description]] = {
 
 
 def explain(situation: Situation) -> str:
-    """Describe a problem and its remedy, in words that follow "NAME is"."""
+    """Describe a problem and its remedy. The text follows "NAME is"."""
     description = DESCRIPTIONS[situation]
     return f"{description.state}. {description.advice}"

@@ -261,8 +261,8 @@ class Rotation:
                 return
         if operation == "install" and not any(self.id in member.keys for member in members):
             self.id = ""
-        reasons = "; ".join([*problems, *(f"{name}: {reason}" for name, reason in change.failed.items())])
-        raise KeyChangeFailed(f"stopped at {operation}: {reasons}", self.recovery_hints())
+        problems += [f"{name}: {reason}" for name, reason in change.failed.items()]
+        raise KeyChangeFailed(f"stopped at {operation}: {'; '.join(problems)}", self.recovery_hints())
 
     def _problems(self, members: Sequence[KeyHolder], problem: Callable[[KeyHolder], str]) -> list[str]:
         """The members that prevent the next step, with the reasons."""

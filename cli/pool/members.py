@@ -76,11 +76,13 @@ def members(
     columns = {} if detailed else _tag_columns(listed.members)
     rows = []
     for member in matches:
-        details = [tag_text(member["Tags"])]
         if columns:  # Consul's build is VERSION:REVISION, even without a revision
             details = [member["Tags"].get(key, "").removesuffix(":") for key in columns.values()]
+        else:
+            details = [tag_text(member["Tags"])]
         rows.append([member["Name"], address_of(member), member["Status"], *details])
-    print_table(["Name", "Address", "Status", *(columns or ["Tags"])], rows)
+    titles = list(columns) if columns else ["Tags"]
+    print_table(["Name", "Address", "Status", *titles], rows)
 
 
 def _tag_columns(members: Sequence[Member]) -> Mapping[str, str]:

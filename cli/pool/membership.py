@@ -1,4 +1,4 @@
-"""Commands that change who is in the pool: `moot join`, `leave` and `force-leave`."""
+"""Commands that change the membership: `moot join`, `leave` and `force-leave`."""
 
 from collections.abc import Sequence
 

@@ -366,8 +366,10 @@ class ApiClient:
                         raise self._error(response)
                     yield response
         except OSError as error:
-            failure = Untrusted if hasattr(error, "verify_message") else Unreachable  # avoids importing `ssl`
-            raise failure(self.url, explain_failure(error, VARIABLE_PREFIXES[self.product])) from error
+            reason = explain_failure(error, VARIABLE_PREFIXES[self.product])
+            if hasattr(error, "verify_message"):  # ssl.SSLCertVerificationError, without importing `ssl`
+                raise Untrusted(self.url, reason) from error
+            raise Unreachable(self.url, reason) from error
 
     def _error(self, response: ClientResponse) -> ApiError:
         status = response.status

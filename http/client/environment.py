@@ -66,7 +66,8 @@ def with_standard_port(address: str) -> str:
     if found is None:
         return address
     scheme, host, path = found.groups("")
-    return f"{scheme}://{host}:{443 if scheme == 'https' else 80}{path}"
+    port = 443 if scheme == "https" else 80
+    return f"{scheme}://{host}:{port}{path}"
 
 
 def _token(variables: Mapping[str, str], product: Product) -> str:
@@ -87,14 +88,16 @@ def _tls_context(variables: Mapping[str, str], product: Product) -> "ssl.SSLCont
             context.load_verify_locations(path)
     elif path := variables.get(f"{prefix}_CAPATH"):
         with _file_errors(f"{prefix}_CAPATH", path), os.scandir(path) as entries:
-            for entry in filter(os.DirEntry.is_file, entries):
-                context.load_verify_locations(entry.path)
+            for entry in entries:
+                if entry.is_file():
+                    context.load_verify_locations(entry.path)
     else:
         context.load_default_certs()
     if _skips_verification(variables, product):
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE
-    certificate, key = variables.get(f"{prefix}_CLIENT_CERT"), variables.get(f"{prefix}_CLIENT_KEY")
+    certificate = variables.get(f"{prefix}_CLIENT_CERT")
+    key = variables.get(f"{prefix}_CLIENT_KEY")
     both = f"{prefix}_CLIENT_CERT and {prefix}_CLIENT_KEY"
     if certificate and key:
         with _file_errors(both, f"{certificate} and {key}"):

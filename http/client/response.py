@@ -12,6 +12,8 @@ NO_RESPONSE = "connection closed without a response"
 NOT_HTTP = "the response is not HTTP"
 TIMED_OUT = "timed out"
 INCOMPLETE = "the response is incomplete"
+NAME_MISMATCHES = (62, 64)
+"""OpenSSL's X509_V_ERR_HOSTNAME_MISMATCH and X509_V_ERR_IP_ADDRESS_MISMATCH."""
 TLS_HINTS = {
     "CERTIFICATE_REQUIRED|HANDSHAKE_FAIL": "it requires a client certificate: {0}_CLIENT_CERT and {0}_CLIENT_KEY",
     "UNKNOWN_CA|CERTIFICATE_|BAD_CERTIFICATE|DECRYPT_ERROR": "it rejected the client certificate; check"
@@ -92,7 +94,7 @@ def explain_failure(error: OSError, prefix: str) -> str:
         case ConnectionResetError():
             return NO_RESPONSE
     if message := getattr(error, "verify_message", ""):
-        is_name_mismatch = "mismatch" in message
+        is_name_mismatch = getattr(error, "verify_code", 0) in NAME_MISMATCHES
         hint = "TLS_SERVER_NAME sets the expected name" if is_name_mismatch else "CACERT sets the CA file"
         return f"its certificate is not trusted: {message.rstrip('.')}; {prefix}_{hint}"
     if reason := getattr(error, "reason", ""):

@@ -144,7 +144,8 @@ def server_of(member: SerfMember, identity: Identity) -> RegionServer | None:
     if identity.pool == "nomad" and not is_nomad_server(tags):
         return None
     port = tags.get("port", "")
-    rpc_address = Address(address.ip, int(port) if re.fullmatch("[+-]?[0-9]+", port) else address.port)
+    rpc_port = int(port) if re.fullmatch("[+-]?[0-9]+", port) else address.port
+    rpc_address = Address(address.ip, rpc_port)
     region = tags.get("region", identity.region)
     return RegionServer(member.name, region, str(rpc_address), member.status, "bootstrap" in tags)
 

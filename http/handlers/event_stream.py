@@ -5,6 +5,7 @@ log stream has its own bounded buffer. A client that falls too far behind is not
 """
 
 import json
+import math
 import re
 import time
 from base64 import b64encode
@@ -121,8 +122,9 @@ def position_of(request: Request, ring: EventRing) -> int | None:
     if seen == "start":
         return 0
     run, _, number = seen.partition(".")
-    is_known = run == ring.run and re.fullmatch("[0-9]{1,15}", number) and int(number) <= ring.last
-    return int(number) if is_known else None
+    if run == ring.run and re.fullmatch("[0-9]{1,15}", number) and int(number) <= ring.last:
+        return int(number)
+    return None
 
 
 async def write_events(
@@ -208,15 +210,18 @@ class LogTail:
 async def write_log(tail: LogTail, is_plain: bool, send: Send) -> None:
     """Send the log as lines or as concatenated JSON frames. While idle, send an empty frame every second."""
     while True:
-        with trio.move_on_after(float("inf") if is_plain else LOG_HEARTBEAT) as waiting:
+        with trio.move_on_after(math.inf if is_plain else LOG_HEARTBEAT) as waiting:
             await tail.filled.wait()
         if waiting.cancelled_caught:
             await send(b"{}")
             continue
         await trio.sleep(LOG_BATCH_DELAY)
         for piece in pieces(tail.take(), LOG_PIECE):
-            frames = (b'{"Data":"%b","FileEvent":"log"}' % b64encode(part) for part in pieces(piece, LOG_FRAME))
-            await send(piece if is_plain else b"".join(frames))
+            await send(piece if is_plain else _frames(piece))
+
+
+def _frames(text: bytes) -> bytes:
+    return b"".join(b'{"Data":"%b","FileEvent":"log"}' % b64encode(part) for part in pieces(text, LOG_FRAME))
 
 
 def pieces(text: bytes, size_max: int) -> Iterator[bytes]:

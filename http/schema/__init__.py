@@ -118,7 +118,7 @@ class ForceLeaveReport(Struct):
 
 
 class EventKind(StrEnum):
-    """What happened. `gap` means that events are missing from the stream."""
+    """The kind of an event. `gap` means that events are missing from the stream."""
 
     JOINED = "joined"
     SUSPECTED = "suspected"
