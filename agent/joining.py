@@ -4,11 +4,12 @@ from collections.abc import Sequence
 
 from moot.agent.logs import Log
 from moot.gossip.errors import ConfigError
+from moot.gossip.join_failure import FailureKind, JoinFailure
 from moot.gossip.join_policy import JoinPolicy
 from moot.gossip.net.joining import JoinAttempt, keep_joining
 from moot.gossip.net.node import Node
 from moot.gossip.net.targets import JoinOutcome
-from moot.gossip.text import join_hint, printable, with_join_hint
+from moot.gossip.text import printable
 
 MERGE_INTERVAL = 60.0
 """Seconds between attempts to join targets that are not live members. These attempts merge a split pool."""
@@ -30,7 +31,7 @@ class Joiner:
     def __init__(self, node: Node, log: Log) -> None:
         self._node = node
         self._log = log
-        self.errors: dict[str, str] = {}
+        self.errors: dict[str, JoinFailure] = {}
         """The errors of the last attempt, by target. Hints for them have already been logged."""
 
     async def start_join(self, targets: Sequence[str]) -> None:
@@ -39,7 +40,8 @@ class Joiner:
         self._report(outcomes)
         if self._node.is_alone and all(outcome.error for outcome in outcomes):
             reasons = "; ".join(printable(str(outcome.error)) for outcome in outcomes)
-            raise ConfigError(f"could not join any address: {with_join_hint(reasons)}")
+            kinds = (failure.kind for failure in self.errors.values() if failure.kind.hint)
+            raise ConfigError(f"could not join any address: {next(kinds, FailureKind.OTHER).add_hint(reasons)}")
 
     async def retry_join(self, targets: Sequence[str], policy: JoinPolicy) -> None:
         """Join `targets` for as long as the policy says. Raises CommandError if the node leaves or stops."""
@@ -56,13 +58,13 @@ class Joiner:
         """Log each outcome, except when the agent merely joined itself. Omit the hint when an error repeats."""
         joined = 0
         for outcome in outcomes:
-            if outcome.error is not None:
-                advice = "" if outcome.error in self.errors.values() else join_hint(outcome.error)
-                more = {"hint": advice} if advice else {}
-                self._log.warn("not joined", target=outcome.target, reason=outcome.error, **more)
+            if failure := outcome.full_failure:
+                has_new_hint = failure.kind.hint and failure not in self.errors.values()
+                more = {"hint": failure.kind.hint} if has_new_hint else {}
+                self._log.warn("not joined", target=outcome.target, reason=failure.detail, **more)
             elif not self._node.is_alone:
                 self._log.info("joined", target=outcome.target, address=outcome.address)
                 joined += 1
         if joined:
             self._log.info("join completed", agents=joined)
-        self.errors = {outcome.target: outcome.error for outcome in outcomes if outcome.error is not None}
+        self.errors = {outcome.target: outcome.full_failure for outcome in outcomes if outcome.full_failure}

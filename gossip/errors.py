@@ -3,6 +3,8 @@
 An AssertionError indicates a bug and stops the node. Input from a peer must never cause one.
 """
 
+from moot.gossip.join_failure import FailureKind, JoinFailure
+
 
 class GossipError(Exception):
     """Base class of the errors that moot raises on purpose."""
@@ -46,13 +48,9 @@ class KeyringError(GossipError):
 class StreamError(GossipError):
     """A TCP exchange with a peer failed."""
 
-
-class StreamDropped(StreamError):
-    """The peer accepted the connection but not the request, as memberlist does if the label differs."""
-
-
-class StreamStalled(StreamError):
-    """The peer accepted the connection but did not reply in time, as a paused process does."""
+    def __init__(self, kind: FailureKind, detail: str) -> None:
+        super().__init__(detail)
+        self.failure = JoinFailure(kind, detail)
 
 
 class CommandError(GossipError):

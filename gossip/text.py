@@ -2,24 +2,7 @@
 
 import re
 from collections.abc import Mapping
-from typing import Any, Final
-
-JOIN_HINTS: Final = {
-    "--address|--bind": "",  # the error already contains advice
-    "lookup |failed to resolve ": "check the name, or use an IP address",
-    "invalid msgtype|state is not encrypted": "check the key and the port; the default gossip port is 4648, or 7946"
-    " for serf agents",
-    "crypt": "check the key, which all agents of a pool share; a keyring file overrides --encrypt",
-    "is not a server": 'to join Serf or Consul agents, use --pool serf, or pool="serf" in Python',
-    "is in a nomad pool|this is a moot agent": 'use --pool nomad, or pool="nomad" in Python',
-    "speaks delegate protocol 0": "the peer uses memberlist without Serf, as Alertmanager does; moot cannot join it",
-    "speaks (delegate )?protocol": "the two agents have no common protocol version",
-    "connection refused": "start the other agent first; an agent with --retry-join keeps trying",
-    "i/o timeout|no route to host|unreachable": "check the address and the firewalls",
-    "eof|connection reset|connection broken|broken pipe": "check --label and --encrypt, and the"
-    " log of the other agent",
-}
-"""Hints for failed joins, by error pattern. DNS errors come first, since a host name may match other patterns."""
+from typing import Any
 
 
 def printable(text: str) -> str:
@@ -48,17 +31,6 @@ def tag_text(tags: dict[str, str]) -> str:
 def count(number: int, noun: str, plural: str = "") -> str:
     """Format a number with its noun: `1 member`, `2 members`."""
     return f"{number} {noun if number == 1 else plural or noun + 's'}"
-
-
-def join_hint(error: str) -> str:
-    """Suggest a fix for a join error. Returns an empty string if no hint matches."""
-    return next((advice for pattern, advice in JOIN_HINTS.items() if re.search(pattern, error, re.IGNORECASE)), "")
-
-
-def with_join_hint(error: str) -> str:
-    """Append a suggested fix to a join error, if there is one."""
-    hint = join_hint(error)
-    return f"{error}. Hint: {hint}" if hint else error
 
 
 def natural(name: str) -> list[tuple[int, str]]:

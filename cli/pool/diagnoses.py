@@ -7,7 +7,8 @@ from typing import Final, Literal
 
 from msgspec import Struct, field
 
-from moot.gossip.text import address_of, count, with_join_hint
+from moot.gossip.join_failure import JoinFailure
+from moot.gossip.text import address_of, count
 from moot.http.client.nomad import Member
 from moot.http.schema import Event, EventKind, MemberView
 from moot.http.situations import DESCRIPTIONS, Situation
@@ -61,7 +62,7 @@ class Facts(Struct, frozen=True, kw_only=True):
     """Live members that did not answer the observer's query."""
     events: Sequence[Event] = ()
     """Events from the last few minutes."""
-    join_errors: Mapping[str, str] = field(default_factory=dict)
+    join_errors: Mapping[str, JoinFailure] = field(default_factory=dict)
     """The errors of the last attempt to join, by address."""
     lost_address: str = ""
     """The observer's gossip address, if its host no longer has it."""
@@ -142,7 +143,7 @@ def _lost_leader(facts: Facts) -> Iterator[Problem]:
 
 def _failed_joins(facts: Facts) -> Iterator[Problem]:
     if facts.join_errors and not facts.with_status("alive"):
-        reasons = [with_join_hint(error) for error in facts.join_errors.values()]
+        reasons = [failure.kind.add_hint(failure.detail) for failure in facts.join_errors.values()]
         yield Problem(Situation.ALONE, [facts.observer], "; ".join(reasons))
 
 

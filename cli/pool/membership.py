@@ -11,7 +11,7 @@ from moot.cli.console import (
     full_name,
     print_json,
 )
-from moot.gossip.text import printable, with_join_hint
+from moot.gossip.text import printable
 from moot.http.client.api import ApiClient
 from moot.http.client.inspection import member_list
 
@@ -29,7 +29,7 @@ def join(targets: Sequence[str], client: ApiClient, as_json: bool) -> None:
         print_json(report)
     lines = []
     for result in report.results:
-        reason = f": {with_join_hint(result.error)}" if result.error else ""
+        reason = f": {result.kind.add_hint(result.error)}" if result.kind else ""
         lines.append(printable(f"{result.address}: {result.status}{reason}"))
     if not report.joined:
         raise click.ClickException("\n  ".join(lines))

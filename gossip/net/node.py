@@ -12,19 +12,12 @@ from typing import Any, Concatenate, ParamSpec, TypeAlias, TypeVar, cast
 
 import trio
 
+from moot.gossip.admission import Admission, Request
 from moot.gossip.build import build_core
 from moot.gossip.counters import Counters
 from moot.gossip.credentials import redacted
-from moot.gossip.errors import (
-    CommandError,
-    ConfigError,
-    CryptoError,
-    NameTaken,
-    StreamError,
-    StreamStalled,
-    WireError,
-)
-from moot.gossip.net.admission import Admission
+from moot.gossip.errors import CommandError, ConfigError, NameTaken, StreamError, WireError
+from moot.gossip.join_failure import FailureKind, JoinFailure, Refusal
 from moot.gossip.net.disk.keyring_writer import KeyringWriter
 from moot.gossip.net.disk.snapshotter import Snapshotter
 from moot.gossip.net.event_feed import (
@@ -36,7 +29,7 @@ from moot.gossip.net.event_feed import (
     PeerUnreadable,
     SnapshotNote,
 )
-from moot.gossip.net.interfaces import advertised
+from moot.gossip.net.interfaces import advertised, is_this_host
 from moot.gossip.net.machine import Machine
 from moot.gossip.net.message_queue import MessageQueue
 from moot.gossip.net.settings import NodeSettings as NodeSettings
@@ -60,7 +53,7 @@ from moot.gossip.serf.messages import Coordinate, Query, QueryParams
 from moot.gossip.serf.pools import check_own_tags
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import JoinDone, MergeRefused
-from moot.gossip.swim.messages import ErrorReply, PacketMessage, PushPull, StreamMessage
+from moot.gossip.swim.messages import ErrorReply, PacketMessage, StreamMessage
 from moot.gossip.swim.push_pull import JOIN_TIMEOUT_MIN
 from moot.gossip.swim.state import Contacts
 from moot.gossip.wire.packet import PacketCodec
@@ -374,7 +367,7 @@ class Node:
                 counters=self.counters,
                 publish=self._feed.publish,
             )
-            self._admission = Admission(serf.swim, self._streams, self.settings.pool, self._wire.label)
+            self._admission = Admission(serf.swim, self.settings.pool, self._wire.label, is_this_host)
             async with trio.open_nursery() as self._nursery:
                 self._running = True
                 try:
@@ -457,33 +450,36 @@ class Node:
         await self._streams.serve(stream, self._answer)
 
     def _answer(self, source: Address, message: StreamMessage) -> StreamMessage | None:
-        if isinstance(message, PushPull) and message.join:
-            reason = self._admission.harm(source, message.members)
-            if reason is not None:
-                self._feed.publish(MergeRefused(source, reason))
-                return ErrorReply(reason)
+        if refusal := self._admission.check_request(source, message):
+            self._feed.publish(MergeRefused(source, refusal.detail, refusal.kind))
+            return ErrorReply(refusal.detail)
         # Any ticket will do, because the core can only reply during this call.
         self._drive(self.serf.on_stream, source, Ticket(0), message)
         reply, self._effects.reply = self._effects.reply, None
         return reply
 
     async def _exchange(self, to: Address, first: StreamMessage, ticket: Ticket, within: float) -> None:
-        try:
-            if isinstance(first, PushPull) and first.join:
-                reply = await self._admission.join(to, first, within)
+        exchange = self._admission.exchange(to, first)
+        step = exchange.begin()
+        while isinstance(step, Request):
+            try:
+                reply = await self._streams.request(to, step.message, within, label=step.label)
+            except StreamError as error:
+                step = exchange.advance(error.failure)
             else:
-                reply = await self._streams.request(to, first, within)
-        except StreamError as error:
-            self.counters.streams_failed += 1
-            if isinstance(error.__cause__, CryptoError):
-                self._unreadable.add(PeerUnreadable(to), to)
-            if isinstance(error.__cause__, ConnectionRefusedError):
-                self._drive(self.serf.on_refused, to, "stream")
-            if isinstance(error, StreamStalled):
-                self._drive(self.serf.on_stalled, to)
-            self._drive(self.serf.on_stream_end, ticket, None, str(error))
-        else:
-            self._drive(self.serf.on_stream_end, ticket, reply)
+                step = exchange.advance(reply)
+        if isinstance(step, JoinFailure) and not isinstance(step, Refusal):
+            self._on_stream_failed(to, step)
+        self._drive(self.serf.on_stream_end, ticket, step)
+
+    def _on_stream_failed(self, to: Address, failure: JoinFailure) -> None:
+        self.counters.streams_failed += 1
+        if failure.is_about_keys:
+            self._unreadable.add(PeerUnreadable(to), to)
+        elif failure.kind is FailureKind.CONNECTION_REFUSED:
+            self._drive(self.serf.on_refused, to, "stream")
+        elif failure.kind is FailureKind.STALLED:
+            self._drive(self.serf.on_stalled, to)
 
     def _publish(self, event: object) -> None:
         if isinstance(event, End | QueryAcked | QueryAnswered | QueryDone):

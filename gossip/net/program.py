@@ -14,17 +14,16 @@ import trio
 
 from moot.gossip.credentials import redacted
 from moot.gossip.errors import CommandError, ConfigError, JoinRefused
+from moot.gossip.join_failure import Refusal
 from moot.gossip.join_policy import JoinPolicy
 from moot.gossip.net.joining import JoinAttempt, keep_joining
 from moot.gossip.net.node import Node, NodeSettings
 from moot.gossip.net.targets import ResolveError, parse_target
 from moot.gossip.serf.events import MemberEvent
 from moot.gossip.serf.members import SerfMember
-from moot.gossip.serf.pools import PROGRAMS_REGION, PoolKind
-from moot.gossip.text import printable, with_join_hint
+from moot.gossip.serf.pools import MINIMAL_SERVER_TAGS, PoolKind
+from moot.gossip.text import printable
 
-NOMAD_TAGS = {"role": "nomad", "region": PROGRAMS_REGION, "build": "1", "port": "0"}
-"""The minimal tags that a Nomad pool requires. A separate region keeps the member from being elected leader."""
 DEFAULT_PORTS = {"serf": 7946, "nomad": 4648}
 """The default gossip port of each kind of pool."""
 
@@ -120,7 +119,7 @@ async def member(
     if pool not in ("serf", "nomad"):
         raise ConfigError(f"pool must be 'serf' or 'nomad', not {pool!r}")
     if pool == "nomad":
-        tags = {**tags, **NOMAD_TAGS}
+        tags = {**tags, **MINIMAL_SERVER_TAGS}
     is_local = bool(join) and all(target.startswith("127.") for target in join)
     host = bind or ("127.0.0.1" if is_local else "0.0.0.0")
     node = Node(NodeSettings(name=name, pool=pool, bind_host=host, bind_port=port, tags=tags, keys=keys))
@@ -196,15 +195,14 @@ async def _stay_joined(node: Node, join: Sequence[str], *, task_status: trio.Tas
 
 def _check_attempt(node: Node, attempt: JoinAttempt) -> None:
     """Log the failures of an attempt. Raises JoinRefused if further attempts would not help."""
-    outcomes = attempt.outcomes
-    errors = [outcome.error for outcome in outcomes if outcome.error is not None]
-    if errors and len(errors) == len(outcomes) and all("crypt" in error for error in errors):
-        raise JoinRefused(f"{errors[0]}; check `keys`")
-    refused = [outcome.error for outcome in outcomes if outcome.is_refused]
-    if refused and node.is_alone:
-        raise JoinRefused(printable(with_join_hint(str(refused[0]))))
-    for error in errors:
-        log.warning("%s", error)
+    failures = [outcome.full_failure for outcome in attempt.outcomes if outcome.full_failure]
+    if failures and len(failures) == len(attempt.outcomes) and all(failure.is_about_keys for failure in failures):
+        raise JoinRefused(f"{failures[0].detail}; check `keys`")
+    for outcome in attempt.outcomes:
+        if isinstance(outcome.failure, Refusal) and node.is_alone:
+            raise JoinRefused(printable(outcome.failure.kind.add_hint(str(outcome.error))))
+    for failure in failures:
+        log.warning("%s", failure.detail)
 
 
 @asynccontextmanager

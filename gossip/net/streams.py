@@ -4,6 +4,7 @@ Each step has a timeout, and each read has a size limit. An invalid request or a
 connection.
 """
 
+import errno
 import os
 import re
 from collections import Counter
@@ -15,13 +16,14 @@ import trio
 
 from moot.gossip.config import WireConfig
 from moot.gossip.counters import Counters
-from moot.gossip.errors import CryptoError, LabelMissing, StreamDropped, StreamError, StreamStalled, WireError
+from moot.gossip.errors import CryptoError, LabelMissing, StreamError, WireError
+from moot.gossip.join_failure import FailureKind
 from moot.gossip.net.event_feed import ErrorReports, NodeEvent, StreamRefused
 from moot.gossip.net.transport import ByteStream, Transport, peer_address, to_address
 from moot.gossip.record import Address
 from moot.gossip.swim.messages import Ack, ErrorReply, PacketMessage, Ping, PushPull, StreamMessage, User
 from moot.gossip.wire.keyring import Keyring
-from moot.gossip.wire.stream import FIRST_BYTES, StreamReader, encode_content, error_text, wrap_content
+from moot.gossip.wire.stream import FIRST_BYTES, StreamReader, encode_content, error_text, read_failure, wrap_content
 
 STREAMS_MAX = 256
 """Maximum number of connections served concurrently: a quarter of the usual limit of 1,024 file descriptors."""
@@ -57,7 +59,7 @@ class _OtherProtocol(StreamError):
     """The peer does not use the gossip protocol. `data` is the first data received."""
 
     def __init__(self, data: bytes) -> None:
-        super().__init__("another protocol")
+        super().__init__(FailureKind.UNEXPECTED_REPLY, "another protocol")
         self.data = data
 
 
@@ -122,23 +124,22 @@ class Streams:
                 step = "read"
                 reply = await self._read_reply(stream, reader, within, may_be_large=isinstance(first, PushPull))
         except trio.TooSlowError as error:
-            timeout = StreamError if step == "dial" else StreamStalled
-            raise timeout(f"{step} tcp {to}: i/o timeout") from error
+            kind = FailureKind.UNREACHABLE if step == "dial" else FailureKind.STALLED
+            raise StreamError(kind, f"{step} tcp {to}: i/o timeout") from error
         except (OSError, trio.BrokenResourceError) as error:
-            failure = StreamError if step == "dial" else StreamDropped
-            raise failure(f"{step} tcp {to}: {_cause(error, step)}") from error
+            kind = _dial_failure(error) if step == "dial" else FailureKind.DROPPED
+            raise StreamError(kind, f"{step} tcp {to}: {_cause(error, step)}") from error
         except _OtherProtocol as error:
-            hint = wrong_port(error.data, to, "gossip uses 4648 by default")
-            raise StreamError(hint or _unexpected(first, error.data[0], to)) from error
+            if explanation := wrong_port(error.data, to, "gossip uses 4648 by default"):
+                raise StreamError(FailureKind.WRONG_PORT, explanation) from error
+            raise _unexpected(first, error.data[0], to) from error
         except WireError as error:
             self._counters.refused[error.kind] += 1
             if error.kind == "type":
-                raise StreamError(_unexpected(first, reader.kind, to)) from error
-            if error.kind == "label":
-                raise StreamDropped(error.detail) from error
-            raise StreamError(error_text(error)) from error
+                raise _unexpected(first, reader.kind, to) from error
+            raise _unreadable(error) from error
         if not isinstance(reply, _REPLIES[type(first)][0]):
-            raise StreamError(_unexpected(first, reader.kind, to))
+            raise _unexpected(first, reader.kind, to)
         return reply
 
     async def _read_reply(
@@ -148,7 +149,7 @@ class Streams:
 
         def on_progress(size: int) -> None:
             if size > MEMORY_MAX:
-                raise StreamError("the reply is too large")
+                raise StreamError(FailureKind.OTHER, "the reply is too large")
             timeout.deadline = min(trio.current_time() + within, latest)
 
         with trio.fail_at(trio.current_time() + within) as timeout:
@@ -162,7 +163,7 @@ class Streams:
         while True:
             data = bytes(await stream.receive_some(READ_SIZE))
             if not data:
-                raise StreamDropped("EOF")
+                raise StreamError(FailureKind.DROPPED, "EOF")
             if is_first and data[0] not in FIRST_BYTES:
                 raise _OtherProtocol(data)
             is_first = False
@@ -298,9 +299,26 @@ def count_messages(counts: Counter[str], messages: Iterable[PacketMessage | Stre
         counts[_KINDS[kind]] += 1
 
 
-def _unexpected(request: StreamMessage, kind: int | None, peer: Address) -> str:
+def _unexpected(request: StreamMessage, kind: int | None, peer: Address) -> StreamError:
     """memberlist's error for a reply of the wrong type."""
-    return f"received invalid msgType ({kind}), expected {_REPLIES[type(request)][1]} from={peer}"
+    detail = f"received invalid msgType ({kind}), expected {_REPLIES[type(request)][1]} from={peer}"
+    return StreamError(FailureKind.UNEXPECTED_REPLY, detail)
+
+
+def _unreadable(error: WireError) -> StreamError:
+    """The error for a reply that cannot be decrypted or decoded."""
+    if error.kind == "label":
+        return StreamError(FailureKind.DROPPED, error.detail)
+    failure = read_failure(error)
+    return StreamError(failure.kind, failure.detail)
+
+
+def _dial_failure(error: Exception) -> FailureKind:
+    if isinstance(error, ConnectionRefusedError):
+        return FailureKind.CONNECTION_REFUSED
+    if isinstance(error, OSError) and error.errno in (errno.EHOSTUNREACH, errno.ENETUNREACH, errno.ETIMEDOUT):
+        return FailureKind.UNREACHABLE
+    return FailureKind.OTHER
 
 
 def _cause(error: Exception, step: str) -> str:

@@ -8,6 +8,7 @@ from msgspec import Struct
 
 from moot.gossip.credentials import UNSUPPORTED, may_hold_credentials
 from moot.gossip.errors import CommandError
+from moot.gossip.join_failure import FailureKind, JoinFailure
 from moot.gossip.net.sockets import Zones, interface_index
 from moot.gossip.record import Address
 from moot.gossip.swim.events import JoinDone
@@ -15,6 +16,14 @@ from moot.gossip.swim.events import JoinDone
 
 class ResolveError(ValueError):
     """A join target cannot be resolved. The message gives the cause, but not the target."""
+
+    kind = FailureKind.INVALID_TARGET
+
+
+class LookupFailed(ResolveError):
+    """The host name of a join target has no address."""
+
+    kind = FailureKind.UNRESOLVED
 
 
 class PortError(ResolveError):
@@ -24,14 +33,13 @@ class PortError(ResolveError):
 class JoinOutcome(Struct, frozen=True):
     """The result for one address of a join target.
 
-    `target` is the text that the caller passed. `address` is None if the target could not be resolved. `cause` is the
-    reason for a failure, or None on success. `is_refused` means that the two pools must not merge.
+    `target` is the text that the caller passed. `address` is None if the target could not be resolved. `failure` is
+    None on success, and a Refusal if the two pools must not merge.
     """
 
     target: str
     address: Address | None
-    cause: str | None
-    is_refused: bool = False
+    failure: JoinFailure | None
 
     @property
     def ip(self) -> str:
@@ -41,11 +49,18 @@ class JoinOutcome(Struct, frozen=True):
     @property
     def error(self) -> str | None:
         """The error message in Nomad's format, or None on success."""
-        if self.cause is None:
+        if self.failure is None:
             return None
         if self.address is None:
-            return f"Failed to resolve {self.target}: {self.cause}"
-        return f"Failed to join {self.ip}: {self.cause}"
+            return f"Failed to resolve {self.target}: {self.failure.detail}"
+        return f"Failed to join {self.ip}: {self.failure.detail}"
+
+    @property
+    def full_failure(self) -> JoinFailure | None:
+        """The failure with `error` as its detail, for messages that do not otherwise name the target."""
+        if self.failure is None:
+            return None
+        return JoinFailure(self.failure.kind, str(self.error))
 
 
 def parse_target(text: str, default_port: int) -> tuple[str, int]:
@@ -112,17 +127,18 @@ async def _look_up(host: str, within: float) -> list[str]:
         with trio.fail_after(within):
             results = await trio.socket.getaddrinfo(host, 0, type=socket.SOCK_STREAM)
     except trio.TooSlowError as error:
-        raise ResolveError(f"lookup {host}: i/o timeout") from error
+        raise LookupFailed(f"lookup {host}: i/o timeout") from error
     except (OSError, ValueError) as error:
         # Invalid names raise ValueError, for example if they contain a NUL byte.
         reason = error.strerror if isinstance(error, OSError) and error.strerror else str(error)
-        raise ResolveError(f"lookup {host}: {reason.lower()}") from error
+        raise LookupFailed(f"lookup {host}: {reason.lower()}") from error
     return [host_of(entry[4]) for entry in results]
 
 
 def host_of(sockaddr: tuple[object, ...]) -> str:
     """The IP address in a result of getaddrinfo, with its zone if it has one."""
-    ip, scope_id = str(sockaddr[0]).partition("%")[0], sockaddr[3] if len(sockaddr) == 4 else 0
+    ip = str(sockaddr[0]).partition("%")[0]
+    scope_id = sockaddr[3] if len(sockaddr) == 4 else 0
     return f"{ip}%{scope_id}" if scope_id else ip
 
 
@@ -137,8 +153,7 @@ async def join_targets(
     Returns an outcome per address, in order. No address is contacted twice, and those in `skip` count as joined.
     """
     resolved: dict[str, Sequence[Address] | ResolveError] = {}
-    causes: dict[Address, str | None] = dict.fromkeys(skip)
-    refused: set[Address] = set()
+    causes: dict[Address, JoinFailure | None] = dict.fromkeys(skip)
     failures: list[CommandError] = []
 
     async def join_group(group: Sequence[str]) -> None:
@@ -157,7 +172,6 @@ async def join_targets(
             nursery.cancel_scope.cancel()
         else:
             causes.update(done.results)
-            refused.update(done.refused)
 
     names = [target for target in dict.fromkeys(targets) if _needs_lookup(target)]
     async with trio.open_nursery() as nursery:
@@ -170,9 +184,9 @@ async def join_targets(
     for target in targets:
         entry = resolved[target]
         if isinstance(entry, ResolveError):
-            outcomes.append(JoinOutcome(target, None, str(entry)))
+            outcomes.append(JoinOutcome(target, None, JoinFailure(entry.kind, str(entry))))
         else:
-            outcomes += [JoinOutcome(target, address, causes[address], address in refused) for address in entry]
+            outcomes += [JoinOutcome(target, address, causes[address]) for address in entry]
     return outcomes
 
 

@@ -7,6 +7,7 @@ from random import Random
 from moot.gossip.config import SerfConfig, SwimConfig
 from moot.gossip.counters import Counters
 from moot.gossip.errors import CommandError, LeaveUnderWay
+from moot.gossip.join_failure import Refusal
 from moot.gossip.pack import check_text
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.context import SerfContext, SerfState
@@ -332,19 +333,16 @@ class Serf(Delegate):
         """Check whether the peer has pruned this member."""
         self._prune_recovery.check(now, peer, reply)
 
-    def guard_merge(self, members: Collection[Member], /) -> str | None:
+    def guard_merge(self, members: Collection[Member], /) -> Refusal | None:
         return self._guard(members) if self._guard is not None else None
 
-    def guard_alive(self, member: Member, /) -> str | None:
+    def allows_alive(self, member: Member, /) -> bool:
+        """Accept a member if the guard admits it, it has not been pruned, and the member list has room for it."""
         if member.name == self.name:
-            return None
-        if (reason := self.guard_merge((member,))) is not None:
-            return reason
-        if self.membership.pruned.rejects(member):
-            return f"member '{member.name}' was pruned"
-        if not self.membership.has_room(member.name):
-            return f"no room to list member '{member.name}'"
-        return None
+            return True
+        if self.guard_merge((member,)) is not None or self.membership.pruned.rejects(member):
+            return False
+        return self.membership.has_room(member.name)
 
     def allows_crash_evidence(self, member: Member, /) -> bool:
         """Consul relies on its own timing: it removes a failed server from Raft, even one that is restarting."""
@@ -366,7 +364,7 @@ class Serf(Delegate):
 
     def _on_join_finished(self, now: float, event: JoinDone) -> None:
         """Gossip a join intent if the join succeeded, and notify the program if it requested the join."""
-        joined = any(error is None for _, error in event.results)
+        joined = event.has_joined
         is_requested = event.ticket in self._joins
         self._joins.discard(event.ticket)
         if not self._joins:

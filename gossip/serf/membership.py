@@ -18,7 +18,7 @@ from moot.gossip.serf.lamport import LTIME_MAX, LamportClock
 from moot.gossip.serf.members import MemberStatus, SerfMember, entry_size
 from moot.gossip.serf.messages import JoinIntent, LeaveIntent, SerfPushPull
 from moot.gossip.swim.members import MEMBERS_MAX, Member
-from moot.gossip.swim.messages import Ack, Alive, StreamMessage, User
+from moot.gossip.swim.messages import Ack, Alive, StreamResult, User
 
 TABLE_BYTES_MAX = 3328 * 1024
 """Maximum size of the members in Serf's part of a push/pull: 80,000 names of 26 bytes. With the event buffer
@@ -86,7 +86,7 @@ class PrunedMembers(dict[str, Pruned]):
             self._next[member.name] = member
         return True
 
-    def _on_ping_end(self, member: Member, now: float, reply: StreamMessage | None, reason: str) -> None:
+    def _on_ping_end(self, member: Member, now: float, reply: StreamResult) -> None:
         """Accept the alive message if the member answered. Otherwise check the next address, if there is one."""
         del self.checking[member.name]
         other = self._next.pop(member.name, None)

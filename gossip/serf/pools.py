@@ -14,17 +14,20 @@ from typing import Final, Literal, TypeAlias
 
 from moot.gossip.config import WireConfig
 from moot.gossip.errors import ConfigError
+from moot.gossip.join_failure import FailureKind, Refusal
 from moot.gossip.serf.members import decode_tags
 from moot.gossip.swim.members import Member, is_versioned
 
 PoolKind: TypeAlias = Literal["nomad", "serf"]
-MergeGuard: TypeAlias = Callable[[Collection[Member]], str | None]
+MergeGuard: TypeAlias = Callable[[Collection[Member]], Refusal | None]
 """A function that returns the reason why these members may not be in the pool, or None if they may."""
 
 NOMAD_LABEL: Final = "moot"
 """The label of a nomad pool, unless the user chooses another."""
 PROGRAMS_REGION: Final = "programs"
 """The region of the members that `moot.member` adds to a nomad pool."""
+MINIMAL_SERVER_TAGS: Final = {"role": "nomad", "region": PROGRAMS_REGION, "build": "1", "port": "0"}
+"""The tags that a nomad pool requires of a member. A separate region keeps the member from being elected leader."""
 
 _VERSION = re.compile(r"v?[0-9]+(\.[0-9]+)*(-[0-9A-Za-z.~-]+|-?[A-Za-z~][0-9A-Za-z.~-]*)?(\+[0-9A-Za-z.~-]+)?")
 """The versions that Nomad's parser accepts, for example 1.1.2, 0.5.5dev, 1.8.0-beta.1+ent."""
@@ -79,17 +82,17 @@ def _is_in_consul_wan(name: str, tags: Mapping[str, str]) -> bool:
     return tags.get("role") == "consul" and name.endswith(f".{tags.get('dc')}") and "wan_join_port" not in tags
 
 
-def nomad_guard(members: Collection[Member]) -> str | None:
+def nomad_guard(members: Collection[Member]) -> Refusal | None:
     """The MergeGuard of nomad pools, which admit only Nomad servers."""
     for member in members:
         if not is_nomad_server(decode_tags(member.meta)):
-            return f"member '{member.name}' is not a server"
+            return Refusal(FailureKind.NOT_A_SERVER, f"member '{member.name}' is not a server")
         if not is_versioned(member):
-            return f"member '{member.name}' announces no versions"
+            return Refusal(FailureKind.NOT_A_SERVER, f"member '{member.name}' announces no versions")
     return None
 
 
-def serf_guard(members: Collection[Member]) -> str | None:
+def serf_guard(members: Collection[Member]) -> Refusal | None:
     """The MergeGuard of serf pools, which refuse the members of pools that admit only servers.
 
     Such a pool would never list our members, but would act on their claims that one of its servers has failed.
@@ -97,9 +100,11 @@ def serf_guard(members: Collection[Member]) -> str | None:
     for member in members:
         tags = decode_tags(member.meta)
         if is_nomad_server(tags):
-            return f"member '{member.name}' is in a nomad pool, which admits only servers"
+            detail = f"member '{member.name}' is in a nomad pool, which admits only servers"
+            return Refusal(FailureKind.NOMAD_POOL, detail)
         if _is_in_consul_wan(member.name, tags):
-            return f"member '{member.name}' is in Consul's WAN pool, which admits only Consul servers"
+            detail = f"member '{member.name}' is in Consul's WAN pool, which admits only Consul servers"
+            return Refusal(FailureKind.CONSUL, detail)
     return None
 
 

@@ -11,7 +11,7 @@ from moot.gossip.serf.members import MemberStatus
 from moot.gossip.serf.membership import Membership
 from moot.gossip.serf.messages import JoinIntent, SerfPushPull
 from moot.gossip.swim.members import Member
-from moot.gossip.swim.messages import Ack, Dead, PushPull, StreamMessage, User
+from moot.gossip.swim.messages import Ack, Dead, PushPull, StreamResult, User
 
 BATCH_DELAY = 1.0
 """Seconds after which the next members of a snapshot are tried, if the earlier ones have not responded."""
@@ -121,7 +121,7 @@ class NameCheck:
         else:
             self._accepted = len(members) > len(same)  # joining our own address does not count
 
-    def _on_ping_end(self, other: Member, now: float, reply: StreamMessage | None, reason: str) -> None:
+    def _on_ping_end(self, other: Member, now: float, reply: StreamResult) -> None:
         """Report a conflict if the other member answered. Otherwise announce this member, replacing the old entry."""
         if self._context.swim.leaving:
             return

@@ -1,25 +1,31 @@
 """SimCluster: members that run the real engine in virtual time. The seed determines all events."""
 
-import dataclasses
+import enum
 import gc
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from random import Random
 from typing import Final, TypeVar
 
+from msgspec import Struct
+
+from moot.gossip.build import CoreSettings, build_core
 from moot.gossip.config import LAN, SerfConfig, SwimConfig, WireConfig
 from moot.gossip.errors import CommandError
 from moot.gossip.faults.model import Clock
+from moot.gossip.join_policy import JoinPolicy
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.core import Serf
-from moot.gossip.serf.events import CommandDone
+from moot.gossip.serf.events import CommandDone, NameInUse
+from moot.gossip.serf.pools import MINIMAL_SERVER_TAGS, PoolKind
 from moot.gossip.sim.host import Disk, Done, Host
+from moot.gossip.sim.joining import Joiner
 from moot.gossip.sim.network import Network
 from moot.gossip.swim.core import Swim
 from moot.gossip.swim.delegate import Delegate
 from moot.gossip.swim.events import MemberJoined
 from moot.gossip.swim.members import Member, NameIndex, Status
 from moot.gossip.wire.keyring import NONCE_SIZE, Keyring
-from moot.gossip.wire.packet import PacketCodec
 
 E = TypeVar("E")
 
@@ -29,8 +35,21 @@ COMMAND_TIMEOUT: Final = 60.0
 """Every command finishes or times out within this many virtual seconds."""
 
 
+class ExitCause(enum.Enum):
+    NAME_TAKEN = "name taken"
+    """The pool that the member joined already has a member with its name."""
+    GAVE_UP = "gave up"
+    """The member's join policy has given up."""
+
+
+class Exited(Struct, frozen=True):
+    """The event of a member whose process has ended by itself, as an agent would."""
+
+    cause: ExitCause
+
+
 class SimCluster:
-    """A pool of `n` simulated members, which are called `n0`, `n1` and so on unless `names` is given.
+    """A pool of simulated members. The first `n` are called `n0`, `n1` and so on, and `add` describes more.
 
     If `serf` is None, the members run only memberlist's protocol. If `wire` is true, messages are really encoded and
     decoded; the outcome is the same either way. Members with different labels ignore each other. Keyrings survive a
@@ -42,20 +61,19 @@ class SimCluster:
 
     def __init__(
         self,
-        n: int,
+        n: int = 0,
         *,
         seed: int = 0,
         swim: SwimConfig = LAN,
         serf: SerfConfig | None = SERF,
         wire: bool = False,
         keys: Sequence[bytes] = (),
-        names: Sequence[str] = (),
-        labels: Mapping[str, str] | None = None,
+        pool: PoolKind = "serf",
         snapshots: bool = False,
     ) -> None:
         self.seed = seed
-        digits = len(str(max(n - 1, 0)))
-        self.names = list(names) or [f"n{number:0{digits}}" for number in range(n)]
+        self.names: list[str] = []
+        """All members, in the order in which they were added."""
         self.addresses: dict[str, Address] = {}
         self.hosts: dict[str, Host] = {}
         """The running members."""
@@ -65,7 +83,9 @@ class SimCluster:
         """The events of all members as (time, name, event) tuples."""
         self.listeners: list[Callable[[float, str, object], None]] = []
         """Callbacks that receive each event. They must not call back into the cluster."""
-        self._labels = labels or {}
+        self._settings: dict[str, CoreSettings] = {}
+        self._joiners: dict[str, Joiner] = {}
+        self._pool = pool
         self._keys = keys
         self._nonces = self.random("nonces")
         self._snapshots = snapshots
@@ -76,22 +96,41 @@ class SimCluster:
         """The clock faults that were active when time last advanced."""
         self._swim = swim
         self._serf = serf
-        self._name_indexes = NameIndex(shared=True), NameIndex(shared=True)
-        if keys:
-            # Reserve space in each packet for encryption, even if messages are not encoded.
-            overhead = PacketCodec(WireConfig(), Keyring(keys, lambda: bytes(NONCE_SIZE))).overhead
-            self._swim = dataclasses.replace(swim, packet_overhead=overhead)
-        self.network = Network(self.random("network"), wire=wire, overhead=self._swim.packet_overhead)
+        self._swim_names = NameIndex(shared=True)
+        self._serf_names = NameIndex(shared=True)
+        self.network = Network(self.random("network"), wire=wire)
         self.queue = self.network.queue
         self.faults = self.network.faults
-        for name in self.names:
-            self.assign_address(name)
+        digits = len(str(max(n - 1, 0)))
+        for number in range(n):
+            self.add(f"n{number:0{digits}}")
 
     def random(self, purpose: str) -> Random:
         """Create an independent random generator, seeded from the cluster's seed and `purpose`."""
         return Random(f"{self.seed}/{purpose}")
 
     # members
+
+    def add(self, name: str, *, member: str = "", tags: Mapping[str, str] | None = None, label: str = "") -> None:
+        """Describe a new member and assign its address, without starting it.
+
+        All other methods identify the member by `name`. `member` is its name in the pool, and thus in views and
+        events; it defaults to `name`, and need not be unique. In a nomad pool, `tags` defaults to the minimal tags of
+        a server, and `label` to moot's label.
+        """
+        assert name not in self._settings, f"{name} already exists"
+        if tags is None:
+            tags = MINIMAL_SERVER_TAGS if self._pool == "nomad" else {}
+        self._settings[name] = CoreSettings(
+            name=member or name,
+            pool=self._pool,
+            tags=tags,
+            swim=self._swim,
+            serf=self._serf or SERF,
+            wire=WireConfig(label=label.encode()),
+        )
+        self.names.append(name)
+        self.assign_address(name)
 
     def boot_cold(self, *, spread: float = 1.0) -> None:
         """Start the first member now. Each other member starts and joins at a random time within `spread` seconds."""
@@ -102,7 +141,7 @@ class SimCluster:
             self.queue.after(spread * stagger.random(), self.start, name, [first])
 
     def boot_converged(self) -> None:
-        """Start all members with complete member lists, and clear the history."""
+        """Start all members with complete member lists and validated addresses, and clear the history."""
         for name in self.names:
             self.start(name)
         first, *others = self.hosts.values()
@@ -114,16 +153,22 @@ class SimCluster:
         first.swim.members.copy_to([other.swim.members for other in others])
         if isinstance(first.core, Serf):
             first.core.table.copy_to([other.core.table for other in others if isinstance(other.core, Serf)])
+        ips = frozenset(host.address.ip for host in self.hosts.values())
+        for host in self.hosts.values():
+            host.swim.gossip.validation.assume_valid(ips)
         self.history.clear()
 
     def assign_address(self, name: str) -> None:
-        """Assign an unused address to a new or existing member. The address takes effect at the next start."""
+        """Assign an unused address to a member. The address takes effect at the next start."""
         number = self._address_count
         self._address_count += 1
         self.addresses[name] = Address(bytes((10, number >> 16, number >> 8 & 255, number & 255)), PORT)
 
-    def start(self, name: str, join: Sequence[str] = ()) -> None:
-        """Start a member and make it join the given members. If it has a snapshot, restore that first."""
+    def start(self, name: str, join: Sequence[str] = (), policy: JoinPolicy | None = None) -> None:
+        """Start a member and make it join the current addresses of the given members, once or as `policy` says.
+
+        If the member has a snapshot, it restores that first. Raises ConfigError when its name or tags are invalid.
+        """
         assert name not in self.hosts, f"{name} is running"
         self.starts[name] = self.starts.get(name, 0) + 1
         if self._keys and name not in self.keyrings:
@@ -135,11 +180,12 @@ class SimCluster:
             self.addresses[name],
             self.network,
             self._observe,
-            label=self._labels.get(name, ""),
+            settings=self._settings[name],
             keyring=self.keyrings.get(name),
             disk=self.disks.get(name),
+            create_core=self._create_core,
         )
-        host.core = core = self._create_core(host, self.random(f"{name}/{self.starts[name]}"))
+        core = host.core
         self.network.hosts[host.address] = host
         restored = host.disk.read() if host.disk else None
         if restored and isinstance(core, Serf):
@@ -147,31 +193,52 @@ class SimCluster:
         core.start(host.now)
         if restored and isinstance(core, Serf):
             core.rejoin(host.now, restored.alive, restored.failed)
-        if join:
+        if join and policy is not None:
+            targets = [self.addresses[target] for target in join]
+            give_up = partial(self._exit_soon, host, ExitCause.GAVE_UP)
+            self._joiners[name] = Joiner(host, self.queue, targets, policy, give_up)
+            self._joiners[name].start()
+        elif join:
             self.join(name, join)
 
-    def _create_core(self, host: Host, rng: Random) -> Swim | Serf:
-        members, listed = self._name_indexes
+    def is_joining(self, name: str) -> bool:
+        """Whether a member that was started with a join policy is still looking for its pool."""
+        return name in self._joiners and self._joiners[name].is_joining
+
+    def _create_core(self, host: Host) -> Swim | Serf:
+        settings = self._settings[host.name]
+        rng = self.random(f"{host.name}/{self.starts[host.name]}")
         if self._serf is None:
-            member = Member(host.member, host.address, 1, Status.ALIVE)
             return Swim(
-                member=member, config=self._swim, effects=host, delegate=Delegate(host), rng=rng, name_index=members
+                member=Member(settings.name, host.address, 1, Status.ALIVE),
+                config=settings.effective_swim(host.keyring),
+                effects=host,
+                delegate=Delegate(host),
+                rng=rng,
+                name_index=self._swim_names,
             )
-        return Serf(
-            name=host.member,
+        return build_core(
+            settings,
             address=host.address,
-            tags={},
-            swim_config=self._swim,
-            config=self._serf,
+            keyring=host.keyring,
             effects=host,
             rng=rng,
-            name_index=members,
-            keyring=host.keyring,
-            serf_name_index=listed,
+            name_index=self._swim_names,
+            serf_name_index=self._serf_names,
         )
+
+    def _exit_soon(self, host: Host, cause: ExitCause) -> None:
+        """End a member's process as soon as the current call into its core has returned."""
+
+        def end(now: float) -> None:
+            self.crash(host.name)
+            self._observe(host.name, Exited(cause))
+
+        self.queue.after(0.0, host.process, end)
 
     def crash(self, name: str, *, host_down: bool = False) -> None:
         """Kill a member's process. If `host_down` is true, its machine goes down too, so connections time out."""
+        self._joiners.pop(name, None)
         self.network.detach(self.hosts.pop(name), host_down=host_down)
 
     def restart(self, name: str, join: Sequence[str]) -> None:
@@ -193,9 +260,7 @@ class SimCluster:
 
     def serf(self, name: str) -> Serf:
         """The Serf core of a running member. Its commands take the current time and return a ticket for `finish`."""
-        core = self.hosts[name].core
-        assert isinstance(core, Serf)
-        return core
+        return self.hosts[name].serf
 
     def join(self, name: str, targets: Sequence[str]) -> Ticket:
         host = self.hosts[name]
@@ -277,8 +342,9 @@ class SimCluster:
 
     def converged(self) -> bool:
         """Whether all members have started, and every view shows just the running members as alive."""
+        running = {host.member for host in self.hosts.values()}
         return self.starts.keys() >= set(self.names) and all(
-            {other for other, status in self.view(name).items() if status == "alive"} == self.hosts.keys()
+            {other for other, status in self.view(name).items() if status == "alive"} == running
             for name in self.hosts
         )
 
@@ -290,3 +356,5 @@ class SimCluster:
         self.history.append((self.now, name, event))
         for listener in self.listeners:
             listener(self.now, name, event)
+        if isinstance(event, NameInUse):
+            self._exit_soon(self.hosts[name], ExitCause.NAME_TAKEN)

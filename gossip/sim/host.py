@@ -1,8 +1,11 @@
 """Simulated members, and the simulated disks that hold their snapshots."""
 
 from collections.abc import Callable, Sequence
-from typing import TypeAlias
+from itertools import count
+from typing import NamedTuple, TypeAlias
 
+from moot.gossip.admission import Admission, Exchange, Request
+from moot.gossip.build import CoreSettings
 from moot.gossip.faults.model import TRUE_CLOCK, SkewedClock
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.core import Serf
@@ -11,10 +14,9 @@ from moot.gossip.serf.snapshot import Restored, SnapshotRecorder, replay
 from moot.gossip.sim.network import Network, RequestStream
 from moot.gossip.swim.core import Swim
 from moot.gossip.swim.effects import Timer
-from moot.gossip.swim.events import JoinDone
-from moot.gossip.swim.messages import PacketMessage, StreamMessage
+from moot.gossip.swim.events import JoinDone, MergeRefused
+from moot.gossip.swim.messages import ErrorReply, PacketMessage, StreamMessage, StreamResult
 from moot.gossip.wire.keyring import Keyring
-from moot.lab.model.selectors import CLONE
 
 Done: TypeAlias = CommandDone | JoinDone | KeysDone | QueryDone
 """The events that end a command."""
@@ -31,7 +33,8 @@ class Disk:
     def read(self) -> Restored:
         """Read the snapshot when a member starts."""
         restored = replay([self.content], rejoin_after_leave=False)
-        self.recorder, self._is_incomplete = SnapshotRecorder(restored), False
+        self.recorder = SnapshotRecorder(restored)
+        self._is_incomplete = False
         return restored
 
     def append(self, lines: bytes, *, is_full: bool) -> None:
@@ -39,19 +42,27 @@ class Disk:
         if is_full:
             self._is_incomplete = self._is_incomplete or bool(lines)
         elif self._is_incomplete:
-            self.content, self._is_incomplete = self.recorder.content(), False
+            self.content = self.recorder.content()
+            self._is_incomplete = False
         else:
             self.content += lines
 
 
+class _Outgoing(NamedTuple):
+    """A stream that the core has opened with `ticket`. It can take several connections."""
+
+    to: Address
+    ticket: Ticket
+    timeout: float
+    exchange: Exchange
+
+
 class Host:
-    """The simulated process of a member. Implements `swim.effects.Effects`.
+    """The simulated process of a member. Implements `swim.effects.Effects` and `network.Endpoint`.
 
-    A clone such as `n1~2` announces itself under the name of the original, `n1`.
+    `name` identifies the process in the simulation, and may differ from the member's name in the pool. `create_core`
+    receives the host, as the core's effects.
     """
-
-    core: Swim | Serf
-    """The protocol core. SimCluster assigns it later, because the host must exist before the core can be created."""
 
     def __init__(
         self,
@@ -60,14 +71,16 @@ class Host:
         network: Network,
         observe: Callable[[str, object], None],
         *,
-        label: str,
+        settings: CoreSettings,
         keyring: Keyring | None,
         disk: Disk | None,
+        create_core: Callable[["Host"], Swim | Serf],
     ) -> None:
         self.name = name
-        self.member = name.partition(CLONE)[0]
+        self.member = settings.name
+        """The member's name in the pool."""
         self.address = address
-        self.label = label
+        self.label = settings.effective_wire.label
         self.keyring = keyring
         self.disk = disk
         self.ends: dict[Ticket, Done] = {}
@@ -83,10 +96,17 @@ class Host:
         self._observe = observe
         self._deferred: list[tuple[Callable[..., None], tuple[object, ...]]] = []
         """Calls deferred while the process is paused."""
-        self._dialled: set[Ticket] = set()
+        self._connections: dict[Ticket, _Outgoing] = {}
+        """The outgoing connections that have no result yet."""
+        self._connection_ids = count(1)
+        self._on_done: dict[Ticket, Callable[[float, Done], None]] = {}
         self._reply: StreamMessage | None = None
         self._clock: SkewedClock | None = None
         """The member's own clock, or None until a clock fault is first injected."""
+        self.core = create_core(self)
+        self.packet_overhead = self.swim.config.packet_overhead
+        """The number of bytes that the label and encryption add to a packet."""
+        self._admission = Admission(self.swim, settings.pool, self.label, lambda other: other.ip == address.ip)
 
     @property
     def now(self) -> float:
@@ -100,6 +120,18 @@ class Host:
     @property
     def swim(self) -> Swim:
         return self.core.swim if isinstance(self.core, Serf) else self.core
+
+    @property
+    def serf(self) -> Serf:
+        assert isinstance(self.core, Serf), "the member runs only memberlist's protocol"
+        return self.core
+
+    def when_done(self, ticket: Ticket, call: Callable[[float, Done], None]) -> None:
+        """Pass the time and the result of a command to `call`, which may call into the core."""
+        if ticket in self.ends:
+            self._queue.after(0.0, self.process, call, self.ends[ticket])
+        else:
+            self._on_done[ticket] = call
 
     def status_of(self, name: str) -> str | None:
         """The status of a member as this host sees it, or None if it is not listed."""
@@ -115,8 +147,17 @@ class Host:
         self._network.send_packet(self, to, messages, crc)
 
     def open_stream(self, to: Address, first: StreamMessage, ticket: Ticket, timeout: float, /) -> None:
-        self._dialled.add(ticket)
-        self._network.open_stream(self, to, first, ticket, timeout)
+        outgoing = _Outgoing(to, ticket, timeout, self._admission.exchange(to, first))
+        step = outgoing.exchange.begin()
+        if isinstance(step, Request):
+            self._connect(outgoing, step)
+        else:
+            self._queue.after(0.0, self.process, self.core.on_stream_end, ticket, step)
+
+    def _connect(self, outgoing: _Outgoing, request: Request) -> None:
+        connection = Ticket(next(self._connection_ids))
+        self._connections[connection] = outgoing
+        self._network.open_stream(self, outgoing.to, request.message, request.label, connection, outgoing.timeout)
 
     def reply_stream(self, _ticket: Ticket, message: StreamMessage, /) -> None:
         self._reply = message
@@ -127,6 +168,8 @@ class Host:
     def notify(self, event: object, /) -> None:
         if isinstance(event, Done):
             self.ends[event.ticket] = event
+            if call := self._on_done.pop(event.ticket, None):
+                self.when_done(event.ticket, call)
         if self.disk and isinstance(self.core, Serf):
             lines = self.disk.recorder.record(event, self.core.clocks[0])
             self.disk.append(lines, is_full=self.name in self._faults.disk_full)
@@ -157,17 +200,26 @@ class Host:
 
     def on_request(self, now: float, stream: RequestStream, message: StreamMessage) -> None:
         """Reply to a request, or close its stream."""
-        self.core.on_stream(now, stream.client.address, stream.ticket, message)
+        source = stream.client.address
+        if refusal := self._admission.check_request(source, message):
+            self.notify(MergeRefused(source, refusal.detail, refusal.kind))
+            self._reply = ErrorReply(refusal.detail)
+        else:
+            self.core.on_stream(now, source, stream.ticket, message)
         reply, self._reply = self._reply, None
         self.unanswered.remove(stream)
         self._network.send_reply(stream, reply)
 
-    def on_stream_end(self, now: float, ticket: Ticket, reply: StreamMessage | None, reason: str) -> None:
-        """Handle a stream's reply or failure. Later results for the same stream are ignored."""
-        if ticket not in self._dialled:
+    def on_stream_end(self, now: float, ticket: Ticket, result: StreamResult) -> None:
+        """Handle a connection's reply or failure. Later results for the same connection are ignored."""
+        outgoing = self._connections.pop(ticket, None)
+        if outgoing is None:
             return
-        self._dialled.remove(ticket)
-        self.core.on_stream_end(now, ticket, reply, reason)
+        step = outgoing.exchange.advance(result)
+        if isinstance(step, Request):
+            self._connect(outgoing, step)
+        else:
+            self.core.on_stream_end(now, outgoing.ticket, step)
 
     # timers
 

@@ -4,24 +4,27 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 from random import Random
-from typing import TYPE_CHECKING, Final, Literal, NamedTuple
+from typing import Final, Literal, NamedTuple, Protocol
 
 from moot.gossip.config import WireConfig
+from moot.gossip.errors import CryptoError
 from moot.gossip.faults.model import RETRY_FIRST, RETRY_MAX, Faults
+from moot.gossip.join_failure import FailureKind, JoinFailure
 from moot.gossip.record import Address, Ticket, Transport
+from moot.gossip.serf.core import Serf
 from moot.gossip.sim.event_queue import EventQueue
 from moot.gossip.sim.trace import Sent
-from moot.gossip.swim.messages import Message, PacketMessage, StreamMessage
+from moot.gossip.swim.core import Swim
+from moot.gossip.swim.messages import Message, PacketMessage, StreamMessage, StreamResult
 from moot.gossip.wire.codec import size_of
+from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.packet import PacketCodec
-from moot.gossip.wire.stream import StreamReader, frame
-
-if TYPE_CHECKING:
-    from moot.gossip.sim.host import Host
+from moot.gossip.wire.stream import StreamReader, frame, read_failure
 
 LATENCY: Final = (0.0002, 0.001)
 """The range of one-way delays in seconds, as in a LAN."""
 WIRE: Final = WireConfig(compress=True)
+DROPPED: Final = JoinFailure(FailureKind.DROPPED, "EOF")
 
 
 @dataclass(slots=True)
@@ -32,23 +35,42 @@ class Traffic:
     bytes: int = 0
 
 
+class Endpoint(Protocol):
+    """What the network needs of a member's process. `host.Host` implements and describes it."""
+
+    name: str
+    address: Address
+    label: bytes
+    keyring: Keyring | None
+    packet_overhead: int
+    core: Swim | Serf
+    alive: bool
+    host_down: bool
+    unanswered: list["RequestStream"]
+
+    def receive(self, call: Callable[..., None], *args: object) -> None: ...
+    def process(self, call: Callable[..., None], *args: object) -> None: ...
+    def on_request(self, now: float, stream: "RequestStream", message: StreamMessage) -> None: ...
+    def on_stream_end(self, now: float, ticket: Ticket, result: StreamResult) -> None: ...
+
+
 class RequestStream(NamedTuple):
     """A connection that carries one request and its reply. `ticket` is the client's ID for the connection."""
 
-    client: "Host"
-    server: "Host"
+    client: Endpoint
+    server: Endpoint
     ticket: Ticket
     deadline: float
+    label: bytes
 
 
 class Network:
     """Delivers each message to the host at its destination address, unless a fault blocks it.
 
-    If `wire` is true, messages are really encoded and decoded; the outcome is the same either way. `overhead` is the
-    number of bytes that encryption adds to a packet.
+    If `wire` is true, messages are really encoded and decoded; the outcome is the same either way.
     """
 
-    def __init__(self, rng: Random, *, wire: bool, overhead: int) -> None:
+    def __init__(self, rng: Random, *, wire: bool) -> None:
         self.queue = EventQueue()
         self.faults = Faults()
         self.traffic: dict[str, Traffic] | None = None
@@ -57,20 +79,21 @@ class Network:
         """Called for each message that is sent."""
         self._rng = rng
         self._wire = wire
-        self._overhead = overhead
-        self.hosts: dict[Address, Host] = {}
+        self.hosts: dict[Address, Endpoint] = {}
         """The host that most recently started at each address."""
 
-    def detach(self, host: "Host", *, host_down: bool) -> None:
+    def detach(self, host: Endpoint, *, host_down: bool) -> None:
         """End a member's process. Unless `host_down` is true, its machine then refuses packets and resets streams."""
-        host.alive, host.host_down = False, host_down
+        host.alive = False
+        host.host_down = host_down
         for stream in host.unanswered:
             self._reset(stream)
 
     # packets
 
-    def send_packet(self, source: "Host", to: Address, messages: Sequence[PacketMessage], crc: bool) -> None:
-        self._count(source, messages, self._overhead + (2 + 2 * len(messages) if len(messages) > 1 else 0))
+    def send_packet(self, source: Endpoint, to: Address, messages: Sequence[PacketMessage], crc: bool) -> None:
+        compound_header = 2 + 2 * len(messages) if len(messages) > 1 else 0
+        self._count(source, messages, source.packet_overhead + compound_header)
         target = self.hosts.get(to)
         if target is None or not target.alive:
             self._report(source, to, "udp", messages, (), self._unreachable_reason(source, to, "packet"))
@@ -78,7 +101,7 @@ class Network:
                 self._transmit(source.name, self._name_at(to), self._refuse_packet, source, to)
             return
         latency = self._rng.uniform(*LATENCY)
-        if not _can_read(source, target):
+        if source.label != target.label or not _can_decrypt(source, target):
             self._report(source, to, "udp", messages, (), "unreadable")
             return
         if self._wire:
@@ -90,14 +113,14 @@ class Network:
             self.queue.after(delay, self._deliver_packet, source, to, messages)
         self._report(source, to, "udp", messages, delays, "lost")
 
-    def _deliver_packet(self, source: "Host", to: Address, messages: Sequence[PacketMessage]) -> None:
+    def _deliver_packet(self, source: Endpoint, to: Address, messages: Sequence[PacketMessage]) -> None:
         target = self.hosts[to]
         if target.alive:
             target.receive(target.core.on_packet, source.address, messages)
         elif source.alive and not target.host_down:
             self._refuse_packet(source, to)
 
-    def _refuse_packet(self, source: "Host", to: Address) -> None:
+    def _refuse_packet(self, source: Endpoint, to: Address) -> None:
         """Report a closed port to the sender, as ICMP does."""
         self._transmit(self._name_at(to), source.name, source.process, source.core.on_refused, to, "packet")
 
@@ -110,13 +133,13 @@ class Network:
     # streams
 
     def open_stream(
-        self, client: "Host", to: Address, request: StreamMessage, ticket: Ticket, timeout: float
+        self, client: Endpoint, to: Address, request: StreamMessage, label: bytes, ticket: Ticket, timeout: float
     ) -> None:
         """Connect, send a request, and deliver the reply."""
         self.queue.after(timeout, self._time_out, client, to, ticket)
         server = self.hosts.get(to)
         if server is not None and server.alive:
-            stream = RequestStream(client, server, ticket, self.queue.now + timeout)
+            stream = RequestStream(client, server, ticket, self.queue.now + timeout, label)
             self._count(client, [request])
             self._send(stream, request, RETRY_FIRST, False)
             return
@@ -124,7 +147,8 @@ class Network:
         delay = None if self._is_host_down(to) else self._stream_delay(client.name, self._name_at(to), client.name)
         if delay is not None:
             self.queue.after(delay, client.process, client.core.on_refused, to, "stream")
-            self._fail(client, ticket, delay, f"dial tcp {to}: connect: connection refused")
+            failure = JoinFailure(FailureKind.CONNECTION_REFUSED, f"dial tcp {to}: connect: connection refused")
+            self._fail(client, ticket, delay, failure)
 
     def send_reply(self, stream: RequestStream, reply: StreamMessage | None) -> None:
         """Send a reply, or close the stream without one."""
@@ -134,32 +158,37 @@ class Network:
 
     def _send(self, stream: RequestStream, message: StreamMessage | None, pause: float, is_reply: bool) -> None:
         """Send one message on a stream. If a fault blocks it, retry with exponential backoff, as TCP does."""
-        client, server, ticket, deadline = stream
-        source, target = (server, client) if is_reply else (client, server)
-        if is_reply and not server.alive:
-            return self._reset(stream)
-        connect = () if is_reply else (source.name, target.name)
-        delay = self._stream_delay(*connect, source.name, target.name)
-        readable = _can_read(source, target)
-        if message is not None and (delay is not None or pause == RETRY_FIRST):
-            failure = "lost" if delay is None else "" if readable else "unreadable"
-            delays = () if failure or delay is None else (delay,)
-            self._report(source, target.address, "tcp", [message], delays, failure)
-        if delay is None:
-            if self.queue.now + pause < deadline:
-                self.queue.after(pause, self._send, stream, message, min(2 * pause, RETRY_MAX), is_reply)
-        elif message is None or not readable:
-            self._fail(client, ticket, delay, "EOF")
+        if is_reply:
+            if not stream.server.alive:
+                self._reset(stream)
+                return
+            source, target = stream.server, stream.client
+            delay = self._stream_delay(source.name, target.name)
         else:
-            if self._wire:
-                data = frame(message, WIRE, source.keyring, dialer=not is_reply)
-                received = StreamReader(WIRE, target.keyring, expect_label=not is_reply).feed(data)
-                assert received is not None, "incomplete frame"
-                message = received
-            if is_reply:
-                self.queue.after(delay, client.receive, client.on_stream_end, ticket, message, "")
-            else:
-                self.queue.after(delay, self._deliver_request, stream, message)
+            source, target = stream.client, stream.server
+            delay = self._stream_delay(source.name, target.name, source.name, target.name)  # includes the handshake
+        if delay is None:
+            if message is not None and pause == RETRY_FIRST:
+                self._report(source, target.address, "tcp", [message], (), "lost")
+            if self.queue.now + pause < stream.deadline:
+                self.queue.after(pause, self._send, stream, message, min(2 * pause, RETRY_MAX), is_reply)
+            return
+        if message is None:
+            self._fail(stream.client, stream.ticket, delay, DROPPED)
+            return
+        if failure := _read_failure(stream, source, target):
+            self._report(source, target.address, "tcp", [message], (), "unreadable")
+            self._fail(stream.client, stream.ticket, delay, failure)
+            return
+        self._report(source, target.address, "tcp", [message], [delay], "")
+        if self._wire:
+            data = frame(message, WIRE, source.keyring, dialer=not is_reply)
+            message = StreamReader(WIRE, target.keyring, expect_label=not is_reply).feed(data)
+            assert message is not None, "incomplete frame"
+        if is_reply:
+            self.queue.after(delay, target.receive, target.on_stream_end, stream.ticket, message)
+        else:
+            self.queue.after(delay, self._deliver_request, stream, message)
 
     def _deliver_request(self, stream: RequestStream, request: StreamMessage) -> None:
         if stream.server.alive:
@@ -174,17 +203,19 @@ class Network:
             delay = self._stream_delay(stream.server.name, stream.client.name)
             if delay is not None:
                 reason = f"read tcp {stream.server.address}: connection reset by peer"
-                self._fail(stream.client, stream.ticket, delay, reason)
+                self._fail(stream.client, stream.ticket, delay, JoinFailure(FailureKind.DROPPED, reason))
 
-    def _time_out(self, client: "Host", to: Address, ticket: Ticket) -> None:
+    def _time_out(self, client: Endpoint, to: Address, ticket: Ticket) -> None:
         """End a stream that has no result yet. A paused or slow server has accepted it, but has not replied."""
         server = self.hosts.get(to)
+        kind = FailureKind.UNREACHABLE
         if server and server.alive and any((s.client, s.ticket) == (client, ticket) for s in server.unanswered):
+            kind = FailureKind.STALLED
             client.process(client.core.on_stalled, to)
-        client.process(client.on_stream_end, ticket, None, f"dial tcp {to}: i/o timeout")
+        client.process(client.on_stream_end, ticket, JoinFailure(kind, f"dial tcp {to}: i/o timeout"))
 
-    def _fail(self, client: "Host", ticket: Ticket, delay: float, reason: str) -> None:
-        self.queue.after(delay, client.process, client.on_stream_end, ticket, None, reason)
+    def _fail(self, client: Endpoint, ticket: Ticket, delay: float, failure: JoinFailure) -> None:
+        self.queue.after(delay, client.process, client.on_stream_end, ticket, failure)
 
     def _stream_delay(self, *names: str) -> float | None:
         """The travel time in seconds along a path of hosts, or None if a fault blocks the path."""
@@ -201,7 +232,7 @@ class Network:
     def _is_host_down(self, to: Address) -> bool:
         return to in self.hosts and self.hosts[to].host_down
 
-    def _unreachable_reason(self, source: "Host", to: Address, transport: Transport) -> str:
+    def _unreachable_reason(self, source: Endpoint, to: Address, transport: Transport) -> str:
         """The failure reason to show in the trace when no member is running at an address."""
         if self.faults.is_cut(source.name, self._name_at(to), transport):
             return "lost"
@@ -210,7 +241,7 @@ class Network:
     def _name_at(self, to: Address) -> str:
         return self.hosts[to].name if to in self.hosts else str(to)
 
-    def _count(self, source: "Host", messages: Sequence[Message], overhead: int = 0) -> None:
+    def _count(self, source: Endpoint, messages: Sequence[Message], overhead: int = 0) -> None:
         if self.traffic is not None:
             sent = self.traffic.setdefault(source.name, Traffic())
             sent.messages += 1
@@ -218,7 +249,7 @@ class Network:
 
     def _report(
         self,
-        source: "Host",
+        source: Endpoint,
         to: Address,
         protocol: Literal["udp", "tcp"],
         messages: Sequence[Message],
@@ -226,14 +257,23 @@ class Network:
         failure: str,
     ) -> None:
         if self.trace is not None:
-            now, name = self.queue.now, self._name_at(to)
-            self.trace(Sent(now, source.name, name, protocol, messages, delays, "" if delays else failure))
+            failure = "" if delays else failure
+            self.trace(Sent(self.queue.now, source.name, self._name_at(to), protocol, messages, delays, failure))
 
 
-def _can_read(source: "Host", to: "Host") -> bool:
-    """Whether the receiver uses the same label as the sender, and has the sender's primary key."""
-    if source.label != to.label:
-        return False
+def _read_failure(stream: RequestStream, source: Endpoint, to: Endpoint) -> JoinFailure | None:
+    """What the client learns if the receiver cannot read a message on this stream, or None if it can."""
+    if stream.label != stream.server.label:
+        return DROPPED
+    if _can_decrypt(source, to):
+        return None
+    if stream.client.keyring is None:
+        return read_failure(CryptoError("sealed"))
+    return read_failure(CryptoError("plain" if stream.server.keyring is None else "no-key"))
+
+
+def _can_decrypt(source: Endpoint, to: Endpoint) -> bool:
+    """Whether the receiver has the sender's primary key, or neither has keys."""
     if source.keyring is None or to.keyring is None:
         return source.keyring is to.keyring
     return source.keyring.primary in to.keyring.keys

@@ -25,7 +25,7 @@ from moot.gossip.swim.effects import Action, Timer
 from moot.gossip.swim.events import NameConflict
 from moot.gossip.swim.member_state import MemberStates
 from moot.gossip.swim.members import Member, Status
-from moot.gossip.swim.messages import Ack, Alive, Dead, Ping, StreamMessage, short_ping
+from moot.gossip.swim.messages import Ack, Alive, Dead, Ping, StreamResult, short_ping
 from moot.gossip.swim.state import SwimState
 
 CHANGES_MAX = 1024
@@ -163,7 +163,7 @@ class AddressChanges:
     def _ping(self, check: Check, address: Address, seq: int, done: Action = lambda now: None) -> None:
         """Ping an address over both transports, and call `done` when the TCP ping has ended."""
 
-        def on_end(now: float, reply: StreamMessage | None, reason: str) -> None:
+        def on_end(now: float, reply: StreamResult) -> None:
             if reply == Ack(seq):
                 self.on_ack(Ack(seq))
             done(now)

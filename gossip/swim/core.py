@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from moot.gossip.config import META_MAX
 from moot.gossip.errors import CommandError, ConfigError, TagsTooLarge
+from moot.gossip.join_failure import JoinFailure
 from moot.gossip.record import Address, Ticket, Transport
 from moot.gossip.swim.address_changes import AddressChanges
 from moot.gossip.swim.effects import Action, Timer
@@ -24,6 +25,7 @@ from moot.gossip.swim.messages import (
     Ping,
     PushPull,
     StreamMessage,
+    StreamResult,
     Suspect,
     User,
 )
@@ -121,13 +123,16 @@ class Swim(SwimState):
         elif isinstance(message, User):
             self.delegate.on_user(now, message)
 
-    def on_stream_end(self, now: float, ticket: Ticket, reply: StreamMessage | None, reason: str = "") -> None:
-        """Handle the reply on a stream that we opened. If the stream failed, pass None and the reason."""
+    def on_stream_end(self, now: float, ticket: Ticket, result: StreamResult) -> None:
+        """Handle the reply on a stream that we opened, or its failure."""
         self._detect_pause(now)
         on_end, name = self._streams.pop(ticket)
         if self.contacts is not None and name in self.members:  # entries for non-members would never be removed
-            self.contacts.record(now, name, "stream", reply is not None, reason=reason)
-        on_end(now, reply, reason)
+            if isinstance(result, JoinFailure):
+                self.contacts.record(now, name, "stream", answered=False, reason=result.detail)
+            else:
+                self.contacts.record(now, name, "stream", answered=True)
+        on_end(now, result)
 
     def on_refused(self, now: float, to: Address, transport: Transport) -> None:
         """Handle a report that nothing listens at `to`, after we sent a packet or tried to connect."""

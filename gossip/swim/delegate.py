@@ -2,6 +2,7 @@
 
 from collections.abc import Collection
 
+from moot.gossip.join_failure import Refusal
 from moot.gossip.record import Ticket
 from moot.gossip.swim.effects import Effects
 from moot.gossip.swim.events import ProtocolEvent
@@ -39,13 +40,13 @@ class Delegate:
     def on_push_pull_reply(self, now: float, peer: Member, reply: PushPull, /) -> None:
         """Called when a peer replies to a push/pull that was not a join."""
 
-    def guard_merge(self, members: Collection[Member], /) -> str | None:
+    def guard_merge(self, members: Collection[Member], /) -> Refusal | None:
         """Return a reason to refuse a join that involves these members, or None to allow it."""
         return None
 
-    def guard_alive(self, member: Member, /) -> str | None:
-        """Return a reason to ignore an alive message, or None to accept it."""
-        return None
+    def allows_alive(self, member: Member, /) -> bool:
+        """Whether to accept an alive message about this member."""
+        return True
 
     def allows_crash_evidence(self, member: Member, /) -> bool:
         """Whether closed ports may prove that this member has crashed. Otherwise only probes can."""

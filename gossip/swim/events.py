@@ -2,6 +2,7 @@
 
 from msgspec import Struct
 
+from moot.gossip.join_failure import FailureKind, JoinFailure
 from moot.gossip.record import Address, Ticket
 from moot.gossip.swim.members import Member
 
@@ -101,6 +102,7 @@ class MergeRefused(ProtocolEvent, frozen=True):
 
     peer: Address
     reason: str
+    kind: FailureKind
 
 
 class PushPullFailed(ProtocolEvent, frozen=True):
@@ -111,11 +113,12 @@ class PushPullFailed(ProtocolEvent, frozen=True):
 
 
 class JoinDone(ProtocolEvent, frozen=True):
-    """A join has finished. `results` lists each address in the original order, with its error or None.
-
-    `refused` contains the addresses whose pool must not merge with ours, so that another attempt would not help.
-    """
+    """A join has finished. `results` lists each address in the original order, with its failure or None."""
 
     ticket: Ticket
-    results: tuple[tuple[Address, str | None], ...]
-    refused: frozenset[Address] = frozenset()
+    results: tuple[tuple[Address, JoinFailure | None], ...]
+
+    @property
+    def has_joined(self) -> bool:
+        """Whether the join succeeded at any address."""
+        return any(failure is None for _, failure in self.results)

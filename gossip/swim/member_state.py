@@ -329,7 +329,7 @@ class MemberStates:
         if not versions_compatible(received.versions, state.me.versions):
             # Deviation: memberlist gossips about such a member, which makes every push/pull in the pool fail
             return False
-        if state.delegate.guard_alive(received) is not None:
+        if not state.delegate.allows_alive(received):
             state.counters.guard_refusals += 1
             return False
         return True

@@ -5,6 +5,7 @@ from typing import TypeAlias
 
 from msgspec import Struct
 
+from moot.gossip.join_failure import JoinFailure
 from moot.gossip.record import Address
 from moot.gossip.swim.members import Member
 
@@ -106,11 +107,9 @@ class ErrorReply(Struct, frozen=True):
     text: str
 
 
-class Refusal(ErrorReply, frozen=True):
-    """Takes the place of the reply to a join that the driver did not send, because the pools must not merge."""
-
-
 StateMessage: TypeAlias = Suspect | Alive | Dead
 PacketMessage: TypeAlias = Ping | IndirectPing | Ack | Nack | Suspect | Alive | Dead | User
 StreamMessage: TypeAlias = Ping | Ack | User | PushPull | ErrorReply
+StreamResult: TypeAlias = StreamMessage | JoinFailure
+"""How a stream that we opened has ended: with the peer's reply, or with a failure."""
 Message: TypeAlias = PacketMessage | PushPull | ErrorReply

@@ -17,13 +17,14 @@ import enum
 from collections.abc import Iterator
 from functools import partial
 
+from moot.gossip.join_failure import JoinFailure
 from moot.gossip.rate_limit import RateLimiter
 from moot.gossip.record import MAPPED_IPV4, Address, Transport
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import CrashProven
 from moot.gossip.swim.member_state import MemberStates
 from moot.gossip.swim.members import Member, Status
-from moot.gossip.swim.messages import Ack, Dead, Ping, StreamMessage, Suspect
+from moot.gossip.swim.messages import Ack, Dead, Ping, StreamResult, Suspect
 from moot.gossip.swim.probe import Prober
 from moot.gossip.swim.state import SwimState
 
@@ -172,9 +173,9 @@ class UnreachablePorts:
         if check.stage is Stage.WAITING:
             self._wait(now, check)
 
-    def _on_stream_end(self, address: Address, now: float, reply: StreamMessage | None, reason: str) -> None:
+    def _on_stream_end(self, address: Address, now: float, reply: StreamResult) -> None:
         """Handle the result of a TCP ping. Refused connections have already been reported to `on_refused`."""
-        if reply is not None:
+        if not isinstance(reply, JoinFailure):
             self.on_heard(now, address)
 
     def _has_changed(self, check: PortCheck) -> bool:

@@ -22,7 +22,7 @@ from moot.gossip.swim.messages import (
     Nack,
     PacketMessage,
     Ping,
-    StreamMessage,
+    StreamResult,
     Suspect,
     short_ping,
 )
@@ -229,7 +229,7 @@ class Prober:
             self._gossip.piggyback(now, peer, request)
         return expected
 
-    def on_stream_end(self, now: float, reply: StreamMessage | None, reason: str) -> None:
+    def on_stream_end(self, now: float, reply: StreamResult) -> None:
         """Record a TCP ping's result. The probe runs until its deadline, since a UDP ack may still arrive."""
         probe = self._probe
         if probe is not None and isinstance(reply, Ack) and reply.seq == probe.seq:

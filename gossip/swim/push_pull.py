@@ -10,13 +10,14 @@ from functools import partial
 from itertools import islice
 
 from moot.gossip.errors import CommandError
+from moot.gossip.join_failure import FailureKind, JoinFailure, Refusal, remote_failure
 from moot.gossip.rate_limit import RateLimiter
 from moot.gossip.record import Address, Ticket
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import JoinDone, MergeRefused, PushPullFailed
 from moot.gossip.swim.member_state import MemberStates
 from moot.gossip.swim.members import Member, Status, TableSnapshot, is_versioned
-from moot.gossip.swim.messages import Alive, Dead, ErrorReply, PushPull, Refusal, StreamMessage, Suspect
+from moot.gossip.swim.messages import Alive, Dead, ErrorReply, PushPull, StreamResult, Suspect
 from moot.gossip.swim.state import SwimState
 from moot.gossip.swim.validation import Validation
 
@@ -83,7 +84,7 @@ class ExtraPushPulls:
         if self._busy and self._limiter is not None:
             self._limiter.use(now)
 
-    def on_end(self, now: float, reply: StreamMessage | None) -> None:
+    def on_end(self, now: float, reply: StreamResult) -> None:
         """Schedule another push/pull if we learned of new members, or if the peer knew fewer members than we do."""
         self._busy = False
         peer_count = sum(member.is_live for member in reply.members) if isinstance(reply, PushPull) else math.inf
@@ -139,25 +140,23 @@ class PushPullSync:
         if not addresses:
             raise CommandError("no address to join")
         state = self._state
-        ticket, timeout = state.new_ticket(), max(state.config.stream_timeout, JOIN_TIMEOUT_MIN)
+        ticket = state.new_ticket()
+        timeout = max(state.config.stream_timeout, JOIN_TIMEOUT_MIN)
         peers = tuple(addresses)
         untried = enumerate(peers)
-        results: dict[int, tuple[Address, str | None]] = {}
-        refused: set[Address] = set()
+        results: dict[int, tuple[Address, JoinFailure | None]] = {}
 
         def connect(count: int) -> None:
             for index, peer in islice(untried, count):
                 state.open_stream(peer, self._local_state(join=True), timeout, partial(on_end, index, peer))
 
-        def on_end(index: int, peer: Address, now: float, reply: StreamMessage | None, reason: str) -> None:
+        def on_end(index: int, peer: Address, now: float, reply: StreamResult) -> None:
             refusal = self._refusal(now, peer, reply, is_join=True)
-            if refusal is not None:
-                refused.add(peer)
-            results[index] = peer, refusal or self._merge_reply(now, peer, reply, reason, ticket)
+            results[index] = peer, refusal or self._merge_reply(now, peer, reply, ticket)
             connect(1)
             if len(results) == len(peers):
                 in_order = tuple(results[at] for at in sorted(results))
-                state.delegate.on_event(now, JoinDone(ticket, in_order, frozenset(refused)))
+                state.delegate.on_event(now, JoinDone(ticket, in_order))
 
         def widen(running: int, now: float) -> None:
             wanted = min(2 * running, JOIN_STREAMS_MAX) if running else state.config.join_parallel_max
@@ -177,19 +176,20 @@ class PushPullSync:
         state.counters.push_pulls += 1
         refusal = self._refusal(now, source, request, is_join=request.join)
         if refusal is not None:
-            state.effects.reply_stream(ticket, ErrorReply(refusal))
+            state.effects.reply_stream(ticket, ErrorReply(refusal.detail))
             return
         state.effects.reply_stream(ticket, self._local_state(join=request.join))
         self._merge(now, request, None)
 
-    def conflict(self, remote: Collection[Member], *, is_join: bool) -> str | None:
+    def conflict(self, remote: Collection[Member], *, is_join: bool) -> Refusal | None:
         """The reason why a peer's table must not be merged, or None. Only joins are subject to the guard."""
         state = self._state
-        reason = versions_conflict(remote, state.members.snapshot())
-        if reason is None and is_join:
-            reason = state.delegate.guard_merge(remote)
-            state.counters.guard_refusals += reason is not None
-        return reason
+        refusal = versions_conflict(remote, state.members.snapshot())
+        if refusal is None and is_join:
+            refusal = state.delegate.guard_merge(remote)
+            if refusal is not None:
+                state.counters.guard_refusals += 1
+        return refusal
 
     def _begin(self, *, extra: bool = False) -> bool:
         """Start a push/pull with a random alive member. Returns False if there is none."""
@@ -201,15 +201,16 @@ class PushPullSync:
         peers = state.members.choose(state.rng, 1, accept)
         for peer in peers:
             state.counters.push_pulls += 1
-            request, on_end = self._local_state(join=False), partial(self._on_end, peer, extra)
+            request = self._local_state(join=False)
+            on_end = partial(self._on_end, peer, extra)
             state.open_stream(peer.address, request, state.config.stream_timeout, on_end, peer.name)
         return bool(peers)
 
-    def _on_end(self, peer: Member, extra: bool, now: float, reply: StreamMessage | None, reason: str) -> None:
+    def _on_end(self, peer: Member, extra: bool, now: float, reply: StreamResult) -> None:
         refusal = self._refusal(now, peer.address, reply, is_join=False)
-        error = refusal or self._merge_reply(now, peer.address, reply, reason)
-        if error is not None:
-            self._state.delegate.on_event(now, PushPullFailed(peer.address, error))
+        failure = refusal or self._merge_reply(now, peer.address, reply)
+        if failure is not None:
+            self._state.delegate.on_event(now, PushPullFailed(peer.address, failure.detail))
         if extra:
             self._extra.on_end(now, reply)
         if isinstance(reply, PushPull) and refusal is None:
@@ -221,27 +222,27 @@ class PushPullSync:
     def _local_state(self, *, join: bool) -> PushPull:
         return PushPull(join, self._state.members.snapshot(), self._state.delegate.local_state())
 
-    def _refusal(self, now: float, peer: Address, message: StreamMessage | None, *, is_join: bool) -> str | None:
+    def _refusal(self, now: float, peer: Address, message: StreamResult, *, is_join: bool) -> Refusal | None:
         """If the peer's pool must not merge with ours, emit MergeRefused and return the reason."""
-        reason = None
-        if isinstance(message, Refusal):
-            reason = message.text
+        refusal = None
+        if isinstance(message, Refusal):  # the driver has previewed the pool, and has not sent the join
+            refusal = message
         elif isinstance(message, PushPull):
-            reason = self.conflict(message.members, is_join=is_join)
-        if reason is not None:
-            self._state.delegate.on_event(now, MergeRefused(peer, reason))
-        return reason
+            refusal = self.conflict(message.members, is_join=is_join)
+        if refusal is not None:
+            self._state.delegate.on_event(now, MergeRefused(peer, refusal.detail, refusal.kind))
+        return refusal
 
     def _merge_reply(
-        self, now: float, peer: Address, reply: StreamMessage | None, failure: str, join: Ticket | None = None
-    ) -> str | None:
-        """Merge a reply that we have not refused. Returns the error, which is `failure` if no reply arrived."""
-        if reply is None:
-            return failure
+        self, now: float, peer: Address, reply: StreamResult, join: Ticket | None = None
+    ) -> JoinFailure | None:
+        """Merge a reply that we have not refused. Returns the failure if there is no table to merge."""
+        if isinstance(reply, JoinFailure):
+            return reply
         if isinstance(reply, ErrorReply):
-            return f"remote error: {reply.text}"
+            return remote_failure(reply.text)
         if not isinstance(reply, PushPull):
-            return "the peer answered with something other than its state"
+            return JoinFailure(FailureKind.UNEXPECTED_REPLY, "the peer answered with something other than its state")
         self._validation.mark_valid(now, peer)  # this sends the queued gossip to the peer
         self._merge(now, reply, join)
         return None
@@ -294,7 +295,7 @@ def _version_pairs(members: Collection[Member]) -> Collection[tuple[bytes, bool]
     return {(member.versions, member.status is Status.ALIVE) for member in examples if is_versioned(member)}
 
 
-def versions_conflict(remote: Collection[Member], local: Collection[Member]) -> str | None:
+def versions_conflict(remote: Collection[Member], local: Collection[Member]) -> Refusal | None:
     """Return the reason why two tables cannot be merged, or None if they can (memberlist verifyProtocol).
 
     The current versions of **every** entry, even of dead members, must lie within the range that all alive members
@@ -310,5 +311,7 @@ def versions_conflict(remote: Collection[Member], local: Collection[Member]) -> 
         for member in filter(is_versioned, (*remote, *local)):
             version = member.versions[current]
             if not lowest <= version <= highest:
-                return f"member '{member.name}' speaks {layer} {version}, which is not within [{lowest}, {highest}]"
+                detail = f"member '{member.name}' speaks {layer} {version}, which is not within [{lowest}, {highest}]"
+                has_no_serf = layer == "delegate protocol" and version == 0
+                return Refusal(FailureKind.NO_SERF if has_no_serf else FailureKind.VERSIONS, detail)
     return None

@@ -13,7 +13,7 @@ from moot.gossip.record import Address, Ticket, Transport
 from moot.gossip.swim.delegate import Delegate
 from moot.gossip.swim.effects import Effects, Scheduler
 from moot.gossip.swim.members import Member, MemberTable, NameIndex
-from moot.gossip.swim.messages import PacketMessage, Ping, StreamMessage
+from moot.gossip.swim.messages import PacketMessage, Ping, StreamMessage, StreamResult
 
 UINT32_MAX = 0xFFFF_FFFF
 STREAM_PING_PROTOCOL_MIN = 3
@@ -58,8 +58,8 @@ class Contacts:
         self._latest.pop((name, "stream"), None)
 
 
-OnStreamEnd: TypeAlias = Callable[[float, StreamMessage | None, str], None]
-"""Called with `(now, reply, reason)`: the peer's reply, or None and the reason for the failure."""
+OnStreamEnd: TypeAlias = Callable[[float, StreamResult], None]
+"""Called with the time, and the peer's reply or the failure."""
 
 
 @dataclass(kw_only=True, eq=False)

@@ -16,7 +16,7 @@ from moot.gossip.rate_limit import RateLimiter
 from moot.gossip.record import Address
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.members import Member
-from moot.gossip.swim.messages import Ack, StreamMessage, User, short_ping
+from moot.gossip.swim.messages import Ack, StreamResult, User, short_ping
 from moot.gossip.swim.state import SwimState
 
 RETRY_INTERVAL = 5.0
@@ -37,10 +37,15 @@ class Validation:
         self._on_valid = on_valid
         self._retry_at: dict[bytes, float] = {}
         """When each IP address may be pinged again. The time is infinite for hosts that have answered."""
+        self._assumed: frozenset[bytes] = frozenset()
         self._pinged: dict[int, Address] = {}
         """The destinations of unanswered pings, by sequence number."""
         self._stream_pings = RateLimiter(STREAM_PINGS_MAX, STREAM_PINGS_MAX)
         self._waiting: deque[tuple[Member, User]] = deque(maxlen=WAITING_MAX)
+
+    def assume_valid(self, hosts: frozenset[bytes]) -> None:
+        """Count these IP addresses as having answered. The members of a simulation share one set."""
+        self._assumed = hosts
 
     def is_valid(self, member: Member) -> bool:
         """Whether the member's host has answered, or is our own."""
@@ -51,7 +56,7 @@ class Validation:
         if not self._state.config.validate_addresses:
             return True
         ip = address.plain.ip
-        return self._retry_at.get(ip) == inf or ip == self._state.me.address.plain.ip
+        return ip in self._assumed or self._retry_at.get(ip) == inf or ip == self._state.me.address.plain.ip
 
     def check(self, now: float, member: Member) -> bool:
         """Whether the member's host has answered. If not, ping it."""
@@ -85,7 +90,7 @@ class Validation:
     def mark_valid(self, now: float, address: Address) -> None:
         """Mark a host as valid after it answered directly, and send the messages that were waiting for it."""
         ip = address.plain.ip
-        if not self._state.config.validate_addresses or self._retry_at.get(ip) == inf:
+        if not self._state.config.validate_addresses or ip in self._assumed or self._retry_at.get(ip) == inf:
             return
         self._remember(ip, inf)
         waiting, self._waiting = self._waiting, deque(maxlen=WAITING_MAX)
@@ -98,7 +103,7 @@ class Validation:
         if not self.is_valid(member) and self._stream_pings.allow(now):
             self._state.ping_by_stream(member, seq, self._state.config.probe_interval, self._on_stream_end)
 
-    def _on_stream_end(self, now: float, reply: StreamMessage | None, reason: str) -> None:
+    def _on_stream_end(self, now: float, reply: StreamResult) -> None:
         if isinstance(reply, Ack):
             self.on_ack(now, reply)
 

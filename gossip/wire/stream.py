@@ -8,6 +8,7 @@ from typing import Final
 
 from moot.gossip.config import WireConfig
 from moot.gossip.errors import CryptoError, LimitExceeded, WireError
+from moot.gossip.join_failure import FailureKind, JoinFailure
 from moot.gossip.pack import Cursor, DecodeCache, Slices, as_fields, flag, i64, pack, unpack_small
 from moot.gossip.serf.messages import SerfPushPull
 from moot.gossip.swim.members import Member
@@ -221,3 +222,10 @@ _TEXTS: Final = {
 def error_text(error: WireError) -> str:
     """The text for an ErrorReply. Uses the wording of memberlist 0.2 if that release has an equivalent error."""
     return _TEXTS.get(error.kind, str(error))
+
+
+def read_failure(error: WireError) -> JoinFailure:
+    """The failure of an exchange whose reply cannot be decrypted or decoded."""
+    if not isinstance(error, CryptoError):
+        return JoinFailure(FailureKind.OTHER, error_text(error))
+    return JoinFailure(FailureKind.NOT_ENCRYPTED if error.kind == "plain" else FailureKind.KEY, error_text(error))

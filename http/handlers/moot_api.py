@@ -74,8 +74,9 @@ class MootApi:
             schema.JoinResult(
                 address=outcome.target,
                 ip=outcome.ip,
-                status="failed" if outcome.cause else "joined",
-                error=outcome.cause or "",
+                status="failed" if outcome.failure else "joined",
+                error=outcome.failure.detail if outcome.failure else "",
+                kind=outcome.failure.kind if outcome.failure else None,
             )
             for outcome in outcomes
         ]

@@ -9,6 +9,8 @@ from typing import Annotated, Literal
 
 from msgspec import UNSET, Meta, Struct, UnsetType, field
 
+from moot.gossip.join_failure import FailureKind, JoinFailure
+
 Name = Annotated[str, Meta(min_length=1)]
 Timestamp = Annotated[str, Meta(pattern=r"^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z$")]
 """A time in RFC 3339 format, in UTC and with milliseconds."""
@@ -34,7 +36,7 @@ class AgentState(Struct, kw_only=True):
     http_addresses: list[str]
     lost_address: str
     """The agent's IP address if the host no longer has it, and otherwise empty."""
-    join_errors: dict[str, str]
+    join_errors: dict[str, JoinFailure]
     """The errors of the last attempt to join, by address."""
     counters: dict[str, int]
 
@@ -84,6 +86,8 @@ class JoinResult(Struct, kw_only=True):
     ip: str
     status: Literal["joined", "failed"]
     error: str
+    kind: FailureKind | None
+    """The kind of the error, or null after a success."""
 
 
 class JoinReport(Struct):

@@ -3,16 +3,16 @@
 import traceback
 from collections import defaultdict
 from collections.abc import Sequence
-from contextlib import suppress
 from math import inf
 from random import Random
 from typing import Final, NamedTuple
 
 from moot.gossip.errors import CommandError
+from moot.gossip.join_policy import UNTIL_JOINED
 from moot.gossip.record import Address, Ticket
-from moot.gossip.serf.events import CommandDone, KeysDone, NameInUse, QueryAnswered
+from moot.gossip.serf.events import CommandDone, KeysDone, QueryAnswered
 from moot.gossip.serf.messages import QueryParams
-from moot.gossip.sim.cluster import SimCluster
+from moot.gossip.sim.cluster import Exited, SimCluster
 from moot.gossip.sim.flood import FLOOD_INTERVAL, forged_message
 from moot.gossip.sim.host import Done, Host
 from moot.gossip.sim.network import Traffic
@@ -26,8 +26,6 @@ from moot.lab.runs.runner import POLL_INTERVAL, ScenarioRunner
 
 BOOT_SPREAD: Final = 1.0
 """Member start times are spread over this many seconds."""
-RETRY_JOIN: Final = 5.0
-"""The delay before a member retries a failed join, in seconds. Real agents retry too."""
 COMMAND_TIMEOUT: Final = 120.0
 """How long the end of a run waits for a command, in seconds, as with real agents. A paused member never finishes."""
 PEERS_MAX: Final = 3
@@ -53,13 +51,12 @@ def run_trial(trial: Trial) -> Result:
 
 
 class _Command(NamedTuple):
-    """A command in progress on a member. An empty `operation` means the initial join, which is retried."""
+    """A command in progress on a member."""
 
     host: Host
     ticket: Ticket
     began: float
-    operation: str = ""
-    targets: Sequence[str] = ()
+    operation: str
 
 
 class Simulation:
@@ -73,25 +70,22 @@ class Simulation:
         self.history = History(spec.names, scenario.name, seed, "simulator")
         self._labels = spec.member_labels
         self.cluster = SimCluster(
-            spec.size,
             seed=seed,
             swim=swim,
             serf=serf,
             wire=wire,
             keys=[key_of(word) for word in spec.keys],
-            names=spec.names,
-            labels=self._labels,
             snapshots=spec.snapshots,
         )
-        self.names = self.cluster.names
+        self.names = spec.names
+        for name in self.names:
+            self.cluster.add(name, label=self._labels.get(name, ""))
         self.cluster.listeners.append(self._listen)
         self._traffic = self.cluster.network.traffic = defaultdict(Traffic)
         self._recorder = Recorder(self.history.add)
         self._commands: list[_Command] = []
         self.starts: list[tuple[float, str, Sequence[str]]] = []
-        """Pending starts and join retries: time, member, peers."""
-        self._rejected: list[str] = []
-        """Members that must exit because they lost a name conflict."""
+        """Pending starts: time, member, peers."""
         self._flooded: list[str] = []
         self._flood_rng = Random(f"{seed}/flood")
         self._next_forged = 0.0
@@ -136,7 +130,8 @@ class Simulation:
     def is_reached(self, goal: Goal) -> bool:
         paused = self.cluster.faults.paused
         running = [name for name in self.cluster.hosts if name not in paused]
-        return not self.starts and goal.is_reached(self.names, running, self.cluster.view)
+        is_starting = self.starts or any(map(self.cluster.is_joining, running))
+        return not is_starting and goal.is_reached(self.names, running, self.cluster.view)
 
     def pass_time(self, until: float) -> None:
         while True:
@@ -144,10 +139,6 @@ class Simulation:
             step = min(until, self._next_sample, self.now + POLL_INTERVAL if polling else inf)
             self.cluster.run_for(max(0.0, step - self.now))
             self._start_due()
-            for name in self._rejected:
-                if name in self.cluster.hosts:
-                    self._end(name, "ended")
-            self._rejected.clear()
             self._finish_commands()
             self._send_forged()
             if self.now >= self._next_sample:
@@ -207,10 +198,12 @@ class Simulation:
                 self._resume(name)
         else:
             if verb == "clone":
+                member = name.partition(CLONE)[0]
                 name += f"{CLONE}{2 + sum(other.startswith(name + CLONE) for other in cluster.addresses)}"
+                cluster.add(name, member=member, label=self._labels.get(member, ""))
             elif name in cluster.hosts:
                 self._end(name, "killed")
-            if verb in ("clone", "move"):
+            if verb == "move":
                 cluster.assign_address(name)
             if operation.parts["fresh"]:
                 cluster.disks.pop(name, None)
@@ -229,12 +222,7 @@ class Simulation:
 
     def _start(self, name: str, peers: Sequence[str]) -> None:
         self._recorder.life(self.now, name, "started", str(self.cluster.addresses[name]))
-        self.cluster.start(name)
-        if peers:
-            self._join(name, peers)
-
-    def _join(self, name: str, peers: Sequence[str]) -> None:
-        self._begin(name, self.cluster.join(name, peers), targets=peers)
+        self.cluster.start(name, peers, UNTIL_JOINED)
 
     def _resume(self, name: str) -> None:
         self.cluster.resume(name)
@@ -252,9 +240,6 @@ class Simulation:
         for _, name, peers in due:
             if name not in self.cluster.hosts:
                 self._start(name, peers)
-            else:
-                with suppress(CommandError):  # the member is leaving
-                    self._join(name, peers)
 
     # commands
 
@@ -282,8 +267,8 @@ class Simulation:
                     by, serf.sent_queries.key_operation(now, change, key_of(word) if word else b""), operation
                 )
 
-    def _begin(self, name: str, ticket: Ticket, operation: str = "", targets: Sequence[str] = ()) -> None:
-        self._commands.append(_Command(self.cluster.hosts[name], ticket, self.now, operation, targets))
+    def _begin(self, name: str, ticket: Ticket, operation: str) -> None:
+        self._commands.append(_Command(self.cluster.hosts[name], ticket, self.now, operation))
 
     def _finish_commands(self) -> None:
         commands, self._commands = self._commands, []
@@ -304,7 +289,7 @@ class Simulation:
         elif isinstance(end, KeysDone):
             error = end.report.error
         elif isinstance(end, JoinDone):
-            failures = [reason for _, reason in end.results if reason is not None]
+            failures = [failure.detail for _, failure in end.results if failure is not None]
             error = failures[0] if failures and len(failures) == len(end.results) else ""
             result = f"joined {len(end.results) - len(failures)} of {len(end.results)}"
         else:
@@ -312,10 +297,7 @@ class Simulation:
             result = f"{sum(asker == name and end.ticket == event.ticket for _, asker, event in answers)} answers"
         if command.operation.startswith("leave ") and command.host.alive:
             self._end(name, "left")
-        if command.operation:
-            self._record(command.operation, name, command.began, error, result)
-        elif error and command.host.alive:
-            self.starts.append((self.now + RETRY_JOIN, name, command.targets))
+        self._record(command.operation, name, command.began, error, result)
 
     # the flood
 
@@ -336,8 +318,8 @@ class Simulation:
 
     def _listen(self, at: float, name: str, event: object) -> None:
         self._recorder.event(at, name, event)
-        if isinstance(event, NameInUse):
-            self._rejected.append(name)
+        if isinstance(event, Exited):
+            self._recorder.life(at, name, "ended")
 
     def _record(
         self, operation: str, agent: str = "", began: float | None = None, error: str = "", result: str = ""

@@ -10,6 +10,7 @@ import trio
 
 from moot.agent.logs import MODULES, REPEAT_AFTER, REPEATS_MAX, EventLog, Logs
 from moot.gossip.counters import Counters
+from moot.gossip.join_failure import FailureKind
 from moot.gossip.net.event_feed import EventsLost, StreamRefused
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.events import (
@@ -158,7 +159,7 @@ async def test_every_event_that_matters_is_one_line() -> None:
         *(MemberSuspected(WEB, "db"), SuspicionLifted(WEB), ProbeFailed(WEB, 1, 0), CrashProven(WEB), Paused(8.04)),
         *(
             StreamPingOnly(WEB),
-            MergeRefused(HERE, "no"),
+            MergeRefused(HERE, "no", FailureKind.OTHER),
             PushPullFailed(HERE, "no"),
             StreamRefused(HERE, "no", "key"),
         ),
@@ -219,7 +220,7 @@ async def test_a_warning_about_a_member_is_repeated_after_a_while(autojump_clock
         assert stream.getvalue().count("\n") == expected
         await trio.sleep(REPEAT_AFTER)
     for number in range(3000):  # names come from the network
-        event_log(MergeRefused(HERE, f"member '{number}' is not a server"))
+        event_log(MergeRefused(HERE, f"member '{number}' is not a server", FailureKind.NOT_A_SERVER))
     assert stream.getvalue().count("refused to merge") == REPEATS_MAX
 
 

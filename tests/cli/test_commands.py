@@ -17,7 +17,6 @@ from msgspec import convert
 from moot.cli import main
 from moot.cli.console import STOP_SIGNALS, Interrupted, exit_on_signal
 from moot.cli.pool.events import event_line, reply_text
-from moot.gossip.text import join_hint
 from moot.http.client.api import ApiClient
 from moot.http.schema import Change, Clocks, Contact, Event, EventKind, QueryResponse, Suspicion, View
 from tests.cli.commands import moot
@@ -223,21 +222,3 @@ def test_a_view_shows_suspicions(monkeypatch: pytest.MonkeyPatch) -> None:
     assert second.split() == ["b", "alive", "4", "0", "silent", "?", "0.9", "ms", "joined", "20", "min", "ago"]
     assert third.split()[1] == "suspect"
     assert suspected == "c is suspected by a, c\\x1b, and has 3.9 s left to refute"
-
-
-@pytest.mark.parametrize(
-    ("error", "advice"),
-    [
-        ("dial tcp 127.0.0.1:9: connect: connection refused", "start the other agent first"),
-        ("dial tcp 10.0.0.9:4648: i/o timeout", "check the address and the firewalls"),
-        ("lookup crypto-1.example: no such host", "check the name"),
-        ("Encryption is configured but remote state is not encrypted", "check the key and the port"),
-        ("No installed keys could decrypt the message", "check the key"),
-        ("member 's' speaks protocol 9, which is not within [1, 5]", "no common protocol version"),
-        ("received invalid msgType (72), expected pushPullMsg (6) from=127.0.0.1:4646", "and the port"),
-        ("an unknown error", ""),
-    ],
-)
-def test_the_hint_for_a_failed_join_depends_on_the_error(error: str, advice: str) -> None:
-    assert advice in join_hint(error)
-    assert bool(join_hint(error)) is bool(advice)

@@ -6,6 +6,7 @@ from random import Random
 from typing import Any, TypeVar
 
 from moot.gossip.config import LAN, SwimConfig
+from moot.gossip.join_failure import FailureKind, JoinFailure
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.core import Serf
 from moot.gossip.swim.core import Swim
@@ -19,6 +20,7 @@ E = TypeVar("E")
 
 QUIET = replace(LAN, extra_push_pulls_max=0)
 """Without the extra push/pulls that follow when many members join."""
+REFUSED = JoinFailure(FailureKind.CONNECTION_REFUSED, "refused")
 PEER = Address(bytes((127, 9, 9, 9)), 7946)
 
 
@@ -151,7 +153,7 @@ class Driver:
 
     def fail(self, *streams: Opened) -> None:
         for stream in streams:
-            self.core.on_stream_end(self.now, stream.ticket, None, "refused")
+            self.core.on_stream_end(self.now, stream.ticket, REFUSED)
 
     def fire(self, timer: PendingTimer) -> None:
         """Fire one timer, and advance the clock if the timer is not due yet."""

@@ -6,6 +6,7 @@ import trio.testing
 
 from moot.agent.serf_rpc.session import LINES_MAX, PENDING_MAX, decode_base64
 from moot.gossip.errors import CommandError
+from moot.gossip.join_failure import FailureKind, JoinFailure
 from moot.gossip.net.targets import JoinOutcome
 from moot.gossip.record import Ticket
 from moot.gossip.serf.events import QueryAnswered
@@ -48,7 +49,8 @@ async def test_requests_run_one_at_a_time_while_streams_continue() -> None:
 
 
 async def test_a_join_fails_if_no_address_could_be_joined() -> None:
-    refused, unknown = JoinOutcome("a", ADDRESS, "refused"), JoinOutcome("b", None, "lookup b: no such host")
+    refused = JoinOutcome("a", ADDRESS, JoinFailure(FailureKind.CONNECTION_REFUSED, "refused"))
+    unknown = JoinOutcome("b", None, JoinFailure(FailureKind.UNRESOLVED, "lookup b: no such host"))
     async with session(agent := FakeAgent()) as caller:
         agent.outcomes = [refused, unknown]
         errors = "Failed to join 127.0.0.1: refused", "Failed to resolve b: lookup b: no such host"

@@ -6,6 +6,7 @@ from typing import Any, Literal
 import pytest
 
 from moot.cli.pool.diagnoses import PORT_ANSWERS, Facts, Problem, find_problems
+from moot.gossip.join_failure import FailureKind, JoinFailure
 from moot.http.client.nomad import Member
 from moot.http.schema import Contact, Event, EventKind, MemberView
 from moot.http.situations import DESCRIPTIONS, Situation
@@ -54,7 +55,8 @@ CASES: dict[str, tuple[Facts, list[tuple[str, str, str]]]] = {
     "a pool of one": (facts(hosts={"a": "127.0.0.1"}), []),
     "the wrong port": (
         facts(
-            hosts={"a": "10.0.0.1"}, join_errors={"x": "10.0.0.2:4647 is an RPC port; gossip uses 4648 by default"}
+            hosts={"a": "10.0.0.1"},
+            join_errors={"x": JoinFailure(FailureKind.WRONG_PORT, "10.0.0.2:4647 is an RPC port")},
         ),
         [("alone", "a", "moot join ADDRESS")],
     ),
@@ -86,7 +88,7 @@ CASES: dict[str, tuple[Facts, list[tuple[str, str, str]]]] = {
     "no answers at all": (facts(unanswered=["b", "c", "d"]), [("unheard", "a", "")]),
     "the observer misses its own answer, too": (facts(ids="12", unanswered=["a", "b"]), [("unheard", "a", "")]),
     "a newcomer with a wrong key": (
-        facts([refused("x", "key")], ids="1", join_errors={"x": "no key"}),
+        facts([refused("x", "key")], ids="1", join_errors={"x": JoinFailure(FailureKind.KEY, "no key")}),
         [("alone", "a", "moot join ADDRESS")],
     ),
     "some answers are missing": (

@@ -13,6 +13,7 @@ import trio
 from moot.gossip.config import WireConfig
 from moot.gossip.counters import Counters
 from moot.gossip.errors import ConfigError
+from moot.gossip.join_failure import FailureKind, Refusal
 from moot.gossip.net import JoinOutcome, Node
 from moot.gossip.net.interfaces import interface_addresses, is_this_host
 from moot.gossip.net.streams import LABEL_REQUIRED, Streams
@@ -98,8 +99,8 @@ async def test_a_refused_peer_learns_nothing_about_the_node(
     async with stranger(listed, keys=keys) as peer, open_pool(settings_of("a", **options)) as pool:
         for _ in range(2):
             outcome = await join(pool["a"], peer.transport.address)
-            assert outcome.is_refused
-            assert cause in str(outcome.cause)
+            assert isinstance(outcome.failure, Refusal)
+            assert cause in outcome.failure.detail
         await until(lambda: pool["a"].counters.gossip_rounds > 0)
         assert (peer.heard_of, pool["a"].counters.packets_out) == ([], 0)
         assert pool.view("a") == {"a": "alive"}
@@ -107,7 +108,7 @@ async def test_a_refused_peer_learns_nothing_about_the_node(
 
 async def test_an_acceptable_peer_gets_the_state_of_the_node() -> None:
     async with stranger(member("plain")) as peer, open_pool(settings_of("a")) as pool:
-        assert (await join(pool["a"], peer.transport.address)).cause is None
+        assert (await join(pool["a"], peer.transport.address)).failure is None
         assert peer.heard_of[0] == "a"
 
 
@@ -158,10 +159,8 @@ async def test_a_nomad_pool_may_accept_any_label_but_never_none() -> None:
 async def test_a_serf_pool_names_a_nomad_pool_of_moot_agents_as_such() -> None:
     async with open_pool(settings_of("a"), settings_of("b", **NOMAD_POOL)) as pool:
         outcome = await join(pool["a"], pool["b"].address)
-        assert (outcome.is_refused, outcome.cause) == (
-            True,
-            "member 'b' is in a nomad pool, which admits only servers",
-        )
+        detail = "member 'b' is in a nomad pool, which admits only servers"
+        assert outcome.failure == Refusal(FailureKind.NOMAD_POOL, detail)
 
 
 @pytest.mark.parametrize("tags", [{"role": "nomad"}, {"role": "consul", "port": "8300", "vsn": "2"}])
@@ -176,24 +175,24 @@ async def test_a_reachable_node_does_not_bring_loopback_members_to_other_hosts(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     gateway = Address.parse("192.0.2.2", 7946)
-    monkeypatch.setattr("moot.gossip.net.admission.is_this_host", lambda address: address != OTHER_HOST)
+    monkeypatch.setattr("moot.gossip.net.node.is_this_host", lambda address: address != OTHER_HOST)
     async with stranger(member("local")) as peer, open_pool(settings_of("a", advertise=(gateway.host, 0))) as pool:
-        assert (await join(pool["a"], peer.transport.address)).cause is None
-        assert "local advertises the loopback address" in str((await join(pool["a"], OTHER_HOST)).cause)
+        assert (await join(pool["a"], peer.transport.address)).failure is None
+        assert "local advertises the loopback address" in str((await join(pool["a"], OTHER_HOST)).error)
 
 
 @pytest.mark.parametrize("host", ["127.41.0.1", "::1"])
 async def test_a_node_with_a_loopback_address_does_not_connect_to_other_hosts(host: str) -> None:
     async with open_pool(settings_of("a", bind_host=host)) as pool:
         outcome = await join(pool["a"], OTHER_HOST)
-        assert outcome.is_refused
-        assert "--bind" in str(outcome.cause)
+        assert isinstance(outcome.failure, Refusal)
+        assert "--bind" in outcome.failure.detail
         assert pool["a"].counters.streams_out == 0
 
 
 async def test_a_nomad_pool_with_a_loopback_address_also_names_the_safe_commands() -> None:
     async with open_pool(settings_of("a", **NOMAD_POOL)) as pool:
-        cause = str((await join(pool["a"], OTHER_HOST)).cause)
+        cause = str((await join(pool["a"], OTHER_HOST)).error)
         assert "real Nomad" in cause
         assert "`moot why` or `moot ui` with --address 192.0.2.1:4646" in cause
 

@@ -14,7 +14,8 @@ from trio.testing import MockClock, memory_stream_pair
 
 from moot.gossip.config import WireConfig
 from moot.gossip.counters import Counters
-from moot.gossip.errors import CryptoError, StreamError, StreamStalled
+from moot.gossip.errors import CryptoError, StreamError
+from moot.gossip.join_failure import FailureKind, JoinFailure
 from moot.gossip.net import streams as streams_module
 from moot.gossip.net.event_feed import NodeEvent, StreamRefused
 from moot.gossip.net.streams import Streams
@@ -283,24 +284,40 @@ async def test_an_unchanged_push_pull_is_encoded_once(monkeypatch: pytest.Monkey
 
 
 @pytest.mark.parametrize(
-    ("request_", "data", "cause"),
+    ("request_", "data", "kind", "cause"),
     [
-        (JOIN, None, "read tcp {to}: i/o timeout"),
-        (JOIN, b"", "EOF"),
-        (JOIN, b"\x06\x83\xa4Join", "EOF"),
-        (JOIN, b"HTTP/1.1 400 Bad Request\r\n\r\n", "{to} is an HTTP port; gossip uses 4648 by default"),
-        (JOIN, b"SSH-2.0-x\r\n", "received invalid msgType (83), expected pushPullMsg (6) from={to}"),
+        (JOIN, None, FailureKind.STALLED, "read tcp {to}: i/o timeout"),
+        (JOIN, b"", FailureKind.DROPPED, "EOF"),
+        (JOIN, b"\x06\x83\xa4Join", FailureKind.DROPPED, "EOF"),
+        (
+            JOIN,
+            b"HTTP/1.1 400 Bad Request\r\n\r\n",
+            FailureKind.WRONG_PORT,
+            "{to} is an HTTP port; gossip uses 4648 by default",
+        ),
+        (
+            JOIN,
+            b"SSH-2.0-x\r\n",
+            FailureKind.UNEXPECTED_REPLY,
+            "received invalid msgType (83), expected pushPullMsg (6) from={to}",
+        ),
         (
             JOIN,
             frame(Ack(1), WIRE, None, dialer=False),
+            FailureKind.UNEXPECTED_REPLY,
             "received invalid msgType (2), expected pushPullMsg (6) from={to}",
         ),
-        (Ping(1, ""), PUSH_PULL, "received invalid msgType (6), expected ackRespMsg (2) from={to}"),
+        (
+            Ping(1, ""),
+            PUSH_PULL,
+            FailureKind.UNEXPECTED_REPLY,
+            "received invalid msgType (6), expected ackRespMsg (2) from={to}",
+        ),
     ],
     ids=["silence", "nothing", "half", "http", "ssh", "ack", "push/pull"],
 )
 async def test_requests_to_other_servers_fail_with_the_cause(
-    request_: StreamMessage, data: bytes | None, cause: str
+    request_: StreamMessage, data: bytes | None, kind: FailureKind, cause: str
 ) -> None:
     async def respond(stream: trio.SocketStream) -> None:
         async with stream:
@@ -316,7 +333,7 @@ async def test_requests_to_other_servers_fail_with_the_cause(
         to = Address.parse(*listener.socket.getsockname())
         with contextlib.closing(client.transport), pytest.raises(StreamError) as error:
             await client.streams.request(to, request_, PATIENCE if data is not None else 0.2)
-        assert str(error.value) == cause.format(to=to)
+        assert error.value.failure == JoinFailure(kind, cause.format(to=to))
         nursery.cancel_scope.cancel()
 
 
@@ -337,6 +354,10 @@ async def test_a_slow_reply_gets_more_time_while_it_keeps_arriving(
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(dribble)
-        with contextlib.nullcontext() if arrives else pytest.raises(StreamStalled):
+        with (
+            contextlib.nullcontext()
+            if arrives
+            else pytest.raises(StreamError, check=lambda error: error.failure.kind is FailureKind.STALLED)
+        ):
             await streams.request(Address(bytes(4), 1), JOIN, 10.0)
         nursery.cancel_scope.cancel()

@@ -12,6 +12,7 @@ from moot.gossip.net.targets import ResolveError, join_targets, parse_target, re
 from moot.gossip.record import Address, Ticket
 from moot.gossip.swim.events import JoinDone
 from tests.support.pool import ScriptedResolver
+from tests.support.swim import REFUSED
 
 
 @pytest.mark.parametrize(
@@ -90,7 +91,7 @@ async def test_each_address_is_joined_once_and_as_soon_as_it_is_known(autojump_c
     async def join(addresses: Sequence[Address]) -> JoinDone:
         contacted.extend((address.host, trio.current_time()) for address in addresses)
         await trio.sleep(1.0)
-        return JoinDone(Ticket(1), tuple((address, "refused") for address in addresses))
+        return JoinDone(Ticket(1), tuple((address, REFUSED) for address in addresses))
 
     outcomes = await join_targets(
         ["slow", "pool", "10.0.0.1"],
@@ -99,7 +100,7 @@ async def test_each_address_is_joined_once_and_as_soon_as_it_is_known(autojump_c
         skip=[Address.parse("10.0.0.3", 7946)],
     )
     assert sorted(contacted) == [("10.0.0.1", 0.0), ("10.0.0.2", 0.0)]
-    assert [(outcome.target, outcome.ip, outcome.cause) for outcome in outcomes] == [
+    assert [(outcome.target, outcome.ip, outcome.failure and outcome.failure.detail) for outcome in outcomes] == [
         ("slow", "", "lookup slow: i/o timeout"),
         ("pool", "10.0.0.1", "refused"),
         ("pool", "10.0.0.2", "refused"),

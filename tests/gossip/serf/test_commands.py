@@ -15,7 +15,7 @@ from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import JoinDone
 from moot.gossip.swim.messages import Dead
 from tests.support.serf import SERF_TIMERS, SerfDriver, answer_join, push_pull
-from tests.support.swim import address
+from tests.support.swim import REFUSED, address
 
 ALIVE, LEAVING, LEFT, FAILED = MemberStatus.ALIVE, MemberStatus.LEAVING, MemberStatus.LEFT, MemberStatus.FAILED
 
@@ -34,9 +34,7 @@ def test_a_join_ends_with_a_result_for_each_address_and_one_join_intent(node: Se
     answer_join(node, push_pull(ltime=20))
     assert node.take(JoinDone) == []
     answer_join(node, push_pull(), index=2)
-    assert node.take(JoinDone) == [
-        JoinDone(ticket, ((address(2), None), (address(3), "refused"), (address(4), None)))
-    ]
+    assert node.take(JoinDone) == [JoinDone(ticket, ((address(2), None), (address(3), REFUSED), (address(4), None)))]
     assert node.gossip() == [JoinIntent(20, "me")]
     assert (node.ltime("me"), node.clock()) == (20, 21)
 
@@ -46,7 +44,7 @@ def test_a_failed_or_empty_join_sends_no_join_intent(node: SerfDriver) -> None:
     assert node.take(JoinDone) == [JoinDone(ticket, ())]
     ticket = node.serf.join(0.0, [address(2)])
     node.fail(node.streams[0])
-    assert node.take(JoinDone) == [JoinDone(ticket, ((address(2), "refused"),))]
+    assert node.take(JoinDone) == [JoinDone(ticket, ((address(2), REFUSED),))]
     assert node.gossip() == []
 
 

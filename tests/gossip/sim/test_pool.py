@@ -152,7 +152,7 @@ def test_an_event_outlasts_an_outage_of_a_second(deaf: str) -> None:
 def test_a_paused_member_keeps_its_name_although_it_has_failed() -> None:
     cluster = settled(4)
     cluster.pause("n3")
-    cluster.assign_address("n3~2")
+    cluster.add("n3~2", member="n3")
     cluster.start("n3~2", ["n0"])
     cluster.run_for(25.0)
     known = cluster.serf("n0").member("n3")

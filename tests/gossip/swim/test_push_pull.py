@@ -6,23 +6,26 @@ import pytest
 
 from moot.gossip.config import LAN
 from moot.gossip.errors import CommandError
+from moot.gossip.join_failure import FailureKind, JoinFailure, Refusal
 from moot.gossip.swim.delegate import Delegate
 from moot.gossip.swim.events import JoinDone, MergeRefused, PushPullFailed
 from moot.gossip.swim.members import Member, Status
 from moot.gossip.swim.messages import Ack, Dead, ErrorReply, PushPull
 from moot.gossip.swim.push_pull import JOIN_STREAMS_MAX, versions_conflict
 from moot.gossip.swim.state import Contact
-from tests.support.swim import ME, PEER, SwimDriver, address, member
+from tests.support.swim import ME, PEER, REFUSED, SwimDriver, address, member
+
+BAD = Refusal(FailureKind.OTHER, "member 'bad' is bad")
 
 
 class Guarded(Delegate):
     """Refuses the member named `bad`."""
 
-    def guard_merge(self, members: Collection[Member], /) -> str | None:
-        return next((f"member '{m.name}' is bad" for m in members if m.name == "bad"), None)
+    def guard_merge(self, members: Collection[Member], /) -> Refusal | None:
+        return None if all(map(self.allows_alive, members)) else BAD
 
-    def guard_alive(self, member: Member, /) -> str | None:
-        return self.guard_merge([member])
+    def allows_alive(self, member: Member, /) -> bool:
+        return member.name != "bad"
 
 
 def test_the_reply_has_the_table_from_before_the_merge() -> None:
@@ -63,7 +66,7 @@ def test_a_guard_refuses_a_whole_join_but_otherwise_single_members() -> None:
     assert node.request(PushPull(True, members)) == ErrorReply("member 'bad' is bad")
     ticket = node.swim.join(0.0, [PEER])
     node.reply(node.streams[0], PushPull(False, members))  # the reply denies that this is a join
-    assert node.take(JoinDone) == [JoinDone(ticket, ((PEER, "member 'bad' is bad"),), frozenset({PEER}))]
+    assert node.take(JoinDone) == [JoinDone(ticket, ((PEER, BAD),))]
     assert list(node.swim.members) == [ME]
     node.request(PushPull(False, members))
     assert list(node.swim.members) == [ME, member("b")]
@@ -88,7 +91,8 @@ def test_a_join_reports_the_result_of_each_address_in_order() -> None:
     node.reply(again, ErrorReply("no"))
     assert node.take(JoinDone) == []
     node.reply(second, Ack(1))
-    errors = ("refused", "the peer answered with something other than its state", None, "remote error: no")
+    unexpected = JoinFailure(FailureKind.UNEXPECTED_REPLY, "the peer answered with something other than its state")
+    errors = (REFUSED, unexpected, None, JoinFailure(FailureKind.OTHER, "remote error: no"))
     assert node.take(JoinDone) == [JoinDone(ticket, tuple(zip(addresses, errors, strict=True)))]
     assert node.status("c") is Status.ALIVE
 

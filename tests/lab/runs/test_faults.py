@@ -82,7 +82,8 @@ def join(cluster: SimCluster, wait: float) -> tuple[float, str | None]:
     ticket = cluster.join("n0", ["n1"])
     cluster.run_for(wait)
     ((at, done),) = [(at, event) for at, _, event in cluster.events_of(JoinDone) if event.ticket == ticket]
-    return at - began, done.results[0][1]
+    failure = done.results[0][1]
+    return at - began, failure.detail if failure else None
 
 
 def test_a_refused_connection_crosses_the_same_link() -> None:
@@ -150,4 +151,4 @@ def test_a_flood_reaches_the_members_that_its_packets_reach(
 
 def test_the_members_of_a_nomad_pool_have_its_default_label_unless_they_have_another() -> None:
     cluster = ClusterSpec(size=2, pool="nomad", islands=("1",), labels=("east",))
-    assert [host.label for host in played(cluster).cluster.hosts.values()] == ["east", "moot"]
+    assert [host.label for host in played(cluster).cluster.hosts.values()] == [b"east", b"moot"]

@@ -23,6 +23,7 @@ from moot.lab.checks.verdicts import Outcome
 from moot.lab.runs import library
 from moot.lab.runs.simulation import run
 from tests.support.digests import SEEDS
+from tests.support.simulated import do, scenario_of
 
 Plant = Callable[[pytest.MonkeyPatch], None]
 
@@ -113,7 +114,6 @@ ENGINE_BUGS: dict[str, tuple[Plant, str, Sequence[str]]] = {
     "no refutation": (skip(MemberStates, "refute"), "half-deaf", ("accuracy",)),
     "any alive message accepted": (any_alive_message_accepted, "old-claims", ("resurrection",)),
     "no push/pull": (skip(PushPullSync, "on_tick"), "udp-cut", ("delivery",)),
-    "push/pull ignores the dead": (push_pull_ignores_the_dead, "restart-without-udp", ("convergence",)),
     "no reconnects": (skip(Membership, "choose_failed"), "partition-heals", ("convergence",)),
     "prunes forgotten": (skip(PrunedMembers, "add"), "zombie-after-prune", ("zombie",)),
     "older leave intent accepted": (older_leave_intent_accepted, "late-intents", ("convergence",)),
@@ -134,3 +134,18 @@ def test_checkers_notice_a_planted_bug(bug: str, monkeypatch: pytest.MonkeyPatch
         return {expect.check for expect, verdict in verdicts if verdict.outcome is Outcome.VIOLATED}
 
     assert any(violated(seed).issuperset(checkers) for seed in SEEDS)
+
+
+def test_convergence_notices_a_push_pull_that_ignores_the_dead(monkeypatch: pytest.MonkeyPatch) -> None:
+    """In the library's scenarios, gossip and later push/pulls hide this bug. Here only the join can repair a view."""
+    scenario = scenario_of(
+        do("leave 2"),
+        do("start 2 via 1", after=4.0),
+        size=2,
+        settings={"push_pull_interval": 600.0, "extra_push_pulls_max": 0},
+        settle=30.0,
+        expects=library.scenario("restart-without-udp").expects,
+    )
+    assert [verdict.outcome for _, verdict in run(scenario, 1).verdicts] == [Outcome.HOLDS]
+    push_pull_ignores_the_dead(monkeypatch)
+    assert [verdict.outcome for _, verdict in run(scenario, 1).verdicts] == [Outcome.VIOLATED]

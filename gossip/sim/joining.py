@@ -1,0 +1,71 @@
+"""Applies a join policy to a simulated member, in virtual time."""
+
+from collections.abc import Callable, Sequence
+
+from moot.gossip.join_policy import JoinPolicy, JoinSchedule
+from moot.gossip.record import Address
+from moot.gossip.serf.context import SerfState
+from moot.gossip.serf.members import MemberStatus
+from moot.gossip.sim.event_queue import EventQueue
+from moot.gossip.sim.host import Done, Host
+from moot.gossip.swim.events import JoinDone
+
+
+class Joiner:
+    """Joins `targets` for as long as the policy says, as `net.joining.keep_joining` does for a node.
+
+    Attempts wait while the member is paused, and end when it leaves or its process ends. `give_up` is called if the
+    policy gives up. Call `start` to make the first attempt.
+    """
+
+    def __init__(
+        self,
+        host: Host,
+        queue: EventQueue,
+        targets: Sequence[Address],
+        policy: JoinPolicy,
+        give_up: Callable[[], None],
+    ) -> None:
+        self._host = host
+        self._queue = queue
+        self._targets = targets
+        self._schedule = JoinSchedule(policy)
+        self._give_up = give_up
+        self._has_live_target = False
+        """Whether the current attempt has skipped a target that is a live member, which counts as reaching it."""
+
+    @property
+    def is_joining(self) -> bool:
+        """Whether the member is still looking for its pool."""
+        return self._may_join() and self._schedule.must_join(is_alone=self._host.serf.is_alone)
+
+    def start(self) -> None:
+        self._host.process(self._step)
+
+    def _may_join(self) -> bool:
+        return self._host.alive and self._host.serf.state is SerfState.ALIVE and not self._schedule.is_over
+
+    def _step(self, now: float) -> None:
+        if not self._may_join():
+            return
+        serf = self._host.serf
+        # Like an agent's retries, the schedule ignores faults of the member's clock.
+        if not self._schedule.is_due(self._queue.now, is_alone=serf.is_alone):
+            self._wait()
+            return
+        live = {member.address for member in serf.table if member.status is MemberStatus.ALIVE}
+        self._has_live_target = not live.isdisjoint(self._targets)
+        ticket = serf.join(now, [target for target in self._targets if target not in live])
+        self._host.when_done(ticket, self._on_done)
+
+    def _on_done(self, now: float, done: Done) -> None:
+        assert isinstance(done, JoinDone)
+        has_reached_target = self._has_live_target or done.has_joined
+        self._schedule.record(has_reached_target=has_reached_target, is_alone=self._host.serf.is_alone)
+        if self._schedule.has_given_up:
+            self._give_up()
+        elif not self._schedule.is_over:
+            self._wait()
+
+    def _wait(self) -> None:
+        self._queue.after(self._schedule.next_pause(), self._host.process, self._step)
