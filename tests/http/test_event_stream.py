@@ -22,7 +22,7 @@ from moot.http.handlers.view import ViewApi
 from moot.http.messages import Request
 from moot.http.schema import EventDetails, EventKind
 from moot.http.server import Limits
-from tests.http.fakes import NODE_ID, RUN, FakeApiAgent, identity, member_event, three_servers
+from tests.http.fakes import NODE_ID, OLD, RUN, FakeApiAgent, identity, member_event, three_servers
 from tests.http.servers import RunningServer, serving_api
 from tests.support.pool import PATIENCE, open_pool, settings_of, until
 
@@ -342,3 +342,17 @@ async def test_a_members_life_is_reported_from_its_join_until_it_is_forgotten() 
         await until(lambda: observer.has("pruned", "b"))
         assert observer.events("reaped") == []
         await until(lambda: "b" not in pool.view("c"))
+
+
+@pytest.mark.parametrize(
+    ("settings", "mismatch"), [({"wire": WireConfig(label=b"other")}, "label"), ({"keys": [OLD]}, "key")]
+)
+async def test_a_refused_stranger_is_reported_with_the_setting_that_differs(
+    settings: dict[str, Any], mismatch: str
+) -> None:
+    async with open_pool(settings_of("b", **settings)) as pool:
+        observer = Observer("a")
+        await pool.adopt(observer.node)
+        await pool["b"].join([str(observer.node.address)])
+        await until(lambda: bool(observer.events("refused")))
+    assert {event["mismatch"] for event in observer.events("refused")} == {mismatch}

@@ -140,7 +140,6 @@ def read_nomads_endpoints(api: CheckedApi, other: Agent) -> None:
 def use_a_healthy_pool(api: CheckedApi, other: Agent) -> None:
     api.send("GET", "/v1/moot/openapi")
     api.send("PUT", "/v1/moot/join", {"address": [other.started["gossip"], "127.0.0.1:9"]})
-    api.send("GET", "/v1/moot/agent")
     api.send("PUT", "/v1/moot/tags", body={"set": {"rack": "7"}})
     api.send("GET", "/v1/moot/tags")
     api.send("GET", "/v1/moot/rtt", {"from": "a.global"})
@@ -157,10 +156,12 @@ def use_a_healthy_pool(api: CheckedApi, other: Agent) -> None:
 @pytest.mark.live
 def test_every_response_conforms_to_its_schema() -> None:
     with Pool() as pool:
-        agent = pool.start("a", 1, "--encrypt", KEY, "--event-handler", "query:load=echo 0.5")
+        handler = "query:load=echo 0.5"
+        agent = pool.start("a", 1, "--encrypt", KEY, "--event-handler", handler, "--retry-join", "127.0.0.1:9")
+        api = CheckedApi(agent)
+        until(lambda: api.send("GET", "/v1/moot/agent")[0]["join_errors"] != {}, "a failed join")
         other = pool.start("b", 2, "--encrypt", KEY)
         pool.join()
-        api = CheckedApi(agent)
         read_nomads_endpoints(api, other)
         use_a_healthy_pool(api, other)
 
