@@ -19,10 +19,10 @@ from typing import Final
 import trio
 
 from moot.gossip.errors import ConfigError
+from moot.gossip.messages.serf import KeyResponse
 from moot.gossip.net.node import Node
 from moot.gossip.serf.events import KeyReport
 from moot.gossip.serf.members import MemberStatus
-from moot.gossip.serf.messages import KeyResponse
 from moot.gossip.serf.sent_queries import key_report
 from moot.http.errors import UnsafeKeyChange
 from moot.http.schema import Key, KeyChange, KeyHolder, KeyListing, KeyOperation, Status

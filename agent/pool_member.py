@@ -19,6 +19,7 @@ from moot.agent.logs import EventLog, Logs
 from moot.gossip.config import SerfConfig, SwimConfig
 from moot.gossip.counters import RpcCounters
 from moot.gossip.errors import CommandError, ConfigError, GossipError, NameTaken
+from moot.gossip.messages.member import Member
 from moot.gossip.net.disk.thread import DiskThread
 from moot.gossip.net.event_feed import PeerUnreadable, StreamRefused
 from moot.gossip.net.machine import Machine
@@ -34,7 +35,6 @@ from moot.gossip.serf.events import (
 )
 from moot.gossip.serf.members import MemberStatus, SerfMember
 from moot.gossip.swim.events import MemberSuspected, NameConflict, Refutation, SuspicionLifted
-from moot.gossip.swim.members import Member
 from moot.gossip.text import tag_text
 from moot.http.encoding import base64_of, text_of, timestamp
 from moot.http.event_ring import EventRing

@@ -15,12 +15,12 @@ from collections.abc import Callable, Collection, Generator, Iterable
 from typing import Final, NamedTuple, TypeAlias, cast
 
 from moot.gossip.join_failure import FailureKind, JoinFailure, Refusal
+from moot.gossip.messages.member import Member
+from moot.gossip.messages.swim import PushPull, StreamMessage, StreamResult
 from moot.gossip.record import Address
 from moot.gossip.serf.members import decode_tags
 from moot.gossip.serf.pools import NOMAD_LABEL, PoolKind, is_consul_agent, is_nomad_server
 from moot.gossip.swim.core import Swim
-from moot.gossip.swim.members import Member
-from moot.gossip.swim.messages import PushPull, StreamMessage, StreamResult
 
 PREVIEW: Final = PushPull(join=False, members=())
 NOMAD_HTTP_PORT: Final = 4646

@@ -8,12 +8,13 @@ from random import Random
 from moot.gossip.config import LAN, SerfConfig, SwimConfig, WireConfig
 from moot.gossip.counters import Counters
 from moot.gossip.errors import ConfigError
+from moot.gossip.messages.member import VERSIONS
 from moot.gossip.record import Address
 from moot.gossip.serf.core import Serf
 from moot.gossip.serf.key_changes import SaveKeys
 from moot.gossip.serf.pools import GUARDS, PoolKind, check_own_tags, pool_wire
 from moot.gossip.swim.effects import Effects
-from moot.gossip.swim.members import VERSIONS, NameIndex
+from moot.gossip.swim.members import NameIndex
 from moot.gossip.swim.state import Contacts
 from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.packet import PacketCodec

@@ -3,8 +3,6 @@
 An AssertionError indicates a bug and stops the node. Input from a peer must never cause one.
 """
 
-from moot.gossip.join_failure import FailureKind, JoinFailure
-
 
 class GossipError(Exception):
     """Base class of the errors that moot raises on purpose."""
@@ -43,14 +41,6 @@ class LimitExceeded(WireError):
 
 class KeyringError(GossipError):
     """A key operation was rejected, for example because the key has the wrong size or is not installed."""
-
-
-class StreamError(GossipError):
-    """A TCP exchange with a peer failed."""
-
-    def __init__(self, kind: FailureKind, detail: str) -> None:
-        super().__init__(detail)
-        self.failure = JoinFailure(kind, detail)
 
 
 class CommandError(GossipError):

@@ -16,8 +16,8 @@ from bench.peer import machine
 from bench.peer.pool import PROGRAMS, MeasuredPool, Plan
 from bench.peer.table import BenchGoal, Row
 from moot.gossip.config import WireConfig
+from moot.gossip.messages.swim import Ping
 from moot.gossip.record import Address
-from moot.gossip.swim.messages import Ping
 from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.packet import PacketCodec
 from moot.http.client.api import ApiClient, ApiError

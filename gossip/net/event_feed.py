@@ -8,10 +8,10 @@ import trio
 from msgspec import Struct
 
 from moot.gossip.counters import Counters
+from moot.gossip.messages.serf import Query
 from moot.gossip.rate_limit import RateLimiter, per_subject
 from moot.gossip.record import Address
 from moot.gossip.serf.events import QueryAcked, QueryAnswered, QueryDone
-from moot.gossip.serf.messages import Query
 from moot.gossip.swim.events import ProtocolEvent
 
 BUFFER = 1024

@@ -6,8 +6,8 @@ from typing import Final
 
 import trio
 
+from moot.gossip.messages.swim import Ack, IndirectPing, Nack, PacketMessage, Ping
 from moot.gossip.record import Address
-from moot.gossip.swim.messages import Ack, IndirectPing, Nack, PacketMessage, Ping
 
 URGENT: Final = frozenset({Ping, IndirectPing, Ack, Nack})
 """Messages that a peer is waiting for."""

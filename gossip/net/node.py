@@ -16,8 +16,10 @@ from moot.gossip.admission import Admission, Request
 from moot.gossip.build import build_core
 from moot.gossip.counters import Counters
 from moot.gossip.credentials import redacted
-from moot.gossip.errors import CommandError, ConfigError, NameTaken, StreamError, WireError
+from moot.gossip.errors import CommandError, ConfigError, NameTaken, WireError
 from moot.gossip.join_failure import FailureKind, JoinFailure, Refusal
+from moot.gossip.messages.serf import Coordinate, Query, QueryParams
+from moot.gossip.messages.swim import ErrorReply, PacketMessage, StreamMessage
 from moot.gossip.net.disk.keyring_writer import KeyringWriter
 from moot.gossip.net.disk.snapshotter import Snapshotter
 from moot.gossip.net.event_feed import (
@@ -33,7 +35,7 @@ from moot.gossip.net.interfaces import advertised, is_this_host
 from moot.gossip.net.machine import Machine
 from moot.gossip.net.message_queue import MessageQueue
 from moot.gossip.net.settings import NodeSettings as NodeSettings
-from moot.gossip.net.streams import Streams, count_messages
+from moot.gossip.net.streams import StreamError, Streams, count_messages
 from moot.gossip.net.targets import JoinOutcome, join_targets, resolve_target
 from moot.gossip.net.transport import CATCH_UP_MAX, CATCH_UP_TIME, ByteStream, Transport
 from moot.gossip.record import Address, Ticket
@@ -49,11 +51,9 @@ from moot.gossip.serf.events import (
     QueryDone,
 )
 from moot.gossip.serf.members import MemberStatus, SerfMember
-from moot.gossip.serf.messages import Coordinate, Query, QueryParams
 from moot.gossip.serf.pools import check_own_tags
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import JoinDone, MergeRefused
-from moot.gossip.swim.messages import ErrorReply, PacketMessage, StreamMessage
 from moot.gossip.swim.push_pull import JOIN_TIMEOUT_MIN
 from moot.gossip.swim.state import Contacts
 from moot.gossip.wire.packet import PacketCodec

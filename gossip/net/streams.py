@@ -16,12 +16,12 @@ import trio
 
 from moot.gossip.config import WireConfig
 from moot.gossip.counters import Counters
-from moot.gossip.errors import CryptoError, LabelMissing, StreamError, WireError
-from moot.gossip.join_failure import FailureKind
+from moot.gossip.errors import CryptoError, GossipError, LabelMissing, WireError
+from moot.gossip.join_failure import FailureKind, JoinFailure
+from moot.gossip.messages.swim import Ack, ErrorReply, PacketMessage, Ping, PushPull, StreamMessage, User
 from moot.gossip.net.event_feed import ErrorReports, NodeEvent, StreamRefused
 from moot.gossip.net.transport import ByteStream, Transport, peer_address, to_address
 from moot.gossip.record import Address
-from moot.gossip.swim.messages import Ack, ErrorReply, PacketMessage, Ping, PushPull, StreamMessage, User
 from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.stream import FIRST_BYTES, StreamReader, encode_content, error_text, read_failure, wrap_content
 
@@ -53,6 +53,14 @@ _KINDS: dict[type, str] = {}
 
 Responder: TypeAlias = Callable[[Address, StreamMessage], StreamMessage | None]
 """A function that takes a peer's address and request, and returns the reply or None to close the connection."""
+
+
+class StreamError(GossipError):
+    """A TCP exchange with a peer failed."""
+
+    def __init__(self, kind: FailureKind, detail: str) -> None:
+        super().__init__(detail)
+        self.failure = JoinFailure(kind, detail)
 
 
 class _OtherProtocol(StreamError):

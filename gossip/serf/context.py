@@ -3,15 +3,15 @@
 import enum
 
 from moot.gossip.config import SerfConfig
+from moot.gossip.messages.member import Member
+from moot.gossip.messages.serf import Query, UserEvent
+from moot.gossip.messages.swim import User
 from moot.gossip.serf.coordinate import CoordinateClient
 from moot.gossip.serf.events import QueueBacklog
 from moot.gossip.serf.members import SerfTable
-from moot.gossip.serf.messages import Query, UserEvent
 from moot.gossip.swim.core import Swim
 from moot.gossip.swim.effects import Action
 from moot.gossip.swim.gossip import BroadcastQueue
-from moot.gossip.swim.members import Member
-from moot.gossip.swim.messages import User
 
 
 class BroadcastQueues:

@@ -19,7 +19,7 @@ from math import sqrt
 from operator import add
 from random import Random
 
-from moot.gossip.serf.messages import Coordinate
+from moot.gossip.messages.serf import Coordinate
 from moot.gossip.wire.serf_codec import decode_coordinate, encode_coordinate
 
 Vector = Sequence[float]

@@ -8,14 +8,8 @@ from moot.gossip.config import SerfConfig, SwimConfig
 from moot.gossip.counters import Counters
 from moot.gossip.errors import CommandError, LeaveUnderWay
 from moot.gossip.join_failure import Refusal
-from moot.gossip.pack import check_text
-from moot.gossip.record import Address, Ticket
-from moot.gossip.serf.context import SerfContext, SerfState
-from moot.gossip.serf.events import CommandDone
-from moot.gossip.serf.key_changes import KeyChanges, SaveKeys
-from moot.gossip.serf.members import MemberStatus, SerfMember, SerfTable, decode_tags, encode_tags
-from moot.gossip.serf.membership import Membership
-from moot.gossip.serf.messages import (
+from moot.gossip.messages.member import VERSIONS, Member, Status
+from moot.gossip.messages.serf import (
     Coordinate,
     JoinIntent,
     LeaveIntent,
@@ -26,6 +20,14 @@ from moot.gossip.serf.messages import (
     Unknown,
     UserEvent,
 )
+from moot.gossip.messages.swim import PushPull, User
+from moot.gossip.pack import check_text
+from moot.gossip.record import Address, Ticket
+from moot.gossip.serf.context import SerfContext, SerfState
+from moot.gossip.serf.events import CommandDone
+from moot.gossip.serf.key_changes import KeyChanges, SaveKeys
+from moot.gossip.serf.members import MemberStatus, SerfMember, SerfTable, decode_tags, encode_tags
+from moot.gossip.serf.membership import Membership
 from moot.gossip.serf.pools import MergeGuard, is_consul_agent
 from moot.gossip.serf.received_queries import ReceivedQueries
 from moot.gossip.serf.rejoin import NameCheck, PruneRecovery, Rejoin
@@ -43,8 +45,7 @@ from moot.gossip.swim.events import (
     NameConflict,
     ProtocolEvent,
 )
-from moot.gossip.swim.members import VERSIONS, Member, NameIndex, Status
-from moot.gossip.swim.messages import PushPull, User
+from moot.gossip.swim.members import NameIndex
 from moot.gossip.swim.state import Contacts
 from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.serf_codec import decode_coordinate, encode_coordinate

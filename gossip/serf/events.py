@@ -6,9 +6,9 @@ from math import inf
 
 from msgspec import Struct
 
+from moot.gossip.messages.serf import KeyResponse, Query, UserEvent
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.members import MemberStatus, SerfMember
-from moot.gossip.serf.messages import KeyResponse, Query, UserEvent
 from moot.gossip.swim.events import ProtocolEvent
 
 

@@ -12,8 +12,8 @@ from typing import TypeAlias
 from msgspec import Struct
 
 from moot.gossip.errors import KeyringError
+from moot.gossip.messages.serf import KeyResponse
 from moot.gossip.rate_limit import RateLimiter
-from moot.gossip.serf.messages import KeyResponse
 from moot.gossip.wire.keyring import Keyring
 
 KEY_CHANGES_RATE = 4.0

@@ -11,9 +11,10 @@ from msgspec.structs import replace
 
 from moot.gossip.config import META_MAX
 from moot.gossip.errors import CommandError, ConfigError, TagsTooLarge, WireError
+from moot.gossip.messages.member import Member
 from moot.gossip.pack import check_text, pack, text_map_of, text_size, unpack
 from moot.gossip.record import Address
-from moot.gossip.swim.members import Member, NameIndex, PagedTable, Pages
+from moot.gossip.swim.members import NameIndex, PagedTable, Pages
 
 MAGIC: Final = b"\xff"
 """First byte of encoded tags. Metadata without it is a plain role name, the format used before Serf protocol 3."""

@@ -12,13 +12,14 @@ from itertools import islice
 from msgspec import Struct
 from msgspec.structs import replace
 
+from moot.gossip.messages.member import Member
+from moot.gossip.messages.serf import JoinIntent, LeaveIntent, SerfPushPull
+from moot.gossip.messages.swim import Ack, Alive, StreamResult, User
 from moot.gossip.serf.context import SerfContext, SerfState
 from moot.gossip.serf.events import MemberChange, MemberEvent, MemberLeaving
 from moot.gossip.serf.lamport import LTIME_MAX, LamportClock
 from moot.gossip.serf.members import MemberStatus, SerfMember, entry_size
-from moot.gossip.serf.messages import JoinIntent, LeaveIntent, SerfPushPull
-from moot.gossip.swim.members import MEMBERS_MAX, Member
-from moot.gossip.swim.messages import Ack, Alive, StreamResult, User
+from moot.gossip.swim.members import MEMBERS_MAX
 
 TABLE_BYTES_MAX = 3328 * 1024
 """Maximum size of the members in Serf's part of a push/pull: 80,000 names of 26 bytes. With the event buffer

@@ -15,8 +15,8 @@ from typing import Final, Literal, TypeAlias
 from moot.gossip.config import WireConfig
 from moot.gossip.errors import ConfigError
 from moot.gossip.join_failure import FailureKind, Refusal
+from moot.gossip.messages.member import Member, is_versioned
 from moot.gossip.serf.members import decode_tags
-from moot.gossip.swim.members import Member, is_versioned
 
 PoolKind: TypeAlias = Literal["nomad", "serf"]
 MergeGuard: TypeAlias = Callable[[Collection[Member]], Refusal | None]

@@ -6,14 +6,8 @@ from math import inf
 from moot.gossip.errors import CommandError, MessageTooLarge, WireError
 from moot.gossip.expressions import COST_MAX, ExpressionError, cost
 from moot.gossip.expressions import compile as compile_expression
-from moot.gossip.rate_limit import RateLimiter
-from moot.gossip.record import Address
-from moot.gossip.serf.context import SerfContext
-from moot.gossip.serf.events import QueryReceived
-from moot.gossip.serf.key_changes import KeyChanges, apply_key_operation
-from moot.gossip.serf.lamport import RecentMessages
-from moot.gossip.serf.members import MemberStatus, decode_tags
-from moot.gossip.serf.messages import (
+from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.serf import (
     QUERY_ACK,
     QUERY_NO_BROADCAST,
     RESPONSE_ACK,
@@ -27,8 +21,14 @@ from moot.gossip.serf.messages import (
     Relay,
     TagFilter,
 )
-from moot.gossip.swim.members import Member, Status
-from moot.gossip.swim.messages import User
+from moot.gossip.messages.swim import User
+from moot.gossip.rate_limit import RateLimiter
+from moot.gossip.record import Address
+from moot.gossip.serf.context import SerfContext
+from moot.gossip.serf.events import QueryReceived
+from moot.gossip.serf.key_changes import KeyChanges, apply_key_operation
+from moot.gossip.serf.lamport import RecentMessages
+from moot.gossip.serf.members import MemberStatus, decode_tags
 from moot.gossip.wire.serf_codec import decode_filter, decode_serf, encode_serf
 
 BUDGET_BYTES = 1024 * 1024

@@ -3,15 +3,15 @@
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import partial
 
+from moot.gossip.messages.member import Member
+from moot.gossip.messages.serf import JoinIntent, SerfPushPull
+from moot.gossip.messages.swim import Ack, Dead, PushPull, StreamResult, User
 from moot.gossip.rate_limit import RateLimiter
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.context import SerfContext, SerfState
 from moot.gossip.serf.events import NameInUse, RejoinAbandoned
 from moot.gossip.serf.members import MemberStatus
 from moot.gossip.serf.membership import Membership
-from moot.gossip.serf.messages import JoinIntent, SerfPushPull
-from moot.gossip.swim.members import Member
-from moot.gossip.swim.messages import Ack, Dead, PushPull, StreamResult, User
 
 BATCH_DELAY = 1.0
 """Seconds after which the next members of a snapshot are tried, if the earlier ones have not responded."""

@@ -7,12 +7,8 @@ from dataclasses import dataclass, field
 from moot.gossip.errors import CommandError, MessageTooLarge
 from moot.gossip.expressions import ExpressionError
 from moot.gossip.expressions import compile as compile_expression
-from moot.gossip.pack import check_text
-from moot.gossip.record import Ticket
-from moot.gossip.serf.context import SerfContext
-from moot.gossip.serf.events import KeyReport, KeysDone, QueryAcked, QueryAnswered, QueryDone
-from moot.gossip.serf.members import decode_tags
-from moot.gossip.serf.messages import (
+from moot.gossip.messages.member import Member
+from moot.gossip.messages.serf import (
     QUERY_ACK,
     RESPONSE_ACK,
     Filter,
@@ -24,9 +20,13 @@ from moot.gossip.serf.messages import (
     QueryResponse,
     TagFilter,
 )
+from moot.gossip.messages.swim import User
+from moot.gossip.pack import check_text
+from moot.gossip.record import Ticket
+from moot.gossip.serf.context import SerfContext
+from moot.gossip.serf.events import KeyReport, KeysDone, QueryAcked, QueryAnswered, QueryDone
+from moot.gossip.serf.members import decode_tags
 from moot.gossip.serf.received_queries import INTERNAL_PREFIX, KEY_QUERIES, ReceivedQueries, decode_payload
-from moot.gossip.swim.members import Member
-from moot.gossip.swim.messages import User
 from moot.gossip.wire.serf_codec import encode_filter, encode_serf
 
 PING = "_serf_ping"

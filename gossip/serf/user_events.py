@@ -3,12 +3,12 @@
 from collections.abc import Sequence
 
 from moot.gossip.errors import MessageTooLarge
+from moot.gossip.messages.serf import EventSlot, SerfPushPull, UserEvent
+from moot.gossip.messages.swim import User
 from moot.gossip.pack import check_text, text_size
 from moot.gossip.serf.context import SerfContext
 from moot.gossip.serf.events import UserEventReceived
 from moot.gossip.serf.lamport import RecentMessages
-from moot.gossip.serf.messages import EventSlot, SerfPushPull, UserEvent
-from moot.gossip.swim.messages import User
 from moot.gossip.wire.serf_codec import encode_serf
 
 BUDGET_BYTES = 4736 * 1024

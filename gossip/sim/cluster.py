@@ -14,6 +14,7 @@ from moot.gossip.config import LAN, SerfConfig, SwimConfig, WireConfig
 from moot.gossip.errors import CommandError
 from moot.gossip.faults.model import Clock
 from moot.gossip.join_policy import JoinPolicy
+from moot.gossip.messages.member import Member, Status
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.core import Serf
 from moot.gossip.serf.events import CommandDone, NameInUse
@@ -24,7 +25,7 @@ from moot.gossip.sim.network import Network
 from moot.gossip.swim.core import Swim
 from moot.gossip.swim.delegate import Delegate
 from moot.gossip.swim.events import MemberJoined
-from moot.gossip.swim.members import Member, NameIndex, Status
+from moot.gossip.swim.members import NameIndex
 from moot.gossip.wire.keyring import NONCE_SIZE, Keyring
 
 E = TypeVar("E")

@@ -4,10 +4,10 @@ from collections.abc import Sequence
 from random import Random
 from typing import Final
 
+from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.serf import JoinIntent, LeaveIntent, UserEvent
+from moot.gossip.messages.swim import Ack, Alive, Dead, Nack, PacketMessage, Ping, Suspect, User
 from moot.gossip.record import Address
-from moot.gossip.serf.messages import JoinIntent, LeaveIntent, UserEvent
-from moot.gossip.swim.members import Member, Status
-from moot.gossip.swim.messages import Ack, Alive, Dead, Nack, PacketMessage, Ping, Suspect, User
 from moot.gossip.wire.serf_codec import encode_serf
 
 FLOOD_INTERVAL: Final = 0.05

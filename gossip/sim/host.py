@@ -7,6 +7,7 @@ from typing import NamedTuple, TypeAlias
 from moot.gossip.admission import Admission, Exchange, Request
 from moot.gossip.build import CoreSettings
 from moot.gossip.faults.model import TRUE_CLOCK, SkewedClock
+from moot.gossip.messages.swim import ErrorReply, PacketMessage, StreamMessage, StreamResult
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.core import Serf
 from moot.gossip.serf.events import CommandDone, KeysDone, QueryDone
@@ -15,7 +16,6 @@ from moot.gossip.sim.network import Network, RequestStream
 from moot.gossip.swim.core import Swim
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import JoinDone, MergeRefused
-from moot.gossip.swim.messages import ErrorReply, PacketMessage, StreamMessage, StreamResult
 from moot.gossip.wire.keyring import Keyring
 
 Done: TypeAlias = CommandDone | JoinDone | KeysDone | QueryDone

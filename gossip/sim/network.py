@@ -10,12 +10,12 @@ from moot.gossip.config import WireConfig
 from moot.gossip.errors import CryptoError
 from moot.gossip.faults.model import RETRY_FIRST, RETRY_MAX, Faults
 from moot.gossip.join_failure import FailureKind, JoinFailure
+from moot.gossip.messages.swim import Message, PacketMessage, StreamMessage, StreamResult
 from moot.gossip.record import Address, Ticket, Transport
 from moot.gossip.serf.core import Serf
 from moot.gossip.sim.event_queue import EventQueue
 from moot.gossip.sim.trace import Sent
 from moot.gossip.swim.core import Swim
-from moot.gossip.swim.messages import Message, PacketMessage, StreamMessage, StreamResult
 from moot.gossip.wire.codec import size_of
 from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.packet import PacketCodec

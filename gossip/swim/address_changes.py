@@ -20,12 +20,12 @@ import enum
 from dataclasses import dataclass
 from functools import partial
 
+from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.swim import Ack, Alive, Dead, Ping, StreamResult, short_ping
 from moot.gossip.record import Address
 from moot.gossip.swim.effects import Action, Timer
 from moot.gossip.swim.events import NameConflict
 from moot.gossip.swim.member_state import MemberStates
-from moot.gossip.swim.members import Member, Status
-from moot.gossip.swim.messages import Ack, Alive, Dead, Ping, StreamResult, short_ping
 from moot.gossip.swim.state import SwimState
 
 CHANGES_MAX = 1024

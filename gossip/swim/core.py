@@ -8,14 +8,8 @@ from msgspec.structs import replace
 from moot.gossip.config import META_MAX
 from moot.gossip.errors import CommandError, ConfigError, TagsTooLarge
 from moot.gossip.join_failure import JoinFailure
-from moot.gossip.record import Address, Ticket, Transport
-from moot.gossip.swim.address_changes import AddressChanges
-from moot.gossip.swim.effects import Action, Timer
-from moot.gossip.swim.events import MemberJoined, MemberUpdated, Paused
-from moot.gossip.swim.gossip import Gossip
-from moot.gossip.swim.member_state import MemberStates
-from moot.gossip.swim.members import Member, Status
-from moot.gossip.swim.messages import (
+from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.swim import (
     Ack,
     Alive,
     Dead,
@@ -29,6 +23,12 @@ from moot.gossip.swim.messages import (
     Suspect,
     User,
 )
+from moot.gossip.record import Address, Ticket, Transport
+from moot.gossip.swim.address_changes import AddressChanges
+from moot.gossip.swim.effects import Action, Timer
+from moot.gossip.swim.events import MemberJoined, MemberUpdated, Paused
+from moot.gossip.swim.gossip import Gossip
+from moot.gossip.swim.member_state import MemberStates
 from moot.gossip.swim.port_unreachable import UnreachablePorts
 from moot.gossip.swim.probe import Prober
 from moot.gossip.swim.push_pull import PushPullSync

@@ -3,11 +3,11 @@
 from collections.abc import Collection
 
 from moot.gossip.join_failure import Refusal
+from moot.gossip.messages.member import Member
+from moot.gossip.messages.swim import PushPull, User
 from moot.gossip.record import Ticket
 from moot.gossip.swim.effects import Effects
 from moot.gossip.swim.events import ProtocolEvent
-from moot.gossip.swim.members import Member
-from moot.gossip.swim.messages import PushPull, User
 
 
 class Delegate:

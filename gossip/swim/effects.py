@@ -21,8 +21,8 @@ from collections.abc import Callable, Sequence
 from itertools import count
 from typing import Protocol, TypeAlias
 
+from moot.gossip.messages.swim import PacketMessage, StreamMessage
 from moot.gossip.record import Address, Ticket
-from moot.gossip.swim.messages import PacketMessage, StreamMessage
 
 Action: TypeAlias = Callable[[float], object]
 """A callback that takes the current time."""

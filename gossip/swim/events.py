@@ -3,8 +3,8 @@
 from msgspec import Struct
 
 from moot.gossip.join_failure import FailureKind, JoinFailure
+from moot.gossip.messages.member import Member
 from moot.gossip.record import Address, Ticket
-from moot.gossip.swim.members import Member
 
 
 class ProtocolEvent(Struct, frozen=True):

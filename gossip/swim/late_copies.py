@@ -13,9 +13,9 @@ from collections import OrderedDict
 from collections.abc import Hashable
 from typing import NamedTuple
 
+from moot.gossip.messages.member import Member
+from moot.gossip.messages.swim import PacketMessage, Suspect
 from moot.gossip.swim.effects import Timer
-from moot.gossip.swim.members import Member
-from moot.gossip.swim.messages import PacketMessage, Suspect
 from moot.gossip.swim.state import SwimState
 from moot.gossip.swim.validation import Validation
 

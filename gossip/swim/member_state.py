@@ -13,6 +13,8 @@ from functools import partial
 from msgspec.structs import replace
 
 from moot.gossip.config import SwimConfig
+from moot.gossip.messages.member import Member, Status, is_versioned
+from moot.gossip.messages.swim import Alive, Dead, Ping, Suspect
 from moot.gossip.pack import text_size
 from moot.gossip.record import Address
 from moot.gossip.swim.effects import Action, Timer
@@ -26,8 +28,6 @@ from moot.gossip.swim.events import (
     SuspicionLifted,
 )
 from moot.gossip.swim.gossip import Gossip
-from moot.gossip.swim.members import Member, Status, is_versioned
-from moot.gossip.swim.messages import Alive, Dead, Ping, Suspect
 from moot.gossip.swim.state import UINT32_MAX, SwimState
 
 UNENCRYPTED_NAME_MAX = 256

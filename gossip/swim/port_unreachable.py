@@ -18,13 +18,13 @@ from collections.abc import Iterator
 from functools import partial
 
 from moot.gossip.join_failure import JoinFailure
+from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.swim import Ack, Dead, Ping, StreamResult, Suspect
 from moot.gossip.rate_limit import RateLimiter
 from moot.gossip.record import MAPPED_IPV4, Address, Transport
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import CrashProven
 from moot.gossip.swim.member_state import MemberStates
-from moot.gossip.swim.members import Member, Status
-from moot.gossip.swim.messages import Ack, Dead, Ping, StreamResult, Suspect
 from moot.gossip.swim.probe import Prober
 from moot.gossip.swim.state import SwimState
 

@@ -9,13 +9,8 @@ extends the deadlines of later probes.
 from dataclasses import dataclass
 from math import inf
 
-from moot.gossip.record import Address
-from moot.gossip.swim.effects import Timer
-from moot.gossip.swim.events import MemberForgotten, ProbeFailed, StreamPingOnly
-from moot.gossip.swim.gossip import CRC_PROTOCOL_MIN, Gossip
-from moot.gossip.swim.member_state import MemberStates
-from moot.gossip.swim.members import Member, ProbeOrder, Status
-from moot.gossip.swim.messages import (
+from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.swim import (
     Ack,
     Dead,
     IndirectPing,
@@ -26,6 +21,12 @@ from moot.gossip.swim.messages import (
     Suspect,
     short_ping,
 )
+from moot.gossip.record import Address
+from moot.gossip.swim.effects import Timer
+from moot.gossip.swim.events import MemberForgotten, ProbeFailed, StreamPingOnly
+from moot.gossip.swim.gossip import CRC_PROTOCOL_MIN, Gossip
+from moot.gossip.swim.member_state import MemberStates
+from moot.gossip.swim.members import ProbeOrder
 from moot.gossip.swim.state import SwimState
 
 NACK_PROTOCOL_MIN = 4

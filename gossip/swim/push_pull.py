@@ -11,13 +11,14 @@ from itertools import islice
 
 from moot.gossip.errors import CommandError
 from moot.gossip.join_failure import FailureKind, JoinFailure, Refusal, remote_failure
+from moot.gossip.messages.member import Member, Status, is_versioned
+from moot.gossip.messages.swim import Alive, Dead, ErrorReply, PushPull, StreamResult, Suspect
 from moot.gossip.rate_limit import RateLimiter
 from moot.gossip.record import Address, Ticket
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import JoinDone, MergeRefused, PushPullFailed
 from moot.gossip.swim.member_state import MemberStates
-from moot.gossip.swim.members import Member, Status, TableSnapshot, is_versioned
-from moot.gossip.swim.messages import Alive, Dead, ErrorReply, PushPull, StreamResult, Suspect
+from moot.gossip.swim.members import TableSnapshot
 from moot.gossip.swim.state import SwimState
 from moot.gossip.swim.validation import Validation
 

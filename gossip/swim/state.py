@@ -9,11 +9,12 @@ from msgspec import Struct
 
 from moot.gossip.config import SwimConfig
 from moot.gossip.counters import Counters
+from moot.gossip.messages.member import Member
+from moot.gossip.messages.swim import PacketMessage, Ping, StreamMessage, StreamResult
 from moot.gossip.record import Address, Ticket, Transport
 from moot.gossip.swim.delegate import Delegate
 from moot.gossip.swim.effects import Effects, Scheduler
-from moot.gossip.swim.members import Member, MemberTable, NameIndex
-from moot.gossip.swim.messages import PacketMessage, Ping, StreamMessage, StreamResult
+from moot.gossip.swim.members import MemberTable, NameIndex
 
 UINT32_MAX = 0xFFFF_FFFF
 STREAM_PING_PROTOCOL_MIN = 3

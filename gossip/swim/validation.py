@@ -12,11 +12,11 @@ from collections.abc import Callable
 from functools import partial
 from math import inf
 
+from moot.gossip.messages.member import Member
+from moot.gossip.messages.swim import Ack, StreamResult, User, short_ping
 from moot.gossip.rate_limit import RateLimiter
 from moot.gossip.record import Address
 from moot.gossip.swim.effects import Timer
-from moot.gossip.swim.members import Member
-from moot.gossip.swim.messages import Ack, StreamResult, User, short_ping
 from moot.gossip.swim.state import SwimState
 
 RETRY_INTERVAL = 5.0

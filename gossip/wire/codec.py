@@ -10,10 +10,8 @@ from msgspec.structs import astuple
 
 from moot.gossip.config import META_MAX
 from moot.gossip.errors import LimitExceeded, WireError
-from moot.gossip.pack import Fields, flag, octets, pack, text, u8, u32, unpack
-from moot.gossip.record import Address
-from moot.gossip.swim.members import Member, Status
-from moot.gossip.swim.messages import (
+from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.swim import (
     Ack,
     Alive,
     Dead,
@@ -27,6 +25,8 @@ from moot.gossip.swim.messages import (
     Suspect,
     User,
 )
+from moot.gossip.pack import Fields, flag, octets, pack, text, u8, u32, unpack
+from moot.gossip.record import Address
 from moot.gossip.wire.layout import Layout, address, node_name
 from moot.gossip.wire.limits import ERROR_TEXT_MAX, VERSIONS_MAX
 from moot.gossip.wire.serf_codec import decode_serf, encode_serf

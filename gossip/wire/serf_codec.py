@@ -9,6 +9,26 @@ from msgspec.structs import astuple
 
 from moot.gossip.config import EVENT_SLOTS_MAX
 from moot.gossip.errors import LimitExceeded, WireError
+from moot.gossip.messages.serf import (
+    ConflictMember,
+    ConflictResponse,
+    Coordinate,
+    EventSlot,
+    Filter,
+    JoinIntent,
+    KeyRequest,
+    KeyResponse,
+    LeaveIntent,
+    NodeFilter,
+    Query,
+    QueryResponse,
+    Relay,
+    SerfMessage,
+    SerfPushPull,
+    TagFilter,
+    Unknown,
+    UserEvent,
+)
 from moot.gossip.pack import (
     SLICE_BYTES,
     Cursor,
@@ -34,26 +54,6 @@ from moot.gossip.pack import (
     unpack_small,
 )
 from moot.gossip.record import Address
-from moot.gossip.serf.messages import (
-    ConflictMember,
-    ConflictResponse,
-    Coordinate,
-    EventSlot,
-    Filter,
-    JoinIntent,
-    KeyRequest,
-    KeyResponse,
-    LeaveIntent,
-    NodeFilter,
-    Query,
-    QueryResponse,
-    Relay,
-    SerfMessage,
-    SerfPushPull,
-    TagFilter,
-    Unknown,
-    UserEvent,
-)
 from moot.gossip.wire import limits
 from moot.gossip.wire.layout import Layout, address, node_name
 

@@ -9,10 +9,10 @@ from typing import Final
 from moot.gossip.config import WireConfig
 from moot.gossip.errors import CryptoError, LimitExceeded, WireError
 from moot.gossip.join_failure import FailureKind, JoinFailure
+from moot.gossip.messages.member import Member
+from moot.gossip.messages.serf import SerfPushPull
+from moot.gossip.messages.swim import Ack, ErrorReply, Ping, PushPull, StreamMessage, User
 from moot.gossip.pack import Cursor, DecodeCache, Slices, as_fields, flag, i64, pack, unpack_small
-from moot.gossip.serf.messages import SerfPushPull
-from moot.gossip.swim.members import Member
-from moot.gossip.swim.messages import Ack, ErrorReply, Ping, PushPull, StreamMessage, User
 from moot.gossip.wire import codec, limits, lzw
 from moot.gossip.wire.codec import ACK, COMPRESS, ENCRYPT, ERROR, HAS_LABEL, PING, PUSH_PULL, USER
 from moot.gossip.wire.keyring import BLOCK_SIZE, OVERHEAD, Keyring

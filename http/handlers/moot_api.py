@@ -12,9 +12,9 @@ import trio
 
 from moot.gossip import expressions
 from moot.gossip.errors import CommandError, TooLarge
+from moot.gossip.messages.serf import QueryParams
 from moot.gossip.net.event_feed import Answers
 from moot.gossip.serf.events import QueryAcked
-from moot.gossip.serf.messages import QueryParams
 from moot.gossip.serf.received_queries import FILTERS_MAX
 from moot.http import schema
 from moot.http.agent import ApiAgent

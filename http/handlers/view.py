@@ -7,9 +7,9 @@ from typing import Final
 import msgspec
 import trio
 
+from moot.gossip.messages.serf import Coordinate
 from moot.gossip.serf.coordinate import distance
 from moot.gossip.serf.members import SerfMember
-from moot.gossip.serf.messages import Coordinate
 from moot.gossip.swim.member_state import Suspicion
 from moot.gossip.swim.state import Contact
 from moot.http import schema

@@ -9,9 +9,9 @@ from typing import Final, NamedTuple
 
 from moot.gossip.errors import CommandError
 from moot.gossip.join_policy import UNTIL_JOINED
+from moot.gossip.messages.serf import QueryParams
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.events import CommandDone, KeysDone, QueryAnswered
-from moot.gossip.serf.messages import QueryParams
 from moot.gossip.sim.cluster import Exited, SimCluster
 from moot.gossip.sim.flood import FLOOD_INTERVAL, forged_message
 from moot.gossip.sim.host import Done, Host

@@ -26,6 +26,7 @@ from moot.agent.event_handlers import (
 from moot.agent.logs import Logs
 from moot.gossip.config import LOCAL
 from moot.gossip.errors import CommandError, ConfigError
+from moot.gossip.messages.serf import Query
 from moot.gossip.net.event_feed import NodeEvent
 from moot.gossip.net.node import Node, NodeSettings
 from moot.gossip.serf.events import (
@@ -35,7 +36,6 @@ from moot.gossip.serf.events import (
     MemberEvents,
 )
 from moot.gossip.serf.members import SerfMember
-from moot.gossip.serf.messages import Query
 from tests.interop.pools import SerfPool
 from tests.support.agents import run_agent
 from tests.support.pool import until

@@ -12,10 +12,10 @@ import trio
 from moot.agent.keyring import ATTEMPTS, PoolKeys, key_id
 from moot.cli.pool.keys import TRIES, KeyChangeFailed, Rotation
 from moot.gossip.errors import ConfigError
+from moot.gossip.messages.serf import KeyResponse
 from moot.gossip.net.node import Node
 from moot.gossip.serf.events import KeyReport
 from moot.gossip.serf.members import MemberStatus
-from moot.gossip.serf.messages import KeyResponse
 from moot.gossip.wire.keyring import Keyring
 from moot.http.client.api import KeyChangeRefused
 from moot.http.errors import UnsafeKeyChange

@@ -11,6 +11,8 @@ import trio
 from moot.agent.logs import MODULES, REPEAT_AFTER, REPEATS_MAX, EventLog, Logs
 from moot.gossip.counters import Counters
 from moot.gossip.join_failure import FailureKind
+from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.serf import Query, UserEvent
 from moot.gossip.net.event_feed import EventsLost, StreamRefused
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.events import (
@@ -23,7 +25,6 @@ from moot.gossip.serf.events import (
     UserEventReceived,
 )
 from moot.gossip.serf.members import MemberStatus, SerfMember, encode_tags
-from moot.gossip.serf.messages import Query, UserEvent
 from moot.gossip.swim.events import (
     CrashProven,
     MemberSuspected,
@@ -36,7 +37,6 @@ from moot.gossip.swim.events import (
     StreamPingOnly,
     SuspicionLifted,
 )
-from moot.gossip.swim.members import Member, Status
 
 HERE = Address.parse("127.0.0.1", 4648)
 WEB = Member("web", HERE, 1, Status.ALIVE)

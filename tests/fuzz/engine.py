@@ -8,12 +8,12 @@ from typing import Final
 
 from moot.gossip.config import LOCAL, SerfConfig, WireConfig
 from moot.gossip.errors import WireError
+from moot.gossip.messages.member import Member
+from moot.gossip.messages.serf import Query, QueryParams
+from moot.gossip.messages.swim import Ack, PacketMessage, Ping, PushPull, StreamMessage
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.members import MemberStatus, encode_tags
-from moot.gossip.serf.messages import Query, QueryParams
 from moot.gossip.serf.pools import serf_guard
-from moot.gossip.swim.members import Member
-from moot.gossip.swim.messages import Ack, PacketMessage, Ping, PushPull, StreamMessage
 from moot.gossip.wire import limits
 from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.packet import PacketCodec

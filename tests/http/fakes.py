@@ -11,6 +11,8 @@ from msgspec.structs import replace
 from moot.agent.keyring import PoolKeys
 from moot.gossip.counters import Counters, RpcCounters
 from moot.gossip.errors import CommandError
+from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.serf import KeyResponse, QueryParams
 from moot.gossip.net.event_feed import Answers
 from moot.gossip.net.node import Node
 from moot.gossip.net.targets import JoinOutcome
@@ -18,9 +20,7 @@ from moot.gossip.record import Address
 from moot.gossip.serf.events import KeyReport
 from moot.gossip.serf.key_changes import apply_key_operation
 from moot.gossip.serf.members import MemberStatus, SerfMember, encode_tags
-from moot.gossip.serf.messages import KeyResponse, QueryParams
 from moot.gossip.serf.sent_queries import key_report
-from moot.gossip.swim.members import Member, Status
 from moot.gossip.wire.keyring import Keyring
 from moot.http.agent import ApiSettings, Identity
 from moot.http.event_ring import EventRing

@@ -11,9 +11,9 @@ from trio.testing import MockClock
 
 from moot.agent.pool_member import EventRecorder
 from moot.gossip.config import WireConfig
+from moot.gossip.messages.serf import QueryParams
+from moot.gossip.messages.swim import Alive
 from moot.gossip.net.node import Node
-from moot.gossip.serf.messages import QueryParams
-from moot.gossip.swim.messages import Alive
 from moot.gossip.wire.packet import PacketCodec
 from moot.http.event_ring import EventRing
 from moot.http.handlers import event_stream

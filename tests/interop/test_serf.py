@@ -10,10 +10,10 @@ import pytest
 
 from moot.agent.keyring import key_id
 from moot.gossip.config import WireConfig
+from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.serf import SerfPushPull
+from moot.gossip.messages.swim import Alive, PushPull
 from moot.gossip.record import Address
-from moot.gossip.serf.messages import SerfPushPull
-from moot.gossip.swim.members import Member, Status
-from moot.gossip.swim.messages import Alive, PushPull
 from moot.gossip.wire.codec import encode
 from moot.gossip.wire.stream import StreamReader, frame
 from tests.cli.commands import ask, moot

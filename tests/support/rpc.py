@@ -17,13 +17,13 @@ from moot.agent.event_handlers import Delivery, Event, EventFilter
 from moot.agent.logs import Log, Logs
 from moot.agent.serf_rpc.session import LogHistory, ServedAgent, Session
 from moot.gossip.errors import CommandError
+from moot.gossip.messages.member import VERSIONS, Member, Status
+from moot.gossip.messages.serf import Coordinate, Query, QueryParams, UserEvent
 from moot.gossip.net.node import Node
 from moot.gossip.net.targets import JoinOutcome
 from moot.gossip.record import Address
 from moot.gossip.serf.events import KeyReport, QueryAcked, QueryAnswered, QueryReceived, UserEventReceived
 from moot.gossip.serf.members import MemberStatus, SerfMember, encode_tags
-from moot.gossip.serf.messages import Coordinate, Query, QueryParams, UserEvent
-from moot.gossip.swim.members import VERSIONS, Member, Status
 
 ADDRESS = Address(b"\x7f\0\0\1", 7946)
 

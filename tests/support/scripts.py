@@ -10,6 +10,8 @@ show                         print the table
 
 from collections.abc import Iterator
 
+from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.swim import Alive, Dead, IndirectPing, PacketMessage, Ping, PushPull, Suspect
 from moot.gossip.record import Address
 from moot.gossip.swim.events import (
     MemberForgotten,
@@ -21,8 +23,6 @@ from moot.gossip.swim.events import (
     SuspicionExpired,
     SuspicionLifted,
 )
-from moot.gossip.swim.members import Member, Status
-from moot.gossip.swim.messages import Alive, Dead, IndirectPing, PacketMessage, Ping, PushPull, Suspect
 from tests.support.swim import BroadcastFinished, Opened, Sent, SwimDriver, address
 
 

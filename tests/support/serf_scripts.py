@@ -15,9 +15,9 @@ show                              members as NAME STATUS @LTIME, and the clock
 from collections.abc import Iterator
 
 from moot.gossip.errors import CommandError
+from moot.gossip.messages.serf import JoinIntent, LeaveIntent
 from moot.gossip.serf.events import CommandDone, MemberEvent, MemberLeaving, UserEventReceived
 from moot.gossip.serf.members import MemberStatus
-from moot.gossip.serf.messages import JoinIntent, LeaveIntent
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import JoinDone
 from tests.support.serf import SerfDriver, push_pull

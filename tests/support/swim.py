@@ -7,13 +7,14 @@ from typing import Any, TypeVar
 
 from moot.gossip.config import LAN, SwimConfig
 from moot.gossip.join_failure import FailureKind, JoinFailure
+from moot.gossip.messages.member import VERSIONS, Member, Status
+from moot.gossip.messages.swim import Alive, PacketMessage, Ping, StreamMessage
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.core import Serf
 from moot.gossip.swim.core import Swim
 from moot.gossip.swim.delegate import Delegate
 from moot.gossip.swim.effects import Timer
-from moot.gossip.swim.members import VERSIONS, Member, NameIndex, Status
-from moot.gossip.swim.messages import Alive, PacketMessage, Ping, StreamMessage
+from moot.gossip.swim.members import NameIndex
 from moot.gossip.swim.state import Contacts
 
 E = TypeVar("E")

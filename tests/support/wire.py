@@ -1,7 +1,7 @@
 """Helpers for tests of the wire format."""
 
 from moot.gossip.config import WireConfig
-from moot.gossip.swim.messages import StreamMessage
+from moot.gossip.messages.swim import StreamMessage
 from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.stream import StreamReader
 

@@ -5,9 +5,9 @@ from itertools import cycle
 
 from msgspec.structs import replace
 
-from moot.gossip.serf.messages import Coordinate, KeyRequest, KeyResponse, QueryResponse, Relay
+from moot.gossip.messages.serf import Coordinate, KeyRequest, KeyResponse, QueryResponse, Relay
+from moot.gossip.messages.swim import Ack, Dead, Nack, PacketMessage, Ping, Suspect, User
 from moot.gossip.serf.received_queries import KEY_QUERIES
-from moot.gossip.swim.messages import Ack, Dead, Nack, PacketMessage, Ping, Suspect, User
 from moot.gossip.wire import codec, packet
 from moot.gossip.wire.serf_codec import encode_coordinate, encode_serf
 from tests.fuzz import engine, inputs, mutations

@@ -6,9 +6,9 @@ from contextlib import suppress
 import msgpack
 
 from moot.gossip.errors import WireError
-from moot.gossip.serf.messages import EventSlot
-from moot.gossip.swim.members import Status
-from moot.gossip.swim.messages import Ack, ErrorReply, Ping, PushPull, StreamMessage
+from moot.gossip.messages.member import Status
+from moot.gossip.messages.serf import EventSlot
+from moot.gossip.messages.swim import Ack, ErrorReply, Ping, PushPull, StreamMessage
 from moot.gossip.wire import codec, packet, stream
 from tests.fuzz import engine, inputs, mutations
 from tests.fuzz.engine import NAME, PEERS, SETUPS, Engine

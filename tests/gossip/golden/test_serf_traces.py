@@ -1,11 +1,11 @@
 """Replays the bytes that were sent to real agents, and expects the results that were observed there."""
 
 from moot.gossip.config import LAN, WireConfig
+from moot.gossip.messages.serf import RESPONSE_ACK, QueryResponse, SerfPushPull
+from moot.gossip.messages.swim import PushPull, StreamMessage, User
 from moot.gossip.record import Address
 from moot.gossip.serf.events import Coalescer, UserEventReceived
-from moot.gossip.serf.messages import RESPONSE_ACK, QueryResponse, SerfPushPull
 from moot.gossip.swim.effects import Timer
-from moot.gossip.swim.messages import PushPull, StreamMessage, User
 from moot.gossip.wire.packet import PacketCodec
 from tests.support.serf import SerfDriver
 from tests.support.swim import alive

@@ -3,8 +3,8 @@
 from random import Random
 from typing import Any
 
+from moot.gossip.messages.serf import Coordinate
 from moot.gossip.serf.coordinate import NANO, CoordinateClient, distance
-from moot.gossip.serf.messages import Coordinate
 from tests.support.vectors import load
 
 FLOAT_ERROR = 1e-12

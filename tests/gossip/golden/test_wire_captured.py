@@ -7,8 +7,8 @@ import pytest
 
 from moot.gossip.config import WireConfig
 from moot.gossip.errors import CryptoError, WireError
-from moot.gossip.serf.messages import Coordinate, Query, Relay
-from moot.gossip.swim.messages import Ack, PacketMessage, PushPull, User
+from moot.gossip.messages.serf import Coordinate, Query, Relay
+from moot.gossip.messages.swim import Ack, PacketMessage, PushPull, User
 from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.packet import PacketCodec
 from moot.gossip.wire.serf_codec import decode_coordinate, decode_serf, encode_coordinate

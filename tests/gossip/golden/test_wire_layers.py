@@ -4,8 +4,8 @@ import pytest
 
 from moot.gossip.config import WireConfig
 from moot.gossip.errors import CryptoError
+from moot.gossip.messages.swim import ErrorReply, Ping, PushPull, Suspect, User
 from moot.gossip.pack import unpack
-from moot.gossip.swim.messages import ErrorReply, Ping, PushPull, Suspect, User
 from moot.gossip.wire import lzw
 from moot.gossip.wire.codec import decode, encode
 from moot.gossip.wire.keyring import Keyring

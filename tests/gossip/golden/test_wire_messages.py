@@ -5,9 +5,9 @@ from typing import Any
 
 import pytest
 
+from moot.gossip.messages.serf import Coordinate, NodeFilter, Relay, TagFilter
+from moot.gossip.messages.swim import User
 from moot.gossip.serf.members import decode_tags, encode_tags
-from moot.gossip.serf.messages import Coordinate, NodeFilter, Relay, TagFilter
-from moot.gossip.swim.messages import User
 from moot.gossip.wire.codec import decode, encode
 from moot.gossip.wire.serf_codec import (
     decode_coordinate,

@@ -3,10 +3,9 @@
 import inspect
 from typing import Any
 
+from moot.gossip.messages import serf, swim
+from moot.gossip.messages.member import Member
 from moot.gossip.record import Address
-from moot.gossip.serf import messages as serf
-from moot.gossip.swim import messages as swim
-from moot.gossip.swim.members import Member
 from moot.gossip.wire.serf_codec import decode_filter
 from tests.support.vectors import load
 

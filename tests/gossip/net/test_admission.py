@@ -14,6 +14,8 @@ from moot.gossip.config import WireConfig
 from moot.gossip.counters import Counters
 from moot.gossip.errors import ConfigError
 from moot.gossip.join_failure import FailureKind, Refusal
+from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.swim import Alive, ErrorReply, PushPull, StreamMessage
 from moot.gossip.net import JoinOutcome, Node
 from moot.gossip.net.interfaces import interface_addresses, is_this_host
 from moot.gossip.net.streams import LABEL_REQUIRED, Streams
@@ -21,8 +23,6 @@ from moot.gossip.net.transport import Transport
 from moot.gossip.record import Address
 from moot.gossip.serf.members import encode_tags
 from moot.gossip.swim.events import MergeRefused
-from moot.gossip.swim.members import Member, Status
-from moot.gossip.swim.messages import Alive, ErrorReply, PushPull, StreamMessage
 from moot.gossip.wire.keyring import NONCE_SIZE, Keyring
 from moot.gossip.wire.packet import PacketCodec
 from tests.support.pool import PATIENCE, open_pool, settings_of, until

@@ -6,6 +6,8 @@ import trio
 from trio.testing import MockClock
 
 from moot.gossip.counters import Counters
+from moot.gossip.messages.serf import UserEvent
+from moot.gossip.messages.swim import Ack, Ping, PushPull, User
 from moot.gossip.net.event_feed import (
     REPORT_INTERVAL,
     REPORTS_MAX,
@@ -18,8 +20,6 @@ from moot.gossip.net.event_feed import (
 )
 from moot.gossip.net.streams import count_messages
 from moot.gossip.record import Address
-from moot.gossip.serf.messages import UserEvent
-from moot.gossip.swim.messages import Ack, Ping, PushPull, User
 
 EVENTS = [SnapshotNote(str(number)) for number in range(6)]
 

@@ -1,13 +1,14 @@
 """Push/pulls with more members than any pool has do not delay other work, and stay readable."""
 
 from moot.gossip.config import WireConfig
+from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.serf import SerfPushPull, UserEvent
+from moot.gossip.messages.swim import Alive, Dead, PushPull
 from moot.gossip.net.streams import MEMORY_MAX
 from moot.gossip.record import Address
 from moot.gossip.serf.members import MemberStatus
-from moot.gossip.serf.messages import SerfPushPull, UserEvent
 from moot.gossip.swim.effects import Timer
-from moot.gossip.swim.members import Member, MemberTable, NameIndex, Status
-from moot.gossip.swim.messages import Alive, Dead, PushPull
+from moot.gossip.swim.members import MemberTable, NameIndex
 from moot.gossip.swim.push_pull import MERGE_MAX
 from moot.gossip.wire.stream import StreamReader, frame
 from tests.support.counting import calls_in

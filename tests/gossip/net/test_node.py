@@ -22,6 +22,8 @@ import trio
 from moot.agent.keyring import PoolKeys
 from moot.gossip.config import WireConfig
 from moot.gossip.errors import CommandError, ConfigError, NameTaken
+from moot.gossip.messages.serf import QueryParams, UserEvent
+from moot.gossip.messages.swim import Ack, User, short_ping
 from moot.gossip.net import Node
 from moot.gossip.net.event_feed import PeerUnreadable, StreamRefused
 from moot.gossip.net.interfaces import advertised
@@ -29,9 +31,7 @@ from moot.gossip.net.settings import NodeSettings
 from moot.gossip.record import Address
 from moot.gossip.serf.context import SerfState
 from moot.gossip.serf.events import MemberChange, MemberEvent, QueryAcked, QueryReceived, UserEventReceived
-from moot.gossip.serf.messages import QueryParams, UserEvent
 from moot.gossip.serf.sent_queries import OPEN_MAX
-from moot.gossip.swim.messages import Ack, User, short_ping
 from moot.gossip.wire.packet import PacketCodec
 from tests.support.pool import FAST_SWIM, PATIENCE, Pool, open_pool, settings_of, until
 

@@ -14,15 +14,15 @@ from trio.testing import MockClock, memory_stream_pair
 
 from moot.gossip.config import WireConfig
 from moot.gossip.counters import Counters
-from moot.gossip.errors import CryptoError, StreamError
+from moot.gossip.errors import CryptoError
 from moot.gossip.join_failure import FailureKind, JoinFailure
+from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.swim import Ack, ErrorReply, Ping, PushPull, StreamMessage, User
 from moot.gossip.net import streams as streams_module
 from moot.gossip.net.event_feed import NodeEvent, StreamRefused
-from moot.gossip.net.streams import Streams
+from moot.gossip.net.streams import StreamError, Streams
 from moot.gossip.net.transport import ByteStream, Transport
 from moot.gossip.record import Address
-from moot.gossip.swim.members import Member, Status
-from moot.gossip.swim.messages import Ack, ErrorReply, Ping, PushPull, StreamMessage, User
 from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.packet import PacketCodec
 from moot.gossip.wire.stream import StreamReader, encode_content, frame

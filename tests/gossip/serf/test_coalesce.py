@@ -1,5 +1,6 @@
 """Coalescing: what is delivered, when, and in which order."""
 
+from moot.gossip.messages.serf import UserEvent
 from moot.gossip.serf.events import (
     PERIOD,
     QUIESCENCE,
@@ -11,7 +12,6 @@ from moot.gossip.serf.events import (
     UserEventReceived,
 )
 from moot.gossip.serf.members import MemberStatus, SerfMember
-from moot.gossip.serf.messages import UserEvent
 from tests.support.serf import member_event, query_event
 from tests.support.swim import member
 

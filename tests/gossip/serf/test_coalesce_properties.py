@@ -3,9 +3,9 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
+from moot.gossip.messages.serf import UserEvent
 from moot.gossip.serf.events import PERIOD, Coalescer, MemberChange, MemberEvent, MemberEvents, UserEventReceived
 from moot.gossip.serf.members import MemberStatus, SerfMember
-from moot.gossip.serf.messages import UserEvent
 from tests.support.serf import member_event
 from tests.support.swim import address, member
 

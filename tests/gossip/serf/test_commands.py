@@ -5,15 +5,15 @@ from collections.abc import Callable
 import pytest
 
 from moot.gossip.errors import CommandError, ConfigError
+from moot.gossip.messages.serf import JoinIntent, LeaveIntent, QueryParams, UserEvent
+from moot.gossip.messages.swim import Dead
 from moot.gossip.record import Ticket
 from moot.gossip.serf.context import SerfState
 from moot.gossip.serf.events import CommandDone
 from moot.gossip.serf.lamport import LTIME_MAX
 from moot.gossip.serf.members import MemberStatus
-from moot.gossip.serf.messages import JoinIntent, LeaveIntent, QueryParams, UserEvent
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import JoinDone
-from moot.gossip.swim.messages import Dead
 from tests.support.serf import SERF_TIMERS, SerfDriver, answer_join, push_pull
 from tests.support.swim import REFUSED, address
 

@@ -6,8 +6,8 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
+from moot.gossip.messages.serf import Coordinate
 from moot.gossip.serf.coordinate import COMPONENT_MAX, DURATION_MAX, HEIGHT_MIN, ORIGIN, CoordinateClient, distance
-from moot.gossip.serf.messages import Coordinate
 from moot.gossip.wire.serf_codec import decode_coordinate, encode_coordinate
 from tests.support.serf import SerfDriver
 

@@ -6,6 +6,7 @@ from random import Random
 from hypothesis import assume, given
 from hypothesis import strategies as st
 
+from moot.gossip.messages.serf import Coordinate
 from moot.gossip.serf.coordinate import (
     COMPONENT_MAX,
     DURATION_MAX,
@@ -15,7 +16,6 @@ from moot.gossip.serf.coordinate import (
     CoordinateClient,
     distance,
 )
-from moot.gossip.serf.messages import Coordinate
 
 extreme = st.floats() | st.sampled_from((0.0, -0.0, 1e308, -1e308, 5e-324, COMPONENT_MAX, -COMPONENT_MAX))
 moderate = st.floats(-350.0, 350.0) | st.sampled_from((0.0, 1e-6, 1.1e-6, 2e-6))

@@ -3,10 +3,10 @@
 import pytest
 
 from moot.gossip.config import LAN
+from moot.gossip.messages.member import Member
 from moot.gossip.serf.members import MemberStatus, encode_tags
 from moot.gossip.serf.pools import is_nomad_server, nomad_guard, serf_guard
 from moot.gossip.swim.events import MergeRefused
-from moot.gossip.swim.members import Member
 from tests.support.serf import SerfDriver, push_pull
 from tests.support.swim import address, alive, member
 

@@ -1,7 +1,7 @@
 """A key change takes effect, and is acknowledged, only after the driver has saved it."""
 
+from moot.gossip.messages.serf import KeyResponse
 from moot.gossip.serf.key_changes import WAIT_MAX, KeyChanges
-from moot.gossip.serf.messages import KeyResponse
 from tests.support.wire import ring
 
 OLD, NEW = bytes(16), bytes(range(16))

@@ -9,6 +9,19 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
 from moot.gossip.errors import CommandError
+from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.serf import (
+    EventSlot,
+    JoinIntent,
+    LeaveIntent,
+    NodeFilter,
+    Query,
+    QueryParams,
+    QueryResponse,
+    SerfPushPull,
+    UserEvent,
+)
+from moot.gossip.messages.swim import Ack, Alive, Dead, Ping, Suspect
 from moot.gossip.serf.context import SerfState
 from moot.gossip.serf.events import (
     CommandDone,
@@ -23,20 +36,7 @@ from moot.gossip.serf.events import (
 )
 from moot.gossip.serf.lamport import JUMP_MAX, LTIME_MAX
 from moot.gossip.serf.members import MemberStatus, entry_size
-from moot.gossip.serf.messages import (
-    EventSlot,
-    JoinIntent,
-    LeaveIntent,
-    NodeFilter,
-    Query,
-    QueryParams,
-    QueryResponse,
-    SerfPushPull,
-    UserEvent,
-)
 from moot.gossip.swim.effects import Timer
-from moot.gossip.swim.members import Member, Status
-from moot.gossip.swim.messages import Ack, Alive, Dead, Ping, Suspect
 from moot.gossip.wire.serf_codec import encode_filter
 from tests.support.serf import SERF_TIMERS, SerfDriver
 from tests.support.swim import address

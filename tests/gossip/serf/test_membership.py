@@ -5,14 +5,14 @@ from random import Random
 import pytest
 
 from moot.gossip.config import SerfConfig
+from moot.gossip.messages.serf import Coordinate, EventSlot, JoinIntent, LeaveIntent
+from moot.gossip.messages.swim import PushPull, User
 from moot.gossip.serf import membership
 from moot.gossip.serf.events import MemberChange, MemberEvent
 from moot.gossip.serf.lamport import LTIME_MAX
 from moot.gossip.serf.members import MemberStatus, encode_tags
 from moot.gossip.serf.membership import RECENT_MAX, UNKNOWN_NAME_MAX
-from moot.gossip.serf.messages import Coordinate, EventSlot, JoinIntent, LeaveIntent
 from moot.gossip.swim.effects import Timer
-from moot.gossip.swim.messages import PushPull, User
 from moot.gossip.wire.serf_codec import encode_coordinate, encode_serf
 from tests.support.serf import SERF_TIMERS, SerfDriver, push_pull
 from tests.support.swim import PEER, alive, member

@@ -5,14 +5,14 @@ from unittest.mock import ANY
 import pytest
 
 from moot.gossip.config import SerfConfig
+from moot.gossip.messages.member import Status
+from moot.gossip.messages.serf import LeaveIntent
+from moot.gossip.messages.swim import Ack, Ping
 from moot.gossip.record import Address
 from moot.gossip.serf import membership
 from moot.gossip.serf.members import MemberStatus
 from moot.gossip.serf.membership import PRUNED_MAX, Pruned
-from moot.gossip.serf.messages import LeaveIntent
 from moot.gossip.swim.effects import Timer
-from moot.gossip.swim.members import Status
-from moot.gossip.swim.messages import Ack, Ping
 from tests.support.serf import SERF_TIMERS, SerfDriver, push_pull
 from tests.support.swim import Opened, address, alive, member
 

@@ -9,11 +9,7 @@ from msgspec.structs import replace
 
 from moot.gossip.config import LAN, SerfConfig
 from moot.gossip.errors import CommandError
-from moot.gossip.record import Address
-from moot.gossip.serf.events import QueryReceived
-from moot.gossip.serf.key_changes import KEY_CHANGES_BURST, KEY_CHANGES_RATE
-from moot.gossip.serf.members import MemberStatus, encode_tags
-from moot.gossip.serf.messages import (
+from moot.gossip.messages.serf import (
     QUERY_ACK,
     QUERY_NO_BROADCAST,
     RESPONSE_ACK,
@@ -27,12 +23,16 @@ from moot.gossip.serf.messages import (
     Relay,
     TagFilter,
 )
+from moot.gossip.messages.swim import Ack, Ping, User
+from moot.gossip.record import Address
+from moot.gossip.serf.events import QueryReceived
+from moot.gossip.serf.key_changes import KEY_CHANGES_BURST, KEY_CHANGES_RATE
+from moot.gossip.serf.members import MemberStatus, encode_tags
 from moot.gossip.serf.received_queries import (
     CONFLICT_DELAY,
     FILTERS_MAX,
     PENDING_MAX,
 )
-from moot.gossip.swim.messages import Ack, Ping, User
 from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.serf_codec import decode_serf, encode_filter, encode_serf
 from tests.support.serf import ORIGIN, Responder, SerfDriver

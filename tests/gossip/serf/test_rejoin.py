@@ -6,15 +6,15 @@ import pytest
 from msgspec.structs import replace
 
 from moot.gossip.config import LAN, SerfConfig
+from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.serf import JoinIntent, Query, UserEvent
+from moot.gossip.messages.swim import Ack, Alive, Ping, PushPull
 from moot.gossip.record import Address
 from moot.gossip.serf.events import NameInUse, RejoinAbandoned
 from moot.gossip.serf.lamport import LTIME_MAX
 from moot.gossip.serf.members import MemberStatus
-from moot.gossip.serf.messages import JoinIntent, Query, UserEvent
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import NameConflict
-from moot.gossip.swim.members import Member, Status
-from moot.gossip.swim.messages import Ack, Alive, Ping, PushPull
 from tests.support.serf import SerfDriver, push_pull
 from tests.support.swim import PEER, Opened, address, member
 

@@ -5,9 +5,7 @@ from collections.abc import Mapping
 import pytest
 
 from moot.gossip.errors import CommandError
-from moot.gossip.serf.events import KeyReport, KeysDone, QueryAcked, QueryAnswered, QueryDone, QueryReceived
-from moot.gossip.serf.members import MemberStatus, encode_tags
-from moot.gossip.serf.messages import (
+from moot.gossip.messages.serf import (
     QUERY_ACK,
     RESPONSE_ACK,
     KeyResponse,
@@ -17,9 +15,11 @@ from moot.gossip.serf.messages import (
     QueryResponse,
     TagFilter,
 )
+from moot.gossip.messages.swim import Suspect
+from moot.gossip.serf.events import KeyReport, KeysDone, QueryAcked, QueryAnswered, QueryDone, QueryReceived
+from moot.gossip.serf.members import MemberStatus, encode_tags
 from moot.gossip.serf.sent_queries import OPEN_MAX, UNKNOWN_SENDERS_MAX, USER_QUERIES_MAX
 from moot.gossip.swim.effects import TIMER_MAX, Timer
-from moot.gossip.swim.messages import Suspect
 from moot.gossip.wire.serf_codec import decode_filter, encode_serf
 from tests.support.serf import SERF_TIMERS, SerfDriver
 from tests.support.swim import address, alive

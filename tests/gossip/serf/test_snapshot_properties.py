@@ -3,9 +3,9 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
+from moot.gossip.messages.serf import UserEvent
 from moot.gossip.record import Address
 from moot.gossip.serf.events import MemberChange, MemberEvent, RejoinAbandoned, UserEventReceived
-from moot.gossip.serf.messages import UserEvent
 from moot.gossip.serf.snapshot import Restored, SnapshotRecorder, replay
 from tests.support.serf import member_event, query_event
 

@@ -3,8 +3,8 @@
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from moot.gossip.serf.messages import SerfPushPull
-from moot.gossip.swim.messages import PushPull
+from moot.gossip.messages.serf import SerfPushPull
+from moot.gossip.messages.swim import PushPull
 from moot.gossip.wire.stream import frame
 from tests.support.serf import SerfDriver
 from tests.support.wire import PLAIN, read

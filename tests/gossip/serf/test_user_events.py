@@ -4,9 +4,7 @@ import pytest
 
 from moot.gossip.config import SerfConfig
 from moot.gossip.errors import CommandError
-from moot.gossip.serf.events import QueueBacklog, UserEventReceived
-from moot.gossip.serf.lamport import JUMP_MAX, LTIME_MAX, LamportClock, RecentMessages
-from moot.gossip.serf.messages import (
+from moot.gossip.messages.serf import (
     ConflictResponse,
     EventSlot,
     KeyRequest,
@@ -16,9 +14,11 @@ from moot.gossip.serf.messages import (
     Unknown,
     UserEvent,
 )
+from moot.gossip.messages.swim import PushPull, User
+from moot.gossip.serf.events import QueueBacklog, UserEventReceived
+from moot.gossip.serf.lamport import JUMP_MAX, LTIME_MAX, LamportClock, RecentMessages
 from moot.gossip.serf.user_events import BUDGET_BYTES, EVENTS_MAX, SLOT_BUDGET_BYTES, SLOT_EVENTS_MAX, WAITING_MAX
 from moot.gossip.swim.effects import Timer
-from moot.gossip.swim.messages import PushPull, User
 from moot.gossip.wire.codec import size_of
 from moot.gossip.wire.serf_codec import encode_serf
 from tests.support.serf import ORIGIN, SerfDriver, answer_join, push_pull

@@ -8,12 +8,12 @@ import pytest
 
 from moot.gossip.config import LAN, LOCAL, SwimConfig
 from moot.gossip.faults.model import LinkFault
+from moot.gossip.messages.serf import JoinIntent
+from moot.gossip.messages.swim import User
 from moot.gossip.serf.events import MemberChange, MemberEvent, UserEventReceived
 from moot.gossip.serf.lamport import JUMP_MAX
-from moot.gossip.serf.messages import JoinIntent
 from moot.gossip.sim import SimCluster
 from moot.gossip.swim.events import CrashProven, MemberGone, MemberSuspected, Paused
-from moot.gossip.swim.messages import User
 from moot.gossip.wire.serf_codec import encode_serf
 from tests.support.simulated import failures, joined, settled
 

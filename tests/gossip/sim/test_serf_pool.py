@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from moot.gossip.faults.model import LinkFault
+from moot.gossip.messages.serf import QueryParams
 from moot.gossip.serf.events import KeysDone, QueryAcked, QueryDone, QueryReceived
-from moot.gossip.serf.messages import QueryParams
 from moot.gossip.sim import SimCluster
 
 SEEDS = (1, 2, 3)

@@ -6,12 +6,12 @@ from typing import Literal, TypeAlias
 import pytest
 
 from moot.gossip.config import LAN
+from moot.gossip.messages.member import Status
+from moot.gossip.messages.swim import Ack, Alive, Dead, Ping
 from moot.gossip.record import Address
 from moot.gossip.swim.address_changes import ATTEMPTS, CHECKS_MAX, RECHECK_INTERVAL, REFUTE_TIME
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import NameConflict
-from moot.gossip.swim.members import Status
-from moot.gossip.swim.messages import Ack, Alive, Dead, Ping
 from tests.support.swim import ME, SwimDriver, alive, member
 
 OLD, NEW, NEWER = (Address.parse(f"10.0.0.{number}", 7946) for number in (2, 3, 4))

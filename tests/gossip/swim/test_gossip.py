@@ -12,11 +12,11 @@ from hypothesis import strategies as st
 
 from moot.gossip.config import LAN, WireConfig
 from moot.gossip.errors import ConfigError
+from moot.gossip.messages.member import Status
+from moot.gossip.messages.swim import Alive, Dead, Ping, Suspect
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.gossip import BroadcastQueue
 from moot.gossip.swim.late_copies import COPIES_MAX
-from moot.gossip.swim.members import Status
-from moot.gossip.swim.messages import Alive, Dead, Ping, Suspect
 from moot.gossip.wire.codec import size_of
 from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.packet import CRC_SIZE, PacketCodec

@@ -5,10 +5,11 @@ from msgspec.structs import replace
 
 from moot.gossip.config import LAN
 from moot.gossip.errors import CommandError
+from moot.gossip.messages.member import VERSIONS, Status
+from moot.gossip.messages.swim import Ack, Alive, Dead, IndirectPing, Ping, PushPull, Suspect
 from moot.gossip.record import Address
 from moot.gossip.swim.effects import Timer
-from moot.gossip.swim.members import TABLE_BYTES_MAX, VERSIONS, MemberTable, NameIndex, Status, entry_bytes
-from moot.gossip.swim.messages import Ack, Alive, Dead, IndirectPing, Ping, PushPull, Suspect
+from moot.gossip.swim.members import TABLE_BYTES_MAX, MemberTable, NameIndex, entry_bytes
 from moot.gossip.swim.state import UINT32_MAX
 from moot.gossip.wire.codec import size_of
 from tests.support.swim import ME, PEER, Sent, SwimDriver, address, alive, member

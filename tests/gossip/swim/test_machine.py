@@ -7,10 +7,8 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 from msgspec.structs import replace
 
 from moot.gossip.errors import CommandError
-from moot.gossip.record import Address, Ticket
-from moot.gossip.swim.events import JoinDone, MemberGone, MemberJoined
-from moot.gossip.swim.members import VERSIONS, Member, Status
-from moot.gossip.swim.messages import (
+from moot.gossip.messages.member import VERSIONS, Member, Status
+from moot.gossip.messages.swim import (
     Ack,
     Alive,
     Dead,
@@ -23,6 +21,8 @@ from moot.gossip.swim.messages import (
     StreamMessage,
     Suspect,
 )
+from moot.gossip.record import Address, Ticket
+from moot.gossip.swim.events import JoinDone, MemberGone, MemberJoined
 from tests.support.swim import BroadcastFinished, SwimDriver
 
 NAMES = ("me", "b", "c", "d", "")

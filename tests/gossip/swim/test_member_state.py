@@ -4,6 +4,8 @@ import pytest
 from msgspec.structs import replace
 
 from moot.gossip.config import LAN
+from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.swim import Alive, Dead, Suspect
 from moot.gossip.record import MAPPED_IPV4, Address
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import (
@@ -15,8 +17,6 @@ from moot.gossip.swim.events import (
     SuspicionLifted,
 )
 from moot.gossip.swim.member_state import Decision, decide_alive, decide_dead, decide_suspect
-from moot.gossip.swim.members import Member, Status
-from moot.gossip.swim.messages import Alive, Dead, Suspect
 from tests.support.swim import ME, SwimDriver, address, alive, member
 
 A, S, D, L = Status.ALIVE, Status.SUSPECT, Status.DEAD, Status.LEFT

@@ -8,9 +8,10 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from moot.gossip.config import SerfConfig
+from moot.gossip.messages.member import Status
 from moot.gossip.serf.members import MemberStatus, SerfMember, SerfTable
 from moot.gossip.sim import SimCluster
-from moot.gossip.swim.members import PAGE, MemberTable, NameIndex, Pages, ProbeOrder, Status
+from moot.gossip.swim.members import PAGE, MemberTable, NameIndex, Pages, ProbeOrder
 from moot.gossip.swim.push_pull import versions_conflict
 from tests.support.swim import member
 

@@ -3,10 +3,10 @@
 import pytest
 
 from moot.gossip.config import LAN
+from moot.gossip.messages.member import Status
+from moot.gossip.messages.swim import Ack, Nack, Ping, Suspect
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import MemberGone, MemberSuspected, Paused, ProbeFailed
-from moot.gossip.swim.members import Status
-from moot.gossip.swim.messages import Ack, Nack, Ping, Suspect
 from tests.support.swim import SwimDriver
 
 

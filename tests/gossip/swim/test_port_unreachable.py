@@ -5,11 +5,11 @@ from typing import Any
 import pytest
 
 from moot.gossip.config import LAN, LOCAL, WAN, SwimConfig
+from moot.gossip.messages.member import Status
+from moot.gossip.messages.swim import Ack, Alive, Dead, IndirectPing, Nack, PacketMessage, Ping, Suspect
 from moot.gossip.record import MAPPED_IPV4, Address, Transport
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import CrashProven, MemberGone, MemberSuspected, ProbeFailed
-from moot.gossip.swim.members import Status
-from moot.gossip.swim.messages import Ack, Alive, Dead, IndirectPing, Nack, PacketMessage, Ping, Suspect
 from moot.gossip.swim.port_unreachable import CHECKS_MAX, PAUSE, REPORTS_MAX
 from tests.support.swim import ME, PEER, SwimDriver, address, alive, member
 

@@ -5,12 +5,12 @@ from typing import Any
 import pytest
 
 from moot.gossip.config import LAN
+from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.swim import Ack, Alive, Dead, IndirectPing, Nack, Ping, Suspect, short_ping
 from moot.gossip.record import Address
 from moot.gossip.swim.delegate import Delegate
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import ProbeFailed, StreamPingOnly
-from moot.gossip.swim.members import Member, Status
-from moot.gossip.swim.messages import Ack, Alive, Dead, IndirectPing, Nack, Ping, Suspect, short_ping
 from moot.gossip.swim.state import Contact
 from tests.support.swim import ME, PEER, Sent, SwimDriver, address, alive, member
 

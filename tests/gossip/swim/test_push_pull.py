@@ -7,10 +7,10 @@ import pytest
 from moot.gossip.config import LAN
 from moot.gossip.errors import CommandError
 from moot.gossip.join_failure import FailureKind, JoinFailure, Refusal
+from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.swim import Ack, Dead, ErrorReply, PushPull
 from moot.gossip.swim.delegate import Delegate
 from moot.gossip.swim.events import JoinDone, MergeRefused, PushPullFailed
-from moot.gossip.swim.members import Member, Status
-from moot.gossip.swim.messages import Ack, Dead, ErrorReply, PushPull
 from moot.gossip.swim.push_pull import JOIN_STREAMS_MAX, versions_conflict
 from moot.gossip.swim.state import Contact
 from tests.support.swim import ME, PEER, REFUSED, SwimDriver, address, member

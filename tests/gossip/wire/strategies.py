@@ -3,10 +3,9 @@
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
+from moot.gossip.messages import serf, swim
+from moot.gossip.messages.member import VERSIONS, Member, Status
 from moot.gossip.record import Address
-from moot.gossip.serf import messages as serf
-from moot.gossip.swim import messages as swim
-from moot.gossip.swim.members import VERSIONS, Member, Status
 from moot.gossip.wire.serf_codec import encode_serf
 
 

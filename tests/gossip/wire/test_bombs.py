@@ -7,10 +7,10 @@ import pytest
 
 from moot.gossip.config import WireConfig
 from moot.gossip.errors import LimitExceeded, WireError
+from moot.gossip.messages.serf import SerfPushPull
+from moot.gossip.messages.swim import IndirectPing, PushPull, StreamMessage, User, short_ping
 from moot.gossip.pack import SLICE_BYTES, Cursor, pack, run_slices
 from moot.gossip.record import Address
-from moot.gossip.serf.messages import SerfPushPull
-from moot.gossip.swim.messages import IndirectPing, PushPull, StreamMessage, User, short_ping
 from moot.gossip.wire import limits, lzw
 from moot.gossip.wire.codec import encode
 from moot.gossip.wire.limits import (

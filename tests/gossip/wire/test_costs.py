@@ -11,11 +11,11 @@ import pytest
 
 from moot.gossip.config import WireConfig
 from moot.gossip.errors import CryptoError, WireError
+from moot.gossip.messages.serf import Query, TagFilter
+from moot.gossip.messages.swim import Alive, PushPull
 from moot.gossip.pack import pack
 from moot.gossip.record import Address
 from moot.gossip.serf.members import decode_tags
-from moot.gossip.serf.messages import Query, TagFilter
-from moot.gossip.swim.messages import Alive, PushPull
 from moot.gossip.wire.codec import encode
 from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.limits import FILTER_NAMES_MAX, KEYS_MAX, PACKET_MAX, STREAM_MAX

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from moot.gossip.config import WireConfig
 from moot.gossip.errors import WireError
-from moot.gossip.swim.messages import PacketMessage, StreamMessage
+from moot.gossip.messages.swim import PacketMessage, StreamMessage
 from moot.gossip.wire import lzw
 from moot.gossip.wire.codec import size_of
 from moot.gossip.wire.keyring import Keyring

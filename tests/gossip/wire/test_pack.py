@@ -5,6 +5,7 @@ from collections.abc import Callable
 import pytest
 
 from moot.gossip.errors import LimitExceeded, WireError
+from moot.gossip.messages.serf import ConflictResponse, EventSlot, SerfPushPull
 from moot.gossip.pack import (
     OBJECT_MAX,
     SLICE_BYTES,
@@ -25,7 +26,6 @@ from moot.gossip.pack import (
     unpack,
     unpack_first,
 )
-from moot.gossip.serf.messages import ConflictResponse, EventSlot, SerfPushPull
 from moot.gossip.wire.limits import EVENT_SLOT_MAX, SLOT_EVENTS_MAX
 from tests.support.serf import decode_any_serf
 

@@ -7,11 +7,11 @@ import pytest
 
 from moot.gossip.config import EVENT_SLOTS_MAX, SerfConfig, WireConfig
 from moot.gossip.errors import ConfigError, CryptoError, LimitExceeded, WireError
+from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.serf import JoinIntent, SerfPushPull, Unknown
+from moot.gossip.messages.swim import Ack, Ping, PushPull, User
 from moot.gossip.pack import pack
 from moot.gossip.record import Address
-from moot.gossip.serf.messages import JoinIntent, SerfPushPull, Unknown
-from moot.gossip.swim.members import Member, Status
-from moot.gossip.swim.messages import Ack, Ping, PushPull, User
 from moot.gossip.wire.codec import encode
 from moot.gossip.wire.limits import USER_MAX
 from moot.gossip.wire.lzw import TABLE_SIZE_MAX

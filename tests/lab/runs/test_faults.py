@@ -5,12 +5,12 @@ from unittest.mock import ANY, Mock
 import pytest
 
 from moot.gossip.faults.model import Clock, LinkFault
+from moot.gossip.messages.serf import QueryParams
+from moot.gossip.messages.swim import Ack
 from moot.gossip.serf.events import QueryDone
-from moot.gossip.serf.messages import QueryParams
 from moot.gossip.sim.cluster import SimCluster
 from moot.gossip.sim.host import Disk
 from moot.gossip.swim.events import JoinDone, PushPullFailed
-from moot.gossip.swim.messages import Ack
 from moot.lab.model.history import Seen
 from moot.lab.model.scenario import ClusterSpec, Scenario
 from moot.lab.runs.simulation import Simulation

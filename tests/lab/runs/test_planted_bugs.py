@@ -8,15 +8,15 @@ from collections.abc import Callable, Sequence
 import pytest
 from msgspec.structs import replace
 
+from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.serf import JoinIntent, LeaveIntent, UserEvent
 from moot.gossip.serf.events import UserEventReceived
 from moot.gossip.serf.lamport import RecentMessages
 from moot.gossip.serf.members import MemberStatus
 from moot.gossip.serf.membership import Membership, PrunedMembers
-from moot.gossip.serf.messages import JoinIntent, LeaveIntent, UserEvent
 from moot.gossip.serf.user_events import UserEvents
 from moot.gossip.swim import member_state
 from moot.gossip.swim.member_state import Decision, MemberStates, Suspicion
-from moot.gossip.swim.members import Member, Status
 from moot.gossip.swim.probe import Prober
 from moot.gossip.swim.push_pull import PushPullSync
 from moot.lab.checks.verdicts import Outcome

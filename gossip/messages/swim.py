@@ -6,8 +6,8 @@ from typing import TypeAlias
 from msgspec import Struct
 
 from moot.gossip.join_failure import JoinFailure
+from moot.gossip.messages.member import Member
 from moot.gossip.record import Address
-from moot.gossip.swim.members import Member
 
 
 class Ping(Struct, frozen=True):
