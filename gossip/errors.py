@@ -43,18 +43,6 @@ class KeyringError(GossipError):
     """A key operation was rejected, for example because the key has the wrong size or is not installed."""
 
 
-class StreamError(GossipError):
-    """A TCP exchange with a peer failed."""
-
-
-class StreamDropped(StreamError):
-    """The peer accepted the connection but not the request, as memberlist does if the label differs."""
-
-
-class StreamStalled(StreamError):
-    """The peer accepted the connection but did not reply in time, as a paused process does."""
-
-
 class CommandError(GossipError):
     """The command is not allowed in the current state, for example a join after a leave."""
 

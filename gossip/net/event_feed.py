@@ -2,16 +2,16 @@
 
 from collections.abc import Callable, Hashable, Iterator
 from contextlib import contextmanager
-from typing import TypeAlias
+from typing import Literal, TypeAlias
 
 import trio
 from msgspec import Struct
 
 from moot.gossip.counters import Counters
+from moot.gossip.messages.serf import Query
 from moot.gossip.rate_limit import RateLimiter, per_subject
 from moot.gossip.record import Address
 from moot.gossip.serf.events import QueryAcked, QueryAnswered, QueryDone
-from moot.gossip.serf.messages import Query
 from moot.gossip.swim.events import ProtocolEvent
 
 BUFFER = 1024
@@ -33,6 +33,7 @@ class StreamRefused(Struct, frozen=True):
 
     peer: Address
     reason: str
+    mismatch: Literal["key", "label"]
 
 
 class EventsLost(Struct, frozen=True):

@@ -7,14 +7,9 @@ from random import Random
 from moot.gossip.config import SerfConfig, SwimConfig
 from moot.gossip.counters import Counters
 from moot.gossip.errors import CommandError, LeaveUnderWay
-from moot.gossip.pack import check_text
-from moot.gossip.record import Address, Ticket
-from moot.gossip.serf.context import SerfContext, SerfState
-from moot.gossip.serf.events import CommandDone
-from moot.gossip.serf.key_changes import KeyChanges, SaveKeys
-from moot.gossip.serf.members import MemberStatus, SerfMember, SerfTable, decode_tags, encode_tags
-from moot.gossip.serf.membership import Membership
-from moot.gossip.serf.messages import (
+from moot.gossip.join_failure import Refusal
+from moot.gossip.messages.member import VERSIONS, Member, Status
+from moot.gossip.messages.serf import (
     Coordinate,
     JoinIntent,
     LeaveIntent,
@@ -25,6 +20,14 @@ from moot.gossip.serf.messages import (
     Unknown,
     UserEvent,
 )
+from moot.gossip.messages.swim import PushPull, User
+from moot.gossip.pack import check_text
+from moot.gossip.record import Address, Ticket
+from moot.gossip.serf.context import SerfContext, SerfState
+from moot.gossip.serf.events import CommandDone
+from moot.gossip.serf.key_changes import KeyChanges, SaveKeys
+from moot.gossip.serf.members import MemberStatus, SerfMember, SerfTable, decode_tags, encode_tags
+from moot.gossip.serf.membership import Membership
 from moot.gossip.serf.pools import MergeGuard, is_consul_agent
 from moot.gossip.serf.received_queries import ReceivedQueries
 from moot.gossip.serf.rejoin import NameCheck, PruneRecovery, Rejoin
@@ -42,8 +45,7 @@ from moot.gossip.swim.events import (
     NameConflict,
     ProtocolEvent,
 )
-from moot.gossip.swim.members import VERSIONS, Member, NameIndex, Status
-from moot.gossip.swim.messages import PushPull, User
+from moot.gossip.swim.members import NameIndex
 from moot.gossip.swim.state import Contacts
 from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.serf_codec import decode_coordinate, encode_coordinate
@@ -332,19 +334,16 @@ class Serf(Delegate):
         """Check whether the peer has pruned this member."""
         self._prune_recovery.check(now, peer, reply)
 
-    def guard_merge(self, members: Collection[Member], /) -> str | None:
+    def guard_merge(self, members: Collection[Member], /) -> Refusal | None:
         return self._guard(members) if self._guard is not None else None
 
-    def guard_alive(self, member: Member, /) -> str | None:
+    def allows_alive(self, member: Member, /) -> bool:
+        """Accept a member if the guard admits it, it has not been pruned, and the member list has room for it."""
         if member.name == self.name:
-            return None
-        if (reason := self.guard_merge((member,))) is not None:
-            return reason
-        if self.membership.pruned.rejects(member):
-            return f"member '{member.name}' was pruned"
-        if not self.membership.has_room(member.name):
-            return f"no room to list member '{member.name}'"
-        return None
+            return True
+        if self.guard_merge((member,)) is not None or self.membership.pruned.rejects(member):
+            return False
+        return self.membership.has_room(member.name)
 
     def allows_crash_evidence(self, member: Member, /) -> bool:
         """Consul relies on its own timing: it removes a failed server from Raft, even one that is restarting."""
@@ -366,7 +365,7 @@ class Serf(Delegate):
 
     def _on_join_finished(self, now: float, event: JoinDone) -> None:
         """Gossip a join intent if the join succeeded, and notify the program if it requested the join."""
-        joined = any(error is None for _, error in event.results)
+        joined = event.has_joined
         is_requested = event.ticket in self._joins
         self._joins.discard(event.ticket)
         if not self._joins:

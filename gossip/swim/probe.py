@@ -9,23 +9,24 @@ extends the deadlines of later probes.
 from dataclasses import dataclass
 from math import inf
 
-from moot.gossip.record import Address
-from moot.gossip.swim.effects import Timer
-from moot.gossip.swim.events import MemberForgotten, ProbeFailed, StreamPingOnly
-from moot.gossip.swim.gossip import CRC_PROTOCOL_MIN, Gossip
-from moot.gossip.swim.member_state import MemberStates
-from moot.gossip.swim.members import Member, ProbeOrder, Status
-from moot.gossip.swim.messages import (
+from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.swim import (
     Ack,
     Dead,
     IndirectPing,
     Nack,
     PacketMessage,
     Ping,
-    StreamMessage,
+    StreamResult,
     Suspect,
     short_ping,
 )
+from moot.gossip.record import Address
+from moot.gossip.swim.effects import Timer
+from moot.gossip.swim.events import MemberForgotten, ProbeFailed, StreamPingOnly
+from moot.gossip.swim.gossip import CRC_PROTOCOL_MIN, Gossip
+from moot.gossip.swim.member_state import MemberStates
+from moot.gossip.swim.members import ProbeOrder
 from moot.gossip.swim.state import SwimState
 
 NACK_PROTOCOL_MIN = 4
@@ -229,7 +230,7 @@ class Prober:
             self._gossip.piggyback(now, peer, request)
         return expected
 
-    def on_stream_end(self, now: float, reply: StreamMessage | None, reason: str) -> None:
+    def on_stream_end(self, now: float, reply: StreamResult) -> None:
         """Record a TCP ping's result. The probe runs until its deadline, since a UDP ack may still arrive."""
         probe = self._probe
         if probe is not None and isinstance(reply, Ack) and reply.seq == probe.seq:

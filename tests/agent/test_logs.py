@@ -10,6 +10,9 @@ import trio
 
 from moot.agent.logs import MODULES, REPEAT_AFTER, REPEATS_MAX, EventLog, Logs
 from moot.gossip.counters import Counters
+from moot.gossip.join_failure import FailureKind
+from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.serf import Query, UserEvent
 from moot.gossip.net.event_feed import EventsLost, StreamRefused
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.events import (
@@ -22,7 +25,6 @@ from moot.gossip.serf.events import (
     UserEventReceived,
 )
 from moot.gossip.serf.members import MemberStatus, SerfMember, encode_tags
-from moot.gossip.serf.messages import Query, UserEvent
 from moot.gossip.swim.events import (
     CrashProven,
     MemberSuspected,
@@ -35,7 +37,6 @@ from moot.gossip.swim.events import (
     StreamPingOnly,
     SuspicionLifted,
 )
-from moot.gossip.swim.members import Member, Status
 
 HERE = Address.parse("127.0.0.1", 4648)
 WEB = Member("web", HERE, 1, Status.ALIVE)
@@ -156,7 +157,12 @@ async def test_every_event_that_matters_is_one_line() -> None:
     events = [
         *(MemberEvent(change, member()) for change in MemberChange),
         *(MemberSuspected(WEB, "db"), SuspicionLifted(WEB), ProbeFailed(WEB, 1, 0), CrashProven(WEB), Paused(8.04)),
-        *(StreamPingOnly(WEB), MergeRefused(HERE, "no"), PushPullFailed(HERE, "no"), StreamRefused(HERE, "no")),
+        *(
+            StreamPingOnly(WEB),
+            MergeRefused(HERE, "no", FailureKind.OTHER),
+            PushPullFailed(HERE, "no"),
+            StreamRefused(HERE, "no", "key"),
+        ),
         *(CommandDone(Ticket(1), "late"), UserEventReceived(UserEvent(3, "deploy")), EventsLost(4)),
         QueryReceived(Query(3, 1, HERE, "db", (), 0, 0, 1, "load"), 9.0),
         QueueBacklog("event", 130, 0),
@@ -214,7 +220,7 @@ async def test_a_warning_about_a_member_is_repeated_after_a_while(autojump_clock
         assert stream.getvalue().count("\n") == expected
         await trio.sleep(REPEAT_AFTER)
     for number in range(3000):  # names come from the network
-        event_log(MergeRefused(HERE, f"member '{number}' is not a server"))
+        event_log(MergeRefused(HERE, f"member '{number}' is not a server", FailureKind.NOT_A_SERVER))
     assert stream.getvalue().count("refused to merge") == REPEATS_MAX
 
 

@@ -6,19 +6,22 @@ from random import Random
 from typing import Any, TypeVar
 
 from moot.gossip.config import LAN, SwimConfig
+from moot.gossip.join_failure import FailureKind, JoinFailure
+from moot.gossip.messages.member import VERSIONS, Member, Status
+from moot.gossip.messages.swim import Alive, PacketMessage, Ping, StreamMessage
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.core import Serf
 from moot.gossip.swim.core import Swim
 from moot.gossip.swim.delegate import Delegate
 from moot.gossip.swim.effects import Timer
-from moot.gossip.swim.members import VERSIONS, Member, NameIndex, Status
-from moot.gossip.swim.messages import Alive, PacketMessage, Ping, StreamMessage
+from moot.gossip.swim.members import NameIndex
 from moot.gossip.swim.state import Contacts
 
 E = TypeVar("E")
 
 QUIET = replace(LAN, extra_push_pulls_max=0)
 """Without the extra push/pulls that follow when many members join."""
+REFUSED = JoinFailure(FailureKind.CONNECTION_REFUSED, "refused")
 PEER = Address(bytes((127, 9, 9, 9)), 7946)
 
 
@@ -151,7 +154,7 @@ class Driver:
 
     def fail(self, *streams: Opened) -> None:
         for stream in streams:
-            self.core.on_stream_end(self.now, stream.ticket, None, "refused")
+            self.core.on_stream_end(self.now, stream.ticket, REFUSED)
 
     def fire(self, timer: PendingTimer) -> None:
         """Fire one timer, and advance the clock if the timer is not due yet."""

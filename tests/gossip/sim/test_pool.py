@@ -8,12 +8,12 @@ import pytest
 
 from moot.gossip.config import LAN, LOCAL, SwimConfig
 from moot.gossip.faults.model import LinkFault
+from moot.gossip.messages.serf import JoinIntent
+from moot.gossip.messages.swim import User
 from moot.gossip.serf.events import MemberChange, MemberEvent, UserEventReceived
 from moot.gossip.serf.lamport import JUMP_MAX
-from moot.gossip.serf.messages import JoinIntent
 from moot.gossip.sim import SimCluster
 from moot.gossip.swim.events import CrashProven, MemberGone, MemberSuspected, Paused
-from moot.gossip.swim.messages import User
 from moot.gossip.wire.serf_codec import encode_serf
 from tests.support.simulated import failures, joined, settled
 
@@ -152,7 +152,7 @@ def test_an_event_outlasts_an_outage_of_a_second(deaf: str) -> None:
 def test_a_paused_member_keeps_its_name_although_it_has_failed() -> None:
     cluster = settled(4)
     cluster.pause("n3")
-    cluster.assign_address("n3~2")
+    cluster.add("n3~2", member="n3")
     cluster.start("n3~2", ["n0"])
     cluster.run_for(25.0)
     known = cluster.serf("n0").member("n3")
