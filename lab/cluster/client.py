@@ -4,15 +4,22 @@ import socket
 import subprocess
 import sys
 from contextlib import suppress
-from typing import Any, Final, Self
-
-from msgspec import convert
-from msgspec.json import decode, encode
+from pathlib import Path
+from typing import Final, Self, TypeVar
 
 from moot.gossip.errors import ConfigError
-from moot.lab.cluster import directory
-from moot.lab.cluster.model import ClusterConfig, ClusterError, ClusterStatus, OperationResult
+from moot.lab.cluster import control, directory
+from moot.lab.cluster.control import Response
+from moot.lab.cluster.lines import decode_line, encode_line
+from moot.lab.cluster.model import ClusterStatus, OperationResult
+from moot.lab.model.errors import ClusterError, Refused
+from moot.lab.model.goals import Goal
+from moot.lab.model.history import History, decode_record
+from moot.lab.model.history.records import Command, Life
+from moot.lab.model.operations import Operation
+from moot.lab.model.spec import ClusterSpec
 
+T = TypeVar("T")
 SERVER: Final = (sys.executable, "-P", "-m", "moot.lab.supervise")
 """The supervisor's command line. The option -P prevents imports from the current directory."""
 
@@ -25,25 +32,29 @@ class Cluster:
         self._supervisor = supervisor
 
     @classmethod
-    def start(cls, config: ClusterConfig) -> "Cluster":
-        """Start a new cluster's supervisor, which exits when the calling process exits. Raises ClusterError.
+    def start(cls, spec: ClusterSpec, name: str, *, numbered: bool = False, measure_http: bool = False) -> "Cluster":
+        """Start a new cluster's supervisor, which exits when the calling process exits. Call `start_agents` next.
 
-        Call `start_agents` next.
+        If the name is taken and `numbered` is true, the cluster is called `NAME-2` and so on. With `measure_http`,
+        the history includes the agents' HTTP response times. Raises ConfigError or ClusterError.
         """
+        spec.check_for_processes()
         supervisor = subprocess.Popen(SERVER, stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True)
         assert supervisor.stdin is not None
         assert supervisor.stdout is not None
         try:
-            supervisor.stdin.write(encode(config) + b"\n")
+            supervisor.stdin.write(encode_line(control.NewCluster(spec, name, numbered, measure_http)))
             supervisor.stdin.flush()
-            response: dict[str, str] = decode(supervisor.stdout.readline() or b"{}")
+            response = decode_line(supervisor.stdout.readline() or b"{}", Response[str])
         except KeyboardInterrupt:
             supervisor.communicate()  # the supervisor exits when its standard input closes
             raise
-        if "name" not in response:
+        if response.result is None:
             supervisor.communicate()
-            raise ClusterError(response.get("error", "the supervisor exited during startup"))
-        return cls(response["name"], supervisor)
+            raise ClusterError(
+                response.failure.message if response.failure else "the supervisor exited during startup"
+            )
+        return cls(response.result, supervisor)
 
     def __enter__(self) -> Self:
         return self
@@ -54,46 +65,57 @@ class Cluster:
 
     def start_agents(self) -> None:
         """Start all agents and wait until they are listening. Raises ClusterError."""
-        self._request("start")
+        self._send(control.StartAgents(), type(None))
 
     def status(self) -> ClusterStatus:
-        return convert(self._request("status"), ClusterStatus)
+        return self._ask(control.GetStatus(), ClusterStatus)
 
     def token_for(self, address: str) -> str:
         """The token for a running agent's HTTP or RPC address (`ip:port`). Empty without encryption."""
-        return str(self._request("token", address=address))
+        return self._ask(control.GetToken(address), str)
 
-    def do(self, operation: str) -> OperationResult:
-        """Run an operation such as `kill 3` or `loss 10%`, and return once it has taken effect."""
-        return convert(self._request("do", operation=str(operation)), OperationResult)
+    def do(self, operation: Operation) -> OperationResult:
+        """Run an operation, and return once it has finished. Raises Refused if nothing changed, or ClusterError."""
+        return self._ask(control.Do(operation), OperationResult)
 
-    def begin(self, operation: str) -> None:
-        """Run an operation in the background. The cluster's status is `busy` until it finishes."""
-        self._request("begin", operation=str(operation))
+    def begin(self, operation: Operation) -> None:
+        """Like `do`, but a request such as `leave` continues in the background, while the status is `busy`."""
+        self._send(control.Begin(operation), type(None))
 
-    def wait(self, goal: str, within: float, *, starting: bool = False) -> float | None:
-        """Wait until a goal such as `agreed` is reached, and return the elapsed seconds.
+    def wait(self, goal: Goal, within: float, *, starting: bool = False) -> float | None:
+        """Wait until a goal is reached, and return the elapsed seconds.
 
         Returns None if `within` seconds pass first. If `starting` is true, raises ClusterError when an agent exits.
         """
-        took: float | None = self._request("wait", until=str(goal), within=within, starting=starting)
-        return took
+        return self._send(control.WaitFor(goal, within, starting), float)
 
-    def scenario(self) -> str:
-        """All operations so far, as the text of a scenario file."""
-        return str(self._request("scenario"))
+    def commands(self) -> list[Command]:
+        """The records of all operations that have finished."""
+        return self._ask(control.GetCommands(), list[Command])
 
     def page(self, port: int = 0) -> str:
         """The URL of the live page, including its token. Port 0 selects the first free port, starting at 4640."""
-        return str(self._request("page", port=port))
+        return self._ask(control.OpenPage(port), str)
 
-    def history(self) -> str:
-        """All records so far, as the text of a history file."""
-        return str(self._request("history"))
+    def history(self) -> History:
+        """All records so far. Client agents are omitted, because checkers would mistake them for missing members."""
+        location = self._ask(control.GetHistory(), control.HistoryLocation)
+        try:
+            with Path(location.path).open("rb") as file:
+                lines = file.read(location.size).splitlines()
+        except FileNotFoundError:
+            raise ClusterError(f"cluster {self.name} has ended") from None
+        records = [
+            record
+            for record in map(decode_record, lines)
+            if not isinstance(record, Life) or record.agent in location.names
+        ]
+        records.sort(key=lambda record: record.at)  # busy agents report late
+        return History(location.names, source="processes", began=location.began, records=records)
 
     def detach(self) -> None:
         """Keep the cluster running after this process ends."""
-        self._request("detach")
+        self._send(control.Detach(), type(None))
         if self._supervisor is not None:
             for pipe in filter(None, (self._supervisor.stdin, self._supervisor.stdout)):
                 pipe.close()
@@ -102,27 +124,37 @@ class Cluster:
     def end(self) -> None:
         """Shut down the cluster, and wait for its processes to exit. Safe to call more than once."""
         with suppress(ClusterError):
-            self._request("down")
+            self._send(control.ShutDown(), type(None))
         if self._supervisor is not None:
             self._supervisor.communicate()
             self._supervisor = None
 
-    def _request(self, call: str, **arguments: object) -> Any:  # noqa: ANN401  # the type depends on the call
+    def _ask(self, request: control.Request, kind: type[T]) -> T:
+        """Like `_send`, for a request that always has a result."""
+        result = self._send(request, kind)
+        assert result is not None
+        return result
+
+    def _send(self, request: control.Request, kind: type[T]) -> T | None:
         """Send a request and return its result. Raises ClusterError."""
-        response, path = {}, directory.clusters_directory() / self.name
+        path = directory.clusters_directory() / self.name
+        line = b""
         with suppress(OSError), socket.socket(socket.AF_UNIX) as connection, connection.makefile("rb") as lines:
             with directory.socket_path(path) as address:
                 connection.connect(address)
-            connection.sendall(encode({"call": call, **arguments}) + b"\n")
-            response = decode(lines.readline() or b"{}")
-        if not response:
+            connection.sendall(encode_line(control.Envelope(request)))
+            line = lines.readline()
+        if not line.endswith(b"\n"):
             message = f"cluster {self.name} has ended"
             with suppress(FileNotFoundError):  # the log only remains if the supervisor crashed
                 message += "\n" + (path / directory.LOG).read_text()
             raise ClusterError(message.strip())
-        if "error" in response:
-            raise ClusterError(response["error"])
-        return response["result"]
+        response: Response[T] = decode_line(line, Response[kind])  # type: ignore[valid-type]  # known at run time
+        if response.failure is None:
+            return response.result
+        if response.failure.kind == "refused":
+            raise Refused(response.failure.message)
+        raise ClusterError(response.failure.message)
 
 
 def find(name: str | None = None) -> Cluster:

@@ -1,47 +1,86 @@
-"""The history of a running cluster, and the current views of its members."""
+"""The records of a running cluster: all of them in a file, and the recent ones in memory for the live page."""
 
-import re
 import time
 from collections.abc import Hashable, Sequence
+from pathlib import Path
 from typing import Final
 
 import trio
-from msgspec.structs import replace
 
-from moot.gossip.errors import ConfigError
-from moot.lab.cluster.model import ClusterStatus, Views
-from moot.lab.model.history import Command, FaultBegan, FaultEnded, History, Life, Record, Refuted, Seen
-from moot.lab.model.operations import Operation
-from moot.lab.model.scenario import ClusterSpec, Expect, Goal, Scenario, Step, Wait, check_operation, dump
-from moot.lab.model.selectors import CLONE
+from moot.lab.model.errors import ClusterError
+from moot.lab.model.history import History, encode_record
+from moot.lab.model.history.records import FaultBegan, FaultEnded, Life, LifeEvent, Record, Seen
 
-RECORDS_MAX: Final = 200_000
-"""When there are more records than this, the older half is compacted."""
-SETTLE: Final = 20.0
-"""How long a saved scenario keeps running after its last step, in seconds, to check that the views still agree."""
+RECENT_MAX: Final = 200_000
+"""When there are more records than this in memory, the older half is compacted."""
+FLUSH_INTERVAL: Final = 1.0
+"""Seconds between writes to the history file."""
 
 
-class Records:
-    """A cluster's history records, in arrival order. Times are seconds since the cluster started."""
+class HistoryFile:
+    """Appends records to a file in arrival order, without a header. Checkers judge this, so it drops nothing."""
 
-    def __init__(self) -> None:
-        self.began = time.monotonic()
-        self._began_at = time.time()
-        self.views: Views = {}
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        self._waiting: list[Record] = []
+        self._size = 0
+        self._writing = trio.Lock()
+        self._error: OSError | None = None
+
+    def add(self, record: Record) -> None:
+        self._waiting.append(record)
+
+    async def run(self) -> None:
+        """Write the new records regularly, until cancelled."""
+        while True:
+            await trio.sleep(FLUSH_INTERVAL)
+            await self._write()
+
+    async def flush(self) -> int:
+        """Write all records so far, and return their size in bytes. Raises ClusterError if any record is lost."""
+        await self._write()
+        if self._error is not None:
+            raise ClusterError(
+                f"the history is incomplete, because {self.path} could not be written: {self._error.strerror}"
+            )
+        return self._size
+
+    async def _write(self) -> None:
+        async with self._writing:
+            await trio.to_thread.run_sync(self._append)
+
+    def _append(self) -> None:
+        records = self._waiting[:]
+        del self._waiting[: len(records)]  # the event loop may have added more meanwhile
+        if self._error is not None:
+            return
+        try:
+            with self.path.open("a") as file:
+                file.writelines(f"{encode_record(record)}\n" for record in records)
+            self._size = self.path.stat().st_size
+        except OSError as error:
+            self._error = error
+
+
+class RecentRecords:
+    """The records for the live page, in arrival order. Of old records, only those needed for the state are kept."""
+
+    def __init__(self, began: float | None = None) -> None:
+        self._began = time.monotonic() if began is None else began
+        self.began_at = time.time() - self.now()
+        """The Unix time at which the records' time begins. `began` is that time on the monotonic clock."""
         self.records: list[Record] = []
         self.position = 0
         """The number of records so far, including those that were dropped."""
-        self.agents: dict[str, str] = {}
-        """Maps member names to agent names."""
         self._added = trio.Event()
 
     def now(self) -> float:
-        return time.monotonic() - self.began
+        return time.monotonic() - self._began
 
     def history(self, names: Sequence[str]) -> History:
         """The records sorted by time. They arrive out of order, because busy agents may report up to 2 s late."""
         ordered = sorted(self.records, key=lambda record: record.at)
-        return History(list(names), source="processes", began=self._began_at, records=ordered)
+        return History(list(names), source="processes", began=self.began_at, records=ordered)
 
     async def wait(self, position: int) -> None:
         """Wait until more than `position` records have been added."""
@@ -51,28 +90,11 @@ class Records:
     def add(self, record: Record) -> None:
         self.records.append(record)
         self.position += 1
-        if len(self.records) > RECORDS_MAX:
-            middle = RECORDS_MAX // 2
+        if len(self.records) > RECENT_MAX:
+            middle = RECENT_MAX // 2
             self.records[:middle] = _compact(self.records[:middle])
         self._added.set()
         self._added = trio.Event()
-
-    def add_observed(self, record: Record) -> None:
-        """Add an agent's record, converting monotonic time to cluster time and member names to agent names."""
-        record = replace(record, at=round(record.at - self.began, 6))
-        if isinstance(record, Refuted):
-            record = replace(record, accuser=self._agent(record.accuser))
-        if isinstance(record, Seen):
-            record = replace(record, subject=self._agent(record.subject), accuser=self._agent(record.accuser))
-            view = self.views.setdefault(record.observer, {})
-            if record.status == "none":
-                view.pop(record.subject, None)
-            else:
-                view[record.subject] = record.status
-        self.add(record)
-
-    def _agent(self, member: str) -> str:
-        return self.agents.get(member, member)
 
     def since(self, position: int) -> list[Record]:
         """The records added since `position`, except any that compaction has dropped."""
@@ -88,54 +110,9 @@ def _compact(records: Sequence[Record]) -> list[Record]:
             case Seen():
                 latest[record.observer, record.subject] = record
             case Life():
-                latest[record.agent, record.what == "started"] = record
+                latest[record.agent, record.what is LifeEvent.STARTED] = record
             case FaultBegan():
                 latest[record.operation] = record
             case FaultEnded():
                 latest.pop(record.operation, None)
     return sorted(latest.values(), key=lambda record: record.at)
-
-
-def scenario_of(status: ClusterStatus, records: Sequence[Record]) -> str:
-    """Return scenario TOML that replays the successful operations with their original timing. Raises ConfigError.
-
-    Scenarios cannot add members, or refer to clients or outside addresses. Such operations are omitted, and listed
-    in the scenario's `story` field.
-    """
-    done = sorted(
-        (record.at - record.seconds, record.operation)
-        for record in records
-        if isinstance(record, Command) and not record.error
-    )
-    if not done:
-        raise ConfigError("no operations have been run on this cluster yet; try `moot chaos kill 1`")
-    prefix = status.members[0].name.removesuffix("1")
-    names = [agent.name.replace(prefix, "moot-") for agent in status.members]
-    steps, story = [], "Recorded from a cluster."
-    for at, text in done:
-        try:
-            operation = Operation(re.sub(rf"(?<![\w-]){prefix}(?=[\d*?\[])", "moot-", text))
-            check_operation(operation, names)
-        except ConfigError:
-            story += f" Omitted: {text}."
-        else:
-            if operation.verb in ("start", "restart", "move") and not operation.parts["VIA"]:
-                operation = operation.with_parts(VIA="all")  # otherwise a scenario would rely on the snapshot alone
-            steps.append(Step(do=(operation,), at=round(at - done[0][0], 1)))
-    kinds = [agent.kind for agent in status.members if CLONE not in agent.name]
-    scenario = Scenario(
-        name=status.name,
-        story=story,
-        cluster=ClusterSpec(
-            size=len(kinds),
-            serf=kinds.count("serf"),
-            pool=status.pool,
-            profile=status.profile,
-            keys=("first",) if status.encrypted else (),
-            snapshots=True,
-        ),
-        steps=(*steps, Wait(until=Goal("agreed"))),
-        expects=(Expect(check="convergence", bounds={}),),
-        settle=SETTLE,
-    )
-    return dump(scenario)

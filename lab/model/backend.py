@@ -31,11 +31,15 @@ class Signal(enum.Enum):
 
 
 class Startup(Struct, frozen=True):
-    """How to start an agent. It retries until it has joined one of `peers`. `fresh` discards its snapshot."""
+    """How to start an agent. It retries until it has joined one of `peers`. `fresh` discards its snapshot.
+
+    `keys_from` names a member whose keyring a new agent gets, because the pool's keys may have changed.
+    """
 
     name: str
     peers: tuple[str, ...] = ()
     fresh: bool = False
+    keys_from: str | None = None
 
 
 class Backend(Protocol):

@@ -359,11 +359,12 @@ class Interpreter:
         self.roster.add(agents)
         names = job.agents = tuple(agent.name for agent in agents)
         job.claims.update(names)
-        if isinstance(operation, op.Add) and operation.alone:
-            await self._backend.start([Startup(name) for name in names])
-        else:
-            via = operation.via if isinstance(operation, op.Clone) else ()
-            await self._backend.start([Startup(name, self._peers(name, names, via)) for name in names])
+        via = operation.via if isinstance(operation, op.Clone) else ()
+        is_alone = isinstance(operation, op.Add) and operation.alone
+        keys_from = next(iter(self.in_state(ProcessState.RUNNING, self.roster.members)), None)
+        await self._backend.start(
+            [Startup(name, () if is_alone else self._peers(name, names, via), keys_from=keys_from) for name in names]
+        )
 
     def _peers(self, name: str, starting: Collection[str], via: Sequence[str]) -> tuple[str, ...]:
         """The members that an agent joins: those in `via`, or a few running ones, or one that starts with it."""

@@ -19,7 +19,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError, GossipError
-from moot.lab.cluster.orphans import die_with
+from moot.lab.cluster.processes.orphans import die_with
 from moot.lab.model.amounts import from_text
 from moot.lab.model.operations import Operation
 from moot.lab.model.scenario import SETTING_TYPES, Scenario, Setting, Step, dump, load

@@ -16,11 +16,15 @@ def key_of(name: str) -> bytes:
     return _literal_key(name) or blake2b(name.encode(), digest_size=32, person=b"moot lab key").digest()
 
 
+def key_name(word: str) -> str:
+    """A word that is safe to show. A key in base64 is replaced with a name, such as `key-531350a7`."""
+    key = _literal_key(word)
+    return word if key is None else f"key-{sha256(key).hexdigest()[:8]}"  # the id that `moot keys` shows
+
+
 def without_key(operation: Operation) -> Operation:
-    """An operation that is safe to record. A key in base64 is replaced with a name, such as `key-531350a7`."""
-    if isinstance(operation, KeyRequest) and (key := _literal_key(operation.key)):
-        return replace(operation, key=f"key-{sha256(key).hexdigest()[:8]}")  # the id that `moot keys` shows
-    return operation
+    """An operation that is safe to record."""
+    return replace(operation, key=key_name(operation.key)) if isinstance(operation, KeyRequest) else operation
 
 
 def _literal_key(word: str) -> bytes | None:

@@ -19,7 +19,7 @@ from moot.gossip.net.event_feed import SnapshotNote
 from moot.gossip.net.node import Node
 from moot.gossip.net.transport import ByteStream, Transport, to_address
 from moot.gossip.record import Address
-from moot.lab.cluster.faulty import DelayLine, FaultInjector, FaultyMachine, FaultyStream, FaultyTransport
+from moot.lab.cluster.network.faulty import DelayLine, FaultInjector, FaultyMachine, FaultyStream, FaultyTransport
 from moot.lab.model.operations import Operation, apply
 from moot.lab.programs import serf_proxy
 from moot.lab.programs.moot_process import dialling_process
@@ -155,7 +155,7 @@ async def test_a_relay_applies_faults_only_to_packets_for_passive_members() -> N
 
 
 async def test_the_number_of_delayed_packets_is_limited(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("moot.lab.cluster.faulty.DELAYED_MAX", 2)
+    monkeypatch.setattr("moot.lab.cluster.network.faulty.DELAYED_MAX", 2)
     one, two = Member("one"), Member("two")
     async with running(one, two) as update:
         update(fault(delay=0.05))

@@ -1,4 +1,4 @@
-"""Applies faults to a real serf agent through a proxy, and observes the agent through its client RPC.
+"""Applies faults to a real serf agent through a proxy.
 
 The agent advertises the proxy's address as its own. Incoming messages and the agent's responses pass through the
 proxy. Traffic that the agent initiates bypasses the proxy, so the receiving members apply the faults instead.
@@ -6,22 +6,14 @@ proxy. Traffic that the agent initiates bypasses the proxy, so the receiving mem
 
 import contextlib
 import socket
-import time
 from collections import OrderedDict
-from collections.abc import Callable
-from pathlib import Path
 from typing import Final
 
 import trio
 
-from moot.agent.serf_rpc.client import RpcClient
-from moot.gossip.errors import GossipError
-from moot.gossip.net.disk.files import load_keys
 from moot.gossip.net.transport import DATAGRAM_MAX, ByteStream
 from moot.gossip.record import Address
-from moot.lab.cluster.faulty import FaultyTransport
-from moot.lab.cluster.model import ClusterAgent
-from moot.lab.model.history import SAMPLE_INTERVAL, EventDelivered, Record, Recorder, Sample, Seen
+from moot.lab.cluster.network.faulty import FaultyTransport
 
 ROUTES_MAX: Final = 512
 """Maximum number of peers with a forwarding socket. The least recently active peer is evicted first."""
@@ -29,9 +21,6 @@ STREAMS_MAX: Final = 256
 STREAM_TIMEOUT: Final = 120.0
 """Maximum lifetime of a connection in seconds: six times the longest timeout on either side."""
 READ_SIZE: Final = 65_536
-POLL_INTERVAL: Final = 0.2
-"""Seconds between polls of the agent's member list."""
-RPC_TIMEOUT: Final = 30.0
 
 
 class SerfProxy:
@@ -96,53 +85,3 @@ async def _connect(first: ByteStream, second: ByteStream) -> None:
 
         nursery.start_soon(copy, first, second)
         nursery.start_soon(copy, second, first)
-
-
-Report = Callable[[Record], None]
-"""A callback for each new record. It is called from the worker thread that observes the agent."""
-
-
-def observe_members(agent: ClusterAgent, token: str, keyring: Path, report: Report) -> None:
-    """Report what a real serf agent sees. Blocks until the agent exits.
-
-    Serf reports neither incarnations nor suspicions. The agent's keys are read from its keyring file, if it has one.
-    Times are seconds on the machine's monotonic clock.
-    """
-    known: dict[str, Seen] = {}
-    recorder = Recorder(report)
-    sample_at = 0.0
-    while not agent.has_ended:
-        with (
-            contextlib.suppress(OSError, GossipError),  # the agent is starting, is paused, or has exited
-            RpcClient(agent.rpc, token, timeout=RPC_TIMEOUT) as client,
-        ):
-            while not agent.has_ended:
-                now = time.monotonic()
-                members = {member.name: member for member in client.members()}
-                for name, member in members.items():
-                    address, before = str(member.address), known.get(name)
-                    if before is None or (before.status, before.address) != (member.status, address):
-                        was = before.status if before else "none"
-                        known[name] = Seen(now, agent.name, name, was, member.status, address=address)
-                        report(known[name])
-                for name in known.keys() - members:
-                    report(Seen(now, agent.name, name, known.pop(name).status, "none"))
-                if now >= sample_at:
-                    sample_at = now + SAMPLE_INTERVAL
-                    stats = client.stats()["serf"]
-                    health, ltime = int(stats["health_score"]), int(stats["member_time"])
-                    report(Sample(now, agent.name, health=health, ltime=ltime))
-                    if keyring.exists():
-                        recorder.keys(now, agent.name, load_keys(keyring))
-                time.sleep(POLL_INTERVAL)
-        time.sleep(POLL_INTERVAL)
-
-
-def observe_events(agent: ClusterAgent, token: str, report: Report) -> None:
-    """Report the user events that a real serf agent delivers. Blocks until the agent exits."""
-    while not agent.has_ended:
-        with contextlib.suppress(OSError, GossipError), RpcClient(agent.rpc, token, timeout=RPC_TIMEOUT) as client:
-            for event in client.events("user"):
-                payload = event.payload.decode(errors="replace")
-                report(EventDelivered(time.monotonic(), agent.name, event.name, payload, event.ltime))
-        time.sleep(POLL_INTERVAL)

@@ -1,0 +1,93 @@
+"""Answers the requests on a supervisor's control socket. `control` defines them, and `client` sends them."""
+
+import os
+import signal
+import traceback
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from typing import assert_never
+
+import trio
+
+from moot.gossip.errors import GossipError
+from moot.lab.cluster import control
+from moot.lab.cluster.control import Failure, Response
+from moot.lab.cluster.lines import decode_line, encode_line, read_lines
+from moot.lab.cluster.supervisor import Supervisor
+from moot.lab.model.errors import ClusterError, Refused
+
+
+class ControlServer:
+    """`open_page` starts the live page on a port, unless it is running already, and returns its URL."""
+
+    def __init__(self, supervisor: Supervisor, open_page: Callable[[int], Awaitable[str]]) -> None:
+        self._supervisor = supervisor
+        self._open_page = open_page
+        self._is_detached = False
+
+    async def serve(self, stream: trio.SocketStream) -> None:
+        """Handle a connection's requests in order until the client disconnects."""
+        with suppress(trio.BrokenResourceError):
+            async with stream:
+                async for lines in read_lines(stream):
+                    for line in lines:
+                        await stream.send_all(await self._respond(line))
+
+    async def shut_down_on_eof(self) -> None:
+        """Shut down the cluster when standard input closes, which means that the parent process has exited."""
+        async with trio.lowlevel.FdStream(os.dup(0)) as stream:
+            while await stream.receive_some():
+                continue
+        if not self._is_detached:
+            signal.raise_signal(signal.SIGTERM)
+
+    async def _respond(self, line: bytes) -> bytes:
+        try:
+            return encode_line(Response(await self._handle(_decode(line))))
+        except Refused as error:
+            failure = Failure("refused", str(error))
+        except (GossipError, OSError) as error:
+            failure = Failure("failed", str(error))
+        except Exception as error:  # a bug in one request must not kill all agents
+            traceback.print_exc()
+            failure = Failure("failed", f"internal error: {error!r}; see the logs in {self._supervisor.directory}")
+        return encode_line(Response(failure=failure))
+
+    async def _handle(self, request: control.Request) -> object:
+        supervisor = self._supervisor
+        match request:
+            case control.StartAgents():
+                await supervisor.interpreter.start_cluster()
+            case control.GetStatus():
+                return supervisor.status()
+            case control.GetToken(address):
+                return supervisor.token_for(address)
+            case control.Do(operation):
+                return await supervisor.do(operation)
+            case control.Begin(operation):
+                await supervisor.interpreter.begin(operation)
+            case control.WaitFor(goal, within, starting):
+                return await supervisor.wait(goal, within, starting=starting)
+            case control.GetHistory():
+                size = await supervisor.history.flush()
+                names = supervisor.interpreter.roster.members
+                return control.HistoryLocation(str(supervisor.history.path), size, names, supervisor.recent.began_at)
+            case control.GetCommands():
+                return supervisor.commands
+            case control.OpenPage(port):
+                return await self._open_page(port)
+            case control.Detach():
+                self._is_detached = True
+            case control.ShutDown():
+                signal.raise_signal(signal.SIGTERM)
+                await trio.sleep_forever()  # the client waits for the connection to close
+            case _:
+                assert_never(request)
+        return None
+
+
+def _decode(line: bytes) -> control.Request:
+    try:
+        return decode_line(line, control.Envelope).request
+    except (ValueError, RecursionError) as error:
+        raise ClusterError(f"invalid request ({error}); did another version of moot start this cluster?") from None

@@ -1,0 +1,108 @@
+"""moot's own agent as a program in a cluster."""
+
+import socket
+from base64 import b64encode
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
+
+import trio
+
+from moot.lab.cluster.lines import encode_line, read_lines
+from moot.lab.cluster.model import ClusterAgent
+from moot.lab.cluster.network.loopback import Loopback
+from moot.lab.cluster.processes import Launch
+from moot.lab.cluster.processes.fork_server import Call
+from moot.lab.cluster.program import Report
+from moot.lab.model.backend import Startup
+from moot.lab.model.history import decode_record
+from moot.lab.model.operations import Operation, Reply, Request
+from moot.lab.model.operations.keys import key_of
+from moot.lab.model.selectors import original_of
+from moot.lab.model.spec import ClusterSpec
+from moot.lab.programs.files import ClusterFiles
+from moot.lab.programs.moot.process import LISTENING, AgentArguments, run_agent
+from moot.lab.programs.moot.requests import probe_http, send_request
+from moot.lab.programs.moot.settings import pool_options
+from moot.lab.programs.threads import in_thread
+
+
+@dataclass
+class _Connection:
+    """The supervisor's end of the socket on which a process reports."""
+
+    stream: trio.SocketStream
+    listening: trio.Event
+
+
+class MootProgram:
+    """Implements `Program` for members and clients. With `measure_http`, it also records their response times."""
+
+    serves_http = True
+
+    def __init__(
+        self, spec: ClusterSpec, files: ClusterFiles, network: Loopback, *, token: str, measure_http: bool
+    ) -> None:
+        self._spec = spec
+        self._files = files
+        self._network = network
+        self._token = token
+        self._measure_http = measure_http
+        self._connections: dict[str, _Connection] = {}
+
+    def check(self, operation: Operation) -> None:
+        """Every operation works on moot's agents."""
+
+    async def launch(self, agent: ClusterAgent, startup: Startup, peers: Sequence[ClusterAgent]) -> Launch:
+        await self._files.prepare(agent, startup)
+        options = self._options(agent, peers)
+        to_join = [peer.gossip for peer in peers] if agent.is_member else []
+        arguments = encode_line(AgentArguments(agent.name, self._spec, options, to_join)).decode()
+        ours, theirs = socket.socketpair()
+        stream = trio.SocketStream(trio.socket.from_stdlib_socket(ours))
+        self._connections[agent.name] = _Connection(stream, trio.Event())
+        body = Call(f"{run_agent.__module__}:{run_agent.__name__}", arguments)
+        return Launch(body, [self._network.open_channel(agent), theirs])
+
+    async def ready(self, agent: ClusterAgent) -> None:
+        listening = self._connections[agent.name].listening
+        if not listening.is_set():
+            await listening.wait()
+
+    async def observe(self, agent: ClusterAgent, report: Report) -> None:
+        connection = self._connections[agent.name]
+        async with connection.stream, trio.open_nursery() as nursery:
+            with suppress(trio.BrokenResourceError):  # the process was killed
+                async for lines in read_lines(connection.stream):
+                    for line in lines:
+                        if line != LISTENING:
+                            report(decode_record(line))
+                            continue
+                        connection.listening.set()
+                        if self._measure_http:
+                            nursery.start_soon(probe_http, agent, self._token, report)
+            nursery.cancel_scope.cancel()
+
+    async def call(self, agent: ClusterAgent, request: Request) -> Reply:
+        return await in_thread(partial(send_request, agent, request, self._token))
+
+    def _options(self, agent: ClusterAgent, peers: Sequence[ClusterAgent]) -> dict[str, Any]:
+        options: dict[str, Any] = {
+            "name": original_of(agent.name),
+            "bind_addr": agent.host,
+            "ports.http": agent.http_port,
+            "ports.rpc": agent.rpc_port,
+            "ports.serf": agent.gossip_port,
+            "moot.token": self._token,
+        }
+        if not agent.is_member:
+            servers = [peer.rpc for peer in peers]
+            return options | {"server.enabled": False, "client.enabled": True, "client.servers": servers}
+        options |= pool_options(self._spec)
+        options |= {"moot.label": agent.label, "moot.snapshot": str(self._files.snapshot(agent.name))}
+        if self._spec.keys:
+            options["server.encrypt"] = b64encode(key_of(self._spec.keys[0])).decode()
+            options["moot.keyring_file"] = str(self._files.keyring(agent.name))
+        return options

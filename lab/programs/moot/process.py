@@ -1,0 +1,137 @@
+"""The process of a moot agent in a cluster. It runs an ordinary Agent on a faulty machine, and reports its events.
+
+The report is a stream of history records, one per line. The line LISTENING says that the agent serves its API.
+"""
+
+import contextlib
+import socket
+import time
+from collections.abc import Sequence
+from typing import Any, Final
+
+import trio
+from msgspec import Struct
+
+from moot.agent.agent import Agent
+from moot.agent.config.files import load
+from moot.agent.logs import Logs
+from moot.agent.output import run_with_queued_output
+from moot.gossip.errors import CommandError
+from moot.gossip.join_policy import UNTIL_JOINED
+from moot.gossip.net.node import Node
+from moot.gossip.swim.events import ProtocolEvent
+from moot.lab.cluster.lines import decode_line
+from moot.lab.cluster.network.faulty import FaultInjector, FaultyMachine
+from moot.lab.cluster.network.updates import follow_faults
+from moot.lab.model.history import encode_record
+from moot.lab.model.history.observer import Observer
+from moot.lab.model.history.records import SAMPLE_INTERVAL, Record, Sample
+from moot.lab.model.spec import ClusterSpec
+
+LISTENING: Final = b"listening"
+BATCH_TIME: Final = 0.005
+"""How long to collect records before sending them, in seconds. A pool produces hundreds of records at startup."""
+
+
+class AgentArguments(Struct):
+    """`options` holds the agent's configuration by key, and `peers` are the addresses that it joins."""
+
+    name: str
+    spec: ClusterSpec
+    options: dict[str, Any]
+    peers: list[str]
+
+
+def run_agent(argument: str, descriptors: Sequence[int]) -> int:
+    """Run an agent and return its exit code. The descriptors are its sockets for faults and for the report."""
+    arguments = decode_line(argument, AgentArguments)
+    faults, report = (socket.socket(fileno=descriptor) for descriptor in descriptors)
+
+    def run() -> int:
+        injector = FaultInjector(arguments.name)
+        config = load(options=arguments.options)
+        logs = Logs(level=config.log_level.general, levels=config.log_level.modules, as_json=config.log_json)
+        protocol = arguments.spec.apply_settings(*config.protocol())
+        agent = Agent(config, logs, reread=lambda: config, machine=FaultyMachine(injector), protocol=protocol)
+        return trio.run(_run, agent, arguments.peers, injector, faults, report)
+
+    return run_with_queued_output(run)
+
+
+async def _run(
+    agent: Agent, peers: Sequence[str], injector: FaultInjector, faults: socket.socket, report: socket.socket
+) -> int:
+    reporter = Reporter(injector.me, trio.SocketStream(trio.socket.from_stdlib_socket(report)))
+    async with trio.open_nursery() as nursery:
+        await nursery.start(follow_faults, injector, trio.SocketStream(trio.socket.from_stdlib_socket(faults)))
+        if agent.member is not None:
+            agent.node.listen(reporter.on_event)
+            nursery.start_soon(reporter.run, agent.node)
+        nursery.start_soon(_join, agent, peers, reporter)
+        code = await agent.run()
+        await reporter.send_records()
+        nursery.cancel_scope.cancel()
+    return code
+
+
+async def _join(agent: Agent, peers: Sequence[str], reporter: "Reporter") -> None:
+    """Retry until the first successful join. After that, the agent joins only when it is asked to."""
+    await agent.wait_until_listening()
+    await reporter.send_records()  # so that the supervisor has the agent's first view when `start` returns
+    await reporter.send(LISTENING)
+    if peers:
+        with contextlib.suppress(CommandError):  # the agent is leaving or stopping
+            await agent.pool.joining.retry_join(peers, UNTIL_JOINED)
+
+
+class Reporter:
+    """Sends what the agent `name` observes to the supervisor. Times are on the machine's monotonic clock."""
+
+    def __init__(self, name: str, stream: trio.SocketStream) -> None:
+        self._name = name
+        self._stream = stream
+        self._sending = trio.Lock()
+        self._waiting: list[Record] = []
+        self._observer = Observer(name, self._waiting.append)
+        self._arrived = trio.Event()
+
+    def on_event(self, event: object) -> None:
+        if isinstance(event, ProtocolEvent):
+            self._observer.on_event(time.monotonic(), event)
+            self._arrived.set()
+
+    async def run(self, node: Node) -> None:
+        """Send new records in batches, and the node's metrics every second."""
+        sample_at = trio.current_time()
+        while True:
+            with trio.move_on_at(sample_at):
+                await self._arrived.wait()
+                await trio.sleep(BATCH_TIME)
+            if trio.current_time() >= sample_at:
+                sample_at = trio.current_time() + SAMPLE_INTERVAL
+                with contextlib.suppress(CommandError):  # the node has not started yet
+                    self._waiting.append(self._sample(node))
+                self._observer.on_keys(time.monotonic(), node.keys)
+            await self.send_records()
+
+    async def send_records(self) -> None:
+        self._arrived = trio.Event()
+        lines = [encode_record(record).encode() for record in self._waiting]
+        self._waiting.clear()
+        if lines:
+            await self.send(b"\n".join(lines))
+
+    async def send(self, line: bytes) -> None:
+        async with self._sending:
+            await self._stream.send_all(line + b"\n")
+
+    def _sample(self, node: Node) -> Sample:
+        stats = node.stats()
+        return Sample(
+            time.monotonic(),
+            self._name,
+            bytes=node.counters.bytes_out,
+            messages=node.counters.packets_out,
+            health=stats.health_score,
+            ltime=stats.member_time,
+        )

@@ -1,0 +1,86 @@
+"""Requests to a moot agent, over its HTTP API."""
+
+import time
+from base64 import b64encode
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Final, assert_never
+
+import trio
+
+from moot.http.client.api import ApiClient, ApiError
+from moot.http.schema import QueryResponse
+from moot.lab.cluster.model import ClusterAgent
+from moot.lab.cluster.program import Report
+from moot.lab.model import operations as op
+from moot.lab.model.backend import REQUEST_TIMEOUT
+from moot.lab.model.errors import ClusterError
+from moot.lab.model.history.records import HttpProbe
+from moot.lab.model.operations.keys import key_of
+
+PROBE_INTERVAL: Final = 1.0
+PROBE_TIMEOUT: Final = 10.0
+
+
+def send_request(agent: ClusterAgent, request: op.Request, token: str) -> op.Reply:
+    """Block until the agent has carried out a request. Raises ClusterError with the agent's message."""
+    try:
+        return _send(ApiClient(agent.url, token=token, timeout=REQUEST_TIMEOUT), request)
+    except ApiError as error:
+        raise ClusterError(str(error)) from error
+
+
+def _send(api: ApiClient, request: op.Request) -> op.Reply:
+    match request:
+        case op.Leave():
+            api.leave(timeout=REQUEST_TIMEOUT)
+        case op.Join(targets=addresses):
+            results = api.join_each(addresses).results
+            errors = [result.error for result in results if result.error]
+            if len(errors) == len(results):
+                raise ClusterError(errors[0])
+            return op.Joined(len(results) - len(errors), len(results))
+        case op.ForceLeave(member) | op.Prune(member):
+            api.force_leave(member[0], prune=isinstance(request, op.Prune))
+        case op.SendEvent(name, payload):
+            api.event(name, payload.encode(errors="surrogateescape"))
+        case op.SendQuery(name):
+            return op.Responded(sum(isinstance(reply, QueryResponse) for reply in api.query(name)))
+        case op.KeyRequest(action, word):
+            if action == "list":
+                _check_confirmed([held.name for held in api.keys().members if held.state in ("silent", "refused")])
+            else:
+                done = api.change_keys(action, b64encode(key_of(word)).decode(), force=True)
+                _check_confirmed([*done.failed, *done.silent])
+        case _:
+            assert_never(request)
+    return None
+
+
+def _check_confirmed(missing: Sequence[str]) -> None:
+    if missing:
+        raise ClusterError(f"not confirmed by {', '.join(missing)}")
+
+
+async def probe_http(agent: ClusterAgent, token: str, report: Report) -> None:
+    """Report the agent's response time once a second while it is not paused, until cancelled."""
+    async with trio.open_nursery() as nursery:
+        while True:
+            await trio.sleep(PROBE_INTERVAL)
+            if agent.is_running:
+                nursery.start_soon(_probe, agent, token, report)
+
+
+async def _probe(agent: ClusterAgent, token: str, report: Report) -> None:
+    began = time.monotonic()
+    seconds = None
+    with suppress(OSError, trio.BrokenResourceError), trio.move_on_after(PROBE_TIMEOUT):
+        async with await trio.open_tcp_stream(agent.host, agent.http_port) as stream:
+            headers = f"Host: {agent.host}\r\nX-Nomad-Token: {token}\r\nConnection: close\r\n"
+            await stream.send_all(f"GET /v1/agent/members HTTP/1.1\r\n{headers}\r\n".encode())
+            if await stream.receive_some():
+                seconds = time.monotonic() - began
+    if seconds is None:
+        await trio.sleep(PROBE_INTERVAL)  # an agent that is exiting closes its port first, and then this is cancelled
+    if agent.is_running:
+        report(HttpProbe(began, agent.name, seconds))

@@ -1,0 +1,99 @@
+"""Observes a real serf agent and sends requests to it, over its client RPC. All functions block."""
+
+import contextlib
+import time
+from base64 import b64encode
+from pathlib import Path
+from typing import Final, assert_never
+
+from moot.agent.serf_rpc.client import RpcClient
+from moot.gossip.errors import GossipError
+from moot.gossip.net.disk.files import load_keys
+from moot.gossip.pack import i64
+from moot.lab.cluster.model import ClusterAgent
+from moot.lab.cluster.program import Report
+from moot.lab.model import operations as op
+from moot.lab.model.backend import REQUEST_TIMEOUT
+from moot.lab.model.errors import ClusterError
+from moot.lab.model.history.observer import Observer
+from moot.lab.model.history.records import SAMPLE_INTERVAL, EventDelivered, Sample, Seen
+from moot.lab.model.operations.keys import key_of
+from moot.lab.model.views import Status
+
+POLL_INTERVAL: Final = 0.2
+"""Seconds between polls of the agent's member list."""
+RPC_TIMEOUT: Final = 30.0
+
+
+def send_request(agent: ClusterAgent, request: op.Request, token: str) -> op.Reply:
+    """Carry out a request. Raises GossipError or OSError."""
+    with RpcClient(agent.rpc, token, timeout=REQUEST_TIMEOUT) as client:
+        match request:
+            case op.Leave():
+                client.call("leave")
+            case op.Join(targets=addresses):
+                reached = i64(client.call("join", Existing=list(addresses), Replay=False), b"Num")
+                if not reached:
+                    raise ClusterError("could not join any member")
+                return op.Joined(reached, len(addresses))
+            case op.ForceLeave(member) | op.Prune(member):
+                client.call("force-leave", Node=member[0], Prune=isinstance(request, op.Prune))
+            case op.SendEvent(name, payload):
+                client.call("event", Name=name, Payload=payload.encode(errors="surrogateescape"), Coalesce=False)
+            case op.SendQuery(name):
+                return op.Responded(sum(reply.kind == "response" for reply in client.query(name)))
+            case op.KeyRequest(action, word):
+                if action == "list":
+                    client.call("list-keys")
+                else:
+                    client.call(f"{action}-key", Key=b64encode(key_of(word)).decode())
+            case _:
+                assert_never(request)
+    return None
+
+
+def observe_members(agent: ClusterAgent, token: str, keyring: Path, report: Report) -> None:
+    """Report what the agent sees, until it exits.
+
+    Serf reports neither incarnations nor suspicions. The agent's keys are read from its keyring file, if it has one.
+    """
+    known: dict[str, Seen] = {}
+    observer = Observer(agent.name, report)
+    sample_at = 0.0
+    while not agent.has_ended:
+        with (
+            contextlib.suppress(OSError, GossipError),  # the agent is starting, is paused, or has exited
+            RpcClient(agent.rpc, token, timeout=RPC_TIMEOUT) as client,
+        ):
+            while not agent.has_ended:
+                members = {member.name: member for member in client.members()}
+                now = time.monotonic()
+                for name, member in members.items():
+                    seen = Seen(now, agent.name, name, Status(member.status), address=str(member.address))
+                    before = known.get(name)
+                    if before is None or (before.status, before.address) != (seen.status, seen.address):
+                        known[name] = seen
+                        report(seen)
+                for name in known.keys() - members:
+                    del known[name]
+                    report(Seen(now, agent.name, name, Status.NONE))
+                if now >= sample_at:
+                    sample_at = now + SAMPLE_INTERVAL
+                    stats = client.stats()["serf"]
+                    report(
+                        Sample(now, agent.name, health=int(stats["health_score"]), ltime=int(stats["member_time"]))
+                    )
+                    if keyring.exists():
+                        observer.on_keys(now, load_keys(keyring))
+                time.sleep(POLL_INTERVAL)
+        time.sleep(POLL_INTERVAL)
+
+
+def observe_events(agent: ClusterAgent, token: str, report: Report) -> None:
+    """Report the user events that the agent delivers, until it exits."""
+    while not agent.has_ended:
+        with contextlib.suppress(OSError, GossipError), RpcClient(agent.rpc, token, timeout=RPC_TIMEOUT) as client:
+            for event in client.events("user"):
+                payload = event.payload.decode(errors="replace")
+                report(EventDelivered(time.monotonic(), agent.name, event.name, payload, event.ltime))
+        time.sleep(POLL_INTERVAL)
