@@ -13,16 +13,19 @@ from pathlib import Path
 from statistics import median, quantiles
 from typing import Final, TypeAlias
 
-from moot.lab.model.history import FaultBegan, FaultEnded, History, Life, Record, Seen, Waited
-from moot.lab.model.scenario import Scenario, load
+from moot.lab.model.goals import Groups, is_reached
+from moot.lab.model.history import History
+from moot.lab.model.history.observer import CurrentViews
+from moot.lab.model.history.records import EXITS, FaultBegan, FaultEnded, Life, LifeEvent, Record, Seen, Waited
+from moot.lab.model.operations import Partition
+from moot.lab.model.scenario import Scenario
+from moot.lab.model.views import Status, Views, agreed
 from moot.lab.runs.processes import run_on_agents
 from moot.lab.runs.results import Result, Trial
+from moot.lab.runs.scenario_file import load
 from moot.lab.runs.simulation import run
 
 SCENARIOS: Final = Path(__file__).parent / "truth"
-LIVE: Final = ("alive", "suspect", "leaving")
-Views: TypeAlias = dict[str, dict[str, str]]
-"""For each running observer, the status of each member that it lists."""
 Timings: TypeAlias = dict[str, list[float]]
 """Durations in seconds, by the name of the measurement."""
 
@@ -34,16 +37,16 @@ def scenarios(names: Sequence[str]) -> list[Scenario]:
 
 
 def replayed(history: History) -> Iterator[tuple[Record, Views]]:
-    """Yield each record, and the views after applying it. The same dict is updated and yielded each time."""
-    views: Views = {}
+    """Yield each record, and the views of the running members after it. Later records change these views."""
+    current = CurrentViews()
+    running: set[str] = set()
     for record in history.records:
-        if isinstance(record, Life) and record.what == "started":
-            views[record.agent] = {}
-        elif isinstance(record, Life) and record.what in ("killed", "left", "ended"):
-            views.pop(record.agent, None)
-        elif isinstance(record, Seen) and record.observer in views:
-            views[record.observer][record.subject] = record.status
-        yield record, views
+        current.apply(record)
+        if isinstance(record, Life) and record.what is LifeEvent.STARTED:
+            running.add(record.agent)
+        elif isinstance(record, Life) and record.what in EXITS:
+            running.discard(record.agent)
+        yield record, {name: current.view(name) for name in running}
 
 
 def first(history: History, since: float, condition: Callable[[Views], bool]) -> float | None:
@@ -54,18 +57,13 @@ def first(history: History, since: float, condition: Callable[[Views], bool]) ->
     return None
 
 
-def all_see(status: str, member: str) -> Callable[[Views], bool]:
+def all_see(status: Status, member: str) -> Callable[[Views], bool]:
     """Return a predicate that is true when all other running members see a member with this status."""
     return lambda views: all(view.get(member) == status for name, view in views.items() if name != member)
 
 
-def any_sees(status: str, member: str) -> Callable[[Views], bool]:
+def any_sees(status: Status, member: str) -> Callable[[Views], bool]:
     return lambda views: any(view.get(member) == status for view in views.values())
-
-
-def agreed(views: Views) -> bool:
-    """Whether every view shows all running members, and no others, as live."""
-    return all({name for name, status in view.items() if status in LIVE} == views.keys() for view in views.values())
 
 
 def rejoined(member: str) -> Callable[[Views], bool]:
@@ -75,11 +73,7 @@ def rejoined(member: str) -> Callable[[Views], bool]:
 
 def is_split(views: Views) -> bool:
     """Whether the pool has split into two groups."""
-    sees = {name: {other for other, status in view.items() if status == "alive"} for name, view in views.items()}
-    return (
-        all(sees[other] == seen for seen in sees.values() for other in seen)
-        and len({frozenset(seen) for seen in sees.values()}) == 2
-    )
+    return is_reached(Groups(2), views, list(views))
 
 
 def measure(history: History) -> Timings:
@@ -93,15 +87,15 @@ def measure(history: History) -> Timings:
 
     ready = next(record.at for record in history.records if isinstance(record, Waited))
     for record in (record for record in history.records if record.at > ready):
-        if isinstance(record, Life) and record.what == "killed":
-            add("crash: first seen", record.at, any_sees("failed", record.agent))
-            add("crash: seen by all", record.at, all_see("failed", record.agent))
-        elif isinstance(record, Seen) and record.status == "leaving" and record.subject == record.observer:
-            add("leave: seen by all", record.at, all_see("left", record.observer))
-        elif isinstance(record, Life) and record.what == "started":
+        if isinstance(record, Life) and record.what is LifeEvent.KILLED:
+            add("crash: first seen", record.at, any_sees(Status.FAILED, record.agent))
+            add("crash: seen by all", record.at, all_see(Status.FAILED, record.agent))
+        elif isinstance(record, Seen) and record.status is Status.LEAVING and record.subject == record.observer:
+            add("leave: seen by all", record.at, all_see(Status.LEFT, record.observer))
+        elif isinstance(record, Life) and record.what is LifeEvent.STARTED:
             up = next(seen.at for seen in history.of(Seen) if seen.at >= record.at and seen.observer == record.agent)
             add("start: all see all", up, rejoined(record.agent))
-        elif isinstance(record, FaultBegan) and record.operation.startswith("partition"):
+        elif isinstance(record, FaultBegan) and isinstance(record.operation, Partition):
             add("partition: all see it", record.at, is_split)
         elif isinstance(record, FaultEnded):
             add("heal: all see all", record.at, agreed)

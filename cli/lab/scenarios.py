@@ -1,25 +1,20 @@
-"""`moot lab`: run scenarios on real or simulated agents, judge the runs, and trace their messages."""
+"""`moot lab`: run scenarios on real or simulated agents, and judge the runs."""
 
-import shutil
-import sys
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable
 from functools import partial
 from math import inf
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
 import click
-import msgspec
-from msgspec import Struct
 from msgspec.structs import replace
 
-from moot.cli.console import DURATION, echo, json_option, print_json, print_table, usage_errors
+from moot.cli.console import echo, json_option, print_json, print_table, usage_errors
 from moot.cli.lab.search import (
     CORES,
     all_option,
     explore,
     scenario_argument,
-    scenario_of,
     scenarios_argument,
     scenarios_of,
     seed_option,
@@ -27,36 +22,27 @@ from moot.cli.lab.search import (
     size_of,
     sweep,
 )
+from moot.cli.lab.trace import trace
 from moot.gossip import text
-from moot.gossip.durations import format_duration
 from moot.gossip.errors import ConfigError
-from moot.gossip.sim.trace import Sent
-from moot.lab.checks.verdicts import Outcome
-from moot.lab.cluster.model import AGENTS_MAX
-from moot.lab.model.history import FaultBegan, FaultEnded, Life, Record, Refuted, Seen, Waited
+from moot.lab.checks.verdicts import Outcome, Verdict
 from moot.lab.model.scenario import Expect, Scenario
-from moot.lab.model.selectors import select
+from moot.lab.model.spec import PROCESSES_MAX
 from moot.lab.page.report import write_report
 from moot.lab.runs import library
 from moot.lab.runs.processes import run_on_agents
 from moot.lab.runs.results import Result, Trial
 from moot.lab.runs.search import workers
-from moot.lab.runs.simulation import Simulation, run_trial
+from moot.lab.runs.simulation import run_trial
 
 EVIDENCE_MAX = 5
 COLOURS = {Outcome.HOLDS: "green", Outcome.VIOLATED: "red", Outcome.UNKNOWN: "yellow"}
-ROWS_MAX: Final = 400
-WIDTH_IN_PIPES: Final = 160
-TIME_WIDTH: Final = 11
-TEXT_WIDTH: Final = 48
-"""Width reserved for the message text in a trace, in characters."""
-LANE_MIN, LANE_MAX = 3, 16
 report_option = click.option(
     "--report", type=click.Path(file_okay=False, path_type=Path), metavar="DIR", help="Write a report to this folder."
 )
 
 
-@click.group(commands=[explore, shrink, sweep])
+@click.group(commands=[explore, shrink, sweep, trace])
 def lab() -> None:
     """Run scenarios. Each defines a pool, faults and expected results. `moot lab list` shows the built-in ones.
 
@@ -70,7 +56,9 @@ def lab() -> None:
 @seed_option
 @click.option("--repeat", type=click.IntRange(min=1), default=1, metavar="N", help="Run each scenario with N seeds.")
 @click.option("--sim", "simulated", is_flag=True, help="Simulate the agents, in virtual time.")
-@click.option("--serf", type=click.IntRange(0, AGENTS_MAX), metavar="K", help="Replace K agents with real serf ones.")
+@click.option(
+    "--serf", type=click.IntRange(0, PROCESSES_MAX), metavar="K", help="Replace K agents with real serf ones."
+)
 @click.option("--quick", is_flag=True, help="Limit random faults to 24 s and the final wait to 5 s.")
 @click.option(
     "--jobs",
@@ -113,7 +101,8 @@ def run(
     if simulated:
         with workers(min(jobs or CORES, len(trials))) as executor:
             return _report(executor.map(run_trial, trials), report, as_json=as_json)
-    progress, logs = partial(echo, err=True), report and report / "logs"
+    progress = partial(echo, err=True)
+    logs = report / "logs" if report else None
     results = run_on_agents(trials, jobs or 4 * CORES, progress, keep=keep, logs=logs, timeout=timeout)
     return _report(results, report, as_json=as_json)
 
@@ -132,35 +121,44 @@ def _adapt(scenario: Scenario, serf: int | None, *, quick: bool) -> Scenario:
     if cluster.mostly_serf:
         expects = tuple(expect if expect.serf else replace(expect, verdict="any") for expect in expects)
         if all(expect.check != "reached" for expect in expects):
-            expects += (Expect(check="reached", bounds={}, verdict="any"),)
+            expects += (Expect(check="reached", verdict="any"),)
     return replace(scenario, cluster=cluster, expects=expects)
 
 
 def _print_result(result: Result) -> None:
     """Print a line for each verdict, and the evidence for unexpected verdicts."""
-    if result.error:
-        label, severity = ("crash", Outcome.VIOLATED) if result.crashed else ("could not be run", Outcome.UNKNOWN)
-        _print_line(label, severity, f"{result}: {result.error.splitlines()[0]}")
+    if result.crash:
+        _print_line("crash", Outcome.VIOLATED, f"{result}: {result.crash}")
         return
-    as_expected = "as expected" if result.as_expected else f"not as expected ({result.outcome.value})"
-    outcome = as_expected if result.verdicts else "no expectations"
-    echo(f"{result}, {result.history.source}: {outcome}")
+    if result.error:
+        _print_line("could not be run", Outcome.UNKNOWN, f"{result}: {result.error.splitlines()[0]}")
+        return
+    if not result.verdicts:
+        headline = "no expectations"
+    elif result.as_expected:
+        headline = "as expected"
+    else:
+        headline = f"not as expected ({result.outcome})"
+    echo(f"{result}, {result.history.source}: {headline}")
     for expect, verdict in result.verdicts:
-        expected, actual = result.expected(expect), verdict.outcome.value
-        if not expected:
-            note = "" if actual == "holds" else " (nothing is expected)"
-        elif expected != actual:
-            note = f" (expected: {expected})"
-        else:
-            note = " (as expected)" if actual == "violated" else ""
-        _print_line(f"{actual}{note}", verdict.outcome, f"{expect.check}: {verdict.summary}")
-        if actual != expected:
-            for evidence in verdict.evidence[:EVIDENCE_MAX]:
-                echo(f"             at {evidence.at:.1f}s: {evidence.text}")
-            if verdict.evidence_count > EVIDENCE_MAX:
-                click.echo(f"             and {verdict.evidence_count - EVIDENCE_MAX} more")
+        _print_verdict(expect.check, verdict, result.expected(expect))
     if digest := result.digest:
         click.echo(f"     digest  {digest}")
+
+
+def _print_verdict(check: str, verdict: Verdict, expected: Outcome | None) -> None:
+    if expected is None:
+        note = "" if verdict.outcome is Outcome.HOLDS else " (nothing is expected)"
+    elif verdict.outcome is expected:
+        note = "" if verdict.outcome is Outcome.HOLDS else " (as expected)"
+    else:
+        note = f" (expected: {expected})"
+    _print_line(f"{verdict.outcome}{note}", verdict.outcome, f"{check}: {verdict.summary}")
+    if verdict.outcome is not expected:
+        for evidence in verdict.evidence[:EVIDENCE_MAX]:
+            echo(f"             at {evidence.at:.1f}s: {evidence.text}")
+        if verdict.evidence_count > EVIDENCE_MAX:
+            click.echo(f"             and {verdict.evidence_count - EVIDENCE_MAX} more")
 
 
 def _print_line(label: str, outcome: Outcome, detail: str) -> None:
@@ -198,11 +196,11 @@ def _run_json(result: Result) -> dict[str, Any]:
             {
                 "check": expect.check,
                 "bounds": expect.bounds,
-                "expected": result.expected(expect),
+                "expected": result.expected(expect) or "",
                 "outcome": verdict.outcome.value,
                 "summary": verdict.summary,
                 "figures": {key: value if value < inf else None for key, value in verdict.figures.items()},
-                "evidence": msgspec.to_builtins(verdict.evidence),
+                "evidence": [{"at": evidence.at, "text": evidence.text} for evidence in verdict.evidence],
             }
             for expect, verdict in result.verdicts
         ],
@@ -225,16 +223,34 @@ def judge(files: tuple[Path, ...], scenario: str | None, report: Path | None, as
 @json_option
 def list_(as_json: bool) -> None:
     """List the built-in scenarios. Some have different outcomes with real serf agents."""
-    rows = []
-    for scenario in map(library.scenario, library.names()):
-        first_sentence = " ".join(scenario.story.split()).partition(". ")[0].rstrip(".")
-        differs = any(expect.serf not in ("", expect.verdict) for expect in scenario.expects)
-        rows.append((scenario.name, scenario.cluster.size, differs, first_sentence))
+    scenarios = [library.scenario(name) for name in library.names()]
     if as_json:
-        print_json([dict(zip(("name", "members", "serf_differs", "line"), row, strict=True)) for row in rows])
-    else:
-        cells = [[name, str(size), "yes" if differs else "", story] for name, size, differs, story in rows]
-        print_table(["Name", "Members", "Serf differs", "Story"], cells)
+        print_json([_list_entry(scenario) for scenario in scenarios])
+        return
+    rows = [
+        [scenario.name, str(scenario.cluster.size), "yes" if _serf_differs(scenario) else "", _headline(scenario)]
+        for scenario in scenarios
+    ]
+    print_table(["Name", "Members", "Serf differs", "Story"], rows)
+
+
+def _list_entry(scenario: Scenario) -> dict[str, object]:
+    return {
+        "name": scenario.name,
+        "members": scenario.cluster.size,
+        "serf_differs": _serf_differs(scenario),
+        "line": _headline(scenario),
+    }
+
+
+def _serf_differs(scenario: Scenario) -> bool:
+    return any(expect.serf not in (None, expect.verdict) for expect in scenario.expects)
+
+
+def _headline(scenario: Scenario) -> str:
+    """The first sentence of a scenario's story, on one line."""
+    story = " ".join(scenario.story.split())
+    return story.partition(". ")[0].rstrip(".")
 
 
 @lab.command("show")
@@ -258,103 +274,3 @@ def check(files: tuple[str, ...]) -> int:
         else:
             echo(f"{name}: {scenario.name}, {size_of(scenario)}, {text.count(len(scenario.expects), 'expectation')}")
     return exit_code
-
-
-class TraceEvent(Struct, frozen=True):
-    """A row of a trace that is not a message. `member` is empty if the event concerns all members."""
-
-    at: float
-    member: str
-    text: str
-
-
-@lab.command("trace")
-@scenario_argument
-@seed_option
-@click.option("--from", "since", type=DURATION, metavar="TIME", help="[default: the beginning]")
-@click.option("--to", "until", type=DURATION, metavar="TIME", help="[default: the end]")
-@click.option("--member", "selector", metavar="MEMBERS", help="Trace only these members, such as 3 or 1-2.")
-def trace(name: str, seed: int, since: float | None, until: float | None, selector: str | None) -> None:
-    """Show the messages of a simulated run.
-
-    Each column is a member, and time runs downwards. The text on the right shows each message and whether it
-    arrived. As in verdicts, times are seconds since the run began, such as 12.5s.
-    """
-    scenario = scenario_of(name)
-    with usage_errors():
-        members = frozenset(select(selector, scenario.cluster.names)) if selector else frozenset[str]()
-    first, last = since or 0.0, inf if until is None else until
-    if last <= first:
-        raise click.BadParameter("must be later than --from", param_hint="'--to'")
-    simulation, sent = Simulation(scenario, seed), list[Sent]()
-
-    def keep(message: Sent) -> None:
-        if first <= message.at <= last and (not members or members & {message.source, message.to}):
-            sent.append(message)
-
-    simulation.cluster.network.trace = keep
-    records = [record for record in simulation.play().records if first <= record.at <= last]
-    events = [event for event in _events(records) if not members or event.member in {"", *members}]
-    rows: list[Sent | TraceEvent] = sorted([*sent, *events], key=lambda row: row.at)
-    if not rows:
-        click.echo("nothing happened in that period", err=True)
-        return
-    for line in _diagram(rows[:ROWS_MAX], list(simulation.cluster.addresses)):
-        echo(line)
-    if len(rows) > ROWS_MAX:
-        click.echo(f"{len(rows) - ROWS_MAX} more lines; narrow the trace with --from, --to or --member", err=True)
-
-
-def _events(records: Sequence[Record]) -> list[TraceEvent]:
-    """Turn records into trace events, merging simultaneous records from the same member."""
-    details: dict[tuple[float, str], list[str]] = {}
-    for record in records:
-        match record:
-            case Life(agent=member, what=detail):
-                pass
-            case Refuted(agent=member, incarnation=incarnation):
-                detail = f"refuted, incarnation {incarnation}"
-            case Seen(observer=member, subject=subject, before=before, status=status) if before != status:
-                detail = f"{subject} {before} → {status}"
-            case FaultBegan():
-                member, detail = "", f"fault begins: {record.operation}"
-            case FaultEnded():
-                member, detail = "", f"fault ends: {record.operation}"
-            case Waited(reached=reached, seconds=waited):
-                result = "" if reached else "timed out after "
-                member, detail = "", f"waited for {record.goal}, {result}{format_duration(waited)}"
-            case _:
-                continue
-        details.setdefault((record.at, member), []).append(detail)
-    return [TraceEvent(at, member, "; ".join(texts)) for (at, member), texts in details.items()]
-
-
-def _diagram(rows: Sequence[Sent | TraceEvent], agents: Sequence[str]) -> Iterator[str]:
-    """Yield a header of member names, then a line per message or event. On a terminal, long lines are truncated.
-
-    Unknown addresses share the column `?`.
-    """
-    ends = {name for row in rows for name in ([row.source, row.to] if isinstance(row, Sent) else [row.member])} - {""}
-    lanes = [*(name for name in agents if name in ends), *(["?"] if ends.difference(agents) else [])]
-    width = shutil.get_terminal_size().columns if sys.stdout.isatty() else WIDTH_IN_PIPES
-    room = (width - TIME_WIDTH - TEXT_WIDTH) // max(1, len(lanes))
-    lane_width = max(LANE_MIN, min(LANE_MAX, room, max(map(len, lanes), default=0) + 2))
-    columns = {name: number * lane_width + lane_width // 2 for number, name in enumerate(lanes)}
-    # in narrow lanes, `moot-12` is shortened to `12`
-    titles = (name if len(name) < lane_width else name.rpartition("-")[2][: lane_width - 1] for name in lanes)
-    yield " " * TIME_WIDTH + "".join(title.center(lane_width) for title in titles).rstrip()
-    for row in rows:
-        cells = ["│" if column in columns.values() else " " for column in range(lane_width * len(lanes))]
-        if isinstance(row, TraceEvent):
-            for name in [row.member] if row.member else lanes:
-                cells[columns[name]] = "◆"
-            caption = f"{row.member}: {row.text}" if row.member else row.text
-        else:
-            start, end = (columns.get(name, columns.get("?", 0)) for name in (row.source, row.to))
-            low, high = min(start, end), max(start, end)
-            cells[low : high + 1] = "─" * (high - low + 1)
-            cells[end] = "✗" if not row.delays else "▶" if end > start else "◀"
-            cells[start] = "●"
-            caption = str(row)
-        line = f"{row.at:9.4f}s {''.join(cells)}  {caption}".rstrip()
-        yield f"{line[: width - 1]}…" if sys.stdout.isatty() and len(line) > width else line

@@ -13,9 +13,11 @@ from msgspec.structs import replace
 
 from moot.cli.console import echo, json_option, parsed_by, print_json, print_table, usage_errors
 from moot.gossip import text
-from moot.lab.model.scenario import Scenario, Setting, Step, dump
+from moot.lab.model.scenario import Scenario, Step
+from moot.lab.model.spec import Setting
 from moot.lab.runs import library
 from moot.lab.runs.results import Trial
+from moot.lab.runs.scenario_file import dump
 from moot.lab.runs.search import axis, map_with_progress, measure, summarize, with_settings, workers
 from moot.lab.runs.shrink import Finding, findings, smaller_trials
 from moot.lab.runs.variations import expand_random_steps, randomize
@@ -114,10 +116,11 @@ def _explore(scenario: Scenario, seed: int) -> tuple[Finding, ...]:
 
 def _report_violation(scenario: Scenario, failures: Sequence[tuple[int, Finding]], folder: Path) -> None:
     """Write a scenario file for the first run in which a checker failed, and print how to reproduce that run."""
-    (seed, finding), *others = failures
+    seed, finding = failures[0]
+    others = len(failures) - 1
     file = folder / f"{library.file_name(scenario.name)}-{seed}.toml"
     file.write_text(dump(randomize(scenario, seed)), encoding="utf-8")
-    more = f" and {text.count(len(others), 'other')}" if others else ""
+    more = f" and {text.count(others, 'other')}" if others else ""
     echo(f"   violated  {finding.check}: {finding.summary} (seed {seed}{more})")
     echo(f"             {finding.evidence}")
     echo(f"  reproduce  {_command('run', '--sim', str(file), seed=seed)}")
@@ -240,7 +243,7 @@ def sweep(
         for point in reports
     ]
     if len(table) < len(table[0]):  # transpose a table that has more columns than rows
-        table = list(map(list, zip(*table, strict=True)))
+        table = [list(column) for column in zip(*table, strict=True)]
     print_table(table[0], table[1:])
 
 

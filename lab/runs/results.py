@@ -19,6 +19,16 @@ class Trial(NamedTuple):
     seed: int
 
 
+class Crash(Struct, frozen=True):
+    """An exception that the engine raised in a simulation. `where` is such as `KeyError in on_packet`."""
+
+    where: str
+    message: str
+
+    def __str__(self) -> str:
+        return f"{self.where}: {self.message}"
+
+
 class Result(Struct, frozen=True):
     """A run and its verdicts, in the order of the scenario's expectations."""
 
@@ -27,8 +37,8 @@ class Result(Struct, frozen=True):
     verdicts: tuple[tuple[Expect, Verdict], ...] = ()
     error: str = ""
     """Why the run did not finish. The first line is a summary."""
-    crashed: bool = False
-    """Whether the engine raised an exception. This counts as a violation."""
+    crash: Crash | None = None
+    """Set, along with `error`, if the engine raised an exception. This counts as a violation."""
     logs: Mapping[str, Path] = field(default_factory=dict)
     """The log file of each real agent."""
 
@@ -56,7 +66,7 @@ class Result(Struct, frozen=True):
     def exit_code(self) -> int:
         """The exit code of `moot lab run`: 0 if the result is as expected, 1 if not, 2 if it is inconclusive."""
         unexpected = {verdict.outcome for expect, verdict in self.verdicts if not self.is_expected(expect, verdict)}
-        if self.crashed or unexpected - {Outcome.UNKNOWN}:
+        if self.crash or unexpected - {Outcome.UNKNOWN}:
             return 1
         return 2 if unexpected or not self.verdicts else 0
 

@@ -48,6 +48,11 @@ def load(text: str, path: str = "scenario") -> Scenario:
         raise ConfigError(f"{path}:{_line_of(mistake.place, lines)}: {mistake}") from None
 
 
+def check(scenario: Scenario) -> None:
+    """Raises ConfigError if a scenario that was changed in code would not be valid as a file."""
+    load(dump(scenario), scenario.name)
+
+
 # values and their places
 
 
@@ -148,9 +153,11 @@ def _line_of(place: _Place, lines: Sequence[str]) -> int:
             continue
         written = re.compile(rf"\s*\[*\s*([\w-]+\.)*{re.escape(key)}\s*[]=]")
         matches = [index for index in range(found, len(lines)) if written.match(lines[index])]
-        if matches:
-            is_table_list = isinstance(following, int) and lines[matches[0]].lstrip().startswith("[[")
-            found = matches[min(following, len(matches) - 1)] if is_table_list else matches[0]
+        if not matches:
+            continue
+        found = matches[0]
+        if isinstance(following, int) and lines[found].lstrip().startswith("[["):  # each item has its own header
+            found = matches[min(following, len(matches) - 1)]
     return found + 1
 
 

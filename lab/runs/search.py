@@ -20,9 +20,11 @@ from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError, GossipError
 from moot.lab.cluster.processes.orphans import die_with
-from moot.lab.model.amounts import from_text
-from moot.lab.model.operations import Operation
-from moot.lab.model.scenario import SETTING_TYPES, Scenario, Setting, Step, dump, load
+from moot.lab.model.amounts import decode_seconds, parse_share
+from moot.lab.model.operations import Loss
+from moot.lab.model.scenario import Scenario, Step
+from moot.lab.model.spec import SETTING_TYPES, Setting
+from moot.lab.runs import scenario_file
 from moot.lab.runs.results import Trial
 from moot.lab.runs.simulation import run
 
@@ -104,7 +106,8 @@ def _dask(address: str) -> Iterator[Executor]:
 @contextmanager
 def _quiet_threads() -> Iterator[None]:
     """Silence uncaught errors in threads. The executor's thread raises one if workers exit during cancellation."""
-    before, threading.excepthook = threading.excepthook, lambda _: None
+    before = threading.excepthook
+    threading.excepthook = lambda _: None
     try:
         yield
     finally:
@@ -124,9 +127,12 @@ def axis(text: str) -> tuple[str, list[Setting]]:
     if name not in TYPES:
         raise ConfigError(f"{name!r} is not a setting; use a form such as suspicion_mult=2..8 or loss=0%,10%")
     low, _, high = values.partition("..")
-    texts = map(str, range(int(low), int(high) + 1)) if low.isdecimal() and high.isdecimal() else values.split(",")
+    if low.isdecimal() and high.isdecimal():
+        texts = [str(number) for number in range(int(low), int(high) + 1)]
+    else:
+        texts = values.split(",")
     try:
-        return name, [msgspec.convert(value, TYPES[name], strict=False, dec_hook=from_text) for value in texts]
+        return name, [msgspec.convert(value, TYPES[name], strict=False, dec_hook=decode_seconds) for value in texts]
     except msgspec.ValidationError as error:
         raise ConfigError(f"{name}: {error}") from None
 
@@ -136,16 +142,17 @@ def with_settings(scenario: Scenario, settings: Mapping[str, Any]) -> Scenario:
 
     Raises ConfigError.
     """
-    engine = dict(scenario.cluster.settings or {})
+    engine = dict(scenario.cluster.settings)
     for name, value in settings.items():
         if name == "size":
             scenario = replace(scenario, cluster=replace(scenario.cluster, size=value))
         elif name == "loss":
-            scenario = replace(scenario, steps=(Step(do=(Operation(f"loss {value}"),)), *scenario.steps))
+            scenario = replace(scenario, steps=(Step(do=(Loss(parse_share(value)),)), *scenario.steps))
         else:
             engine[name] = value
-    # loading the scenario again checks that its steps only name existing members
-    return load(dump(replace(scenario, cluster=replace(scenario.cluster, settings=engine))), scenario.name)
+    scenario = replace(scenario, cluster=replace(scenario.cluster, settings=engine))
+    scenario_file.check(scenario)
+    return scenario
 
 
 def measure(trial: Trial) -> Measurement:

@@ -9,10 +9,12 @@ from msgspec.structs import replace
 from moot.gossip.errors import ConfigError
 from moot.lab.checks.timeline import Timeline
 from moot.lab.checks.verdicts import Evidence, Outcome
-from moot.lab.model.history import Command, History
-from moot.lab.model.operations import PROCESS_VERBS, Operation
-from moot.lab.model.scenario import AnyStep, Expect, Goal, Scenario, Step
-from moot.lab.model.selectors import select
+from moot.lab.model import operations as op
+from moot.lab.model.goals import Groups, HasStatus
+from moot.lab.model.history import History
+from moot.lab.model.history.records import Command, Waited
+from moot.lab.model.scenario import AnyStep, Expect, Scenario, Step
+from moot.lab.runs import scenario_file
 from moot.lab.runs.results import Trial
 from moot.lab.runs.simulation import run_trial
 from moot.lab.runs.variations import renumber
@@ -33,7 +35,10 @@ class Finding(Struct, frozen=True):
     faults: frozenset[str] = frozenset()
     """The kinds of faults active when the violation occurred. `down` means an exited agent, `stop` a paused one."""
     cause: tuple[str, ...] = ()
-    """The operations that a failed wait depends on, such as `kill` for the goal `3 failed`. Shrinking keeps them."""
+    """For a failed wait, its kind of goal and the verbs that the goal depends on, such as `failed` and `kill`.
+
+    Shrinking must keep them, because a wait for `3 failed` also fails, trivially, if member 3 is never killed.
+    """
 
     def is_like(self, other: "Finding") -> bool:
         """Whether another run went wrong in the same way, and not just because more faults were active."""
@@ -45,53 +50,52 @@ class Finding(Struct, frozen=True):
 def findings(scenario: Scenario, seed: int) -> tuple[Finding, ...]:
     """Simulate a scenario and return its violations."""
     result = run_trial(Trial(scenario, seed))
-    if result.crashed:
-        summary, _, message = result.error.splitlines()[0].partition(": ")
-        return (Finding(CRASH, summary, message),)
-    results = []
+    if result.crash:
+        return (Finding(CRASH, result.crash.where, result.crash.message),)
+    found = []
     for expect, verdict in result.verdicts:
         if verdict.outcome is Outcome.VIOLATED and expect.verdict == "holds":
             first = verdict.evidence[0] if verdict.evidence else Evidence(0.0, "")
             faults = _active_faults(Timeline(result.history), first.at)
-            cause = _cause(result.history, first, faults) if expect.check == "reached" else ()
-            results.append(Finding(expect.check, verdict.summary, first.text, expect, faults, cause))
-    return tuple(results)
+            cause = _cause(result.history, first.record, faults) if isinstance(first.record, Waited) else ()
+            found.append(Finding(expect.check, verdict.summary, first.text, expect, faults, cause))
+    return tuple(found)
 
 
 def _active_faults(run: Timeline, at: float) -> frozenset[str]:
-    kinds = {fault.split()[0] for span, fault in run.faults if span.began <= at < span.ended}
-    if any(span.began <= at < span.ended for stops in run.stops.values() for span in stops):
+    kinds = {fault.verb for fault in run.faults_at(at)}
+    if any(pause.covers(at) for pauses in run.pauses.values() for pause in pauses):
         kinds.add("stop")
     if any(life.ended <= at and not run.life_at(life.agent, at) for life in run.lifetimes):
         kinds.add("down")
     return frozenset(kinds)
 
 
-def _cause(history: History, failed_wait: Evidence, faults: frozenset[str]) -> tuple[str, ...]:
+def _cause(history: History, failed: Waited, faults: frozenset[str]) -> tuple[str, ...]:
     """Compute `Finding.cause` from the operations on the goal's members, or from joins if the goal names none."""
-    text = failed_wait.text.partition(":")[0]
-    if text == "ready":
+    if failed.is_startup:
         return ()
-    goal = Goal(text)
-    verbs = [goal.kind, *(sorted(faults) if goal.kind == "groups" else ())]
-    for command in history.of(Command):
-        if command.at > failed_wait.at:
-            break
-        operation = Operation(command.operation)
-        if not goal.members:
-            verbs += ["join"] * (operation.verb == "join")
-        elif operation.verb in (*PROCESS_VERBS, "force-leave", "prune"):
-            members = operation.parts.get("MEMBER") or operation.parts["MEMBERS"]
-            if _overlap(members, goal.members, history.names):
-                verbs.append(operation.verb)
-    return tuple(verbs)
+    operations = [command.operation for command in history.of(Command) if command.at <= failed.at]
+    joins = [operation.verb for operation in operations if isinstance(operation, op.Join)]
+    match failed.goal:
+        case HasStatus(members, status):
+            relevant = [operation for operation in operations if set(members).intersection(_subjects(operation))]
+            return (status.value, *(operation.verb for operation in relevant))
+        case Groups():
+            return ("groups", *sorted(faults), *joins)
+        case _:
+            return ("agreed", *joins)
 
 
-def _overlap(first: str, second: str, names: list[str]) -> bool:
-    try:
-        return not set(select(first, names)).isdisjoint(select(second, names))
-    except ConfigError:
-        return first == second
+def _subjects(operation: op.Operation) -> Sequence[str]:
+    """The members whose status an operation changes directly."""
+    match operation:
+        case op.Kill() | op.Pause() | op.Resume() | op.Leave() | op.StartOperation():
+            return operation.members
+        case op.ForceLeave(member) | op.Prune(member):
+            return member
+        case _:
+            return ()
 
 
 def smaller_trials(trial: Trial, first_failing: Callable[[Sequence[Trial]], Trial | None]) -> Iterator[Trial]:
@@ -101,15 +105,25 @@ def smaller_trials(trial: Trial, first_failing: Callable[[Sequence[Trial]], Tria
         changed = False
         for reduction in (fewer_steps, fewer_members, fewer_operations, shorter):
             while found := first_failing(_trials(reduction(trial.scenario), trial.seed)):
-                trial, changed = found, True
+                trial = found
+                changed = True
                 yield trial
 
 
 def _trials(scenarios: Iterator[Scenario], seed: int) -> list[Trial]:
-    """Pair each scenario with the failing seed first, then with other seeds."""
-    candidates = list(scenarios)
+    """Pair each valid scenario with the failing seed first, then with other seeds."""
+    candidates = [scenario for scenario in scenarios if _is_valid(scenario)]
     seeds = [seed, *(other for other in range(SEEDS) if other != seed)][:SEEDS]
     return [Trial(scenario, candidate) for candidate in seeds for scenario in candidates]
+
+
+def _is_valid(scenario: Scenario) -> bool:
+    """A reduction can make a scenario invalid, for example by removing the `add` that a later step depends on."""
+    try:
+        scenario_file.check(scenario)
+    except ConfigError:
+        return False
+    return True
 
 
 # reductions: each yields simpler versions of a scenario, smallest first

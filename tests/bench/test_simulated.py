@@ -7,8 +7,9 @@ from bench.anomalies import Anomalies, AnomalyResult, BlockedCluster, config_of,
 from bench.bench_truth import SCENARIOS, first, measure, scenarios
 from moot.gossip.sim.network import Traffic
 from moot.gossip.swim.events import MemberGone, MemberJoined
-from moot.lab.model.history import History, Life, Seen
+from moot.lab.model.history import History
 from moot.lab.runs.simulation import run
+from tests.support.runs import life, saw
 
 # the anomalies of the Lifeguard paper: members whose messages wait while their clocks go on
 
@@ -67,11 +68,11 @@ def test_every_operation_of_a_scenario_is_measured(name: str) -> None:
 def test_only_the_views_of_running_members_count() -> None:
     history = History(["a", "b", "c"])
     history.records = [
-        *(Life(0.0, name, "started") for name in ("a", "b", "c")),
-        *(Seen(1.0, name, "c", "none", "alive") for name in ("a", "b")),
-        Life(5.0, "c", "killed"),
-        Seen(6.0, "a", "c", "alive", "failed"),
-        Life(7.0, "b", "killed"),
+        *(life(0.0, name, "started") for name in ("a", "b", "c")),
+        *(saw(1.0, name, "c", "alive") for name in ("a", "b")),
+        life(5.0, "c", "killed"),
+        saw(6.0, "a", "c", "failed"),
+        life(7.0, "b", "killed"),
     ]
     assert first(history, 5.0, lambda views: all(view["c"] == "failed" for view in views.values())) == 2.0
     assert first(history, 5.0, lambda views: "b" not in views["a"] and len(views) == 2) == 0.0

@@ -7,7 +7,7 @@ import pytest
 
 from tests.cli.commands import moot
 
-HEADER = {"moot-history": 1, "scenario": "dark-host"}
+HEADER = {"moot-history": 2, "scenario": "dark-host"}
 
 
 @pytest.fixture(autouse=True)
@@ -38,8 +38,8 @@ def test_an_invalid_file_is_named(command: str, name: str, text: str) -> None:
 
 @pytest.mark.parametrize("name", ["\udcff", "\ud800 alone", "9" * 5000], ids=["not UTF-8", "surrogate", "digits"])
 def test_a_history_can_have_any_member_name(name: str) -> None:
-    seen = {"t": "seen", "at": 1, "observer": "a", "subject": name, "before": "none", "status": "alive"}
-    fault = {"t": "fault-began", "at": 2, "words": "partition 1 2"}
+    seen = {"t": "seen", "at": 1, "observer": "a", "subject": name, "status": "alive"}
+    fault = {"t": "fault-began", "at": 2, "operation": {"verb": "partition", "groups": [["a"], [name]]}}
     Path("a.jsonl").write_text(history(HEADER | {"names": ["a", name]}, seen, fault))
     assert "digest" in moot("lab", "judge", "a.jsonl", "--report", "report").stdout
 

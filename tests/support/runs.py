@@ -3,37 +3,50 @@
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-from moot.lab.checks.membership import CHECKERS, Bound
+from moot.lab.checks.registry import CHECKERS
 from moot.lab.checks.timeline import Timeline
 from moot.lab.checks.verdicts import Outcome, Verdict
-from moot.lab.model.history import Command, Ended, FaultBegan, FaultEnded, History, Life, Record, Seen
+from moot.lab.model.history import History
+from moot.lab.model.history.records import Command, Ended, FaultBegan, FaultEnded, Life, LifeEvent, Record, Seen
+from moot.lab.model.operations import Fault, Prune
+from moot.lab.model.operations.syntax import parse_operation
+from moot.lab.model.views import Status
 
 NAMES = ("a", "b", "c")
 
 
 def pool(names: Sequence[str] = NAMES) -> list[Record]:
     """Return records in which all members start at time 0 and see each other at time 1."""
-    records: list[Record] = [Life(0.0, name, "started") for name in names]
-    records += [saw(1.0, observer, subject, "alive", "none") for observer in names for subject in names]
+    records: list[Record] = [life(0.0, name, "started") for name in names]
+    records += [saw(1.0, observer, subject, "alive") for observer in names for subject in names]
     return records
 
 
-def saw(at: float, observer: str, subject: str, status: str, before: str = "alive", **more: Any) -> Seen:
-    """A view changed."""
+def saw(at: float, observer: str, subject: str, status: str, **more: Any) -> Seen:
+    """A view changed. The status `suspect` stands for an alive member under suspicion."""
     given: dict[str, Any] = {"incarnation": 1, "ltime": 1, "address": f"{subject}:1", **more}
-    return Seen(at, observer, subject, before, status, **given)
+    if status == "suspect":
+        return Seen(at, observer, subject, Status.ALIVE, suspected=True, **given)
+    return Seen(at, observer, subject, Status(status), **given)
 
 
-def fault(began: float, ended: float, operation: str) -> list[Record]:
+def life(at: float, name: str, what: str) -> Life:
+    return Life(at, name, LifeEvent(what))
+
+
+def fault(began: float, ended: float, text: str) -> list[Record]:
+    """`text` must name members, because operations in records are resolved."""
+    operation = parse_operation(text)
+    assert isinstance(operation, Fault)
     return [FaultBegan(began, operation), FaultEnded(ended, operation)]
 
 
 def crash(at: float, name: str) -> Record:
-    return Life(at, name, "killed")
+    return life(at, name, "killed")
 
 
 def prune(at: float, name: str) -> Record:
-    return Command(at, f"prune {name}", "a")
+    return Command(at, Prune((name,), by=("a",)))
 
 
 def history(*parts: Record | Iterable[Record], end: float = 100.0, names: Sequence[str] = NAMES) -> History:
@@ -45,9 +58,9 @@ def history(*parts: Record | Iterable[Record], end: float = 100.0, names: Sequen
     return History(list(names), "by hand", records=[*records, Ended(end)])
 
 
-def outcome(run: History, checker: str, **bounds: Bound) -> Outcome:
+def outcome(run: History, checker: str, **bounds: float) -> Outcome:
     return verdict(run, checker, **bounds).outcome
 
 
-def verdict(run: History, checker: str, **bounds: Bound) -> Verdict:
-    return CHECKERS[checker](Timeline(run), **bounds)
+def verdict(run: History, checker: str, **bounds: float) -> Verdict:
+    return CHECKERS[checker](**bounds).judge(Timeline(run))

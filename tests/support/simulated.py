@@ -5,8 +5,10 @@ from typing import Any
 from moot.gossip.config import LAN, SwimConfig
 from moot.gossip.serf.events import MemberChange, MemberEvent
 from moot.gossip.sim import SimCluster
-from moot.lab.model.operations import Operation
-from moot.lab.model.scenario import AnyStep, ClusterSpec, Expect, Scenario, Step
+from moot.lab.model.goals import parse_goal
+from moot.lab.model.operations.syntax import parse_operation
+from moot.lab.model.scenario import AnyStep, Expect, Scenario, Step, Wait
+from moot.lab.model.spec import ClusterSpec
 
 
 def settled(n: int = 5, seed: int = 1, swim: SwimConfig = LAN) -> SimCluster:
@@ -32,7 +34,11 @@ def failures(cluster: SimCluster) -> set[str]:
 
 
 def do(*operations: str, after: float = 1.0, lasts: float | None = None) -> Step:
-    return Step(do=tuple(map(Operation, operations)), after=after, lasts=lasts)
+    return Step(do=tuple(map(parse_operation, operations)), after=after, lasts=lasts)
+
+
+def wait(goal: str, *, after: float = 0.0, within: float = 60.0) -> Wait:
+    return Wait(until=parse_goal(goal), after=after, within=within)
 
 
 def scenario_of(*steps: AnyStep, settle: float = 0.0, expects: tuple[Expect, ...] = (), **cluster: Any) -> Scenario:

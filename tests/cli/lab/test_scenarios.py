@@ -16,11 +16,12 @@ from moot.gossip.errors import ConfigError
 from moot.gossip.serf.membership import Membership
 from moot.gossip.swim.core import Swim
 from moot.lab.cluster.client import Cluster
-from moot.lab.cluster.model import AGENTS_MAX, ClusterError
-from moot.lab.model.scenario import RandomFaults, load
+from moot.lab.model.errors import ClusterError
+from moot.lab.model.scenario import RandomFaults
+from moot.lab.model.spec import PROCESSES_MAX
 from moot.lab.runs import library, search
-from moot.lab.runs import processes as lab
 from moot.lab.runs.library import run_names
+from moot.lab.runs.scenario_file import load
 from moot.lab.runs.simulation import run
 from tests.cli.commands import moot
 from tests.support.processes import MOOT, TIMEOUT, Child, Piped, is_running, start, until
@@ -175,16 +176,16 @@ def test_wrong_usage_is_exit_code_2(arguments: str, expected: str) -> None:
 
 @pytest.mark.parametrize(
     "cluster",
-    [f"size = {AGENTS_MAX + 1}", 'pool = "nomad"\nserf = 1', 'serf = 1\nislands = ["1-2"]\nlabels = ["east"]'],
+    [f"size = {PROCESSES_MAX + 1}", 'pool = "nomad"\nserf = 1', 'serf = 1\nislands = ["1-2"]\nlabels = ["east"]'],
 )
 def test_clusters_that_cannot_have_real_agents_are_refused_before_the_start(cluster: str) -> None:
     with pytest.raises(ConfigError):
-        lab.config_of(load(f'name = "x"\n[cluster]\n{cluster}\n').cluster)
+        load(f'name = "x"\n[cluster]\n{cluster}\n').cluster.check_for_processes()
 
 
 def test_each_library_scenario_can_run_on_real_agents() -> None:
     for name in library.names():
-        lab.config_of(library.scenario(name).cluster)
+        library.scenario(name).cluster.check_for_processes()
 
 
 def test_the_quick_form_takes_the_same_steps_in_less_time() -> None:

@@ -8,8 +8,20 @@ from pathlib import Path
 from typing import NoReturn
 from xml.etree import ElementTree
 
-from moot.lab.checks.membership import CHECKERS
-from moot.lab.model.history import Command, EventDelivered, EventSent, KeyState, Life, Record, Refuted, Sample, Waited
+from moot.lab.checks.registry import CHECKERS
+from moot.lab.model.goals import Agreed
+from moot.lab.model.history.records import (
+    Command,
+    EventDelivered,
+    EventSent,
+    HttpProbe,
+    KeyState,
+    Record,
+    Refuted,
+    Sample,
+    Waited,
+)
+from moot.lab.model.operations import ForceLeave
 from moot.lab.page.bundle import ASSETS
 from moot.lab.runs import library
 from tests.fuzz import inputs, mutations
@@ -53,24 +65,25 @@ def _refuse_constant(name: str) -> NoReturn:
 def seeds() -> list[bytes]:
     names = ("a", "b")
     parts: list[list[Record]] = [
-        [runs.crash(5.0, "b"), runs.saw(6.0, "a", "b", "suspect"), runs.saw(7.0, "a", "b", "failed", "suspect")],
+        [runs.crash(5.0, "b"), runs.saw(6.0, "a", "b", "suspect"), runs.saw(7.0, "a", "b", "failed")],
         [
             runs.crash(5.0, "b"),
             runs.prune(6.0, "b"),
             runs.saw(7.0, "a", "b", "none"),
             runs.saw(9.0, "a", "b", "alive"),
         ],
-        [runs.saw(6.0, "a", "b", "failed", accuser="a"), runs.saw(7.0, "a", "b", "alive", "failed", incarnation=2)],
+        [runs.saw(6.0, "a", "b", "failed", accuser="a"), runs.saw(7.0, "a", "b", "alive", incarnation=2)],
         [
-            Life(5.0, "b", "leaving"),
+            runs.life(5.0, "b", "leaving"),
             runs.saw(5.5, "a", "b", "left"),
-            Life(6.0, "b", "left"),
-            Life(9.0, "b", "started"),
+            runs.life(6.0, "b", "left"),
+            runs.life(9.0, "b", "started"),
         ],
-        [Life(5.0, "b", "stopped"), Life(6.0, "b", "continued"), Refuted(7.0, "b", 2, "a")],
+        [runs.life(5.0, "b", "stopped"), runs.life(6.0, "b", "continued"), Refuted(7.0, "b", 2, "a")],
         [EventSent(5.0, "a", "deploy", "v7"), *(EventDelivered(6.0, name, "deploy", "v7", 1) for name in names)],
-        [KeyState(2.0, "a", ("1", "2")), KeyState(2.0, "b", ("1",)), Sample(3.0, "a", 100, 2, 0, 1, 0.01)],
-        [Waited(8.0, "agreed", 3.0, False), Command(9.0, "force-leave b by a", "a", 1.0, "timed out")],
+        [KeyState(2.0, "a", ("1", "2")), KeyState(2.0, "b", ("1",))],
+        [Sample(3.0, "a", 100, 2, 0, 1), HttpProbe(3.0, "a", 0.01), HttpProbe(3.0, "b")],
+        [Waited(8.0, Agreed(), 3.0, False), Command(9.0, ForceLeave(("b",), by=("a",)), 1.0, "timed out")],
         *(runs.fault(5.0, 9.0, fault) for fault in FAULTS),
     ]
     texts = ["\n".join(runs.history(part, names=names).dump()) for part in parts] + [REAL_RUN.read_text()]

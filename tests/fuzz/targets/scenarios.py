@@ -5,9 +5,10 @@ from random import Random
 
 from msgspec.structs import replace
 
-from moot.lab.model import history, scenario
-from moot.lab.model.scenario import AnyStep, RandomFaults, Scenario, Wait
-from moot.lab.runs import library, simulation
+from moot.lab.model import history
+from moot.lab.model.operations import Add
+from moot.lab.model.scenario import AnyStep, RandomFaults, Scenario, Step, Wait
+from moot.lab.runs import library, scenario_file, simulation
 from tests.fuzz import inputs, mutations
 from tests.fuzz.commands import run_command
 from tests.fuzz.sandbox import sandbox
@@ -36,8 +37,8 @@ def check(data: bytes) -> None:
             return
         run_command("lab", "show", FILE)
         loaded = library.scenario(FILE)
-    text = scenario.dump(loaded)
-    assert scenario.dump(scenario.load(text)) == text, "the scenario changes when it is saved"
+    text = scenario_file.dump(loaded)
+    assert scenario_file.dump(scenario_file.load(text)) == text, "the scenario changes when it is saved"
     if _is_cheap(loaded):
         recorded = simulation.run(shortened(loaded)).history
         history.load(recorded.dump())
@@ -45,8 +46,10 @@ def check(data: bytes) -> None:
 
 def _is_cheap(loaded: Scenario) -> bool:
     """Whether the pool is small, and no setting asks for millions of timers or for days of waiting."""
-    numbers = [value for value in (loaded.cluster.settings or {}).values() if not isinstance(value, str)]
-    return loaded.cluster.size <= SIZE_MAX and all(number == 0 or 0.05 <= number <= 100 for number in numbers)
+    numbers = [value for value in loaded.cluster.settings.values() if not isinstance(value, str)]
+    operations = [operation for step in loaded.steps if isinstance(step, Step) for operation in step.do]
+    size = loaded.cluster.size + sum(operation.count for operation in operations if isinstance(operation, Add))
+    return size <= SIZE_MAX and all(number == 0 or 0.05 <= number <= 100 for number in numbers)
 
 
 def shortened(loaded: Scenario) -> Scenario:

@@ -6,31 +6,33 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from moot.lab.checks.membership import CHECKERS
+from moot.lab.checks.registry import CHECKERS
 from moot.lab.checks.verdicts import EVIDENCE_MAX, Outcome
-from moot.lab.model.history import (
+from moot.lab.model.goals import Agreed
+from moot.lab.model.history import History
+from moot.lab.model.history.records import (
     Command,
     EventDelivered,
     EventSent,
-    History,
+    HttpProbe,
     KeyState,
-    Life,
     Record,
     Refuted,
     Sample,
     Waited,
 )
-from tests.support.runs import crash, fault, history, outcome, prune, saw, verdict
+from moot.lab.model.operations import Join, Leave
+from tests.support.runs import crash, fault, history, life, outcome, prune, saw, verdict
 
 HOLDS, VIOLATED, UNKNOWN = Outcome.HOLDS, Outcome.VIOLATED, Outcome.UNKNOWN
 
 
-def all_saw(at: float, subject: str, status: str, before: str = "alive", *, by: str = "ab") -> list[Record]:
-    return [saw(at, observer, subject, status, before) for observer in by]
+def all_saw(at: float, subject: str, status: str, *, by: str = "ab") -> list[Record]:
+    return [saw(at, observer, subject, status) for observer in by]
 
 
 FAILED = [crash(10, "c"), *all_saw(15, "c", "failed")]
-LEFT = [Life(10, "c", "leaving"), Life(12, "c", "left"), *all_saw(11, "c", "leaving"), *all_saw(13, "c", "left")]
+LEFT = [life(10, "c", "leaving"), life(12, "c", "left"), *all_saw(11, "c", "leaving"), *all_saw(13, "c", "left")]
 
 
 @pytest.mark.parametrize(
@@ -38,14 +40,14 @@ LEFT = [Life(10, "c", "leaving"), Life(12, "c", "left"), *all_saw(11, "c", "leav
     [
         *((checker, []) for checker in CHECKERS if checker not in ("accuracy", "flaps")),
         ("completeness", [crash(75, "c")]),  # the run is too short
-        ("completeness", [crash(10, "c"), Life(12, "c", "started")]),
+        ("completeness", [crash(10, "c"), life(12, "c", "started")]),
         ("detection", [crash(10, "c")]),
         ("zombie", [prune(20, "c")]),  # the member is running
         ("zombie", [*FAILED, prune(90, "c")]),
         ("resurrection", [crash(10, "c")]),
-        ("left-stays-left", [Life(98, "c", "left")]),
+        ("left-stays-left", [life(98, "c", "left")]),
         ("delivery", [EventSent(90, "a", "deploy", "v"), EventDelivered(91, "a", "deploy", "v", 1)]),
-        ("answered", [Life(9, "a", "stopped"), Sample(10, "a", http=-2.0)]),
+        ("answered", [life(9, "a", "stopped"), HttpProbe(10, "a")]),
     ],
 )
 def test_a_checker_is_unknown_without_its_events_or_enough_time(checker: str, records: list[Record]) -> None:
@@ -65,7 +67,7 @@ def test_completeness_holds_if_all_running_members_see_a_crash_in_time() -> None
     missed = [crash(10, "c"), *all_saw(15, "c", "failed", by="a")]
     found = verdict(history(missed), "completeness", within=30.0)
     assert found.evidence[0].text == "b sees c as alive 30s after the crash"
-    assert outcome(history(missed, Life(11, "b", "stopped")), "completeness") is HOLDS
+    assert outcome(history(missed, life(11, "b", "stopped")), "completeness") is HOLDS
     cut = history(missed, saw(15, "d", "c", "failed"), fault(9, 90, "cut b"), names="abcd")
     assert outcome(cut, "completeness") is HOLDS
 
@@ -85,9 +87,9 @@ def test_detection_measures_the_first_and_the_last_member() -> None:
 def test_the_failure_of_a_running_member_is_false_and_has_a_source() -> None:
     run = history(
         saw(40, "a", "c", "suspect", accuser="b"),
-        saw(44, "a", "c", "failed", "suspect", accuser="b", confirmed=2),
+        saw(44, "a", "c", "failed", accuser="b", confirmed=2),
         Refuted(45, "c", 2, "b"),
-        saw(46, "a", "c", "alive", "failed", incarnation=2),
+        saw(46, "a", "c", "alive", incarnation=2),
     )
     found = verdict(run, "accuracy")
     assert found.outcome is VIOLATED
@@ -95,52 +97,59 @@ def test_the_failure_of_a_running_member_is_false_and_has_a_source() -> None:
         "a sees c as failed although c is running, accused by b, confirmed by 2 others, "
         "refuted after 1s, alive again after 2s"
     )
-    assert outcome(run, "accuracy", most=1.0) is HOLDS
+    assert outcome(run, "accuracy", most=1) is HOLDS
     assert outcome(run, "flaps") is VIOLATED
-    assert outcome(run, "flaps", most=1.0) is HOLDS
-    assert outcome(run, "flaps", most=1.0, total=0.0) is VIOLATED
+    assert outcome(run, "flaps", most=1) is HOLDS
+    assert outcome(run, "flaps", most=1, total=0) is VIOLATED
 
 
 def test_false_suspicions_are_reported_and_count_on_request() -> None:
-    run = history(saw(40, "a", "c", "suspect", accuser="b"), saw(41, "a", "c", "alive", "suspect", incarnation=2))
+    run = history(saw(40, "a", "c", "suspect", accuser="b"), saw(41, "a", "c", "alive", incarnation=2))
     found = verdict(run, "accuracy")
     assert (found.outcome, found.figures["false_suspicions"]) == (HOLDS, 1)
     assert found.summary.endswith(", 1 false suspicion")
-    strict = verdict(run, "accuracy", suspicions=0.0)
+    strict = verdict(run, "accuracy", suspicions=0)
     assert strict.evidence[0].text.startswith("a suspects c although c is running, accused by b")
     caused = history(crash(39, "c"), saw(40, "a", "c", "suspect", accuser="b"))
-    assert outcome(caused, "accuracy", suspicions=0.0) is HOLDS
+    assert outcome(caused, "accuracy", suspicions=0) is HOLDS
+
+
+def test_a_suspicion_that_expires_counts_once() -> None:
+    run = history(
+        saw(40, "a", "c", "suspect"), saw(44, "a", "c", "suspect", confirmed=1), saw(44, "a", "c", "failed")
+    )
+    assert verdict(run, "accuracy").figures["false_suspicions"] == 1
 
 
 @pytest.mark.parametrize(
     "cause",
     [
-        [Life(39, "c", "stopped"), Life(40, "c", "continued")],
-        [Life(39, "c", "killed"), Life(40, "c", "started")],
-        [Life(39, "c", "leaving")],
+        [life(39, "c", "stopped"), life(40, "c", "continued")],
+        [life(39, "c", "killed"), life(40, "c", "started")],
+        [life(39, "c", "leaving")],
         fault(20, 35, "partition c"),
         fault(20, 80, "cut c>a"),
-        [Life(30, "a", "stopped"), Life(43, "a", "continued")],
-        [Life(30, "b", "stopped"), Life(40, "b", "continued"), saw(42, "b", "c", "suspect")],
+        [life(30, "a", "stopped"), life(43, "a", "continued")],
+        [life(30, "b", "stopped"), life(40, "b", "continued"), saw(42, "b", "c", "suspect")],
     ],
 )
 def test_a_failure_with_a_cause_is_not_false(cause: list[Record]) -> None:
-    run = history(cause, saw(44, "a", "c", "failed"), saw(46, "a", "c", "alive", "failed"))
+    run = history(cause, saw(44, "a", "c", "failed"), saw(46, "a", "c", "alive"))
     assert outcome(run, "accuracy") is outcome(run, "flaps") is HOLDS
 
 
 @pytest.mark.parametrize(
     ("accuser", "elsewhere"),
     [
-        ("", [Life(5, "d", "stopped")]),
-        ("a", [Life(20, "d", "stopped"), Life(40, "d", "continued")]),
+        ("", [life(5, "d", "stopped")]),
+        ("a", [life(20, "d", "stopped"), life(40, "d", "continued")]),
         ("a", [crash(35, "d")]),
         ("a", fault(5, 90, "cut d")),
         ("a", fault(5, 90, "clock d +1h")),
     ],
 )
 def test_a_fault_of_one_member_is_no_cause_for_failures_of_others(accuser: str, elsewhere: list[Record]) -> None:
-    false = [saw(44, "a", "c", "failed", accuser=accuser), saw(46, "a", "c", "alive", "failed", incarnation=2)]
+    false = [saw(44, "a", "c", "failed", accuser=accuser), saw(46, "a", "c", "alive", incarnation=2)]
     run = history(elsewhere, false, names="abcd")
     assert outcome(run, "accuracy") is outcome(run, "flaps") is VIOLATED
 
@@ -155,7 +164,7 @@ def test_a_slow_member_counts_unless_only_healthy_ones_are_wanted() -> None:
 
 
 def test_a_restart_may_follow_an_exit_within_a_rounding_error() -> None:
-    run = history(Life(10.0, "c", "killed"), Life(nextafter(10.0, inf), "c", "started"))
+    run = history(life(10.0, "c", "killed"), life(nextafter(10.0, inf), "c", "started"))
     assert outcome(run, "convergence", within=10.0) is VIOLATED  # the new process never lists a member
 
 
@@ -165,7 +174,7 @@ def healed(*more: Record, end: float = 100.0) -> History:
 
 
 def back(at: float, pairs: str) -> list[Record]:
-    return [saw(at, pair[0], pair[1], "alive", "failed") for pair in pairs.split()]
+    return [saw(at, pair[0], pair[1], "alive") for pair in pairs.split()]
 
 
 def test_views_converge_if_they_agree_after_the_fault_and_do_not_diverge_again() -> None:
@@ -181,7 +190,7 @@ def test_views_converge_if_they_agree_after_the_fault_and_do_not_diverge_again()
 @pytest.mark.parametrize(
     "lasting",
     [
-        [Life(10, "d", "stopped")],
+        [life(10, "d", "stopped")],
         *(fault(10, 90, operation) for operation in ("clock d +1h", "disk-full d", "cut d", "partition d")),
         [*fault(10, 90, "cut d"), crash(10, "d"), *all_saw(12, "d", "failed", by="abc")],
     ],
@@ -192,10 +201,35 @@ def test_a_lasting_fault_of_one_member_does_not_hide_that_others_disagree(lastin
     assert "c is alive in " in verdict(wrong, "convergence", within=30.0).evidence[0].text
 
 
-@pytest.mark.parametrize("operation", ["loss 30%", "slow d 1s", "cut all>d", "cut d udp", "flood d", "partition a,b"])
-def test_convergence_is_unknown_while_a_fault_can_make_all_views_wrong(operation: str) -> None:
-    run = history(fault(10, 200, operation), saw(15, "a", "c", "failed"), names="abcd")
+@pytest.mark.parametrize(
+    "operations",
+    [
+        ["partition a,b"],
+        ["cut all>d"],
+        ["cut a<>c"],
+        ["loss 100%"],
+        ["cut a>c udp", "cut a>c tcp"],
+    ],
+)
+def test_faults_that_separate_members_excuse_disagreement(operations: list[str]) -> None:
+    faults = [record for operation in operations for record in fault(10, 200, operation)]
+    run = history(faults, saw(15, "a", "c", "failed"), names="abcd")
     assert outcome(run, "convergence", within=30.0) is UNKNOWN
+
+
+@pytest.mark.parametrize("operation", ["delay 1ms", "loss 30%", "slow d 1s", "cut d udp", "cut all tcp", "flood d"])
+def test_other_faults_only_restart_the_clock(operation: str) -> None:
+    def judged(*records: Record) -> Outcome:
+        return outcome(history(fault(30, 100, operation)[0], records, names="abcd"), "convergence", within=30.0)
+
+    wrong = [crash(10, "b"), *all_saw(11, "b", "failed", by="acd"), saw(15, "a", "c", "failed")]
+    assert judged(*wrong, saw(59, "a", "c", "alive")) is HOLDS
+    assert judged(*wrong, saw(61, "a", "c", "alive")) is VIOLATED
+
+
+def test_a_member_that_is_leaving_does_not_count_as_alive() -> None:
+    run = history(fault(5, 6, "loss 5%"), saw(7, "a", "c", "leaving"))
+    assert "leaving in 1 view" in verdict(run, "convergence").evidence[0].text
 
 
 def test_a_run_must_continue_after_its_last_fault() -> None:
@@ -219,31 +253,30 @@ def test_suspicions_and_different_views_of_members_that_are_gone_do_not_count() 
 # zombie, resurrection, left-stays-left
 
 
-@pytest.mark.parametrize("selector", ["c", "3"])
-def test_a_pruned_member_is_removed_and_does_not_return(selector: str) -> None:
-    pruned = [*FAILED, prune(20, selector), saw(21, "a", "c", "none", "failed")]
-    removed = [*pruned, saw(21, "b", "c", "none", "failed")]
+def test_a_pruned_member_is_removed_and_does_not_return() -> None:
+    pruned = [*FAILED, prune(20, "c"), saw(21, "a", "c", "none")]
+    removed = [*pruned, saw(21, "b", "c", "none")]
     assert outcome(history(removed), "zombie") is HOLDS
-    again = verdict(history(removed, saw(50, "b", "c", "failed", "none")), "zombie")
+    again = verdict(history(removed, saw(50, "b", "c", "failed")), "zombie")
     assert again.evidence[0].text == "b lists c again, as failed"
     assert "b still lists c, as failed" in verdict(history(pruned), "zombie", within=60.0).evidence[0].text
-    late = history(pruned, saw(90, "b", "c", "none", "failed"))
+    late = history(pruned, saw(90, "b", "c", "none"))
     assert outcome(late, "zombie", within=60.0) is VIOLATED
     assert outcome(late, "zombie", within=75.0) is HOLDS
-    restarted = history(removed, Life(40, "c", "started"), all_saw(41, "c", "alive", "none"))
+    restarted = history(removed, life(40, "c", "started"), all_saw(41, "c", "alive"))
     assert outcome(restarted, "zombie") is outcome(restarted, "resurrection") is HOLDS
 
 
 def test_a_failed_member_must_not_be_seen_alive() -> None:
     assert outcome(history(FAILED), "resurrection") is HOLDS
-    found = verdict(history(FAILED, saw(50, "b", "c", "alive", "failed")), "resurrection")
+    found = verdict(history(FAILED, saw(50, "b", "c", "alive")), "resurrection")
     assert found.evidence[0].text == "b sees c alive, incarnation 1, but it is gone"
 
 
 def test_a_member_that_left_stays_left_or_is_forgotten() -> None:
     assert outcome(history(LEFT), "left-stays-left") is HOLDS
-    assert outcome(history(LEFT, saw(50, "a", "c", "none", "left")), "left-stays-left") is HOLDS
-    assert outcome(history(LEFT, saw(50, "a", "c", "failed", "left")), "left-stays-left") is VIOLATED
+    assert outcome(history(LEFT, saw(50, "a", "c", "none")), "left-stays-left") is HOLDS
+    assert outcome(history(LEFT, saw(50, "a", "c", "failed")), "left-stays-left") is VIOLATED
     never = history(LEFT[:2], saw(13, "a", "c", "left"))
     assert "b sees c alive" in verdict(never, "left-stays-left").evidence[0].text
 
@@ -260,7 +293,7 @@ def test_incarnations_and_lamport_times_never_fall_without_a_restart() -> None:
         "a: Lamport time of b fell from 5 to 4",
     ]
     assert outcome(history(Sample(10, "a", ltime=7), Sample(11, "a", ltime=6)), "never-falls") is VIOLATED
-    restarted = [crash(20, "b"), Life(21, "b", "started"), saw(22, "a", "b", "alive", incarnation=1, ltime=5)]
+    restarted = [crash(20, "b"), life(21, "b", "started"), saw(22, "a", "b", "alive", incarnation=1, ltime=5)]
     samples = [Sample(10, "b", ltime=7), Sample(22, "b", ltime=1)]
     assert outcome(history(before, restarted, samples), "never-falls") is not VIOLATED
 
@@ -269,7 +302,7 @@ def test_messages_from_before_a_restart_may_arrive_late() -> None:
     late = [
         saw(10, "a", "b", "alive", incarnation=2, ltime=5),
         crash(20, "b"),
-        Life(30, "b", "started"),
+        life(30, "b", "started"),
         saw(31, "a", "b", "alive", incarnation=1, ltime=5),
         saw(32, "a", "b", "failed", incarnation=2, ltime=5),
     ]
@@ -327,17 +360,18 @@ def test_all_running_members_have_the_same_keys_at_the_end() -> None:
 
 
 def test_http_answers_commands_and_waits_end_in_time() -> None:
-    sample = history(Sample(10, "a", http=0.2))
+    sample = history(HttpProbe(10, "a", 0.2))
     assert outcome(sample, "answered", within=0.2) is HOLDS
     assert outcome(sample, "answered", within=0.1) is VIOLATED
-    assert verdict(history(Sample(10, "a", http=-2.0)), "answered").evidence[0].text == "a did not answer"
-    done, failed = Command(10, "leave c", "c", 1.5), Command(12, "join a b", "a", 0.5, "connection refused")
+    assert verdict(history(HttpProbe(10, "a")), "answered").evidence[0].text == "a did not answer"
+    done = Command(10, Leave(("a",)), seconds=1.5)
+    failed = Command(12, Join(("a",), ("b",)), seconds=0.5, error="connection refused")
     assert outcome(history(done), "commands", within=1.5) is HOLDS
     assert outcome(history(done), "commands", within=1.4) is VIOLATED
     assert verdict(history(done, failed), "commands").evidence[0].text == "join a b: connection refused"
-    assert outcome(history(done, failed), "commands", failed=1.0) is HOLDS
-    assert outcome(history(Waited(10, "agreed", 5.0, True)), "reached") is HOLDS
-    assert outcome(history(Waited(10, "agreed", 60.0, False)), "reached") is VIOLATED
+    assert outcome(history(done, failed), "commands", failed=1) is HOLDS
+    assert outcome(history(Waited(10, Agreed(), 5.0, True)), "reached") is HOLDS
+    assert outcome(history(Waited(10, Agreed(), 60.0, False)), "reached") is VIOLATED
 
 
 # all checkers
@@ -348,16 +382,17 @@ def records() -> st.SearchStrategy[Record]:
     at = st.floats(0, 100)
     status = st.sampled_from(["alive", "suspect", "leaving", "left", "failed", "none"])
     what = st.sampled_from(["started", "stopped", "continued", "leaving", "left", "killed", "ended"])
-    small = st.integers(0, 3)
+    small = st.none() | st.integers(0, 3)
     return st.one_of(
-        st.builds(saw, at, member, member, status, status, incarnation=small, ltime=small),
-        st.builds(Life, at, member, what),
+        st.builds(saw, at, member, member, status, incarnation=small, ltime=small),
+        st.builds(life, at, member, what),
         st.builds(prune, at, member),
         st.builds(EventSent, at, member, member),
         st.builds(EventDelivered, at, member, member),
-        st.builds(Sample, at, member, small, small, small, small, st.floats(-2, 2)),
+        st.builds(Sample, at, member, small, small, small, small),
+        st.builds(HttpProbe, at, member, st.none() | st.floats(0, 2)),
         st.builds(KeyState, at, member, st.tuples(member)),
-        st.builds(Waited, at, member, at, st.booleans()),
+        st.builds(Waited, at, st.just(Agreed()), at, st.booleans()),
     )
 
 
@@ -368,6 +403,7 @@ def test_every_checker_has_a_verdict_on_any_history(found: list[Record], at: flo
         result = verdict(run, name)
         assert result.summary
         assert (result.outcome is VIOLATED) == bool(result.evidence)
+        assert all(piece.record is not None for piece in result.evidence)
         assert len(result.evidence) <= EVIDENCE_MAX
     assert {outcome(History([]), name) for name in CHECKERS} == {UNKNOWN}
 

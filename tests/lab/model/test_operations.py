@@ -1,42 +1,52 @@
-"""Operations, selectors and amounts: parsing, formatting, and their effect on Faults."""
+"""Operations, selectors and amounts: parsing, formatting, and the faults that are active afterwards."""
 
-import pickle
+from contextlib import suppress
 
-import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from moot.gossip.errors import ConfigError
-from moot.gossip.faults.model import Faults, LinkFault
-from moot.lab.model.amounts import share, share_text
-from moot.lab.model.operations import Operation, active, apply
-from moot.lab.model.selectors import select
+from moot.gossip.faults.model import Clock, LinkFault
+from moot.lab.model import operations as op
+from moot.lab.model.amounts import format_share, parse_share
+from moot.lab.model.operations import Links, Operation, inverse
+from moot.lab.model.operations.faults import ActiveFaults, apply, effects
+from moot.lab.model.operations.syntax import VERBS, format_operation, parse_operation
+from moot.lab.model.selectors import parse_selector, select
+from tests.lab.model.strategies import OPERATIONS
 
 NAMES = [f"moot-{number}" for number in range(1, 13)]
 
 
 @pytest.mark.parametrize(
-    ("text", "parts"),
+    ("text", "operation"),
     [
-        ("loss 0.1 udp", {"PERCENT": "0.1", "WAY": "", "udp|tcp": "udp"}),
-        ("cut a→b tcp", {"WAY": "a→b", "udp|tcp": "tcp"}),
-        ("cut udp", {"WAY": "", "udp|tcp": "udp"}),
-        ("partition 1,2  3-5", {"GROUPS": "1,2 3-5"}),
-        ("clock 3 -5s drift -1%", {"MEMBERS": "3", "CLOCK": "-5s drift -1%"}),
-        ("heal loss 1>2", {"KIND": "loss", "WAY": "1>2", "udp|tcp": ""}),
-        ("restart 4 via 1 fresh", {"MEMBERS": "4", "VIA": "1", "fresh": "fresh"}),
-        ("start via", {"MEMBERS": "via", "VIA": "", "fresh": ""}),
-        ("prune ghost by 2", {"MEMBER": "ghost", "BY": "2"}),
-        ("event deploy by 1", {"NAME": "deploy", "PAYLOAD": "", "BY": "1"}),
-        ("event deploy v2 by 1", {"NAME": "deploy", "PAYLOAD": "v2", "BY": "1"}),
-        ("key install second", {"KEY": "install second", "BY": ""}),
+        ("loss 0.1 udp", op.Loss(0.1, links=Links(protocol="udp"))),
+        ("cut a→b tcp", op.Cut(links=Links(("a",), ("b",), protocol="tcp"))),
+        ("cut udp", op.Cut(links=Links(protocol="udp"))),
+        ("partition 1,2  3-5", op.Partition((("1", "2"), ("3-5",)))),
+        ("clock 3 -5s drift -1%", op.SetClock(("3",), Clock(-5.0, -0.01))),
+        ("heal loss 1>2", op.Heal("loss", Links(("1",), ("2",)))),
+        ("restart 4 via 1 fresh", op.Restart(("4",), via=("1",), fresh=True)),
+        ("start via", op.Start(("via",))),
+        ("add serf", op.Add(1, "serf")),
+        ("prune ghost by 2", op.Prune(("ghost",), by=("2",))),
+        ("event deploy by 1", op.SendEvent("deploy", by=("1",))),
+        ("event deploy v2 by 1", op.SendEvent("deploy", "v2", by=("1",))),
+        ("key install second", op.KeyRequest("install", "second")),
     ],
 )
-def test_an_operation_has_the_parts_of_its_form(text: str, parts: dict[str, str]) -> None:
-    operation = Operation(text)
-    assert operation.parts == parts
-    assert operation.with_parts() == operation == pickle.loads(pickle.dumps(operation))
+def test_text_is_parsed_into_an_operation(text: str, operation: Operation) -> None:
+    assert parse_operation(text) == operation
+
+
+@pytest.mark.parametrize("verb", VERBS)
+@given(data=st.data())
+def test_parsing_is_the_inverse_of_formatting(verb: str, data: st.DataObject) -> None:
+    operation = data.draw(OPERATIONS[verb])
+    assert operation.verb == verb
+    assert parse_operation(format_operation(operation)) == operation
 
 
 @pytest.mark.parametrize(
@@ -44,17 +54,17 @@ def test_an_operation_has_the_parts_of_its_form(text: str, parts: dict[str, str]
     [
         ("loss 10%", LinkFault(loss=0.1)),
         ("delay 50ms±20ms a>b", LinkFault(source=frozenset("a"), to=frozenset("b"), delay=0.03, jitter=0.04)),
-        ("duplicate 5% 3", LinkFault(source=frozenset("c"), both_ways=True, duplicate=0.05)),
+        ("duplicate 5% c", LinkFault(source=frozenset("c"), both_ways=True, duplicate=0.05)),
         (
-            "reorder 10% 50ms 1↔2",
+            "reorder 10% 50ms a↔b",
             LinkFault(source=frozenset("a"), to=frozenset("b"), both_ways=True, reorder=0.1, reorder_delay=0.05),
         ),
         ("loss 1% udp", LinkFault(transport="packet", loss=0.01)),
-        ("cut all>1 tcp", LinkFault(to=frozenset("a"), transport="stream", loss=1.0)),
+        ("cut all>a tcp", LinkFault(to=frozenset("a"), transport="stream", loss=1.0)),
     ],
 )
 def test_operations_on_links_are_faults(text: str, fault: LinkFault) -> None:
-    assert list(applied(text).links.values()) == [fault]
+    assert list(effects(applied(text)).links.values()) == [fault]
 
 
 @pytest.mark.parametrize(
@@ -80,23 +90,23 @@ def test_operations_on_links_are_faults(text: str, fault: LinkFault) -> None:
 )
 def test_an_invalid_operation_is_refused_with_a_hint(text: str, hint: str) -> None:
     with pytest.raises(ConfigError, match=hint):
-        Operation(text)
+        parse_operation(text)
 
 
-@given(
-    st.text(alphabet="abx0123456789 ,<>-%±.+msKB/→!*[", max_size=40), st.sampled_from(["loss", "delay", "cut", ""])
+words = st.sampled_from(
+    ["1", "a>b", "all", "all<>2", "10%", "1s±1s", "udp", "by", "via", "off", "drift", "loss", "use"]
 )
-def test_any_text_is_an_operation_or_a_config_error(text: str, verb: str) -> None:
-    try:
-        operation = Operation(f"{verb} {text}")
-    except ConfigError:
-        return
-    assert operation.with_parts() == operation
+
+
+@given(st.sampled_from(list(VERBS)), st.lists(words | st.text("abx019,<>-%±.+ms→!*[", max_size=8), max_size=4))
+def test_any_text_is_an_operation_or_a_config_error(verb: str, arguments: list[str]) -> None:
+    with suppress(ConfigError):
+        parse_operation(" ".join([verb, *arguments]))
 
 
 @given(st.floats(0, 1))
 def test_fractions_survive_being_written(part: float) -> None:
-    assert share(share_text(part)) == pytest.approx(part, abs=1e-6)
+    assert parse_share(format_share(part)) == pytest.approx(part, abs=1e-6)
 
 
 @pytest.mark.parametrize(
@@ -113,21 +123,26 @@ def test_fractions_survive_being_written(part: float) -> None:
     ],
 )
 def test_selectors_name_members_in_their_order(selector: str, numbers: list[int]) -> None:
-    assert select(selector, NAMES) == [f"moot-{number}" for number in numbers]
+    assert select(parse_selector(selector), NAMES) == tuple(f"moot-{number}" for number in numbers)
 
 
 @pytest.mark.parametrize("selector", ["13", "0", "5-3", "unknown", "x*", "", "a b", "1,,2", "!"])
 def test_selectors_that_select_no_member_are_refused(selector: str) -> None:
     with pytest.raises(ConfigError):
-        select(selector, NAMES)
+        select(parse_selector(selector), NAMES)
 
 
-def applied(*text: str) -> Faults:
-    """The faults after these operations on a, b, c and d."""
-    faults = Faults()
-    for operation in text:
-        assert apply(faults, Operation(operation), ["a", "b", "c", "d"])
-    return faults
+def applied(*texts: str) -> ActiveFaults:
+    """The faults after these operations, which must be resolved."""
+    active: ActiveFaults = ()
+    for operation in map(parse_operation, texts):
+        assert isinstance(operation, op.Fault | op.Heal | op.Clear)
+        active = apply(active, operation)
+    return active
+
+
+def texts_of(faults: ActiveFaults) -> list[str]:
+    return [format_operation(fault) for fault in faults]
 
 
 @pytest.mark.parametrize(
@@ -137,41 +152,46 @@ def applied(*text: str) -> Faults:
         (["loss 10%", "loss 20% a>b udp", "cut c", "heal loss a>b udp"], ["loss 10%", "cut c"]),
         (["loss 10%", "loss 20% a>b udp", "partition a,b", "heal loss"], ["partition a,b"]),
         (["loss 10%", "partition a,b", "heal partition"], ["loss 10%"]),
-        (["loss 100%", "loss 100% a>b", "heal cut a>b"], ["cut all"]),
+        (["loss 100%", "loss 100% a>b", "heal cut a>b"], ["loss 100%"]),
         (["loss 100%", "heal cut all"], []),
         (["delay 1s tcp", "heal delay all tcp"], []),
         (["cut a<>b", "cut a>b", "heal cut b<>a"], ["cut a>b"]),
         (["loss 10% a>b udp", "loss 5% tcp", "heal loss udp"], ["loss 5% tcp"]),
+        (["slow a,b 1s", "slow a 2s", "slow b off"], ["slow a 2s"]),
         (["cut all<>a", "heal cut a"], []),
     ],
 )
 def test_a_fault_replaces_one_of_its_kind_and_way_until_it_is_healed(done: list[str], left: list[str]) -> None:
-    assert active(applied(*done)) == left
+    assert texts_of(applied(*done)) == left
 
 
-def test_a_member_cannot_be_in_two_groups_of_a_partition() -> None:
-    faults = applied("partition a,a b")
-    with pytest.raises(ConfigError, match="b is in two groups"):
-        apply(faults, Operation("partition 1,2 2-3"), ["a", "b", "c"])
-    assert active(faults) == ["partition a b"]
+FAULTS = [
+    "partition a,b",
+    "loss 10%",
+    "delay 50ms±20ms a<>b",
+    "duplicate 5% all>c udp",
+    "cut d tcp",
+    "reorder 10% 50ms a>all",
+    "slow a 300ms",
+    "clock b +5s drift -1%",
+    "clock c +1s",
+    "disk-full c",
+    "flood a",
+]
 
 
-def test_active_faults_are_listed_as_the_operations_that_cause_them() -> None:
-    operations = [
-        *("partition a,b", "loss 10%", "delay 50ms±20ms a<>b", "duplicate 5% all>c udp", "cut d tcp"),
-        *("reorder 10% 50ms a>all", "slow a 300ms", "clock b +5s drift -1%", "clock c +1s", "disk-full c"),
-    ]
-    faults = applied(*operations)
-    assert active(faults) == operations
-    assert msgspec.json.decode(msgspec.json.encode(faults), type=Faults) == faults
-    assert applied(*operations, "clear") == Faults()
-    for text in operations:
-        end = Operation(text).inverse
-        assert end is not None
-        assert active(applied(text, end)) == []
+def test_faults_stay_active_until_they_are_cleared() -> None:
+    assert texts_of(applied(*FAULTS)) == FAULTS
+    assert applied(*FAULTS, "clear") == ()
 
 
-def test_operations_on_processes_do_not_change_faults() -> None:
-    assert not apply(Faults(), Operation("kill a"), ["a"])
-    assert Operation("prune a").inverse is None
-    assert Operation("kill a").inverse == "start a"
+@pytest.mark.parametrize("text", FAULTS)
+def test_the_inverse_of_a_fault_ends_it(text: str) -> None:
+    undo = inverse(parse_operation(text))
+    assert undo is not None
+    assert applied(text, format_operation(undo)) == ()
+
+
+def test_only_lasting_changes_have_an_inverse() -> None:
+    assert inverse(op.Prune(("a",))) is None
+    assert inverse(op.Kill(("a",))) == op.Start(("a",))

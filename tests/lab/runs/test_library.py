@@ -6,9 +6,10 @@ from pathlib import Path
 import pytest
 
 from moot.gossip.errors import ConfigError
-from moot.lab.checks.membership import CHECKERS, bounds_of
-from moot.lab.model.scenario import ClusterSpec, dump, load
+from moot.lab.checks.registry import CHECKERS
+from moot.lab.model.spec import ClusterSpec
 from moot.lab.runs import library
+from moot.lab.runs.scenario_file import dump, load
 from moot.lab.runs.simulation import run
 from tests.support import digests
 
@@ -41,7 +42,7 @@ def test_every_scenario_has_its_name_a_story_and_a_source_and_can_be_written() -
 
 def test_the_page_about_scenarios_names_all_checkers_and_keys() -> None:
     page = (ROOT / "docs" / "lab.md").read_text()
-    for name in CHECKERS:
+    for name, checker in CHECKERS.items():
         row = next(line for line in page.splitlines() if line.startswith(f"| `{name}` |"))
-        assert all(f"`{bound}` (" in row for bound in bounds_of(name)), name
+        assert all(f"`{bound}` (" in row for bound in checker.bound_types()), name
     assert all(f"`{key}`" in page for key in ClusterSpec.__struct_fields__)

@@ -6,16 +6,18 @@ import pytest
 from msgspec.structs import replace
 
 from moot.gossip.serf.membership import Membership
-from moot.lab.model.scenario import ClusterSpec, Expect, Goal, RandomFaults, Scenario, Step, Wait, dump, load
+from moot.lab.model.goals import format_goal
+from moot.lab.model.operations.syntax import format_operation
+from moot.lab.model.scenario import Expect, RandomFaults, Scenario, Step, Wait
 from moot.lab.model.selectors import numbered
+from moot.lab.model.spec import ClusterSpec
 from moot.lab.runs import library
 from moot.lab.runs.results import Trial
+from moot.lab.runs.scenario_file import dump, load
 from moot.lab.runs.shrink import findings, smaller_trials
 from moot.lab.runs.simulation import run
-from moot.lab.runs.variations import expand_random_steps, randomize, renumber, renumber_selector
-from tests.support.simulated import do, scenario_of
-
-NAMES = ClusterSpec(size=5).names
+from moot.lab.runs.variations import expand_random_steps, randomize, renumber
+from tests.support.simulated import do, scenario_of, wait
 
 
 def steps(*operations: str) -> tuple[Step, ...]:
@@ -23,7 +25,7 @@ def steps(*operations: str) -> tuple[Step, ...]:
 
 
 def operations_of(scenario: Scenario) -> list[str]:
-    return [str(operation) for step in scenario.steps if isinstance(step, Step) for operation in step.do]
+    return [format_operation(operation) for step in scenario.steps if isinstance(step, Step) for operation in step.do]
 
 
 def smallest(trial: Trial, fails: Callable[[Trial], bool]) -> Scenario:
@@ -51,7 +53,7 @@ def test_only_the_operations_that_are_needed_remain() -> None:
         ("2", ""),
         ("2,4", "3"),
         ("all", "all"),
-        ("!2", "1-4"),
+        ("!2,!*~*", "1-4"),
         ("ghost", "ghost"),
         ("moot-5", "4"),
         ("moot-3~2", "moot-2~2"),
@@ -61,12 +63,34 @@ def test_only_the_operations_that_are_needed_remain() -> None:
     ],
 )
 def test_selectors_follow_members_that_are_renumbered(selector: str, renumbered: str) -> None:
-    assert renumber_selector(selector, NAMES, {1: 1, 3: 2, 4: 3, 5: 4}) == renumbered
-    assert numbered([1, 2, 3, 5, 7, 8]) == "1-3,5,7-8"
+    scenario = scenario_of(do("clone 2-4", "clone 4"), do(f"kill {selector}"), size=5)
+    kills = operations_of(renumber(scenario, {1: 1, 3: 2, 4: 3, 5: 4}))[2:]
+    assert kills == ([f"kill {renumbered}"] if renumbered else [])
+
+
+def test_consecutive_numbers_become_ranges() -> None:
+    assert numbered([1, 2, 3, 5, 7, 8]) == ("1-3", "5", "7-8")
+
+
+def test_added_members_stay_after_the_others_and_keep_the_step_that_adds_them() -> None:
+    def fails(trial: Trial) -> bool:
+        return f"kill {trial.scenario.cluster.size + 1}" in operations_of(trial.scenario)
+
+    found = smallest(Trial(scenario_of(do("add 1"), do("kill 5"), size=4), 1), fails)
+    assert operations_of(found) == ["add 1", "kill 2"]
+
+
+def test_a_failed_wait_keeps_the_operations_that_its_goal_depends_on() -> None:
+    def fails(trial: Trial) -> bool:
+        return any(before.is_like(other) for other in findings(trial.scenario, trial.seed))
+
+    scenario = scenario_of(do("event x", "kill 3"), wait("3 left", within=10.0))
+    (before,) = findings(scenario, 1)
+    assert operations_of(smallest(Trial(scenario, 1), fails)) == ["kill 1"]
 
 
 def test_clones_are_renumbered_with_their_members() -> None:
-    clones = scenario_of(do("clone 3 via 1", "kill moot-3~2"), expects=(Expect(check="commands", bounds={}),))
+    clones = scenario_of(do("clone 3 via 1", "kill moot-3~2"), expects=(Expect(check="commands"),))
     for seed in range(4):
         assert findings(randomize(clones, seed), seed) == ()
 
@@ -75,10 +99,10 @@ def test_operations_on_removed_members_are_removed() -> None:
     acts = steps(
         "kill 2", "cut 2>1", "cut 1<>3 tcp", "join 2 1", "prune 3 by 2", "start 3 via 2", "event deploy by 1"
     )
-    scenario = Scenario(name="less", steps=(*acts, Wait(until=Goal("2 failed")), Wait(until=Goal("agreed"))))
+    scenario = Scenario(name="less", steps=(*acts, wait("2 failed"), wait("agreed")))
     fewer = renumber(scenario, {1: 1, 3: 2})
     assert operations_of(fewer) == ["cut 1<>2 tcp", "prune 2", "start 2", "event deploy by 1"]
-    assert [str(step.until) for step in fewer.steps if isinstance(step, Wait)] == ["agreed"]
+    assert [format_goal(step.until) for step in fewer.steps if isinstance(step, Wait)] == ["agreed"]
 
 
 def test_a_drawn_scenario_can_be_written_and_gives_the_same_run() -> None:
@@ -86,7 +110,7 @@ def test_a_drawn_scenario_can_be_written_and_gives_the_same_run() -> None:
         name="many", cluster=ClusterSpec(size=2000), steps=(RandomFaults(faults=("partition",), lasts=20.0),)
     )
     assert load(dump(expand_random_steps(many, 1))).steps == expand_random_steps(many, 1).steps
-    expects = (Expect(check="commands", bounds={}),)
+    expects = (Expect(check="commands"),)
     # a member that is down cannot be killed again, which is not a finding
     chance = RandomFaults(faults=("kill",), lasts=20.0, after=1.0)
     scenario = Scenario(name="dead", steps=(*steps("kill 1-4"), chance), expects=expects)
@@ -104,7 +128,7 @@ def test_a_seed_always_gives_the_same_variation() -> None:
 
 
 def test_a_verdict_that_may_be_any_is_not_a_finding() -> None:
-    scenario = scenario_of(do("kill 9"), expects=(Expect(check="commands", bounds={}, verdict="any"),))
+    scenario = scenario_of(do("kill 9"), expects=(Expect(check="commands", verdict="any"),))
     assert findings(scenario, 1) == ()
 
 

@@ -1,0 +1,158 @@
+"""Scenario files: reading, writing, and errors with line numbers."""
+
+import re
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from moot.gossip.errors import ConfigError
+from moot.lab.model.goals import HasStatus
+from moot.lab.model.operations import Loss, Partition
+from moot.lab.model.scenario import Expect, RandomFaults, Scenario, Step, Wait
+from moot.lab.model.spec import ClusterSpec
+from moot.lab.model.views import Status
+from moot.lab.runs.scenario_file import dump, load
+
+WHOLE = """
+name = "whole"
+story = '''
+two
+lines'''
+source = "a report 🐛"
+settle = "1m"
+
+[cluster]
+size = 6
+profile = "lan"
+keys = "first"
+islands = ["1-3", "4-6"]
+snapshots = true
+
+[cluster.settings]
+probe_interval = "500ms"
+event_buffer = 64
+
+[[step]]
+at = "2s"
+do = ["partition 1 2", "loss 10%"]
+for = 20
+
+[[step]]
+after = "1s"
+until = "3 failed"
+within = "30s"
+
+[[step]]
+random = ["kill", "cut"]
+for = "1m"
+every = 7
+members = "2-4"
+
+[[expect]]
+check = "accuracy"
+most = 2
+grace = "10s"
+on = "processes"
+serf = "violated"
+"""
+
+
+def test_a_scenario_is_read_and_written() -> None:
+    scenario = load(WHOLE)
+    assert scenario == Scenario(
+        name="whole",
+        story="two\nlines",
+        source=("a report 🐛",),
+        settle=60.0,
+        cluster=ClusterSpec(
+            size=6,
+            profile="lan",
+            keys=("first",),
+            islands=(("1-3",), ("4-6",)),
+            snapshots=True,
+            settings={"probe_interval": 0.5, "event_buffer": 64},
+        ),
+        steps=(
+            Step(do=(Partition((("1",), ("2",))), Loss(0.1)), at=2.0, lasts=20.0),
+            Wait(until=HasStatus(("3",), Status.FAILED), within=30.0, after=1.0),
+            RandomFaults(faults=("kill", "cut"), lasts=60.0, every=7.0, members=("2-4",)),
+        ),
+        expects=(Expect(check="accuracy", bounds={"most": 2, "grace": 10.0}, on="processes", serf="violated"),),
+    )
+    assert load(dump(scenario)) == scenario
+    assert dump(scenario).count("[[step]]") == 3
+
+
+@pytest.mark.parametrize(
+    "step",
+    [
+        'at = "1m30s"\ndo = "kill 1"',
+        'do = "force-leave nobody"',
+        'do = ["add 1", "kill 6"]',
+        'do = "add 2"\n[[step]]\nuntil = "moot-7 alive"',
+        'do = ["clone 3", "kill moot-3~2"]',
+        'do = "join 1 192.0.2.1:7946"',
+    ],
+)
+def test_valid_steps_are_accepted(step: str) -> None:
+    scenario = load(f'name = "x"\n[[step]]\n{step}')
+    assert load(dump(scenario)) == scenario
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "error"),
+    [
+        ('name = "whole"', "name = whole", "2: "),
+        ('name = "whole"', "title = 1", "2: title: unknown"),
+        ('settle = "1m"', 'settle = "soon"', "7: settle: 'soon' is not a duration"),
+        ("size = 6", "size = 0", "10: cluster.size: Expected `int` >= 1"),
+        (
+            'profile = "lan"',
+            'profile = "moon"',
+            "11: cluster.profile: invalid value 'moon'; choose local, lan or wan",
+        ),
+        ("event_buffer = 64", "event_buffer = 0", "9: cluster: event_buffer"),
+        (
+            "event_buffer = 64",
+            "event_bufer = 64",
+            "18: cluster.settings.event_bufer: unknown; did you mean event_buff",
+        ),
+        ('"loss 10%"]', '"loss 110%"]', "22: step.1.do.2: '110%' is not a fraction"),
+        ('"loss 10%"]', '"loss 10% 9"]', "22: step.1.do: there is no member 9"),
+        ('"loss 10%"]', '"start 2 via moot-7"]', "22: step.1.do: there is no member moot-7"),
+        ('"loss 10%"]', '"force-leave 9"]', "22: step.1.do: there is no member 9"),
+        ('"loss 10%"]', '"kill 7", "add 1"]', "22: step.1.do: there is no member 7"),
+        ('"loss 10%"]', '"kill moot-3~2"]', "22: step.1.do: there is no member moot-3~2"),
+        ("size = 6", "size = 6\nserf = 7", "11: cluster.serf: must be at most the cluster size"),
+        ('for = "1m"', "", "30: step.3: needs the key `for`"),
+        ('["kill", "cut"]', "[]", "31: step.3.random: name at least one kind"),
+        ("most = 2", 'most = "5m"', "38: expect.1.most: Expected `int`, got `str`"),
+        ("most = 2", "most = 1.5", "38: expect.1.most: Expected `int`, got `float`"),
+        ("most = 2", "most = -1", "38: expect.1.most: Expected `int` >= 0"),
+        ('at = "2s"', 'at = "2s"\nafter = 1', "22: step.1.after: cannot be combined with at"),
+        ('until = "3 failed"', "", "25: step.2: needs one of the keys `do`, `until` or `random`"),
+        ('until = "3 failed"', 'until = "3 tired"', "27: step.2.until: '3 tired' is not a goal"),
+        ('until = "3 failed"', 'until = "moot-3~2 alive"', "27: step.2.until: there is no member moot-3~2"),
+        ('["kill", "cut"]', '["dance"]', "31: step.3.random: 'dance' is not a random fault"),
+        ('members = "2-4"', 'members = "2-7"', "34: step.3.members: there is no member 2-7"),
+        ('check = "accuracy"', 'check = "beauty"', "37: expect.1.check: there is no checker 'beauty'"),
+        ("most = 2", "least = 2", "38: expect.1.least: unknown; choose most, suspicions, healthy-only or grace"),
+        ("most = 2", "healthy-only = 1", "38: expect.1.healthy-only: Expected `bool`"),
+        ('on = "processes"', 'on = "mars"', "40: expect.1.on: invalid value 'mars'; choose simulator or processes"),
+    ],
+)
+def test_errors_name_the_line_and_the_key(old: str, new: str, error: str) -> None:
+    assert old in WHOLE
+    with pytest.raises(ConfigError, match=f"^file.toml:{re.escape(error)}"):
+        load(WHOLE.replace(old, new), "file.toml")
+
+
+@given(st.text(max_size=200))
+def test_any_text_is_a_scenario_or_a_config_error(text: str) -> None:
+    for attempt in (text, WHOLE.replace("kill", text), WHOLE.replace("3 failed", text), WHOLE + text):
+        try:
+            scenario = load(attempt)
+        except ConfigError:
+            continue
+        assert load(dump(scenario)) == scenario
