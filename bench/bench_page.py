@@ -15,9 +15,10 @@ import trio
 from bench.peer.machine import cpu_seconds, pss_mib
 from bench.peer.table import number
 from moot.lab.cluster.client import Cluster
-from moot.lab.cluster.model import ClusterConfig
-from moot.lab.model.operations import Operation
-from moot.lab.model.scenario import ClusterSpec, Scenario, Step
+from moot.lab.model.goals import Agreed
+from moot.lab.model.operations.syntax import parse_operation
+from moot.lab.model.scenario import Scenario, Step
+from moot.lab.model.spec import ClusterSpec
 from moot.lab.page.bundle import ASSETS, bundled_script, one_file
 from moot.lab.runs import simulation
 from tests.lab.page.pages import until
@@ -65,7 +66,7 @@ async def frame_ms(browser: Chromium) -> float:
 
 async def recorded_run(file: Path) -> None:
     """Replay a partition of 100 members at triple speed."""
-    split = Step(do=(Operation("partition 1-40"),), at=10.0, lasts=20.0)
+    split = Step(do=(parse_operation("partition 1-40"),), at=10.0, lasts=20.0)
     scenario = Scenario(name="split", cluster=ClusterSpec(size=100), steps=(split,), settle=15.0)
     history = simulation.run(scenario, 1).history
     await trio.Path(file).write_text(one_file(history.dump()))
@@ -97,9 +98,10 @@ async def main() -> None:
     with tempfile.TemporaryDirectory() as folder:
         await recorded_run(Path(folder) / "run.html")
     for size, goal in ((5, 0.5), (20, 1), (100, 5)):
-        with Cluster.start(ClusterConfig(size=size, name="bench-page")) as cluster:
+        spec = ClusterSpec(size=size, pool="nomad").for_interactive_use()
+        with Cluster.start(spec, "bench-page") as cluster:
             cluster.start_agents()
-            cluster.wait("agreed", 120.0)
+            cluster.wait(Agreed(), 120.0)
             pid = cluster.status().pid
             before = cpu_seconds(pid)
             await trio.sleep(IDLE_SECONDS)

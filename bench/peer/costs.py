@@ -22,7 +22,9 @@ from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.packet import PacketCodec
 from moot.http.client.api import ApiClient, ApiError
 from moot.lab.cluster.client import Cluster
-from moot.lab.cluster.model import ClusterAgent, ClusterConfig
+from moot.lab.cluster.model import ClusterAgent
+from moot.lab.model.goals import Agreed
+from moot.lab.model.spec import ClusterSpec
 from tests.support.processes import GOSSIP_PORT, SERF_RPC_PORT
 
 PINGS = 20_000
@@ -48,9 +50,10 @@ def start(plan: Plan) -> Iterator[Row]:
 def cluster(plan: Plan) -> Iterator[Row]:
     """Compare `moot cluster up` with starting the same number of serf agents."""
     size = plan.size or 100
+    spec = ClusterSpec(size=size, profile="lan", pool="nomad").for_interactive_use()
     times, memory = [], []
     for _ in range(plan.repeats):
-        with Cluster.start(ClusterConfig(size=size, name=f"bench-{os.getpid()}", profile="lan")) as moot:
+        with Cluster.start(spec, f"bench-{os.getpid()}") as moot:
             began = time.monotonic()
             moot.start_agents()
             agents = moot.status().agents
@@ -58,7 +61,7 @@ def cluster(plan: Plan) -> Iterator[Row]:
             with ThreadPoolExecutor(size) as threads:
                 list(threads.map(_await_answer, agents))
             seconds = time.monotonic() - began
-            moot.wait("agreed", 120.0)
+            moot.wait(Agreed(), 120.0)
             plan.poller.sleep(5.0)
             pss = statistics.mean(machine.pss_mib(agent.pid) for agent in agents)
         with MeasuredPool(plan.poller, ["serf"] * size) as serf:
