@@ -5,6 +5,7 @@ never outlive the test process.
 """
 
 import base64
+import json
 import secrets
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -20,9 +21,14 @@ except ModuleNotFoundError as error:
 from moot.gossip.errors import ConfigError
 from moot.http.client.api import ApiClient
 from moot.lab.cluster.client import Cluster
-from moot.lab.cluster.model import ClusterAgent, ClusterConfig, ClusterError, OperationResult, Views
-from moot.lab.model.scenario import Goal
-from moot.lab.model.selectors import select
+from moot.lab.cluster.model import ClusterAgent, OperationResult
+from moot.lab.model.amounts import Seconds, parse_seconds
+from moot.lab.model.errors import ClusterError
+from moot.lab.model.goals import Agreed, parse_goal
+from moot.lab.model.operations.syntax import parse_operation
+from moot.lab.model.selectors import parse_selector, select
+from moot.lab.model.spec import SETTING_TYPES, ClusterSpec, Setting
+from moot.lab.model.views import Views
 
 TIMEOUT: Final = 60.0
 """Default time limit for startup and for `until`, in seconds."""
@@ -37,11 +43,19 @@ class NotReached(AssertionError):
     """The agents did not reach a goal in time. The message shows their actual views."""
 
 
+def _parse_durations(settings: Mapping[str, Setting] | None) -> dict[str, Setting]:
+    """Copy settings, with durations such as `"5s"` converted to seconds. Raises ConfigError."""
+    return {
+        name: parse_seconds(value) if isinstance(value, str) and SETTING_TYPES.get(name) is Seconds else value
+        for name, value in (settings or {}).items()
+    }
+
+
 class BlockingCluster:
     """A cluster of real agents named `moot-1`, `moot-2` and so on. Entering it waits until they all see each other.
 
-    `real_serf` is how many agents, counted from the end, run the serf binary. `timing` is the `moot.timing` config
-    block, and `engine` overrides SwimConfig and SerfConfig fields. Raises GossipError if the cluster fails to start.
+    `real_serf` is how many agents, counted from the end, run the serf binary. `timing` has keys of the
+    `moot.timing` block, and `engine` any fields of SwimConfig and SerfConfig. Raises GossipError if the start fails.
     """
 
     def __init__(
@@ -58,28 +72,25 @@ class BlockingCluster:
         engine: Mapping[str, Any] | None = None,
         timeout: float = TIMEOUT,
     ) -> None:
-        self._config = ClusterConfig(
+        self._spec = ClusterSpec(
             size=size,
             serf=real_serf,
-            name="testing",
-            numbered=True,
-            prefix="moot",
             profile=profile,
             pool=pool,
-            keys=[base64.b64encode(secrets.token_bytes(32)).decode()] if encrypt else [],
+            keys=(base64.b64encode(secrets.token_bytes(32)).decode(),) if encrypt else (),
             label=label,
             tags=dict(tags or {}),
-            timing=None if timing is None else dict(timing),
-            engine={"reconnect_interval": RECONNECT_INTERVAL, **(engine or {})},
-        )
+            settings={"reconnect_interval": RECONNECT_INTERVAL, **_parse_durations(timing), **_parse_durations(engine)},
+        ).for_interactive_use()
+        self._spec.check_for_processes()
         self._timeout = timeout
 
     def __enter__(self) -> Self:
-        self.cluster = Cluster.start(self._config)
+        self.cluster = Cluster.start(self._spec, "testing", numbered=True)
         try:
             self.cluster.start_agents()
-            if self.cluster.wait("agreed", self._timeout, starting=True) is None:
-                raise ClusterError(f"the agents do not agree after {self._timeout:g} s: {self.views()}")
+            if self.cluster.wait(Agreed(), self._timeout, starting=True) is None:
+                raise ClusterError(f"the agents do not agree after {self._timeout:g} s: {json.dumps(self.views())}")
         except BaseException:  # leave no agents behind, even on Ctrl-C
             self.cluster.end()
             raise
@@ -96,7 +107,7 @@ class BlockingCluster:
     def agent(self, member: str | int) -> ClusterAgent:
         """Look up an agent by name or by its 1-based number."""
         agents = {agent.name: agent for agent in self.agents}
-        (name,) = select(str(member), list(agents))
+        (name,) = select(parse_selector(str(member)), list(agents))
         return agents[name]
 
     def client(self, member: str | int, *, timeout: float = 10.0) -> ApiClient:
@@ -117,7 +128,7 @@ class BlockingCluster:
 
     def do(self, operation: str) -> OperationResult:
         """Run a `moot chaos` operation such as `kill 3`, and return once it has taken effect."""
-        return self.cluster.do(operation)
+        return self.cluster.do(parse_operation(operation))
 
     def views(self) -> Views:
         """The status of each member as each running agent sees it."""
@@ -128,13 +139,13 @@ class BlockingCluster:
         __tracebackhide__ = True  # point pytest's traceback at the test
         began = time.monotonic()
         if isinstance(condition, str):
-            reached = self.cluster.wait(Goal(condition), within) is not None
+            reached = self.cluster.wait(parse_goal(condition), within) is not None
         else:
             while not (reached := condition(self.views())) and time.monotonic() - began < within:
                 time.sleep(POLL_INTERVAL)
         if not reached:
             status = self.cluster.status()
-            views = [f"  {name}: {view}" for name, view in status.views.items()]
+            views = [f"  {name}: {json.dumps(view)}" for name, view in status.views.items()]
             faults = f"  faults: {'; '.join(status.faults) or 'none'}"
             label = f"`{condition}`" if isinstance(condition, str) else "the condition"
             raise NotReached("\n".join([f"timed out after {within:g} s waiting for {label}", *views, faults]))

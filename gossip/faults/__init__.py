@@ -1,1 +1,1 @@
-"""Network and member faults: their effects, and the operations that inject them."""
+"""Network and member faults, and their effects."""

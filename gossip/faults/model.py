@@ -1,8 +1,7 @@
 """The active network and member faults, and their effect on each message.
 
 The simulated network and the sockets of real agents call `Faults.packet` and `Faults.stream` to find out
-whether and when a message arrives. `operations` contains the commands that change the faults. The supervisor of a
-cluster sends the active faults to its agents as JSON.
+whether and when a message arrives.
 """
 
 from collections.abc import Iterable
@@ -124,6 +123,14 @@ class Faults(Struct, omit_defaults=True, forbid_unknown_fields=True):
         for name, number in self.sides.items():
             groups.setdefault(number, []).append(name)
         return [sorted(groups[number], key=natural) for number in sorted(groups)]
+
+    def update(self, faults: "Faults") -> None:
+        """Replace all faults, except that paused members stay paused."""
+        self.links = faults.links
+        self.sides = faults.sides
+        self.slow = faults.slow
+        self.clocks = faults.clocks
+        self.disk_full = faults.disk_full
 
     def heal(self) -> None:
         """Remove the partition and all link faults. Member faults stay active."""

@@ -165,6 +165,10 @@ class SimCluster:
         self._address_count += 1
         self.addresses[name] = Address(bytes((10, number >> 16, number >> 8 & 255, number & 255)), PORT)
 
+    def set_keys(self, name: str, keys: Sequence[bytes]) -> None:
+        """Give a member these keys, the primary one first. They take effect at the next start."""
+        self.keyrings[name] = Keyring(keys, lambda: self._nonces.randbytes(NONCE_SIZE))
+
     def start(self, name: str, join: Sequence[str] = (), policy: JoinPolicy | None = None) -> None:
         """Start a member and make it join the current addresses of the given members, once or as `policy` says.
 
@@ -173,7 +177,7 @@ class SimCluster:
         assert name not in self.hosts, f"{name} is running"
         self.starts[name] = self.starts.get(name, 0) + 1
         if self._keys and name not in self.keyrings:
-            self.keyrings[name] = Keyring(self._keys, lambda: self._nonces.randbytes(NONCE_SIZE))
+            self.set_keys(name, self._keys)
         if self._snapshots:
             self.disks.setdefault(name, Disk())
         host = self.hosts[name] = self.host_type(

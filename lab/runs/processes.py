@@ -3,7 +3,6 @@
 import shutil
 import threading
 import time
-from base64 import b64encode
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -11,38 +10,18 @@ from typing import Final
 
 from moot.gossip.errors import GossipError
 from moot.lab.cluster.client import Cluster
-from moot.lab.cluster.model import ClusterConfig, ClusterError
-from moot.lab.model.history import Ended, History, load
-from moot.lab.model.operations import Operation, key_of
-from moot.lab.model.scenario import ClusterSpec, Goal, Scenario
+from moot.lab.model.errors import ClusterError
+from moot.lab.model.goals import Goal
+from moot.lab.model.history import History
+from moot.lab.model.history.records import Ended
+from moot.lab.model.operations import Operation
+from moot.lab.model.scenario import Scenario
 from moot.lab.runs.library import run_names
 from moot.lab.runs.results import Result, Trial, judge
 from moot.lab.runs.runner import ScenarioRunner
 
-BACKGROUND_VERBS: Final = ("leave", "join", "force-leave", "prune", "event", "query", "key")
-"""Operations that run in the background while the scenario continues."""
 DRAIN_TIME: Final = 0.5
 """How long to wait for the agents' final records, in seconds."""
-
-
-def config_of(spec: ClusterSpec) -> ClusterConfig:
-    """Convert a scenario's cluster to a ClusterConfig. Raises ConfigError if real agents cannot run it."""
-    return ClusterConfig(
-        size=spec.size,
-        serf=spec.serf,
-        name="lab",
-        numbered=True,
-        prefix="moot",
-        profile=spec.profile,
-        pool=spec.pool,
-        keys=[b64encode(key_of(word)).decode() for word in spec.keys],
-        engine=dict(spec.settings or {}),
-        islands=spec.groups[: len(spec.islands)],
-        labels=spec.member_labels,
-        timing={},  # use the profile's timing, as the simulator does
-        restart_with="snapshot" if spec.snapshots else "peers",
-        measure_http=True,
-    )
 
 
 def _copy_logs(cluster: Cluster, folder: Path) -> dict[str, Path]:
@@ -88,10 +67,7 @@ class ProcessDriver:
             raise ClusterError("the run took longer than --timeout")
 
     def do(self, operation: Operation) -> None:
-        if operation.verb in BACKGROUND_VERBS:
-            self._cluster.begin(operation)
-        else:
-            self._cluster.do(operation)
+        self._cluster.begin(operation)
 
     def is_reached(self, goal: Goal) -> bool:
         return self._cluster.wait(goal, 0.0) is not None
@@ -106,9 +82,10 @@ class ProcessDriver:
         runner.play()
         end = self.now
         time.sleep(DRAIN_TIME)
-        observed = load(self._cluster.history().splitlines())
+        observed = self._cluster.history()
         records = [record for record in (*self.history.records, *observed.records, Ended(end)) if record.at <= end]
         self.history.records = sorted(records, key=lambda record: record.at)
+        self.history.names = observed.names
         self.history.began = observed.began
 
 
@@ -133,7 +110,7 @@ def run_on_agents(
         history = History(scenario.cluster.names, scenario.name, seed, "processes")
         prefix = f"{scenario.name} (seed {seed}): " if len(trials) > 1 else ""
         try:
-            with Cluster.start(config_of(scenario.cluster)) as cluster:
+            with Cluster.start(scenario.cluster, "lab", numbered=True, measure_http=True) as cluster:
                 driver = ProcessDriver(cluster, history, timeout, stop)
                 driver.run(scenario, lambda line: progress(f"{prefix}{driver.now:6.1f}s  {line}"))
                 copied = _copy_logs(cluster, logs / name) if logs else {}

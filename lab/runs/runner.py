@@ -7,11 +7,18 @@ from itertools import count
 from math import inf
 from typing import Final, Protocol
 
+from msgspec.structs import replace
+
 from moot.gossip.durations import format_duration
-from moot.gossip.errors import CommandError, ConfigError, GossipError
-from moot.lab.model.history import Command, History, Waited
-from moot.lab.model.operations import PROCESS_VERBS, Operation
-from moot.lab.model.scenario import Goal, Scenario, Step, Wait
+from moot.gossip.errors import ConfigError, GossipError
+from moot.lab.model.errors import Refused
+from moot.lab.model.goals import Goal, HasStatus, format_goal
+from moot.lab.model.history import History
+from moot.lab.model.history.records import Command, Waited
+from moot.lab.model.operations import Operation, Resume, Start, inverse
+from moot.lab.model.operations.keys import without_key
+from moot.lab.model.operations.syntax import format_operation
+from moot.lab.model.scenario import Scenario, Step, Wait
 from moot.lab.model.selectors import select
 from moot.lab.runs.variations import expand_random_steps
 
@@ -36,13 +43,13 @@ class Driver(Protocol):
 
     @property
     def busy(self) -> bool:
-        """Whether any command is still in progress."""
+        """Whether any operation is still in progress."""
 
     def pass_time(self, until: float) -> None:
         """Wait until the given time."""
 
     def do(self, operation: Operation) -> None:
-        """Run an operation. Slow operations continue in the background. Raises GossipError."""
+        """Begin an operation; see `Interpreter.begin`. Raises Refused or another GossipError."""
 
     def is_reached(self, goal: Goal) -> bool:
         """Whether the goal holds in the view of every running member."""
@@ -64,7 +71,7 @@ class ScenarioRunner:
 
     def await_ready(self) -> bool:
         """Wait until each initial pool has formed. Returns False on timeout."""
-        return self._wait(self._scenario.cluster.formed, READY_WITHIN, "ready")
+        return self._wait(self._scenario.cluster.formed, READY_WITHIN, is_startup=True)
 
     def play(self) -> None:
         """Run all steps, and wait for their operations to finish."""
@@ -74,7 +81,7 @@ class ScenarioRunner:
             due = last + step.after if step.at is None else max(last, began + step.at)
             self._advance(due)
             if isinstance(step, Wait):
-                self._wait(step.until, step.within, str(step.until))
+                self._wait(step.until, step.within)
             elif isinstance(step, Step):
                 self._run_step(step, due)
             last = driver.now
@@ -86,42 +93,50 @@ class ScenarioRunner:
 
     def _run_step(self, step: Step, due: float) -> None:
         for operation in step.do:
-            if self._do(operation, strict=not step.lenient) and step.lasts is not None and operation.inverse:
+            undo = inverse(operation)
+            if self._do(operation, strict=not step.lenient) and step.lasts is not None and undo is not None:
                 # count from `due`, not from now, because a late undo could cancel the next fault of the same kind
                 end = round(due + step.lasts, TIME_DIGITS)
-                heapq.heappush(self._undo_queue, (end, next(self._order), operation.inverse))
+                heapq.heappush(self._undo_queue, (end, next(self._order), undo))
 
-    def _wait(self, goal: Goal, within: float, text: str) -> bool:
+    def _wait(self, goal: Goal, within: float, *, is_startup: bool = False) -> bool:
         driver = self._driver
+        text = "ready" if is_startup else format_goal(goal)
+        if isinstance(goal, HasStatus):
+            goal = replace(goal, members=select(goal.members, driver.names))
         began = driver.now
         deadline = round(began + within, TIME_DIGITS)  # rounded so that the simulated clock can reach it exactly
         self._progress(f"waiting until {text}, {format_duration(within)} at most")
         while not (reached := driver.is_reached(goal)) and driver.now < deadline:
             self._advance(min(driver.now + POLL_INTERVAL, deadline))
-        driver.history.add(Waited(driver.now, text, driver.now - began, reached))
+        driver.history.add(Waited(driver.now, goal, driver.now - began, reached, is_startup))
         self._progress(f"{'' if reached else 'not '}{text} after {format_duration(round(driver.now - began, 1))}")
         return reached
 
-    def _do(self, operation: Operation, *, strict: bool = True) -> bool:
-        """Run an operation and return whether it may have had an effect. Record errors if `strict` is true."""
-        self._progress(operation)
+    def _do(self, operation: Operation, *, strict: bool) -> bool:
+        """Begin an operation, and return whether it may have had an effect. Record a refusal if `strict` is true."""
+        text = format_operation(without_key(operation))
+        self._progress(text)
         try:
             self._driver.do(operation)
-        except GossipError as error:
-            self._progress(f"{operation}: {error}")
+        except Refused as error:
+            self._progress(f"{text}: {error}")
             if strict:
-                self._driver.history.add(Command(self._driver.now, str(operation), error=str(error)))
-            return not isinstance(error, CommandError | ConfigError)  # these errors mean that nothing changed
+                self._driver.history.add(Command(self._driver.now, without_key(operation), error=str(error)))
+            return False
+        except GossipError as error:  # the interpreter has recorded this
+            self._progress(f"{text}: {error}")
         return True
 
-    def _undo(self, inverse: Operation) -> None:
-        """Undo a fault. If that fails, retry member by member, because some may have started or exited since."""
-        if self._do(inverse, strict=False) or inverse.verb not in PROCESS_VERBS:
+    def _undo(self, undo: Operation) -> None:
+        """Undo a fault. If that is refused, retry member by member, because some may have started or exited since."""
+        if self._do(undo, strict=False) or not isinstance(undo, Start | Resume):
             return
-        with suppress(ConfigError):  # raised for a clone, which is one member and needs no retry
-            names = select(inverse.parts["MEMBERS"], self._driver.names)
-            for name in names if len(names) > 1 else ():
-                self._do(inverse.with_parts(MEMBERS=name), strict=False)
+        with suppress(ConfigError):  # the selector names clients
+            names = select(undo.members, self._driver.names)
+            if len(names) > 1:
+                for name in names:
+                    self._do(replace(undo, members=(name,)), strict=False)
 
     def _advance(self, until: float) -> None:
         """Let time pass, and end the faults that expire meanwhile."""

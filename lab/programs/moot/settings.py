@@ -20,4 +20,4 @@ def pool_options(spec: ClusterSpec) -> dict[str, Any]:
 
 def protocol_of(spec: ClusterSpec) -> tuple[SwimConfig, SerfConfig]:
     """The agent's defaults for this kind of pool, with the cluster's settings applied. Raises ConfigError."""
-    return spec.apply_settings(*load(options=pool_options(spec), environ={}).protocol())
+    return spec.apply_settings(*load(options=pool_options(spec), environment={}).protocol())

@@ -1,0 +1,241 @@
+"""The interpreter's backend for simulated members. It is the counterpart of `moot.lab.cluster.supervisor`."""
+
+from collections import defaultdict
+from collections.abc import Callable, Sequence
+from random import Random
+from typing import Final, assert_never
+
+from moot.gossip.join_policy import UNTIL_JOINED
+from moot.gossip.messages.member import Status as SwimStatus
+from moot.gossip.messages.serf import QueryParams
+from moot.gossip.record import Address, Ticket
+from moot.gossip.serf.events import CommandDone, KeysDone, QueryAnswered, QueryDone
+from moot.gossip.serf.pools import MINIMAL_SERVER_TAGS
+from moot.gossip.sim.cluster import Exited, SimCluster
+from moot.gossip.sim.flood import FLOOD_INTERVAL, forged_message
+from moot.gossip.sim.host import Done, Host
+from moot.gossip.sim.network import Traffic
+from moot.gossip.swim.events import JoinDone, ProtocolEvent
+from moot.lab.model import operations as op
+from moot.lab.model.backend import REQUEST_TIMEOUT, ProcessState, Signal, Startup
+from moot.lab.model.errors import ClusterError, Unsupported
+from moot.lab.model.history.observer import Observer
+from moot.lab.model.history.records import Record, Sample
+from moot.lab.model.interpreter import Interpreter
+from moot.lab.model.operations.faults import ActiveFaults, effects, flooded
+from moot.lab.model.operations.keys import key_of
+from moot.lab.model.spec import AgentSpec, ClusterSpec
+from moot.lab.model.views import Status
+from moot.lab.programs.moot.settings import protocol_of
+from moot.lab.runs.virtual_time import VirtualScheduler
+
+BOOT_SPREAD: Final = 1.0
+"""The first processes start at random times within this many seconds."""
+ATTACKER: Final = Address(bytes((10, 255, 255, 254)), 7946)
+
+
+class Simulator:
+    """Implements `Backend`, and passes the cluster's records to `add`. Every member runs moot's engine.
+
+    `wire=True` also serializes messages, without changing the result. Raises ConfigError for an invalid cluster.
+    """
+
+    def __init__(self, spec: ClusterSpec, seed: int, add: Callable[[Record], None], *, wire: bool = False) -> None:
+        swim, serf = protocol_of(spec)
+        self.cluster = SimCluster(
+            seed=seed,
+            swim=swim,
+            serf=serf,
+            wire=wire,
+            keys=[key_of(word) for word in spec.keys],
+            pool=spec.pool,
+            snapshots=spec.snapshots,
+        )
+        self.scheduler = VirtualScheduler(self.cluster.queue)
+        self.interpreter = Interpreter(spec, self, self.scheduler, add)
+        self._tags = {**spec.tags, **MINIMAL_SERVER_TAGS} if spec.pool == "nomad" else spec.tags
+        self._observers: dict[str, Observer] = {}
+        self._traffic = self.cluster.network.traffic = defaultdict(Traffic)
+        self._flooded: list[str] = []
+        self._is_flooding = False
+        self._flood_rng = Random(f"{seed}/flood")
+        self.cluster.listeners.append(self._on_event)
+
+    # the Backend protocol
+
+    def state(self, name: str) -> ProcessState:
+        if name in self.cluster.faults.paused:
+            return ProcessState.PAUSED
+        if name in self.cluster.hosts:
+            return ProcessState.RUNNING
+        return ProcessState.ENDED if name in self.cluster.starts else ProcessState.NEW
+
+    def check(self, operation: op.Operation) -> None:
+        if isinstance(operation, op.Join):
+            for target in operation.targets:
+                if target not in self.interpreter.roster.agents:
+                    raise Unsupported(f"simulated members cannot reach {target}; name a member")
+
+    async def attach(self, agent: AgentSpec) -> None:
+        if not agent.is_member:
+            raise Unsupported("the simulator has no client agents; remove `clients`, or run real agents")
+        if agent.name in self.cluster.addresses:
+            self.cluster.assign_address(agent.name)
+        else:
+            self.cluster.add(agent.name, member=agent.member, tags=self._tags, label=agent.label)
+
+    async def start(self, startups: Sequence[Startup]) -> None:
+        if self.cluster.starts:
+            for startup in startups:
+                self._start(startup)
+            return
+        stagger = self.cluster.random("lab boot")
+        for startup in startups:
+            self.cluster.queue.after(BOOT_SPREAD * stagger.random() if startup.peers else 0.0, self._start, startup)
+        await self.scheduler.until(lambda: len(self.cluster.starts) == len(startups))
+
+    async def signal(self, names: Sequence[str], signal: Signal) -> None:
+        for name in names:
+            match signal:
+                case Signal.KILL | Signal.TERMINATE:
+                    self._end(name)
+                case Signal.PAUSE:
+                    self.cluster.pause(name)
+                    self.interpreter.on_change(name)
+                case Signal.RESUME:
+                    self.cluster.resume(name)
+                    self.interpreter.on_change(name)
+                case _:
+                    assert_never(signal)
+
+    async def set_faults(self, faults: ActiveFaults) -> None:
+        self.cluster.faults.update(effects(faults))
+        self._flooded = flooded(faults)
+        if self._flooded and not self._is_flooding:
+            self._send_forged()
+
+    async def call(self, name: str, request: op.Request) -> op.Reply:
+        host = self.cluster.hosts.get(name)
+        if host is None:
+            raise ClusterError(f"{name} exited during the request")
+        match request:
+            case op.Leave():
+                await self._finish(host, self.cluster.begin_leave(name))
+                self._end(name)
+            case op.Join(targets=targets):
+                return await self._finish(host, self.cluster.join(name, targets))
+            case op.ForceLeave(member) | op.Prune(member):
+                await self._finish(host, host.serf.force_leave(host.now, member[0], isinstance(request, op.Prune)))
+            case op.SendEvent(event, payload):
+                host.serf.user_events.send(host.now, event, payload.encode(errors="surrogateescape"))
+            case op.SendQuery(query):
+                return await self._finish(host, host.serf.sent_queries.send(host.now, QueryParams(query))[0])
+            case op.KeyRequest(action, word):
+                key = key_of(word) if word else b""
+                await self._finish(host, host.serf.sent_queries.key_operation(host.now, action, key))
+            case _:
+                assert_never(request)
+        return None
+
+    # measurements
+
+    def sample(self) -> None:
+        """Record the metrics and the keys of each running member."""
+        now = self.cluster.now
+        for name, host in self.cluster.hosts.items():
+            if name in self.cluster.faults.paused:
+                continue
+            sent = self._traffic[name]
+            sample = Sample(now, name, sent.bytes, sent.messages, host.swim.health_score, host.serf.clocks[0])
+            self.interpreter.observe(sample)
+            if host.keyring is not None:
+                self._observers[name].on_keys(now, host.keyring.keys)
+
+    def check_invariants(self) -> None:
+        """Assert that each member's tables are consistent, and that its recorded view is its actual view."""
+        agent_name = self.interpreter.roster.agent_name
+        for name, host in self.cluster.hosts.items():
+            host.serf.check_invariants()
+            listed = {agent_name(member.name): Status(member.status.value) for member in host.serf.members()}
+            recorded = self.interpreter.current.view(name)
+            assert recorded == listed, f"the history has {recorded} for {name}, which lists {listed}"
+            suspects = {agent_name(member.name) for member in host.swim.members if member.status is SwimStatus.SUSPECT}
+            stale = self.interpreter.current.suspects(name) - suspects
+            assert not stale, f"the history says that {name} suspects {sorted(stale)}, but it does not"
+
+    # processes
+
+    def _start(self, startup: Startup) -> None:
+        name, cluster = startup.name, self.cluster
+        if startup.fresh:
+            cluster.disks.pop(name, None)
+        if startup.keys_from in cluster.keyrings:
+            cluster.set_keys(name, cluster.keyrings[startup.keys_from].keys)
+        self._observers[name] = Observer(name, self.interpreter.observe)
+        self.interpreter.on_starting(name, str(cluster.addresses[name]))
+        cluster.start(name, startup.peers, UNTIL_JOINED)
+
+    def _end(self, name: str) -> None:
+        self.cluster.faults.paused.discard(name)
+        self.cluster.crash(name)
+        self.interpreter.on_change(name)
+
+    def _on_event(self, at: float, name: str, event: object) -> None:
+        if isinstance(event, Exited):
+            self.interpreter.on_change(name)
+        elif isinstance(event, ProtocolEvent):
+            self._observers[name].on_event(at, event)
+
+    # requests
+
+    async def _finish(self, host: Host, ticket: Ticket) -> op.Reply:
+        """Wait for the end of a command. Raises ClusterError if it fails."""
+        began = self.cluster.now
+
+        def is_over() -> bool:
+            has_result = ticket in host.ends and host.name not in self.cluster.faults.paused
+            return has_result or not host.alive or self.cluster.now >= began + REQUEST_TIMEOUT
+
+        await self.scheduler.until(is_over)
+        if not host.alive:
+            raise ClusterError(f"{host.name} exited during the request")
+        if ticket not in host.ends:
+            raise ClusterError(f"{host.name} did not finish the request within {REQUEST_TIMEOUT:g} s")
+        return self._reply(host.name, host.ends[ticket], began)
+
+    def _reply(self, name: str, end: Done, began: float) -> op.Reply:
+        match end:
+            case CommandDone(error=error):
+                if error:
+                    raise ClusterError(error)
+            case KeysDone(report=report):
+                if report.error:
+                    raise ClusterError(report.error)
+            case JoinDone(results=results):
+                failures = [failure for _, failure in results if failure is not None]
+                if len(failures) == len(results):
+                    raise ClusterError(failures[0].detail)
+                return op.Joined(len(results) - len(failures), len(results))
+            case QueryDone(ticket=ticket):
+                answers = self.cluster.events_of(QueryAnswered)
+                return op.Responded(
+                    sum(at >= began and asker == name and answer.ticket == ticket for at, asker, answer in answers)
+                )
+            case _:
+                assert_never(end)
+        return None
+
+    def _send_forged(self) -> None:
+        """Send a forged message to each flooded member, and repeat that until the flood ends."""
+        self._is_flooding = bool(self._flooded)
+        if not self._is_flooding:
+            return
+        roster = self.interpreter.roster
+        members = [roster.member_name(name) for name in roster.members]
+        for name in self._flooded:
+            message = forged_message(self._flood_rng, members, ATTACKER)
+            host = self.cluster.hosts.get(name)
+            if host is not None and host.keyring is None:
+                for _ in self.cluster.faults.packet(str(ATTACKER), name, self._flood_rng):
+                    host.receive(host.core.on_packet, ATTACKER, [message])
+        self.cluster.queue.after(FLOOD_INTERVAL, self._send_forged)

@@ -1,0 +1,61 @@
+"""Runs the interpreter's tasks in the simulator, where there is no event loop."""
+
+from collections.abc import Awaitable, Callable, Coroutine, Generator
+from typing import TypeAlias
+
+from moot.gossip.sim.event_queue import EventQueue
+
+Condition: TypeAlias = Callable[[], bool]
+
+
+class _Suspend:
+    """Awaiting this hands a condition to the scheduler, which resumes the task once it is true."""
+
+    def __init__(self, condition: Condition) -> None:
+        self._condition = condition
+
+    def __await__(self) -> Generator[Condition, None, None]:
+        yield self._condition
+
+
+class VirtualScheduler:
+    """Implements `Scheduler`. Tasks run only inside `run_ready`, always in the same order, and take no time."""
+
+    def __init__(self, queue: EventQueue) -> None:
+        self._queue = queue
+        self._waiting: dict[Coroutine[Condition, None, None], Condition] = {}
+
+    @property
+    def now(self) -> float:
+        return self._queue.now
+
+    @property
+    def has_tasks(self) -> bool:
+        return bool(self._waiting)
+
+    def spawn(self, task: Callable[[], Awaitable[None]]) -> None:
+        async def run() -> None:
+            await task()
+
+        self._waiting[run()] = lambda: True
+
+    async def until(self, condition: Condition) -> None:
+        if not condition():
+            await _Suspend(condition)
+
+    def notify(self) -> None:
+        """`run_ready` checks all conditions anyway."""
+
+    def run_ready(self) -> None:
+        """Run tasks until each has finished or waits for a condition that is false. Raises what a task raises."""
+        while task := next((task for task, is_ready in self._waiting.items() if is_ready()), None):
+            del self._waiting[task]
+            try:
+                self._waiting[task] = task.send(None)
+            except StopIteration:
+                continue
+
+    def close(self) -> None:
+        """Abandon the unfinished tasks."""
+        while self._waiting:
+            self._waiting.popitem()[0].close()
