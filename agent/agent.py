@@ -30,7 +30,7 @@ from moot.agent.config.identity import (
 from moot.agent.config.keys import apply_reloadable
 from moot.agent.config.limits import http_limits, increase_file_limit, rpc_limits
 from moot.agent.config.tls import TlsContexts, build_contexts
-from moot.agent.go_formats import runtime
+from moot.agent.go_formats import runtime, serf_stats
 from moot.agent.joining import retry_join_policy
 from moot.agent.logs import Logs
 from moot.agent.nomad_rpc.client import NomadRpcClient
@@ -348,7 +348,7 @@ class Agent:
         """The `stats` object of /v1/agent/self. `runtime.version` is the Python version."""
         sections = {}
         if self.member is not None:
-            sections["serf"] = self.member.node.stats()
+            sections["serf"] = serf_stats(self.member.node.stats())
         if self.client is not None:
             sections["client"] = self.client.stats()
         sections["runtime"] = {

@@ -6,8 +6,10 @@ import platform
 
 import msgspec
 import trio
+from msgspec.structs import asdict
 
 from moot.gossip.serf.members import SerfMember
+from moot.gossip.serf.reports import Stats
 from moot.http.schema.nomad import MemberInfo
 
 _cpu_count = functools.cache(os.cpu_count)  # cached because it reads a file and clients poll the statistics
@@ -27,3 +29,11 @@ def runtime() -> dict[str, str]:
 def rpc_member(member: SerfMember) -> dict[str, object]:
     """Format a member for Nomad's and Serf's RPC. Unlike in the HTTP API, the IP address is raw bytes."""
     return {**msgspec.to_builtins(MemberInfo.of(member)), "Addr": member.address.ip}
+
+
+def serf_stats(stats: Stats) -> dict[str, str]:
+    """The statistics that Serf reports, with all values as text."""
+    values = asdict(stats)
+    del values["swim_queue"]
+    values["encrypted"] = "true" if stats.encrypted else "false"
+    return {name: str(value) for name, value in values.items()}

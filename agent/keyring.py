@@ -19,13 +19,14 @@ from typing import Final
 import trio
 
 from moot.gossip.errors import ConfigError
-from moot.gossip.messages.serf import KeyResponse
+from moot.gossip.messages.serf import KeyOperation, KeyResponse
 from moot.gossip.net.node import Node
 from moot.gossip.serf.events import KeyReport
 from moot.gossip.serf.members import MemberStatus
 from moot.gossip.serf.sent_queries import key_report
+from moot.http import schema
 from moot.http.errors import UnsafeKeyChange
-from moot.http.schema import Key, KeyChange, KeyHolder, KeyListing, KeyOperation, Status
+from moot.http.schema import Key, KeyChange, KeyHolder, KeyListing, Status
 
 ATTEMPTS: Final = 3
 """How many times to send an operation if some live member does not answer."""
@@ -69,7 +70,7 @@ class PoolKeys:
                 key.key = ""
         return found
 
-    async def change(self, operation: KeyOperation, given: str, *, force: bool) -> KeyChange:
+    async def change(self, operation: schema.KeyOperation, given: str, *, force: bool) -> KeyChange:
         """Install, use or remove a key (base64 or id). Raises ConfigError or (without `force`) UnsafeKeyChange."""
         key = None if re.fullmatch("[0-9a-f]{8}", given) else _decode(given)
         must_check = operation != "install" and not force
@@ -80,7 +81,7 @@ class PoolKeys:
                     key = _find(listing, given)
                 if must_check:
                     check_change(listing, operation, key_id(key))
-            report = await self.ask(operation, key)
+            report = await self.ask(KeyOperation(operation), key)
         answers = report.answers
         failed = [member.name for member in self._node.members() if member.status is MemberStatus.FAILED]
         return KeyChange(
@@ -95,7 +96,7 @@ class PoolKeys:
 
     async def _list(self) -> KeyListing:
         """Ask all members, and compare their answers with the member list."""
-        report = await self.ask("list")
+        report = await self.ask(KeyOperation.LIST)
         known = {member.name: member.status for member in self._node.members()}
         required = {name for name, status in known.items() if status not in (MemberStatus.LEFT, MemberStatus.NONE)}
         texts: dict[str, str] = {}
@@ -113,7 +114,7 @@ class PoolKeys:
         keys.sort(key=lambda key: (-len(key.primary_of), key.id))
         return KeyListing(report.asked, keys, holders)
 
-    async def ask(self, operation: str, key: bytes = b"") -> KeyReport:
+    async def ask(self, operation: KeyOperation, key: bytes = b"") -> KeyReport:
         """Send an operation, retrying while any live member is silent. The report combines all attempts."""
         if not self._node.encrypted:
             raise ConfigError(UNENCRYPTED)
@@ -168,7 +169,7 @@ def _holder(name: str, status: Status, answer: KeyResponse, texts: dict[str, str
     return KeyHolder(name=name, status=status, state="answered", keys=ids, primary=named, text=answer.text)
 
 
-def check_change(listing: KeyListing, operation: KeyOperation, key: str) -> None:
+def check_change(listing: KeyListing, operation: schema.KeyOperation, key: str) -> None:
     """Raises UnsafeKeyChange if `use` or `remove` could cut a member off; see the module docstring."""
     needed = [key]
     if operation == "remove":

@@ -282,14 +282,14 @@ class EventRecorder:
         if event.change is MemberChange.REAP:
             self.changes.pop(name, None)
             self._flaps.pop(name, None)
-            kind = EventKind.PRUNED if name in self._node.serf.membership.pruned else EventKind.REAPED
+            kind = EventKind.PRUNED if self._node.inspect(name).is_pruned else EventKind.REAPED
             self._ring.add(EventDetails(kind=kind, member=describe_member(member)))
             return
         described = describe_member(member)
         if event.change in (MemberChange.JOIN, MemberChange.UPDATE):
             described.tags = dict(member.tags)
         self._add(KINDS[event.change], described, event.source if event.change is MemberChange.FAILED else "")
-        flaps = self._node.flaps(name)
+        flaps = self._node.inspect(name).flaps
         if event.change is MemberChange.JOIN and flaps > self._flaps.get(name, 0):
             self._flaps[name] = flaps
             self._ring.add(EventDetails(kind=EventKind.FLAPPED, member=describe_member(member), flaps=flaps))

@@ -10,10 +10,10 @@ from moot.gossip.counters import Counters
 from moot.gossip.errors import ConfigError
 from moot.gossip.messages.member import VERSIONS
 from moot.gossip.record import Address
+from moot.gossip.serf.context import SerfEffects
 from moot.gossip.serf.core import Serf
 from moot.gossip.serf.key_changes import SaveKeys
 from moot.gossip.serf.pools import GUARDS, PoolKind, check_own_tags, pool_wire
-from moot.gossip.swim.effects import Effects
 from moot.gossip.swim.members import NameIndex
 from moot.gossip.swim.state import Contacts
 from moot.gossip.wire.keyring import Keyring
@@ -56,7 +56,7 @@ def build_core(
     *,
     address: Address,
     keyring: Keyring | None,
-    effects: Effects,
+    effects: SerfEffects,
     rng: Random,
     counters: Counters | None = None,
     save_keys: SaveKeys | None = None,

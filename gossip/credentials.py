@@ -31,7 +31,8 @@ def redacted(address: str) -> str:
 
 def split_addresses(text: str) -> list[str]:
     """Split a comma-separated list of addresses. Credentials may contain commas too, and stay in one piece."""
-    addresses, unsupported = list[str](), list[str]()
+    addresses = list[str]()
+    unsupported = list[str]()
     for part in filter(None, map(str.strip, text.split(","))):
         may_be_secret = "@" in text or "=" in part or bool(unsupported)
         is_ipv4 = re.fullmatch(r"\d+(\.\d+){3}(:\d+)?", part)

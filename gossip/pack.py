@@ -362,16 +362,20 @@ class Cursor:
 
         `overhead` is the memory in bytes that a decoded entry takes in addition to its encoded size.
         """
-        skip, tell, width = self._scanner.skip, self._scanner.tell, 2 if pairs else 1
+        skip = self._scanner.skip
+        tell = self._scanner.tell
+        width = 2 if pairs else 1
         # `window` holds the unread part of the scanner's input, and the next entry begins at `window[start]`
-        window, start = self._peek(self._fed - self._start), 0
+        window = self._peek(self._fed - self._start)
+        start = 0
         for number in range(1, count * width + 1):
             try:
                 skip()  # try without `_scan` first, because a generator per object would be twice as slow
             except msgpack.OutOfData:
                 self._advance(start)
                 yield from self._scan(skip)
-                window, start = self._peek(self._fed - self._start), 0
+                window = self._peek(self._fed - self._start)
+                start = 0
             except _DECODER_ERRORS as error:
                 raise WireError("malformed", str(error)) from error
             if number % width == 0:

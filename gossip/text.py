@@ -20,7 +20,9 @@ def printable_lines(text: str) -> str:
 def address_of(member: Mapping[str, Any]) -> str:
     """Format the gossip address in an entry of /v1/agent/members as `ip:port`."""
     host = member["Addr"]
-    return f"{f'[{host}]' if ':' in host else host}:{member['Port']}"
+    if ":" in host:
+        host = f"[{host}]"
+    return f"{host}:{member['Port']}"
 
 
 def tag_text(tags: dict[str, str]) -> str:
@@ -30,7 +32,9 @@ def tag_text(tags: dict[str, str]) -> str:
 
 def count(number: int, noun: str, plural: str = "") -> str:
     """Format a number with its noun: `1 member`, `2 members`."""
-    return f"{number} {noun if number == 1 else plural or noun + 's'}"
+    if number == 1:
+        return f"{number} {noun}"
+    return f"{number} {plural or noun + 's'}"
 
 
 def natural(name: str) -> list[tuple[int, str]]:

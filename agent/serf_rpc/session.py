@@ -19,7 +19,7 @@ import msgpack
 import trio
 
 from moot.agent.event_handlers import Delivery, Event, EventFilter, parse_filter
-from moot.agent.go_formats import rpc_member, runtime
+from moot.agent.go_formats import rpc_member, runtime, serf_stats
 from moot.agent.logs import Log, Logs, reaches
 from moot.agent.serf_rpc.connection import RpcConnection
 from moot.agent.serf_rpc.protocol import AUTH_REQUIRED, COMMANDS, KEY_COMMANDS, VERSION, WITHOUT_ARGUMENTS
@@ -27,7 +27,7 @@ from moot.gossip import expressions
 from moot.gossip.counters import RpcCounters
 from moot.gossip.errors import CommandError, ConfigError, WireError
 from moot.gossip.expressions import ExpressionError
-from moot.gossip.messages.serf import Coordinate, QueryParams
+from moot.gossip.messages.serf import Coordinate, KeyOperation, QueryParams
 from moot.gossip.net.event_feed import Reply
 from moot.gossip.net.node import Node
 from moot.gossip.pack import Fields, flag, i64, list_of, octets, pack_typed, text, text_map_of, text_of, u8, u64
@@ -245,7 +245,7 @@ class Session:
                 body = _coordinate(node.coordinate(text(arguments, b"Node")))
             case _:
                 key = decode_base64(text(arguments, b"Key"))
-                report = await node.change_keys(command.partition("-")[0], key)
+                report = await node.change_keys(KeyOperation(command.partition("-")[0]), key)
                 return await self._respond(seq, report.error, _key_response(report))
         await self._respond(seq, "", body)
 
@@ -326,7 +326,7 @@ class Session:
             "agent": {"name": node.settings.name},
             "event_handlers": dict(self._agent.handlers()),
             "runtime": {"os": platform.system().lower(), "version": f"python{platform.python_version()}"} | runtime(),
-            "serf": node.stats(),
+            "serf": serf_stats(node.stats()),
             "tags": dict(node.tags),
         }
 

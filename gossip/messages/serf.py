@@ -1,5 +1,6 @@
 """Serf's messages, which travel inside memberlist's user messages and push/pull state."""
 
+import enum
 from collections.abc import Mapping, Sequence
 from typing import Annotated, TypeAlias
 
@@ -140,6 +141,16 @@ class ConflictResponse(Struct, frozen=True):
     """The responder's entry for the disputed name, or None if it has none."""
 
     member: ConflictMember | None
+
+
+class KeyOperation(enum.StrEnum):
+    """What a key query asks of each member's keyring."""
+
+    INSTALL = "install"
+    USE = "use"
+    """Make an installed key the primary key, which encrypts outgoing messages."""
+    REMOVE = "remove"
+    LIST = "list"
 
 
 class KeyRequest(Struct, frozen=True):

@@ -11,8 +11,7 @@ from moot.gossip.counters import Counters
 from moot.gossip.messages.serf import Query
 from moot.gossip.rate_limit import RateLimiter, per_subject
 from moot.gossip.record import Address
-from moot.gossip.serf.events import QueryAcked, QueryAnswered, QueryDone
-from moot.gossip.swim.events import ProtocolEvent
+from moot.gossip.serf.events import Event, QueryAcked, QueryAnswered, QueryDone
 
 BUFFER = 1024
 """Default size of a reader's event buffer. It is big enough for the burst caused by joining a large pool."""
@@ -48,7 +47,7 @@ class SnapshotNote(Struct, frozen=True):
     text: str
 
 
-NodeEvent: TypeAlias = ProtocolEvent | EventsLost | SnapshotNote | PeerUnreadable | StreamRefused
+NodeEvent: TypeAlias = Event | EventsLost | SnapshotNote | PeerUnreadable | StreamRefused
 """All events that subscribers can receive."""
 
 

@@ -42,7 +42,8 @@ class MessageQueue:
 
     def _process(self) -> bool:
         """Process queued messages for about `BATCH_TIME` seconds. Returns whether any are left."""
-        waiting, until = self._waiting, trio.current_time() + BATCH_TIME
+        waiting = self._waiting
+        until = trio.current_time() + BATCH_TIME
         while waiting and trio.current_time() < until:
             source, messages = waiting.popleft()
             self._handle(source, messages[:BATCH_STEP])

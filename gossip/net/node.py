@@ -8,7 +8,7 @@ import math
 import random
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
-from typing import Any, Concatenate, ParamSpec, TypeAlias, TypeVar, cast
+from typing import Any, Concatenate, ParamSpec, TypeAlias, TypeVar
 
 import trio
 
@@ -18,7 +18,7 @@ from moot.gossip.counters import Counters
 from moot.gossip.credentials import redacted
 from moot.gossip.errors import CommandError, ConfigError, NameTaken, WireError
 from moot.gossip.join_failure import FailureKind, JoinFailure, Refusal
-from moot.gossip.messages.serf import Coordinate, Query, QueryParams
+from moot.gossip.messages.serf import Coordinate, KeyOperation, Query, QueryParams
 from moot.gossip.messages.swim import ErrorReply, PacketMessage, StreamMessage
 from moot.gossip.net.disk.keyring_writer import KeyringWriter
 from moot.gossip.net.disk.snapshotter import Snapshotter
@@ -43,6 +43,7 @@ from moot.gossip.serf.context import SerfState
 from moot.gossip.serf.core import Serf
 from moot.gossip.serf.events import (
     CommandDone,
+    Event,
     KeyReport,
     KeysDone,
     NameInUse,
@@ -52,6 +53,7 @@ from moot.gossip.serf.events import (
 )
 from moot.gossip.serf.members import MemberStatus, SerfMember
 from moot.gossip.serf.pools import check_own_tags
+from moot.gossip.serf.reports import MemberDetails, Stats
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import JoinDone, MergeRefused
 from moot.gossip.swim.push_pull import JOIN_TIMEOUT_MIN
@@ -70,7 +72,7 @@ class _Effects:
 
     def __init__(self, node: "Node") -> None:
         self._node = node
-        self.events: list[object] = []
+        self.events: list[Event] = []
         self.reply: StreamMessage | None = None
 
     def send_packet(self, to: Address, messages: Sequence[PacketMessage], crc: bool, /) -> None:
@@ -89,7 +91,7 @@ class _Effects:
     def set_timer(self, after: float, kind: Timer, token: int, /) -> None:
         self._node._timers.add(self._node._now + after, kind, token)
 
-    def notify(self, event: object, /) -> None:
+    def notify(self, event: Event, /) -> None:
         self.events.append(event)
 
 
@@ -106,8 +108,6 @@ class Node:
         self.settings = settings
         self._machine = machine or Machine()
         self.counters = Counters()
-        self.contacts = Contacts()
-        """The result of the latest attempt to reach each member over UDP and over TCP."""
         self._feed = EventFeed(self.counters)
         self._unreadable = ErrorReports(self._feed.publish)
         self._keyring = settings.keyring()
@@ -184,8 +184,7 @@ class Node:
     def member(self, name: str) -> SerfMember | None:
         return self.serf.member(name)
 
-    def stats(self) -> dict[str, str]:
-        """Serf's statistics, with all values as text."""
+    def stats(self) -> Stats:
         return self.serf.stats()
 
     @property
@@ -196,9 +195,9 @@ class Node:
         """The latest known network coordinate of a member, or None. Defaults to the local member."""
         return self.serf.coordinate(name)
 
-    def flaps(self, name: str) -> int:
-        """How many times a member has come back soon after failing."""
-        return self.serf.membership.flaps[name]
+    def inspect(self, name: str) -> MemberDetails:
+        """What the node knows about a member, besides its entry in `members`."""
+        return self.serf.inspect(name)
 
     def subscribe(self, buffer: int = BUFFER) -> AbstractContextManager[trio.MemoryReceiveChannel[NodeEvent]]:
         """Open a channel of future events. A reader that falls `buffer` events behind receives EventsLost.
@@ -223,7 +222,8 @@ class Node:
         CommandError during and after a leave, and when the node stops.
         """
         targets = [redacted(target) for target in targets]
-        port, timeout = self.bind_address.port, self.settings.swim.stream_timeout
+        port = self.bind_address.port
+        timeout = self.settings.swim.stream_timeout
         assert self._transport is not None
         zones = self._transport.zones
 
@@ -289,12 +289,8 @@ class Node:
         """Respond to a received query. Raises CommandError for a late, duplicate or oversized response."""
         self._call(self.serf.received_queries.respond, query, payload)
 
-    async def change_keys(self, operation: str, key: bytes = b"") -> KeyReport:
-        """Run `install`, `use`, `remove` or `list` on the keyrings of all members.
-
-        `use` makes an installed key the primary key, which encrypts outgoing messages. Raises CommandError only when
-        the request cannot be sent.
-        """
+    async def change_keys(self, operation: KeyOperation, key: bytes = b"") -> KeyReport:
+        """Run an operation on the keyrings of all members. Raises CommandError only if the request cannot be sent."""
         done = await self._command(self.serf.sent_queries.key_operation, operation, key)
         assert isinstance(done, KeysDone)
         return done.report
@@ -352,7 +348,9 @@ class Node:
         except ConfigError:
             self._feed.close()
             raise
-        self._transport, snapshotter, timers = transport, self._snapshotter, self._timers
+        self._transport = transport
+        snapshotter = self._snapshotter
+        timers = self._timers
         try:
             serf = self._serf = self._make_core(transport)
             if snapshotter is not None:
@@ -414,7 +412,7 @@ class Node:
             rng=random.Random(self.settings.seed),
             counters=self.counters,
             save_keys=self._keyring_writer.save if self._keyring_writer else None,
-            contacts=self.contacts,
+            contacts=Contacts(),
         )
 
     # input for the core
@@ -481,7 +479,7 @@ class Node:
         elif failure.kind is FailureKind.STALLED:
             self._drive(self.serf.on_stalled, to)
 
-    def _publish(self, event: object) -> None:
+    def _publish(self, event: Event) -> None:
         if isinstance(event, End | QueryAcked | QueryAnswered | QueryDone):
             channel = self._results.get(event.ticket)
             if channel is not None:
@@ -490,7 +488,7 @@ class Node:
                 return  # replies go only to the caller that sent the query
         if self._snapshotter is not None:
             self._snapshotter.record(event)
-        self._feed.publish(cast(NodeEvent, event))  # every event that gets this far is a NodeEvent
+        self._feed.publish(event)
         if isinstance(event, NameInUse):
             self._name_taken = True
             self._nursery.cancel_scope.cancel()

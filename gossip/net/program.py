@@ -39,10 +39,12 @@ class EventIterator:
     def __init__(self) -> None:
         if trio.lowlevel.in_trio_task():
             send, receive = trio.open_memory_channel[MemberEvent](math.inf)
-            self.put, self._get = send.send_nowait, receive.receive
+            self.put = send.send_nowait
+            self._get = receive.receive
         else:
             queue = asyncio.Queue[MemberEvent]()
-            self.put, self._get = queue.put_nowait, queue.get
+            self.put = queue.put_nowait
+            self._get = queue.get
 
     def __aiter__(self) -> Self:
         return self

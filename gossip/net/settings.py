@@ -36,7 +36,8 @@ class NodeSettings(CoreSettings):
 
         This blocks on the disk, so an agent creates its node before it starts the event loop.
         """
-        keys, path = self.keys, self.keyring_file
+        keys = self.keys
+        path = self.keyring_file
         if path is None:
             return Keyring(keys, functools.partial(os.urandom, NONCE_SIZE)) if keys else None
         remove_leftovers(path)

@@ -15,7 +15,8 @@ def bind_socket(host: str, port: int, kind: socket.SocketKind) -> socket.socket:
 
     As in Go, both 0.0.0.0 and :: stand for all addresses of both IP families, or of IPv4 on a host without IPv6.
     """
-    address, zone = Address.parse(host, port), host.partition("%")[2]
+    address = Address.parse(host, port)
+    zone = host.partition("%")[2]
     if address.needs_zone and not zone:
         raise OSError(errno.EINVAL, f"a link-local address needs its interface, as in {host}%eth0")
     if not address.is_wildcard:

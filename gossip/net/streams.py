@@ -278,7 +278,8 @@ class Streams:
         if not isinstance(message, PushPull):
             return wrap_content(encode_content(message, wire), wire, self._keyring, dialer=dialer)
         if message != self._last_push_pull:
-            self._last_push_pull, self._last_content = message, encode_content(message, wire)
+            self._last_push_pull = message
+            self._last_content = encode_content(message, wire)
         return wrap_content(self._last_content, wire, self._keyring, dialer=dialer)
 
 
@@ -294,8 +295,10 @@ async def refuse_protocol(stream: ByteStream, service: str) -> None:
 
 def wrong_port(response: bytes, address: object, remedy: str) -> str:
     """Build an error message saying which service sent `response`. Returns "" if the service is unknown."""
-    service = next((service for service, mark in _SERVICES.items() if mark in response), "")
-    return service and f"{address} is {service}; {remedy}"
+    for service, mark in _SERVICES.items():
+        if mark in response:
+            return f"{address} is {service}; {remedy}"
+    return ""
 
 
 def count_messages(counts: Counter[str], messages: Iterable[PacketMessage | StreamMessage]) -> None:

@@ -81,7 +81,8 @@ def parse_target(text: str, default_port: int) -> tuple[str, int]:
     elif rest.count(":") == 1:
         host, _, port = rest.partition(":")
     else:
-        host, port = rest, ""
+        host = rest
+        port = ""
     if not host:
         raise ResolveError("no host given")
     return host, _port(port) if port else default_port

@@ -44,7 +44,8 @@ _OUT_OF_RESOURCES = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.E
 
 # Linux keeps ICMP errors for sent packets in the socket's error queue (ip(7)). Python lacks some of the constants.
 _ERROR_QUEUE: Final = getattr(socket, "MSG_ERRQUEUE", 0)
-_IP_RECVERR, _IPV6_RECVERR = 11, 25
+_IP_RECVERR = 11
+_IPV6_RECVERR = 25
 _ERROR = struct.Struct("=IBBBBII")
 """struct sock_extended_err: errno, origin, type, code, padding, info, data. The sender's sockaddr follows."""
 _FROM_ICMP: Final = frozenset({2, 3})
@@ -71,7 +72,8 @@ class Transport:
     """Sends and receives packets and streams on the sockets that `bind` opened."""
 
     def __init__(self, udp: socket.socket, tcp: socket.socket, counters: Counters) -> None:
-        self._udp, self._tcp = udp, tcp
+        self._udp = udp
+        self._tcp = tcp
         self._family = int(udp.family)  # converted once, because `udp.family` creates an enum member at every access
         self._listener = trio.SocketListener(trio.socket.from_stdlib_socket(tcp))
         self._counters = counters
@@ -151,7 +153,8 @@ class Transport:
 
     def drain(self, handle: PacketHandler, count_max: int, within: float) -> None:
         """Pass up to `count_max` waiting datagrams to `handle`. `within` is the time limit in seconds."""
-        udp, counters = self._udp, self._counters
+        udp = self._udp
+        counters = self._counters
         until = trio.current_time() + within
         for _ in range(count_max):
             if trio.current_time() >= until:

@@ -1,24 +1,32 @@
 """The shared state of a Serf instance: settings, effects, timers, the member list and the broadcast queues."""
 
 import enum
+from typing import Protocol
 
 from moot.gossip.config import SerfConfig
 from moot.gossip.messages.member import Member
 from moot.gossip.messages.serf import Query, UserEvent
 from moot.gossip.messages.swim import User
 from moot.gossip.serf.coordinate import CoordinateClient
-from moot.gossip.serf.events import QueueBacklog
+from moot.gossip.serf.events import Event, QueueBacklog
 from moot.gossip.serf.members import SerfTable
 from moot.gossip.swim.core import Swim
-from moot.gossip.swim.effects import Action
+from moot.gossip.swim.effects import Action, Effects
 from moot.gossip.swim.gossip import BroadcastQueue
+
+
+class SerfEffects(Effects, Protocol):
+    """The effects of a driver that also accepts the events of the Serf layer."""
+
+    def notify(self, event: Event, /) -> None: ...
 
 
 class BroadcastQueues:
     """The three queues of messages to gossip, in order of priority: intents, queries, user events."""
 
     def __init__(self, context: "SerfContext") -> None:
-        mult, count = context.swim.config.retransmit_mult, context.table.__len__
+        mult = context.swim.config.retransmit_mult
+        count = context.table.__len__
         self.intents: BroadcastQueue[User] = BroadcastQueue(mult, count)
         self.queries: BroadcastQueue[User] = BroadcastQueue(mult, count)
         self.events: BroadcastQueue[User] = BroadcastQueue(mult, count)
@@ -33,8 +41,12 @@ class BroadcastQueues:
         Deviation: a message that does not fit into any packet is not queued; Serf keeps it without sending it. A
         queue never exceeds twice its limit; Serf checks the limit only every 30 s, so a flood can fill its memory.
         """
-        body = type(user.body)
-        queue = self.events if body is UserEvent else self.queries if body is Query else self.intents
+        if isinstance(user.body, UserEvent):
+            queue = self.events
+        elif isinstance(user.body, Query):
+            queue = self.queries
+        else:
+            queue = self.intents
         if not self._context.swim.gossip.enqueue(now, queue, user, name, done) and done is not None:
             done(now)
         limit = self._context.config.queue_depth_max
@@ -59,6 +71,10 @@ class BroadcastQueues:
             if depth >= config.queue_depth_warning:
                 self._context.effects.notify(QueueBacklog(name, depth, dropped))
 
+    def check_invariants(self) -> None:
+        for queue in self._by_name.values():
+            queue.check_invariants()
+
 
 class SerfState(enum.Enum):
     """The local member's state in the pool."""
@@ -71,12 +87,12 @@ class SerfState(enum.Enum):
 class SerfContext:
     """State shared by the components of a Serf instance. Contains no protocol logic."""
 
-    def __init__(self, config: SerfConfig, swim: Swim, table: SerfTable) -> None:
+    def __init__(self, config: SerfConfig, swim: Swim, table: SerfTable, effects: SerfEffects) -> None:
         self.config = config
         self.swim = swim
         self.table = table
         self.name = swim.name
-        self.effects = swim.effects
+        self.effects = effects
         self.timers = swim.timers
         self.rng = swim.rng
         self.counters = swim.counters

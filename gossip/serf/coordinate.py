@@ -158,7 +158,8 @@ class CoordinateClient:
         if length > ZERO:
             height = max(HEIGHT_MIN, (height + other_height) * force / length + height)
         else:
-            offset, length = self._random_direction(), 1.0
+            offset = self._random_direction()
+            length = 1.0
         scale = 1.0 / length
         return [vec[axis] + offset[axis] * scale * force for axis in range(DIMENSIONS)], height
 

@@ -23,7 +23,7 @@ from moot.gossip.messages.serf import (
 from moot.gossip.messages.swim import PushPull, User
 from moot.gossip.pack import check_text
 from moot.gossip.record import Address, Ticket
-from moot.gossip.serf.context import SerfContext, SerfState
+from moot.gossip.serf.context import SerfContext, SerfEffects, SerfState
 from moot.gossip.serf.events import CommandDone
 from moot.gossip.serf.key_changes import KeyChanges, SaveKeys
 from moot.gossip.serf.members import MemberStatus, SerfMember, SerfTable, decode_tags, encode_tags
@@ -31,11 +31,12 @@ from moot.gossip.serf.membership import Membership
 from moot.gossip.serf.pools import MergeGuard, is_consul_agent
 from moot.gossip.serf.received_queries import ReceivedQueries
 from moot.gossip.serf.rejoin import NameCheck, PruneRecovery, Rejoin
+from moot.gossip.serf.reports import MemberDetails, Stats
 from moot.gossip.serf.sent_queries import SentQueries
 from moot.gossip.serf.user_events import UserEvents
 from moot.gossip.swim.core import OnBroadcastEnd, Swim
 from moot.gossip.swim.delegate import Delegate
-from moot.gossip.swim.effects import Effects, Timer
+from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import (
     JoinDone,
     MemberForgotten,
@@ -43,7 +44,7 @@ from moot.gossip.swim.events import (
     MemberJoined,
     MemberUpdated,
     NameConflict,
-    ProtocolEvent,
+    SwimEvent,
 )
 from moot.gossip.swim.members import NameIndex
 from moot.gossip.swim.state import Contacts
@@ -74,7 +75,7 @@ class Serf(Delegate):
         versions: bytes = VERSIONS,
         swim_config: SwimConfig,
         config: SerfConfig,
-        effects: Effects,
+        effects: SerfEffects,
         rng: Random,
         guard: MergeGuard | None = None,
         name_index: NameIndex | None = None,
@@ -97,9 +98,11 @@ class Serf(Delegate):
             counters=self.counters,
             contacts=contacts,
         )
-        self._context = context = SerfContext(config, swim, SerfTable(serf_name_index))
+        self._context = context = SerfContext(config, swim, SerfTable(serf_name_index), effects)
         self.table = context.table
-        self._config, self._effects, self._guard = config, effects, guard
+        self._config = config
+        self._effects: SerfEffects = effects
+        self._guard = guard
         self._encrypted = keyring is not None
         self.membership = Membership(context)
         self.user_events = UserEvents(context)
@@ -112,8 +115,12 @@ class Serf(Delegate):
         self._joins: set[Ticket] = set()
         """Joins that the program has requested."""
         # Swim handles the driver's inputs, and calls the methods of Delegate
-        self.on_packet, self.on_timer, self.on_stream = swim.on_packet, swim.on_timer, swim.on_stream
-        self.on_stream_end, self.on_refused, self.on_stalled = swim.on_stream_end, swim.on_refused, swim.on_stalled
+        self.on_packet = swim.on_packet
+        self.on_timer = swim.on_timer
+        self.on_stream = swim.on_stream
+        self.on_stream_end = swim.on_stream_end
+        self.on_refused = swim.on_refused
+        self.on_stalled = swim.on_stalled
         self.on_slept = swim.on_slept
 
     def start(self, now: float) -> None:
@@ -133,7 +140,8 @@ class Serf(Delegate):
         if self.state is not SerfState.ALIVE:
             raise CommandError("Serf can't Join after Leave or Shutdown")
         if not addresses:
-            self._effects.notify(JoinDone(ticket := self.swim.new_ticket(), ()))
+            ticket = self.swim.new_ticket()
+            self._effects.notify(JoinDone(ticket, ()))
             return ticket
         ticket = self.swim.join(now, addresses)
         self._joins.add(ticket)
@@ -192,7 +200,8 @@ class Serf(Delegate):
 
     def restore(self, clock: int, event_clock: int, query_clock: int) -> None:
         """Set the Lamport clocks from a snapshot, to ignore older events and queries. Call it before `start`."""
-        self.user_events.ignore_old &= not event_clock
+        if event_clock:
+            self.user_events.ignore_old = False
         self.membership.clock.witness(clock)
         for recent, ltime in ((self.user_events.recent, event_clock), (self.received_queries.recent, query_clock)):
             recent.clock.witness(ltime)
@@ -236,28 +245,51 @@ class Serf(Delegate):
         """All members of any status, sorted by name."""
         return sorted(self.table, key=lambda member: member.name)
 
-    def stats(self) -> dict[str, str]:
-        """Counts, clocks and queue lengths, named and formatted as in Serf's statistics."""
+    def inspect(self, name: str) -> MemberDetails:
+        """What this member knows about another one. The name need not be listed."""
+        contacts = self.swim.contacts
+        return MemberDetails(
+            record=self.swim.members.get(name),
+            suspicion=self.swim.member_states.suspicions.get(name),
+            packet_contact=contacts.get(name, "packet") if contacts else None,
+            stream_contact=contacts.get(name, "stream") if contacts else None,
+            flaps=self.membership.flaps[name],
+            is_pruned=name in self.membership.pruned,
+        )
+
+    def stats(self) -> Stats:
         member_time, event_time, query_time = self.clocks
-        stats = {
-            "members": len(self.table),
-            "failed": len(self.table.failed),
-            "left": len(self.table.left),
-            "health_score": self.swim.health_score,
-            "member_time": member_time,
-            "event_time": event_time,
-            "query_time": query_time,
-            "intent_queue": len(self._context.queues.intents),
-            "event_queue": len(self._context.queues.events),
-            "query_queue": len(self._context.queues.queries),
-            "encrypted": str(self._encrypted).lower(),
-            "coordinate_resets": self._context.coordinates.resets,
-        }
-        return {name: str(value) for name, value in stats.items()}
+        return Stats(
+            members=len(self.table),
+            failed=len(self.table.failed),
+            left=len(self.table.left),
+            health_score=self.swim.health_score,
+            member_time=member_time,
+            event_time=event_time,
+            query_time=query_time,
+            intent_queue=len(self._context.queues.intents),
+            event_queue=len(self._context.queues.events),
+            query_queue=len(self._context.queues.queries),
+            swim_queue=len(self.swim.gossip.queue),
+            encrypted=self._encrypted,
+            coordinate_resets=self._context.coordinates.resets,
+        )
+
+    def check_invariants(self) -> None:
+        """Raise AssertionError if a running total or an index disagrees with its table.
+
+        Call this between inputs. It takes time in proportion to the number of members.
+        """
+        self.swim.check_invariants()
+        self.table.check_invariants()
+        self._context.queues.check_invariants()
+        self.user_events.recent.check_invariants()
+        self.received_queries.recent.check_invariants()
+        self.sent_queries.check_invariants()
 
     # Delegate: calls from Swim
 
-    def on_event(self, now: float, event: ProtocolEvent, /) -> None:
+    def on_event(self, now: float, event: SwimEvent, /) -> None:
         """Apply events about members; pass all other events to the program."""
         match event:
             case MemberJoined():
@@ -314,7 +346,8 @@ class Serf(Delegate):
 
     def merge_remote_state(self, now: float, remote: PushPull, join: Ticket | None, /) -> None:
         """Merge the peer's Serf state from a push/pull. Like Serf, ignores state that is not a SerfPushPull."""
-        state, members = remote.state, remote.members
+        state = remote.state
+        members = remote.members
         if not isinstance(state, SerfPushPull):
             return
         # only a join that the program requested can prove a name conflict: a reconnect goes to the address of a
@@ -385,7 +418,8 @@ class Serf(Delegate):
         Deviation: Serf does not gossip the intent if all other members are leaving. One of them may be healthy, and
         listed as leaving only because of an operator's force-leave. That member needs the intent in order to refute.
         """
-        clock, timers = self.membership.clock, self._context.timers
+        clock = self.membership.clock
+        timers = self._context.timers
         intent = LeaveIntent(clock.time, name, prune)
         clock.increment()
         self.membership.apply_leave_intent(now, intent)

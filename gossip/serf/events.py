@@ -3,13 +3,14 @@
 import enum
 from collections.abc import Mapping, Sequence
 from math import inf
+from typing import TypeAlias
 
 from msgspec import Struct
 
-from moot.gossip.messages.serf import KeyResponse, Query, UserEvent
+from moot.gossip.messages.serf import KeyOperation, KeyResponse, Query, UserEvent
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.members import MemberStatus, SerfMember
-from moot.gossip.swim.events import ProtocolEvent
+from moot.gossip.swim.events import SwimEvent
 
 
 class MemberChange(enum.Enum):
@@ -22,7 +23,7 @@ class MemberChange(enum.Enum):
     REAP = "member-reap"
 
 
-class MemberEvent(ProtocolEvent, frozen=True):
+class MemberEvent(Struct, frozen=True):
     """A member has changed. `member` is its new state, or its last state if it was reaped.
 
     `source` names the peer that declared the member dead. It is empty for joins, updates and reaps, and for a leave
@@ -34,19 +35,19 @@ class MemberEvent(ProtocolEvent, frozen=True):
     source: str = ""
 
 
-class MemberLeaving(ProtocolEvent, frozen=True):
+class MemberLeaving(Struct, frozen=True):
     """A leave intent was accepted or refuted; `member.status` is LEAVING or ALIVE. Serf has no such event."""
 
     member: SerfMember
 
 
-class RejoinAbandoned(ProtocolEvent, frozen=True):
+class RejoinAbandoned(Struct, frozen=True):
     """The agent has stopped looking for a member saved in its snapshot: the member left or did not appear in time."""
 
     name: str
 
 
-class QueueBacklog(ProtocolEvent, frozen=True):
+class QueueBacklog(Struct, frozen=True):
     """A broadcast queue is unusually long, because gossip is slow or another host is flooding the pool."""
 
     queue: str
@@ -57,27 +58,27 @@ class QueueBacklog(ProtocolEvent, frozen=True):
     """Number of messages that were dropped to shorten the queue."""
 
 
-class UserEventReceived(ProtocolEvent, frozen=True):
+class UserEventReceived(Struct, frozen=True):
     """A user event that has not been received before."""
 
     event: UserEvent
 
 
-class QueryReceived(ProtocolEvent, frozen=True):
+class QueryReceived(Struct, frozen=True):
     """A new query whose filters match this member. Responses are accepted until `deadline`, on the driver's clock."""
 
     query: Query
     deadline: float
 
 
-class QueryAcked(ProtocolEvent, frozen=True):
+class QueryAcked(Struct, frozen=True):
     """A member has acknowledged a query."""
 
     ticket: Ticket
     sender: str
 
 
-class QueryAnswered(ProtocolEvent, frozen=True):
+class QueryAnswered(Struct, frozen=True):
     """A member has responded to a query."""
 
     ticket: Ticket
@@ -85,7 +86,7 @@ class QueryAnswered(ProtocolEvent, frozen=True):
     payload: bytes
 
 
-class QueryDone(ProtocolEvent, frozen=True):
+class QueryDone(Struct, frozen=True):
     """A query has finished: all matching live members have replied, or the deadline has passed."""
 
     ticket: Ticket
@@ -98,32 +99,49 @@ class KeyReport(Struct, frozen=True):
     members that did not respond. `error` is empty or Serf's summary, such as `1/3 nodes reported failure`.
     """
 
-    operation: str
+    operation: KeyOperation
     asked: int
     answers: Mapping[str, KeyResponse]
     silent: Sequence[str]
     error: str
 
 
-class KeysDone(ProtocolEvent, frozen=True):
+class KeysDone(Struct, frozen=True):
     """A key operation has finished: all members have responded, or the deadline has passed."""
 
     ticket: Ticket
     report: KeyReport
 
 
-class NameInUse(ProtocolEvent, frozen=True):
+class NameInUse(Struct, frozen=True):
     """Another member with our name answers at `address`. The agent must exit without announcing a leave."""
 
     address: Address
 
 
-class CommandDone(ProtocolEvent, frozen=True):
+class CommandDone(Struct, frozen=True):
     """A leave, force-leave or tag update has finished. `error` is a readable message, or None for success."""
 
     ticket: Ticket
     error: str | None
 
+
+Event: TypeAlias = (
+    SwimEvent
+    | MemberEvent
+    | MemberLeaving
+    | RejoinAbandoned
+    | QueueBacklog
+    | UserEventReceived
+    | QueryReceived
+    | QueryAcked
+    | QueryAnswered
+    | QueryDone
+    | KeysDone
+    | NameInUse
+    | CommandDone
+)
+"""All events that the core passes to its driver."""
 
 PERIOD = 3.0
 """Maximum delay of a coalesced event, in seconds (Serf's CoalescePeriod)."""
@@ -226,6 +244,9 @@ class Coalescer:
     def close(self) -> list[object]:
         """Remove and return all events, due or not."""
         return [*self._take_members(), *self._take_user_events()]
+
+    def check_invariants(self) -> None:
+        assert self._user_event_count == sum(map(len, self._user_events.values())), "the count of events is wrong"
 
     def _take_members(self) -> list[object]:
         """Remove the pending member events and return them grouped by kind of change, with reaped members last."""

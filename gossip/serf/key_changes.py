@@ -12,7 +12,7 @@ from typing import TypeAlias
 from msgspec import Struct
 
 from moot.gossip.errors import KeyringError
-from moot.gossip.messages.serf import KeyResponse
+from moot.gossip.messages.serf import KeyOperation, KeyResponse
 from moot.gossip.rate_limit import RateLimiter
 from moot.gossip.wire.keyring import Keyring
 
@@ -33,25 +33,30 @@ Respond: TypeAlias = Callable[[float, KeyResponse], object]
 """Sends the response to a key query. The first argument is the current time."""
 
 
-def apply_key_operation(keyring: Keyring | None, operation: str, key: bytes) -> KeyResponse:
+def apply_key_operation(keyring: Keyring | None, operation: KeyOperation, key: bytes) -> KeyResponse:
     """Run a key operation on the local keyring and return the response (Serf's internal_query.go)."""
     if keyring is None:
-        if operation == "list":
+        if operation is KeyOperation.LIST:
             return KeyResponse(False, "Keyring is empty (encryption not enabled)")
         return KeyResponse(False, "No keyring to modify (encryption not enabled)")
-    if operation == "list":
+    if operation is KeyOperation.LIST:
         keys = [b64encode(key).decode() for key in keyring.keys]
         return KeyResponse(True, "", keys, keys[0])
-    change = {"install": keyring.add, "use": keyring.use, "remove": keyring.remove}[operation]
     try:
-        change(key)
+        match operation:
+            case KeyOperation.INSTALL:
+                keyring.add(key)
+            case KeyOperation.USE:
+                keyring.use(key)
+            case KeyOperation.REMOVE:
+                keyring.remove(key)
     except KeyringError as error:
         return KeyResponse(False, str(error))
     return KeyResponse(True)
 
 
 class _Change(Struct, frozen=True):
-    operation: str
+    operation: KeyOperation
     key: bytes
     respond: Respond
     requested_at: float
@@ -67,7 +72,7 @@ class KeyChanges:
         self._waiting: deque[_Change] = deque()
         """The driver is saving the result of the first change."""
 
-    def request(self, now: float, operation: str, key: bytes, respond: Respond) -> None:
+    def request(self, now: float, operation: KeyOperation, key: bytes, respond: Respond) -> None:
         """Install, use or remove a key. Calls `respond` once the change has taken effect or failed."""
         if not self._limiter.allow(now):
             respond(now, KeyResponse(False, "too many key changes at once; try again in a moment"))
@@ -90,7 +95,8 @@ class KeyChanges:
         """Apply the waiting changes, up to the first one that must be saved."""
         while self._waiting:
             if self.keyring is not None and self._save is not None:
-                change, preview = self._waiting[0], self.keyring.copy()
+                change = self._waiting[0]
+                preview = self.keyring.copy()
                 apply_key_operation(preview, change.operation, change.key)
                 if preview.keys != self.keyring.keys:
                     self._save(preview.keys)

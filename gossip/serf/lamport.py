@@ -29,9 +29,10 @@ class LamportClock:
 
     def witness(self, ltime: int) -> bool:
         """Advance beyond a received time. Returns False, and does nothing, if the time is implausible."""
-        if is_plausible := self.is_plausible(ltime):
-            self.catch_up(ltime + 1)
-        return is_plausible
+        if not self.is_plausible(ltime):
+            return False
+        self.catch_up(ltime + 1)
+        return True
 
 
 K = TypeVar("K", bound=Hashable)
@@ -102,6 +103,15 @@ class RecentMessages(Generic[K]):
     def keys_at(self, ltime: int) -> Container[K]:
         slot = self._slots.get(ltime % self._size)
         return slot.keys if slot is not None and slot.ltime == ltime else ()
+
+    def check_invariants(self) -> None:
+        """Raise AssertionError if the total cost is wrong, or a slot or the buffer is over its limit."""
+        assert self._cost == sum(slot.cost for slot in self), "the total cost is wrong"
+        assert self._cost <= self._budget, "the buffer is over its budget"
+        for index, slot in self._slots.items():
+            assert slot.ltime % self._size == index, "a slot is in the wrong place"
+            assert len(slot.keys) <= self._slot_keys_max, "a slot has too many keys"
+            assert slot.cost <= self._slot_budget, "a slot is over its budget"
 
     def _drop(self, index: int) -> None:
         slot = self._slots.pop(index, None)

@@ -4,7 +4,7 @@ import enum
 from collections.abc import ItemsView, Iterable, Iterator, Mapping
 from functools import lru_cache
 from types import MappingProxyType
-from typing import Final
+from typing import Final, Self
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -174,7 +174,8 @@ class SerfTable(PagedTable[SerfMember]):
         """The entries of a peer's `status_ltimes` that may be newer, with at most `unknown_max` unknown names."""
         if isinstance(remote, LamportTimes):
             return ((member.name, member.ltime) for member in remote.rows.differing(self.rows))
-        found, indexed = [], self._name_index.rows
+        found = []
+        indexed = self._name_index.rows
         for name, ltime in remote.items():
             known = self.get(name) if name in indexed else None  # fast path for a flood of unknown names
             if known is None and unknown_max > 0:
@@ -200,6 +201,30 @@ class SerfTable(PagedTable[SerfMember]):
         self.version += 1
         return member
 
+    def check_invariants(self) -> None:
+        super().check_invariants()
+        names: dict[MemberStatus, set[str]] = {status: set() for status in MemberStatus}
+        for member in self:
+            names[member.status].add(member.name)
+        assert self.alive_count == len(names[MemberStatus.ALIVE]), "alive_count is wrong"
+        assert self.leaving.keys() == names[MemberStatus.LEAVING], "the list of leaving members is wrong"
+        assert self.left.keys() == names[MemberStatus.LEFT], "the list of left members is wrong"
+        assert self.failed.keys() == names[MemberStatus.FAILED], "the list of failed members is wrong"
+        live_size = sum(map(entry_size, names[MemberStatus.ALIVE] | names[MemberStatus.LEAVING]))
+        gone_size = sum(map(entry_size, names[MemberStatus.LEFT] | names[MemberStatus.FAILED]))
+        assert self.live_size == live_size, "live_size is wrong"
+        assert self.size == live_size + 2 * gone_size, "size is wrong"
+
+    def _copy_from(self, source: Self) -> None:
+        super()._copy_from(source)
+        self.leaving = source.leaving.copy()
+        self.left = source.left.copy()
+        self.failed = source.failed.copy()
+        self.alive_count = source.alive_count
+        self.size = source.size
+        self.live_size = source.live_size
+        self.version = source.version
+
     def _count(self, member: SerfMember, change: int) -> None:
         """Update the names and counts for a member that is added (1) or removed (-1)."""
         size = change * entry_size(member.name)
@@ -211,7 +236,12 @@ class SerfTable(PagedTable[SerfMember]):
         if member.status is MemberStatus.ALIVE:
             self.alive_count += change
             return
-        names = {MemberStatus.LEAVING: self.leaving, MemberStatus.LEFT: self.left}.get(member.status, self.failed)
+        if member.status is MemberStatus.LEAVING:
+            names = self.leaving
+        elif member.status is MemberStatus.LEFT:
+            names = self.left
+        else:
+            names = self.failed
         if change > 0:
             names[member.name] = None
         else:

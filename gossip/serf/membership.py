@@ -269,7 +269,9 @@ class Membership:
         and old ones are kept. If old intents were evicted instead, they would count as new when they arrived again,
         and members would gossip a flood of forged names indefinitely.
         """
-        name, ltime, leave = intent.node, intent.ltime, isinstance(intent, LeaveIntent)
+        name = intent.node
+        ltime = intent.ltime
+        leave = isinstance(intent, LeaveIntent)
         pruned = self.pruned.get(name)
         if pruned is not None:
             if ltime <= pruned.ltime:
@@ -303,7 +305,9 @@ class Membership:
         """
         if remote.ltime > 0:
             self._witness(remote.ltime - 1)
-        ltimes, left, get = remote.status_ltimes, remote.left_members, self._table.get
+        ltimes = remote.status_ltimes
+        left = remote.left_members
+        get = self._table.get
         relevant = {*self._table.failed, self._name}
         # only RECENT_MAX intents about unknown names can be stored
         unknown = islice((name for name in left if get(name) is None), RECENT_MAX)
@@ -369,7 +373,8 @@ class Membership:
         """
         share = REMINDERS / max(1, self._table.alive_count)
         for name in list(self._table.leaving):
-            member, record = self._table[name], self._context.live_record(name)
+            member = self._table[name]
+            record = self._context.live_record(name)
             if record is None or name == self._name or member.ltime >= LTIME_MAX:
                 continue
             if self._context.rng.random() < share:
@@ -380,7 +385,8 @@ class Membership:
 
         The probability of choosing one is the ratio of failed to live members.
         """
-        table, rng = self._table, self._context.rng
+        table = self._table
+        rng = self._context.rng
         failed = list(table.failed)
         if not failed or rng.random() > len(failed) / max(1, len(table) - len(failed) - len(table.left)):
             return None
@@ -440,7 +446,8 @@ class Membership:
         name = member.name
         self._cancel_prune(name)
         record = self._context.swim.members.get(name) or member.record
-        until, relist_at = now + self._config.prune_memory, now + self._config.relist_timeout
+        until = now + self._config.prune_memory
+        relist_at = now + self._config.relist_timeout
         self.pruned.add(name, Pruned(record.incarnation, member.ltime, until, relist_at))
         self._remove(name)
 

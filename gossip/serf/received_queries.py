@@ -13,6 +13,7 @@ from moot.gossip.messages.serf import (
     RESPONSE_ACK,
     ConflictMember,
     ConflictResponse,
+    KeyOperation,
     KeyRequest,
     KeyResponse,
     NodeFilter,
@@ -56,10 +57,10 @@ RELAY_PROTOCOL_MIN = 5
 INTERNAL_PREFIX = "_serf_"
 """Name prefix of internal queries, which the program does not see."""
 KEY_QUERIES = {
-    "install": "_serf_install-key",
-    "use": "_serf_use-key",
-    "remove": "_serf_remove-key",
-    "list": "_serf_list-keys",
+    KeyOperation.INSTALL: "_serf_install-key",
+    KeyOperation.USE: "_serf_use-key",
+    KeyOperation.REMOVE: "_serf_remove-key",
+    KeyOperation.LIST: "_serf_list-keys",
 }
 KEY_OPERATIONS = {query: operation for operation, query in KEY_QUERIES.items()}
 TRUNCATED_MAX = 40
@@ -267,8 +268,8 @@ class ReceivedQueries:
             entry = ConflictMember(name, address, member.tags, status, bytes(member.versions))
         self._answer(now, query, ConflictResponse(entry))
 
-    def _answer_key_operation(self, now: float, query: Query, operation: str) -> None:
-        if operation == "list":  # the payload is ignored, as in Serf
+    def _answer_key_operation(self, now: float, query: Query, operation: KeyOperation) -> None:
+        if operation is KeyOperation.LIST:  # the payload is ignored, as in Serf
             self._answer_key_list(now, query, apply_key_operation(self._key_changes.keyring, operation, b""))
             return
         request = decode_payload(query.payload)

@@ -56,7 +56,8 @@ class Rejoin:
 
     def retry(self, now: float) -> None:
         """Try a random member that has not appeared yet, or several if the agent is alone. Called periodically."""
-        context, missing = self._context, self._missing
+        context = self._context
+        missing = self._missing
         for name in [name for name in missing if name in context.table]:
             del missing[name]
         if now > self._until:
@@ -88,7 +89,8 @@ class Rejoin:
 
     def _try_next(self, now: float) -> None:
         count = self._context.swim.config.join_parallel_max
-        batch, self._untried = self._untried[:count], self._untried[count:]
+        batch = self._untried[:count]
+        self._untried = self._untried[count:]
         if batch:
             ticket = self._context.swim.join(now, batch)
             self._tickets.add(ticket)

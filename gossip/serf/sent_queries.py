@@ -1,7 +1,7 @@
 """Outgoing queries: the program's own queries, and key operations."""
 
 import math
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 
 from moot.gossip.errors import CommandError, MessageTooLarge
@@ -12,6 +12,7 @@ from moot.gossip.messages.serf import (
     QUERY_ACK,
     RESPONSE_ACK,
     Filter,
+    KeyOperation,
     KeyRequest,
     KeyResponse,
     NodeFilter,
@@ -55,13 +56,15 @@ class OpenQuery:
     """The replies still outstanding, or None if unknown. The query ends early once all of them have arrived."""
     received: set[tuple[str, bool]] = field(default_factory=set)
     unknown_count: int = 0
-    key_operation: str = ""
-    """Empty for the program's queries. The remaining fields apply only to key operations."""
+    key_operation: KeyOperation | None = None
+    """None for the program's queries. The remaining fields apply only to key operations."""
     asked: Collection[str] = ()
     answers: dict[str, KeyResponse] = field(default_factory=dict)
 
 
-def key_report(operation: str, asked: int, answers: Mapping[str, KeyResponse], silent: Collection[str]) -> KeyReport:
+def key_report(
+    operation: KeyOperation, asked: int, answers: Mapping[str, KeyResponse], silent: Collection[str]
+) -> KeyReport:
     """Summarise a key operation. `asked` is the number of members queried. Errors use Serf's wording.
 
     Deviation: Serf only counts responses. A response from a member that has just joined can make up for a missing
@@ -74,6 +77,13 @@ def key_report(operation: str, asked: int, answers: Mapping[str, KeyResponse], s
     elif silent:
         error = f"{asked - len(silent)}/{asked} nodes reported success"
     return KeyReport(operation, asked, answers, tuple(silent), error)
+
+
+def _expected_replies(params: QueryParams, receivers: Collection[str]) -> set[tuple[str, bool]]:
+    """The acks and responses that a query asks for, as `(sender, is_ack)`."""
+    acks = {(name, True) for name in receivers} if params.ack else set()
+    responses = {(name, False) for name in receivers} if params.name != PING else set()
+    return acks | responses
 
 
 class SentQueries:
@@ -100,14 +110,15 @@ class SentQueries:
         self._by_ticket[opened.ticket] = (query.ltime, query.id)
         return opened.ticket, query
 
-    def key_operation(self, now: float, operation: str, key: bytes = b"") -> Ticket:
-        """Run the key operation "install", "use", "remove" or "list" on all members. Emits KeysDone when finished.
+    def key_operation(self, now: float, operation: KeyOperation, key: bytes = b"") -> Ticket:
+        """Run a key operation on all members. Emits KeysDone when finished.
 
         Raises CommandError when too many queries are open.
         """
         asked = [member.name for member in self._live_members()]
         _, opened = self._send(now, QueryParams(KEY_QUERIES[operation], encode_serf(KeyRequest(key))), asked)
-        opened.key_operation, opened.asked = operation, asked
+        opened.key_operation = operation
+        opened.asked = asked
         return opened.ticket
 
     def abandon(self, ticket: Ticket) -> None:
@@ -133,8 +144,10 @@ class SentQueries:
                 return
             query.unknown_count += 1
         query.received.add(reply)
-        ticket, sender, notify = query.ticket, response.sender, self._context.effects.notify
-        if not query.key_operation:
+        ticket = query.ticket
+        sender = response.sender
+        notify = self._context.effects.notify
+        if query.key_operation is None:
             notify(QueryAcked(ticket, sender) if is_ack else QueryAnswered(ticket, sender, response.payload))
         elif not is_ack:
             answer = decode_payload(response.payload)
@@ -148,7 +161,11 @@ class SentQueries:
         for key in list(self._open):
             self._stop_expecting(key, (name, True), (name, False))
 
-    def _send(self, now: float, params: QueryParams, receivers: Iterable[str] | None) -> tuple[Query, OpenQuery]:
+    def check_invariants(self) -> None:
+        own = {query.ticket: key for key, query in self._open.items() if query.key_operation is None}
+        assert self._by_ticket == own, "the tickets do not match the open queries"
+
+    def _send(self, now: float, params: QueryParams, receivers: Collection[str] | None) -> tuple[Query, OpenQuery]:
         """Send a query to the pool, including the local member.
 
         The query ends at its deadline, or earlier if the receivers are known and have all replied or are gone.
@@ -183,8 +200,7 @@ class SentQueries:
         key = (query.ltime, query.id)
         expected = None
         if receivers is not None:
-            kinds = [True] * params.ack + [False] * (params.name != PING)
-            expected = {(name, is_ack) for name in receivers for is_ack in kinds}
+            expected = _expected_replies(params, receivers)
         timer = context.timers.set(0.0 if expected == set() else timeout, lambda at: self._end(key))
         opened = self._open[key] = OpenQuery(context.swim.new_ticket(), timer, expected)
         self._received.on_query(now, User(query), query)
@@ -205,7 +221,7 @@ class SentQueries:
     def _end(self, key: tuple[int, int]) -> None:
         query = self._open.pop(key)
         self._context.timers.cancel(query.timer)
-        if query.key_operation:
+        if query.key_operation is not None:
             silent = [name for name in query.asked if name not in query.answers]
             report = key_report(query.key_operation, len(query.asked), query.answers, silent)
             self._context.effects.notify(KeysDone(query.ticket, report))

@@ -29,7 +29,14 @@ from dataclasses import dataclass, field
 
 from moot.gossip.pack import text_size
 from moot.gossip.record import Address
-from moot.gossip.serf.events import MemberChange, MemberEvent, QueryReceived, RejoinAbandoned, UserEventReceived
+from moot.gossip.serf.events import (
+    Event,
+    MemberChange,
+    MemberEvent,
+    QueryReceived,
+    RejoinAbandoned,
+    UserEventReceived,
+)
 from moot.gossip.serf.lamport import LTIME_MAX
 
 COMPACT_SIZE_MIN = 128 * 1024
@@ -105,6 +112,9 @@ class _AddressBook:
         while self.size > LISTED_BYTES_MAX:
             self.pop(next(iter(self._by_name)))
 
+    def check_invariants(self) -> None:
+        assert self.size == sum(LINE_OVERHEAD + text_size(name) for name in self._by_name), "the size is wrong"
+
     def pop(self, name: str) -> bool:
         """Remove a name. Returns whether it was listed."""
         if self._by_name.pop(name, None) is None:
@@ -122,7 +132,9 @@ def replay(chunks: Iterable[bytes], *, rejoin_after_leave: bool) -> Restored:
     Invalid lines are skipped and reported in `warnings`. A `leave` line removes all members and resets the clocks,
     unless `rejoin_after_leave` is set.
     """
-    restored, members, clocks = Restored(), _AddressBook(), dict.fromkeys(CLOCKS, 0)
+    restored = Restored()
+    members = _AddressBook()
+    clocks = dict.fromkeys(CLOCKS, 0)
     invalid_count = 0
     for number, line in enumerate(_lines(chunks, restored), start=1):
         try:
@@ -131,7 +143,8 @@ def replay(chunks: Iterable[bytes], *, rejoin_after_leave: bool) -> Restored:
             elif rejoin_after_leave:
                 restored.ignored_leave = True
             else:
-                members, clocks = _AddressBook(), dict.fromkeys(CLOCKS, 0)
+                members = _AddressBook()
+                clocks = dict.fromkeys(CLOCKS, 0)
         except ValueError as error:
             invalid_count += 1
             if invalid_count <= WARNINGS_MAX:
@@ -141,7 +154,8 @@ def replay(chunks: Iterable[bytes], *, rejoin_after_leave: bool) -> Restored:
         restored.warnings.append("incomplete last line skipped, probably from a crash")
     if invalid_count > WARNINGS_MAX:
         restored.warnings.append(f"{invalid_count - WARNINGS_MAX} more lines skipped")
-    restored.alive, restored.failed = members.of(ALIVE), members.of(FAILED)
+    restored.alive = members.of(ALIVE)
+    restored.failed = members.of(FAILED)
     restored.clock, restored.event_clock, restored.query_clock = clocks.values()
     return restored
 
@@ -216,7 +230,10 @@ class SnapshotRecorder:
         """The file size in bytes that triggers compaction; at least twice the size of a compacted file."""
         return max(COMPACT_SIZE_MIN, COMPACT_BYTES_PER_MEMBER * len(self._members), 2 * self._members.size)
 
-    def record(self, event: object, member_time: int) -> bytes:
+    def check_invariants(self) -> None:
+        self._members.check_invariants()
+
+    def record(self, event: Event, member_time: int) -> bytes:
         """Record a Serf event. `member_time` is the current time of the member clock."""
         if self.left:
             return b""
@@ -259,7 +276,9 @@ class SnapshotRecorder:
         return b"".join(lines)
 
     def _record_member(self, event: MemberEvent) -> bytes:
-        name, address, change = event.member.name, event.member.address, event.change
+        name = event.member.name
+        address = event.member.address
+        change = event.change
         if "\n" in name or "\0" in name or change is MemberChange.UPDATE:
             return b""
         if change is MemberChange.REAP:

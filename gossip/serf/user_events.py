@@ -55,7 +55,7 @@ class UserEvents:
     def send(self, now: float, name: str, payload: bytes = b"", coalesce: bool = False) -> None:
         """Send an event to all members, including this one.
 
-        Raises CommandError if the event is too large or its name is invalid.
+        Raises MessageTooLarge, or another CommandError if the name is invalid.
         """
         check_text(name)
         event = UserEvent(self.recent.clock.time, name, payload, coalesce)
@@ -77,12 +77,14 @@ class UserEvents:
     def begin_join(self, replay: bool) -> None:
         """Record that a join has started. If `replay` is set, past events are delivered from now on."""
         self._joining = True
-        self.ignore_old &= not replay
+        if replay:
+            self.ignore_old = False
 
     def end_join(self, now: float) -> None:
         """Deliver the waiting events, now that all joins have ended."""
         self._joining = False
-        self.ignore_old &= not self._merged
+        if self._merged:
+            self.ignore_old = False
         self._process_waiting(now)
 
     def slots(self) -> Sequence[EventSlot]:

@@ -5,7 +5,7 @@ import gc
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from random import Random
-from typing import Final, TypeVar
+from typing import Final, TypeAlias, TypeVar
 
 from msgspec import Struct
 
@@ -17,7 +17,7 @@ from moot.gossip.join_policy import JoinPolicy
 from moot.gossip.messages.member import Member, Status
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.core import Serf
-from moot.gossip.serf.events import CommandDone, NameInUse
+from moot.gossip.serf.events import CommandDone, Event, NameInUse
 from moot.gossip.serf.pools import MINIMAL_SERVER_TAGS, PoolKind
 from moot.gossip.sim.host import Disk, Done, Host
 from moot.gossip.sim.joining import Joiner
@@ -47,6 +47,9 @@ class Exited(Struct, frozen=True):
     """The event of a member whose process has ended by itself, as an agent would."""
 
     cause: ExitCause
+
+
+SimEvent: TypeAlias = Event | Exited
 
 
 class SimCluster:
@@ -80,9 +83,9 @@ class SimCluster:
         """The running members."""
         self.keyrings: dict[str, Keyring] = {}
         self.disks: dict[str, Disk] = {}
-        self.history: list[tuple[float, str, object]] = []
+        self.history: list[tuple[float, str, SimEvent]] = []
         """The events of all members as (time, name, event) tuples."""
-        self.listeners: list[Callable[[float, str, object], None]] = []
+        self.listeners: list[Callable[[float, str, SimEvent], None]] = []
         """Callbacks that receive each event. They must not call back into the cluster."""
         self._settings: dict[str, CoreSettings] = {}
         self._joiners: dict[str, Joiner] = {}
@@ -353,7 +356,7 @@ class SimCluster:
         """All events of one type as (time, name, event) tuples."""
         return [(when, name, event) for when, name, event in self.history if isinstance(event, kind)]
 
-    def _observe(self, name: str, event: object) -> None:
+    def _observe(self, name: str, event: SimEvent) -> None:
         self.history.append((self.now, name, event))
         for listener in self.listeners:
             listener(self.now, name, event)

@@ -56,7 +56,8 @@ class EventQueue:
 
     def run_until(self, end: float) -> None:
         """Run all calls due by `end`, including newly scheduled ones, and advance `now` to `end`."""
-        slots, ticks = self._slots, self._ticks
+        slots = self._slots
+        ticks = self._ticks
         last = int(end * TICKS_PER_SECOND)
         while ticks and ticks[0] <= last:
             tick = self._tick = ticks[0]

@@ -19,7 +19,8 @@ GHOSTS: Final = 5
 
 def forged_message(rng: Random, names: Sequence[str], source: Address) -> PacketMessage:
     """Forge a random message about one of the named members, or about a fake member at the address `source`."""
-    name, sender = rng.choice(names), rng.choice(names)
+    name = rng.choice(names)
+    sender = rng.choice(names)
     incarnation = rng.randrange(INCARNATIONS)
     ghost = Member(f"ghost-{rng.randrange(GHOSTS)}", source, 1 + incarnation, Status.ALIVE)
     intents = (JoinIntent(rng.randrange(1 << 20), name), LeaveIntent(rng.randrange(1 << 20), name))

@@ -10,7 +10,7 @@ from moot.gossip.faults.model import TRUE_CLOCK, SkewedClock
 from moot.gossip.messages.swim import ErrorReply, PacketMessage, StreamMessage, StreamResult
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.core import Serf
-from moot.gossip.serf.events import CommandDone, KeysDone, QueryDone
+from moot.gossip.serf.events import CommandDone, Event, KeysDone, QueryDone
 from moot.gossip.serf.snapshot import Restored, SnapshotRecorder, replay
 from moot.gossip.sim.network import Network, RequestStream
 from moot.gossip.swim.core import Swim
@@ -69,7 +69,7 @@ class Host:
         name: str,
         address: Address,
         network: Network,
-        observe: Callable[[str, object], None],
+        observe: Callable[[str, Event], None],
         *,
         settings: CoreSettings,
         keyring: Keyring | None,
@@ -165,7 +165,7 @@ class Host:
     def set_timer(self, after: float, kind: Timer, token: int, /) -> None:
         self._set_timer(kind, token, self.now + after)
 
-    def notify(self, event: object, /) -> None:
+    def notify(self, event: Event, /) -> None:
         if isinstance(event, Done):
             self.ends[event.ticket] = event
             if call := self._on_done.pop(event.ticket, None):
@@ -195,7 +195,9 @@ class Host:
     def catch_up(self) -> None:
         """Run the calls that were deferred while the member was paused: first messages, then timers."""
         deferred, self._deferred = self._deferred, []
-        for call, args in sorted(deferred, key=lambda entry: entry[0] == self.core.on_timer):
+        messages = [(call, args) for call, args in deferred if call != self.core.on_timer]
+        timers = [(call, args) for call, args in deferred if call == self.core.on_timer]
+        for call, args in messages + timers:
             self.process(call, *args)
 
     def on_request(self, now: float, stream: RequestStream, message: StreamMessage) -> None:

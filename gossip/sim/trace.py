@@ -56,5 +56,10 @@ def describe(message: Message) -> str:
             continue
         if isinstance(value, bytes):
             value = f"of {len(value)} bytes"
-        parts.append(key if value is True else str(value) if key in ("node", "name", "seq") else f"{key} {value}")
+        if value is True:
+            parts.append(key)
+        elif key in ("node", "name", "seq"):
+            parts.append(str(value))
+        else:
+            parts.append(f"{key} {value}")
     return " ".join(parts)

@@ -86,8 +86,6 @@ class AddressChanges:
         """Pending changes by name; nearly always empty."""
         self._checks: dict[int, Check] = {}
         """Running checks, each under both of its sequence numbers."""
-        member_states.on_other_address = self.on_claim
-        member_states.on_gone = self.on_gone
 
     def successor(self, name: str) -> Member | None:
         """The record that is about to replace the member with this name, if any."""
@@ -106,7 +104,9 @@ class AddressChanges:
                 change = self._changes[claim.name] = AddressChange(claim)
                 self._begin(change, now)
         elif claim.address != change.claim.address:
-            change.claim, change.attempts_left, change.is_due = claim, ATTEMPTS, False
+            change.claim = claim
+            change.attempts_left = ATTEMPTS
+            change.is_due = False
             if change.check is None:
                 self._begin(change, now)
         elif claim.incarnation > change.claim.incarnation:
@@ -147,7 +147,8 @@ class AddressChanges:
         if len(self._checks) >= 2 * CHECKS_MAX:
             self._after(timeout, change, partial(self._begin, change))
             return
-        old_seq, new_seq = state.rng.getrandbits(32), state.rng.getrandbits(32)
+        old_seq = state.rng.getrandbits(32)
+        new_seq = state.rng.getrandbits(32)
         check = change.check = Check(known, change.claim.address, old_seq, new_seq, timeout, now + timeout)
         self._checks[old_seq] = self._checks[new_seq] = check
         self._ping(check, check.new_address, new_seq)
@@ -168,7 +169,8 @@ class AddressChanges:
                 self.on_ack(Ack(seq))
             done(now)
 
-        state, known = self._state, check.known
+        state = self._state
+        known = check.known
         if known.is_live:
             state.send(address, short_ping(seq, known.name))
         else:

@@ -50,7 +50,14 @@ class Swim(SwimState):
         super().__post_init__()
         self.gossip = Gossip(self)
         self._check_size(self.member)
-        self.member_states = MemberStates(self, self.gossip)
+        self.member_states = MemberStates(
+            self,
+            self.gossip,
+            # The receivers are created below, because they need `member_states` themselves.
+            on_new_member=lambda now: self.push_pulls.extra.on_new_member(now),
+            on_gone=lambda now, name: self.address_changes.on_gone(now, name),
+            on_other_address=lambda now, claim: self.address_changes.on_claim(now, claim),
+        )
         self.prober = Prober(self, self.gossip, self.member_states)
         self.push_pulls = PushPullSync(self, self.member_states, self.gossip.validation)
         self._unreachable_ports = UnreachablePorts(self, self.member_states, self.prober)
@@ -201,6 +208,12 @@ class Swim(SwimState):
         self._stream_ping_seq = self.rng.getrandbits(32)
         ping = Ping(self._stream_ping_seq, member.name)
         self.open_stream(member.address, ping, self.config.stream_timeout, on_end, member.name)
+
+    def check_invariants(self) -> None:
+        """Raise AssertionError if a running total or an index disagrees with its table. Call this between inputs."""
+        self.members.check_invariants()
+        self.member_states.check_invariants()
+        self.gossip.queue.check_invariants()
 
     # internals
 

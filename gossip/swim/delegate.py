@@ -7,7 +7,7 @@ from moot.gossip.messages.member import Member
 from moot.gossip.messages.swim import PushPull, User
 from moot.gossip.record import Ticket
 from moot.gossip.swim.effects import Effects
-from moot.gossip.swim.events import ProtocolEvent
+from moot.gossip.swim.events import SwimEvent
 
 
 class Delegate:
@@ -19,7 +19,7 @@ class Delegate:
     def __init__(self, effects: Effects) -> None:
         self._effects = effects
 
-    def on_event(self, now: float, event: ProtocolEvent, /) -> None:
+    def on_event(self, now: float, event: SwimEvent, /) -> None:
         """Called for each protocol event; see the `events` module."""
         self._effects.notify(event)
 

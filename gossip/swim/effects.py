@@ -23,6 +23,7 @@ from typing import Protocol, TypeAlias
 
 from moot.gossip.messages.swim import PacketMessage, StreamMessage
 from moot.gossip.record import Address, Ticket
+from moot.gossip.swim.events import SwimEvent
 
 Action: TypeAlias = Callable[[float], object]
 """A callback that takes the current time."""
@@ -71,7 +72,7 @@ class Effects(Protocol):
     def set_timer(self, after: float, kind: Timer, token: int, /) -> None:
         """Call `on_timer(now, kind, token)` once, in `after` seconds or later."""
 
-    def notify(self, event: object, /) -> None:
+    def notify(self, event: SwimEvent, /) -> None:
         """Pass an event to the program that uses the core."""
 
 

@@ -128,6 +128,12 @@ class BroadcastQueue(Generic[M]):
             self._finish(now, broadcast)
         return len(dropped)
 
+    def check_invariants(self) -> None:
+        """Raise AssertionError if the queue is out of order, or disagrees with its index of names."""
+        assert self._queue == sorted(self._queue), "the queue is out of order"
+        named = [broadcast for broadcast in self._queue if broadcast.name is not None]
+        assert named == sorted(self._named.values()), "the index of names does not match the queue"
+
     def _insert(self, broadcast: Broadcast[M]) -> None:
         insort(self._queue, broadcast)
         if broadcast.name is not None:
@@ -209,7 +215,8 @@ class Gossip:
 
     def on_tick(self, now: float) -> None:
         """Run a gossip round (memberlist state.go gossip). Schedules another if anything was sent."""
-        state, config = self._state, self._state.config
+        state = self._state
+        config = self._state.config
         self._scheduled = False
         state.counters.gossip_rounds += 1
         sent = 0
@@ -225,7 +232,8 @@ class Gossip:
             state.send(peer.address, *messages, crc=peer.protocol_max >= CRC_PROTOCOL_MIN)
         if sent:
             self._limiter.use(now)
-            interval, round_bytes = config.gossip_interval, max(1, config.gossip_nodes) * self._room
+            interval = config.gossip_interval
+            round_bytes = max(1, config.gossip_nodes) * self._room
             if 2 * sent > round_bytes:
                 self._late_copies.postpone(now)
             self._next_round = now + max(interval / ROUNDS_PER_INTERVAL_MAX, interval * sent / round_bytes)
@@ -258,8 +266,11 @@ class Gossip:
 
         Members that were declared dead still receive gossip for a while, so that they can refute the claim.
         """
-        state, config = self._state, self._state.config
-        members, fanout, successor = state.members, config.gossip_nodes, None
+        state = self._state
+        config = self._state.config
+        members = state.members
+        fanout = config.gossip_nodes
+        successor = None
         died_after = now - config.gossip_to_the_dead_time
         if fanout >= 2:
             self._round += 1

@@ -61,8 +61,10 @@ class LateCopies:
 
     def _send(self, now: float) -> None:
         """Send the copies that are due within the next interval, as far as they fit into one packet."""
-        state, interval = self._state, self._state.config.gossip_interval
-        messages, room = [], self._room
+        state = self._state
+        interval = self._state.config.gossip_interval
+        messages = []
+        room = self._room
         while self._copies:
             copy = next(iter(self._copies.values()))
             if copy.due > now + interval or copy.size > room or now < self._postponed_until:

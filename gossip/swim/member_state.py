@@ -160,20 +160,31 @@ def decide_dead(known: Member | None, received: Dead, me: str, leaving: bool) ->
 
 
 class MemberStates:
-    """Applies messages to the table, manages suspicions, and refutes messages about ourselves."""
+    """Applies messages to the table, manages suspicions, and refutes messages about ourselves.
 
-    def __init__(self, state: SwimState, gossip: Gossip) -> None:
+    Each callback first receives the current time. `on_new_member` is called when a member appears or returns, and
+    `on_gone` with the name of one that has died or left. `on_other_address` receives a record that is not applied,
+    because its name belongs to a member at another address.
+    """
+
+    def __init__(
+        self,
+        state: SwimState,
+        gossip: Gossip,
+        *,
+        on_new_member: Action,
+        on_gone: Callable[[float, str], None],
+        on_other_address: Callable[[float, Member], None],
+    ) -> None:
         self._state = state
         self._gossip = gossip
         self.suspicions: dict[str, Suspicion] = {}
         """Current suspicions, by the name of the suspect."""
         self._next_check: dict[str, float] = {}
         """When each suspect's timer fires. If the suspicion has not expired by then, a new timer is set."""
-        self.on_new_member: Action = lambda now: None
-        self.on_other_address: Callable[[float, Member], None] = lambda now, received: None
-        """Called with a record that is not applied, because its name belongs to a member at another address."""
-        self.on_gone: Callable[[float, str], None] = lambda now, name: None
-        """Called with the name of a member that has died or left."""
+        self._on_new_member = on_new_member
+        self._on_gone = on_gone
+        self._on_other_address = on_other_address
 
     def apply_alive(self, now: float, message: Alive, vacated: bool = False) -> None:
         """Apply an alive message. Set `vacated` if the member is known to have given up its old address."""
@@ -189,7 +200,7 @@ class MemberStates:
         if decision is Decision.REFUTE:
             self.refute(now, received.incarnation, received.name)
         elif decision is Decision.CONFLICT:
-            self.on_other_address(now, received)
+            self._on_other_address(now, received)
         elif decision is Decision.APPLY and self._is_admitted(received):
             if known is not None and not is_versioned(received):
                 # an incomplete list of protocol versions does not replace a complete one
@@ -245,7 +256,7 @@ class MemberStates:
             self.suspicions.pop(message.node, None)
             self._gossip.broadcast(now, message, message.node, done)
             state.delegate.on_event(now, MemberGone(member, message.source))
-            self.on_gone(now, member.name)
+            self._on_gone(now, member.name)
 
     def refute(self, now: float, incarnation: int, source: str) -> None:
         """Refute a claim about us by announcing a higher incarnation. Worsens the health score.
@@ -301,6 +312,11 @@ class MemberStates:
             suspicion.started += seconds
             suspicion.due = max(suspicion.due + seconds, now + self._state.config.probe_interval)
 
+    def check_invariants(self) -> None:
+        suspects = {member.name for member in self._state.members if member.status is Status.SUSPECT}
+        assert self.suspicions.keys() == suspects, "the suspicions do not match the suspects"
+        assert self._next_check.keys() >= suspects, "a suspicion has no timer"
+
     def _warn(self, suspect: Member) -> None:
         """Give a member a last chance to refute a suspicion that no other member has confirmed.
 
@@ -347,7 +363,7 @@ class MemberStates:
             self._gossip.broadcast(now, message, member.name)
         if known is None or not known.is_live:
             state.delegate.on_event(now, MemberJoined(member))
-            self.on_new_member(now)
+            self._on_new_member(now)
             return
         if known.status is Status.SUSPECT:
             state.delegate.on_event(now, SuspicionLifted(member))

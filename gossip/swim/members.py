@@ -201,7 +201,8 @@ class PagedTable(Generic[N]):
 
     def get(self, name: str) -> N | None:
         """The member with that name, in any status, or None."""
-        row, rows = self._name_index.rows.get(name), self.rows
+        row = self._name_index.rows.get(name)
+        rows = self.rows
         return None if row is None or row >= rows.length else rows.pages[row >> SHIFT][row & MASK]
 
     def copy_to(self, others: Sequence[Self]) -> None:
@@ -209,10 +210,20 @@ class PagedTable(Generic[N]):
         for other in others:
             for member in other:
                 self._name_index.release(member.name)
-            for attribute, value in vars(self).items():  # this also copies the subclass's totals
-                setattr(other, attribute, value.copy() if isinstance(value, dict | Pages) else value)
+            other._copy_from(self)
         for member in self:
             self._name_index.acquire(member.name, len(others))
+
+    def check_invariants(self) -> None:
+        """Raise AssertionError if a running total or an index disagrees with the members."""
+        members = list(self)
+        assert self._length == len(members), "the length is wrong"
+        assert all(self.get(member.name) is member for member in members), "a member is not in the row of its name"
+
+    def _copy_from(self, source: Self) -> None:
+        """Replace the rows with those of `source`. A subclass also copies its totals."""
+        self.rows = source.rows.copy()
+        self._length = source._length
 
     def _store(self, member: N) -> N | None:
         """Store a member, and return the one that it replaces."""
@@ -301,7 +312,8 @@ class MemberTable(PagedTable[Member]):
         """
         if isinstance(members, TableSnapshot):
             return [member for member in members.rows.differing(self.rows) if is_versioned(member)]
-        get, suspect = self.get, Status.SUSPECT
+        get = self.get
+        suspect = Status.SUSPECT
         changed = (member for member in members if member != get(member.name) or member.status is suspect)
         return list(filter(is_versioned, changed))
 
@@ -339,9 +351,27 @@ class MemberTable(PagedTable[Member]):
                     break
         return chosen
 
+    def check_invariants(self) -> None:
+        super().check_invariants()
+        members = list(self)
+        gone = {member.name for member in members if not member.is_live}
+        assert self.gone_at.keys() == gone, "gone_at does not match the members that have died or left"
+        assert self.live_count == len(members) - len(gone), "live_count is wrong"
+        assert self.wire_bytes == sum(map(entry_bytes, members)), "wire_bytes is wrong"
+        versions = Counter((member.versions, member.status is Status.ALIVE) for member in members)
+        assert dict(self._version_counts) == dict(versions), "the counts of versions are wrong"
+
+    def _copy_from(self, source: Self) -> None:
+        super()._copy_from(source)
+        self._version_counts = source._version_counts.copy()
+        self.live_count = source.live_count
+        self.wire_bytes = source.wire_bytes
+        self.gone_at = source.gone_at.copy()
+
     def _count(self, member: Member, change: int) -> None:
         """Update the totals for a member that is added (+1) or removed (-1)."""
-        self.live_count += change * member.is_live
+        if member.is_live:
+            self.live_count += change
         self.wire_bytes += change * entry_bytes(member)
         key = (member.versions, member.status is Status.ALIVE)
         self._version_counts[key] += change

@@ -141,7 +141,8 @@ class UnreachablePorts:
 
     def _attempt(self, check: PortCheck, *transports: Transport) -> None:
         """Ping the address. A suspect also gets the suspicion, so that it refutes as soon as it is reachable."""
-        state, member = self._state, check.member
+        state = self._state
+        member = check.member
         check.refused.clear()
         self._set_timer(check, max(PAUSE, state.config.probe_timeout))
         if "packet" in transports:
@@ -164,7 +165,8 @@ class UnreachablePorts:
     def _on_timer(self, check: PortCheck, now: float) -> None:
         """Make the next attempt, or end a check that has proven nothing."""
         if check.stage is Stage.WAITING and not check.attempts_left:
-            check.stage, check.attempts_left = Stage.FINAL, FINAL_ATTEMPTS
+            check.stage = Stage.FINAL
+            check.attempts_left = FINAL_ATTEMPTS
         if not check.attempts_left or self._has_changed(check):
             self._end(now, check, self._state.config.probe_interval)
             return
@@ -184,7 +186,8 @@ class UnreachablePorts:
         return known is None or not known.is_live or known.incarnation > check.member.incarnation
 
     def _report_crash(self, now: float, address: Address) -> None:
-        state, me = self._state, self._state.name
+        state = self._state
+        me = self._state.name
         for member in list(self._members_at(address)):
             state.counters.crashes_proven += 1
             self._prober.abandon(now, member.name)

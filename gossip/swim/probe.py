@@ -178,7 +178,8 @@ class Prober:
 
     def on_ack(self, now: float, source: Address, ack: Ack) -> None:
         """Match an ack to our probe, a relayed ping or an address validation. Ignore late or forged acks."""
-        state, probe = self._state, self._probe
+        state = self._state
+        probe = self._probe
         if probe is None or ack.seq != probe.seq:
             if ack.seq in self._relays:
                 requester, request, timer = self._relays.pop(ack.seq)
@@ -239,7 +240,8 @@ class Prober:
 
     def on_deadline(self, now: float) -> None:
         """End the probe, and suspect the target unless it answered over TCP."""
-        state, probe = self._state, self._probe
+        state = self._state
+        probe = self._probe
         assert probe is not None
         self._end()
         if (known := state.members.get(probe.target.name)) and known.address != probe.target.address:
@@ -267,7 +269,8 @@ class Prober:
         self._state.timers.set(after, self.on_tick, Timer.PROBE)
 
     def _begin(self, now: float, target: Member, *, is_repeat: bool = False) -> None:
-        state, config = self._state, self._state.config
+        state = self._state
+        config = self._state.config
         seq = state.next_seq()
         duration = config.probe_interval * (state.health_score + 1)
         state.counters.probes += 1
@@ -292,7 +295,8 @@ class Prober:
 
     def _next_target(self, now: float) -> Member | None:
         """The next alive or suspect member to probe, urgent ones first. Returns None if there is no such member."""
-        state, table = self._state, self._state.members
+        state = self._state
+        table = self._state.members
         while self._urgent:
             name = next(iter(self._urgent))
             del self._urgent[name]
@@ -311,7 +315,8 @@ class Prober:
 
     def _reap(self, now: float) -> None:
         """At the end of a pass, remove members that died or left more than `gossip_to_the_dead_time` ago."""
-        state, members = self._state, self._state.members
+        state = self._state
+        members = self._state.members
         since = now - state.config.gossip_to_the_dead_time
         for name in [name for name, at in members.gone_at.items() if at < since and name != state.name]:
             member = members.drop(name)

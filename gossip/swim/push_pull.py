@@ -113,8 +113,7 @@ class PushPullSync:
         self._validation = validation
         self._unmerged: Sequence[Member] = ()
         """Members of a large push/pull that are still to be merged."""
-        self._extra = ExtraPushPulls(state, partial(self._begin, extra=True))
-        member_states.on_new_member = self._extra.on_new_member
+        self.extra = ExtraPushPulls(state, partial(self._begin, extra=True))
 
     def start(self) -> None:
         """Start the timer. The first push/pull runs after one to two intervals."""
@@ -213,7 +212,7 @@ class PushPullSync:
         if failure is not None:
             self._state.delegate.on_event(now, PushPullFailed(peer.address, failure.detail))
         if extra:
-            self._extra.on_end(now, reply)
+            self.extra.on_end(now, reply)
         if isinstance(reply, PushPull) and refusal is None:
             self._state.delegate.on_push_pull_reply(now, peer, reply)
 

@@ -51,7 +51,8 @@ class Contacts:
         """Record an attempt. A failure keeps the time and RTT of the last success."""
         answered_at = now if answered else None
         if not answered and (before := self.get(name, transport)):
-            answered_at, rtt = before.answered_at, before.rtt
+            answered_at = before.answered_at
+            rtt = before.rtt
         self._latest[name, transport] = Contact(now, answered, answered_at, rtt, reason)
 
     def forget(self, name: str) -> None:
@@ -120,7 +121,8 @@ class SwimState:
 
     def has_live_peers(self) -> bool:
         """Whether any other member is alive or suspect."""
-        return self.members.live_count > self.me.is_live
+        own_count = 1 if self.me.is_live else 0
+        return self.members.live_count > own_count
 
     def send(self, to: Address, *messages: PacketMessage, crc: bool = False) -> None:
         """Send these messages in one packet, with a checksum if `crc` is set."""

@@ -94,7 +94,8 @@ def decode(data: bytes) -> PacketMessage | ErrorReply:
     """Decode a message that starts with its type byte. Bytes after its structure are ignored. Raises WireError."""
     if not data:
         raise WireError("empty", "an empty message")
-    kind, body = data[0], data[1:]
+    kind = data[0]
+    body = data[1:]
     if kind == USER:
         return User(decode_serf(body), body)
     if kind not in LAYOUTS:
@@ -109,7 +110,8 @@ def encode(message: Message) -> bytes:
     if isinstance(message, PushPull):
         return _encode_push_pull(message)
     if isinstance(message, Alive):
-        kind, member = ALIVE, message.member
+        kind = ALIVE
+        member = message.member
         fields = LAYOUTS[kind].write(member.incarnation, member.name, member.address, member.meta, member.versions)
     else:
         kind = _KINDS[type(message)]

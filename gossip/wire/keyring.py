@@ -33,7 +33,8 @@ class Keyring:
         from cryptography.exceptions import InvalidTag
         from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-        self._new_cipher, self._wrong_key = AESGCM, InvalidTag
+        self._new_cipher = AESGCM
+        self._wrong_key = InvalidTag
         self._nonce = nonce
         self._ciphers: dict[bytes, AESGCM] = {}  # decryption tries the keys in this order, the primary first
         for key in keys:
@@ -98,7 +99,8 @@ class Keyring:
         version = encrypted[0]
         if len(encrypted) < OVERHEAD[version]:
             raise CryptoError("crypto", f"the encrypted message is too short ({len(encrypted)} bytes)")
-        nonce, body = encrypted[1 : 1 + NONCE_SIZE], encrypted[1 + NONCE_SIZE :]
+        nonce = encrypted[1 : 1 + NONCE_SIZE]
+        body = encrypted[1 + NONCE_SIZE :]
         for cipher in islice(self._ciphers.values(), TRIED_BYTES_MAX // len(encrypted)):
             try:
                 plaintext = cipher.decrypt(nonce, body, aad)

@@ -52,7 +52,8 @@ def decompress_chunks(data: bytes, limit: int) -> Iterator[bytes]:
     size = at = clears = 0  # bytes of output, bits of input, clear codes
     yielded = 0  # bytes in earlier chunks
     bit_count = len(data) << 3
-    width, last = WIDTH_MIN, b""  # last: the previous string; empty after a clear code and while the table is full
+    width = WIDTH_MIN
+    last = b""  # the previous string; empty after a clear code and while the table is full
     while True:
         # codes get wider as the table grows, so unpack only those that still have the current width
         count = 1 if len(table) == _FIRST and not last else _BATCH
@@ -72,7 +73,8 @@ def decompress_chunks(data: bytes, limit: int) -> Iterator[bytes]:
             return
         if len(pieces) >= _CHUNK or size - yielded >= _CHUNK_SIZE:
             yield b"".join(pieces)
-            pieces, yielded = [], size
+            pieces = []
+            yielded = size
         if control == CLEAR:
             # limit clear codes: they produce no output, so a run of them would never hit `limit` or end a chunk
             clears += 1
@@ -80,12 +82,14 @@ def decompress_chunks(data: bytes, limit: int) -> Iterator[bytes]:
                 raise WireError("malformed", "too many clear codes in compressed data")
             at += (len(added) + 1) * width
             del table[_FIRST:]
-            width, last = WIDTH_MIN, b""
+            width = WIDTH_MIN
+            last = b""
             continue
         at += count * width
         if len(table) < CODES_MAX:
             last = added[-1]
-            width += len(table) == 1 << width
+            if len(table) == 1 << width:
+                width += 1
         else:
             last = b""
 
@@ -123,7 +127,8 @@ def _expand(codes: Sequence[int], table: list[bytes], last: bytes, pieces: list[
 
     Returns that code, or 0 if there was none. Adds nothing to the table while `last` is empty. Raises WireError.
     """
-    add_entry, emit = table.append, pieces.append
+    add_entry = table.append
+    emit = pieces.append
     is_growing = bool(last)
     for code in codes:
         try:
@@ -143,7 +148,8 @@ def _expand(codes: Sequence[int], table: list[bytes], last: bytes, pieces: list[
 
 def compress(data: bytes) -> bytes:
     """Compress data. The output is identical to Go's."""
-    digits, highest = [], END  # `highest` is the highest code in the table, and determines the width
+    digits = []
+    highest = END  # the highest code in the table, which determines the width
     for code in _compress_to_codes(data):
         digits.append(f"{code:0{highest.bit_length()}b}")
         highest = END if code == CLEAR else highest + 1

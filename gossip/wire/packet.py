@@ -171,10 +171,12 @@ class PacketCodec:
         """Split a packet into its label, which may be empty, and the remaining bytes."""
         if not data:
             raise WireError("empty", "an empty packet")
-        label, rest = b"", data
+        label = b""
+        rest = data
         if data[0] == HAS_LABEL:
             size = data[1] if len(data) > 1 else 0
-            label, rest = data[2 : 2 + size], data[2 + size :]
+            label = data[2 : 2 + size]
+            rest = data[2 + size :]
             if not label or len(label) != size:
                 raise WireError("label", "a label header without its label")
         check_label(label, self._config)

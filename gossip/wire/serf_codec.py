@@ -192,7 +192,8 @@ def decode_filter(data: bytes) -> Filter:
     if not data:
         raise WireError("empty", "an empty filter")
     if data[0] == 0:
-        cursor, names = Cursor(data[1:]), list[str]()
+        cursor = Cursor(data[1:])
+        names = list[str]()
         count = run_slices(cursor.length(limits.FILTER_NAMES_MAX))
         run_slices(cursor.for_each(count, lambda raw: names.append(text_of(unpack_small(raw)))))
         return NodeFilter(names)

@@ -151,7 +151,8 @@ class StreamReader:
 
     def _push_pull(self) -> Slices[PushPull]:
         header = as_fields((yield from self._cursor.value()), codec.HEADER_KEYS)
-        count, state_size = i64(header, b"Nodes"), i64(header, b"UserStateLen")
+        count = i64(header, b"Nodes")
+        state_size = i64(header, b"UserStateLen")
         if not 0 <= count <= limits.NODES_MAX:
             raise LimitExceeded("nodes", f"a push/pull of {count} members")
         if not 0 <= state_size <= limits.STREAM_MAX:

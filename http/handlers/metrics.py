@@ -116,9 +116,13 @@ class Metrics(Collector):
         node, stats = self._agent.node, self._agent.node.stats()
         statuses = dict.fromkeys([status.value for status in MemberStatus if status is not MemberStatus.NONE], 0)
         members = Counter(member.status.value for member in node.members())
-        queues = {name: float(stats[f"{name}_queue"]) for name in ("intent", "event", "query")}
-        queues["swim"] = len(node.serf.swim.gossip.queue)
-        clocks = {name: float(stats[f"{name}_time"]) for name in ("member", "event", "query")}
+        queues = {
+            "intent": stats.intent_queue,
+            "event": stats.event_queue,
+            "query": stats.query_queue,
+            "swim": stats.swim_queue,
+        }
+        clocks = {"member": stats.member_time, "event": stats.event_time, "query": stats.query_time}
         yield _counter("events", "Events observed in the pool.", "kind", self._agent.pool.events.counts)
         yield _gauge("members", "Known members.", "status", statuses | members)
         yield _gauge("queue_length", "Messages waiting to be gossiped.", "queue", queues)
@@ -126,7 +130,7 @@ class Metrics(Collector):
         yield GaugeMetricFamily(
             "moot_health_score",
             "0 if healthy; higher if this agent is slow or loses packets.",
-            float(stats["health_score"]),
+            stats.health_score,
         )
         rtts = node.counters.probe_rtts
         buckets = list(zip((*map(str, BOUNDS), "+Inf"), accumulate(map(float, rtts.counts)), strict=True))

@@ -35,12 +35,12 @@ class ViewApi:
         With 10,000 members the response is several megabytes, so it is encoded in batches, one request at a time.
         """
         node = self._agent.node
-        member_clock, event_clock, query_clock = node.serf.clocks
+        stats = node.stats()
         view = schema.View(
             name=self._agent.identity.gossip_name,
             time=timestamp(time.time()),
-            health_score=node.serf.swim.health_score,
-            clocks=schema.Clocks(member=member_clock, event=event_clock, query=query_clock),
+            health_score=stats.health_score,
+            clocks=schema.Clocks(member=stats.member_time, event=stats.event_time, query=stats.query_time),
             members=[],
         )
         rows: list[msgspec.Raw] = []
@@ -55,9 +55,9 @@ class ViewApi:
     def _row(self, member: SerfMember) -> schema.MemberView:
         node = self._agent.node
         name = member.name
-        record = node.serf.swim.members.get(name) or member.record
-        suspicion = node.serf.swim.member_states.suspicions.get(name)
-        packet = node.contacts.get(name, "packet")
+        details = node.inspect(name)
+        record = details.record or member.record
+        packet = details.packet_contact
         own, other = node.coordinate(), node.coordinate(name)
         is_self = name == self._agent.identity.gossip_name
         return schema.MemberView(
@@ -66,14 +66,14 @@ class ViewApi:
             status=member.status.value,
             incarnation=record.incarnation,
             ltime=member.ltime,
-            flaps=node.flaps(name),
+            flaps=details.flaps,
             udp=_contact(packet, is_self),
-            tcp=_contact(node.contacts.get(name, "stream"), is_self),
+            tcp=_contact(details.stream_contact, is_self),
             rtt=schema.RoundTripTimes(
                 measured=packet.rtt if packet else None,
                 estimated=distance(own, other) if own and other and not is_self else None,
             ),
-            suspicion=_suspicion(suspicion) if suspicion else None,
+            suspicion=_suspicion(details.suspicion) if details.suspicion else None,
             change=self._agent.pool.changes.get(name),
             versions=schema.Versions(*member.versions),
         )

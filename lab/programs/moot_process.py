@@ -188,8 +188,8 @@ def _sample(node: Node, me: str) -> Sample:
         me,
         bytes=counters.bytes_out,
         messages=counters.packets_out,
-        health=int(stats["health_score"]),
-        ltime=int(stats["member_time"]),
+        health=stats.health_score,
+        ltime=stats.member_time,
     )
 
 

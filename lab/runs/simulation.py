@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 from moot.gossip.errors import CommandError
 from moot.gossip.join_policy import UNTIL_JOINED
-from moot.gossip.messages.serf import QueryParams
+from moot.gossip.messages.serf import KeyOperation, QueryParams
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.events import CommandDone, KeysDone, QueryAnswered
 from moot.gossip.sim.cluster import Exited, SimCluster
@@ -264,7 +264,9 @@ class Simulation:
             case "key":
                 change, _, word = parts["KEY"].partition(" ")
                 self._begin(
-                    by, serf.sent_queries.key_operation(now, change, key_of(word) if word else b""), operation
+                    by,
+                    serf.sent_queries.key_operation(now, KeyOperation(change), key_of(word) if word else b""),
+                    operation,
                 )
 
     def _begin(self, name: str, ticket: Ticket, operation: str) -> None:

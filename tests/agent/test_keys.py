@@ -12,6 +12,7 @@ import trio
 from moot.agent.keyring import ATTEMPTS, PoolKeys, key_id
 from moot.cli.pool.keys import TRIES, KeyChangeFailed, Rotation
 from moot.gossip.errors import ConfigError
+from moot.gossip.messages import serf
 from moot.gossip.messages.serf import KeyResponse
 from moot.gossip.net.node import Node
 from moot.gossip.serf.events import KeyReport
@@ -93,8 +94,8 @@ CUT = "truncated key list response, showing first 1 of 2 keys"
 async def test_answers_may_lack_a_primary_key_or_have_wrong_ones(
     answer: KeyResponse, keys: list[str], primary: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def change_keys(operation: str, key: bytes) -> KeyReport:
-        return KeyReport("list", 1, {"a": answer}, (), "")
+    async def change_keys(operation: serf.KeyOperation, key: bytes) -> KeyReport:
+        return KeyReport(serf.KeyOperation.LIST, 1, {"a": answer}, (), "")
 
     node = pool(OLD, statuses="a")
     monkeypatch.setattr(node, "change_keys", change_keys)

@@ -9,7 +9,7 @@ from typing import Final
 from moot.gossip.config import LOCAL, SerfConfig, WireConfig
 from moot.gossip.errors import WireError
 from moot.gossip.messages.member import Member
-from moot.gossip.messages.serf import Query, QueryParams
+from moot.gossip.messages.serf import KeyOperation, Query, QueryParams
 from moot.gossip.messages.swim import Ack, PacketMessage, Ping, PushPull, StreamMessage
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.members import MemberStatus, encode_tags
@@ -82,7 +82,7 @@ class Engine(SerfDriver):
         self.run(self.serf.swim.prober.tick_due)
         self.serf.join(self.now, [PEERS["node-a"]])
         _, self.query = self.serf.sent_queries.send(self.now, QueryParams("load", ack=True))
-        self.serf.sent_queries.key_operation(self.now, "list")
+        self.serf.sent_queries.key_operation(self.now, KeyOperation.LIST)
         self.key_query = next(body for body in self.gossip() if isinstance(body, Query) and body != self.query)
 
     def send_packet(self, to: Address, messages: Sequence[PacketMessage], crc: bool, /) -> None:

@@ -12,7 +12,7 @@ from moot.agent.keyring import PoolKeys
 from moot.gossip.counters import Counters, RpcCounters
 from moot.gossip.errors import CommandError
 from moot.gossip.messages.member import Member, Status
-from moot.gossip.messages.serf import KeyResponse, QueryParams
+from moot.gossip.messages.serf import KeyOperation, KeyResponse, QueryParams
 from moot.gossip.net.event_feed import Answers
 from moot.gossip.net.node import Node
 from moot.gossip.net.targets import JoinOutcome
@@ -20,6 +20,7 @@ from moot.gossip.record import Address
 from moot.gossip.serf.events import KeyReport
 from moot.gossip.serf.key_changes import apply_key_operation
 from moot.gossip.serf.members import MemberStatus, SerfMember, encode_tags
+from moot.gossip.serf.reports import Stats
 from moot.gossip.serf.sent_queries import key_report
 from moot.gossip.wire.keyring import Keyring
 from moot.http.agent import ApiSettings, Identity
@@ -27,6 +28,7 @@ from moot.http.event_ring import EventRing
 from moot.http.handlers.event_stream import LEVELS
 from moot.http.schema import AgentState, EventDetails, EventKind, EventMember
 from moot.http.server import HttpCounters
+from tests.support.serf import SerfDriver
 
 VERSIONS = bytes((1, 5, 2, 2, 5, 4))
 NODE_ID = "fb2170a8-257d-3c64-b14d-bc06cc94e34c"
@@ -98,9 +100,8 @@ class FakeNode:
         self.table = [replace(member, status=status) if member.name == name else member for member in self.table]
         self.members_version += 1
 
-    def stats(self) -> dict[str, str]:
-        names = [f"{kind}_{what}" for kind in ("intent", "event", "query", "member") for what in ("queue", "time")]
-        return dict.fromkeys([*names, "health_score"], "0")
+    def stats(self) -> Stats:
+        return SerfDriver().serf.stats()
 
     def coordinate(self, name: str) -> None:
         """No member has a coordinate."""
@@ -126,7 +127,7 @@ class FakeNode:
         yield self.answers
         self._record("end of query")
 
-    async def change_keys(self, operation: str, key: bytes) -> KeyReport:
+    async def change_keys(self, operation: KeyOperation, key: bytes) -> KeyReport:
         self.asked.append(operation)
         alive = [member.name for member in self.table if member.status in (MemberStatus.ALIVE, MemberStatus.LEAVING)]
         answers: dict[str, KeyResponse] = {}

@@ -306,7 +306,7 @@ async def test_a_members_life_is_reported_from_its_join_until_it_is_forgotten() 
         by_kind = {event["kind"]: event for event in observer.events("user-event", "query")}
         assert (by_kind["user-event"]["text"], by_kind["query"]["sender"]) == ("v7", "b")
 
-        await until(lambda: first.contacts.get("b", "packet") is not None)
+        await until(lambda: first.inspect("b").packet_contact is not None)
         assert (await observer.view("b"))["udp"]["state"] == "answers"
         async with open_pool(settings_of("b")) as other:
             namesake = other["b"].serf.swim.me

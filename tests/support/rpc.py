@@ -18,12 +18,14 @@ from moot.agent.logs import Log, Logs
 from moot.agent.serf_rpc.session import LogHistory, ServedAgent, Session
 from moot.gossip.errors import CommandError
 from moot.gossip.messages.member import VERSIONS, Member, Status
-from moot.gossip.messages.serf import Coordinate, Query, QueryParams, UserEvent
+from moot.gossip.messages.serf import Coordinate, KeyOperation, Query, QueryParams, UserEvent
 from moot.gossip.net.node import Node
 from moot.gossip.net.targets import JoinOutcome
 from moot.gossip.record import Address
 from moot.gossip.serf.events import KeyReport, QueryAcked, QueryAnswered, QueryReceived, UserEventReceived
 from moot.gossip.serf.members import MemberStatus, SerfMember, encode_tags
+from moot.gossip.serf.reports import Stats
+from tests.support.serf import SerfDriver
 
 ADDRESS = Address(b"\x7f\0\0\1", 7946)
 
@@ -74,7 +76,7 @@ class FakeAgent:
         self.listing: Sequence[SerfMember] = ()
         self.outcomes: Sequence[JoinOutcome] = (JoinOutcome("a", ADDRESS, None),)
         self.reports: list[KeyReport] = []
-        self.statistics: dict[str, str] = {}
+        self.statistics = SerfDriver().serf.stats()
         self.tags: Mapping[str, str] = {}
         self.handlers: Mapping[str, str] = {}
         self.coordinates: dict[str, Coordinate] = {}
@@ -148,12 +150,12 @@ class FakeAgent:
     def respond(self, query: Query, payload: bytes) -> None:
         self._record("respond", query.id, payload)
 
-    async def change_keys(self, operation: str, key: bytes) -> KeyReport:
+    async def change_keys(self, operation: KeyOperation, key: bytes) -> KeyReport:
         if operation != "list":
             self._record("key", key)
-        return self.reports.pop(0) if self.reports else KeyReport("list", 0, {}, (), "")
+        return self.reports.pop(0) if self.reports else KeyReport(KeyOperation.LIST, 0, {}, (), "")
 
-    def stats(self) -> dict[str, str]:
+    def stats(self) -> Stats:
         return self.statistics
 
     def coordinate(self, name: str) -> Coordinate | None:

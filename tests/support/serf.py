@@ -131,7 +131,7 @@ class SerfDriver(Driver):
 
     def clock(self, which: str = "member") -> int:
         """Return the time of the `member`, `event` or `query` clock."""
-        return int(self.serf.stats()[f"{which}_time"])
+        return int(getattr(self.serf.stats(), f"{which}_time"))
 
     def changes(self) -> list[tuple[str, str]]:
         """The kind and member name of each member event since the last call."""

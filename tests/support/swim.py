@@ -170,6 +170,7 @@ class Driver:
         while due := [timer for timer in self.timers if timer.at <= until]:
             self.fire(min(due, key=lambda timer: timer.at))
         self.now = until
+        self.core.check_invariants()
 
 
 class SwimDriver(Driver):

@@ -27,6 +27,7 @@ import trio
 
 from moot.gossip.net.disk.files import Disk, open_regular, remove_leftovers
 from moot.gossip.net.disk.thread import DiskThread
+from moot.gossip.serf.events import Event
 from moot.gossip.serf.snapshot import Restored, SnapshotRecorder, replay
 
 READ_SIZE = 64 * 1024
@@ -103,7 +104,7 @@ class Snapshotter:
             with self._writing(WAIT_MAX):
                 self._size = await self._thread.run(self._prepare, self.restored.torn_size)
 
-    def record(self, event: object) -> None:
+    def record(self, event: Event) -> None:
         """Record a Serf event without accessing the disk."""
         if self._is_open:
             lines = self._recorder.record(event, self._clocks()[0])

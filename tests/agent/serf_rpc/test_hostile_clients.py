@@ -231,7 +231,7 @@ async def test_streams_end_before_a_connection_is_closed() -> None:
 
 async def test_a_bug_ends_one_connection_and_is_logged() -> None:
     agent = FakeAgent()
-    agent.statistics = {"members": object()}  # type: ignore[dict-item]  # it cannot be encoded
+    agent.statistics = object()  # type: ignore[assignment]  # it cannot be encoded
     async with served(agent) as (_, port):
         async with connected(port) as caller:
             assert await is_served(caller)

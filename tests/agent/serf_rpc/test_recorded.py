@@ -8,6 +8,7 @@ from collections import defaultdict
 from collections.abc import Iterable
 from typing import Any
 
+import msgspec
 import pytest
 import trio
 
@@ -16,11 +17,12 @@ from moot.agent.logs import LogLine
 from moot.agent.serf_rpc import session as rpc_session
 from moot.agent.serf_rpc.protocol import AUTH_REQUIRED
 from moot.agent.serf_rpc.session import LEVELS
-from moot.gossip.messages.serf import Coordinate, KeyResponse
+from moot.gossip.messages.serf import Coordinate, KeyOperation, KeyResponse
 from moot.gossip.net.targets import JoinOutcome
 from moot.gossip.record import Ticket
 from moot.gossip.serf.events import KeyReport, MemberChange, MemberEvents, QueryAcked, QueryAnswered
 from moot.gossip.serf.members import SerfMember
+from moot.gossip.serf.reports import Stats
 from tests.agent.serf_rpc.conversations import Conversation, by_seq, conversations, ids
 from tests.gossip.golden.wire_vectors import VERSION_NAMES
 from tests.support.rpc import ADDRESS, FakeAgent, canonical, query_event, serf_member, session, unpack_all, user_event
@@ -79,7 +81,8 @@ class Script:
                 agent.reports.append(report_of(command, rest[0], error))
         elif command == "stats":
             data = rest[0]
-            agent.settings.name, agent.statistics, agent.tags = data["agent"]["name"], data["serf"], data["tags"]
+            agent.settings.name, agent.tags = data["agent"]["name"], data["tags"]
+            agent.statistics = msgspec.convert({**data["serf"], "swim_queue": 0}, Stats, strict=False)
             agent.handlers, self.runtime = data["event_handlers"], data["runtime"]
         elif command == "get-coordinate":
             data = rest[0]["Coord"]
@@ -99,7 +102,7 @@ def report_of(command: str, data: dict[str, Any], error: str) -> KeyReport:
     for number, name in enumerate(names):
         keys = [key for key, count in (data["Keys"] or {}).items() if number < count]
         answers[name] = KeyResponse(number >= data["NumErr"], data["Messages"].get(name, ""), keys)
-    return KeyReport(command.split("-")[0], data["NumNodes"], answers, (), error)
+    return KeyReport(KeyOperation(command.split("-")[0]), data["NumNodes"], answers, (), error)
 
 
 def member_of(data: dict[str, Any]) -> SerfMember:

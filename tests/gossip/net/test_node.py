@@ -22,7 +22,7 @@ import trio
 from moot.agent.keyring import PoolKeys
 from moot.gossip.config import WireConfig
 from moot.gossip.errors import CommandError, ConfigError, NameTaken
-from moot.gossip.messages.serf import QueryParams, UserEvent
+from moot.gossip.messages.serf import KeyOperation, QueryParams, UserEvent
 from moot.gossip.messages.swim import Ack, User, short_ping
 from moot.gossip.net import Node
 from moot.gossip.net.event_feed import PeerUnreadable, StreamRefused
@@ -152,8 +152,8 @@ async def test_events_and_queries_reach_other_nodes_and_their_replies_return() -
 async def test_a_new_member_receives_past_events_only_if_it_asks_for_them() -> None:
     async with joined(*nodes("ab")) as pool:
         pool["a"].user_event("deploy", b"v1")
-        await until(lambda: all(node.stats()["event_time"] == "2" for node in pool.nodes.values()))
-        await until(lambda: all(node.stats()["event_queue"] == "0" for node in pool.nodes.values()))
+        await until(lambda: all(node.stats().event_time == 2 for node in pool.nodes.values()))
+        await until(lambda: all(node.stats().event_queue == 0 for node in pool.nodes.values()))
         plain, asking = list[object](), list[object]()
         for name, events in (("c", plain), ("d", asking)):
             (await pool.start(settings_of(name))).listen(events.append)
@@ -184,9 +184,9 @@ async def test_keys_are_changed_on_all_nodes_and_saved(tmp_path: Path) -> None:
     files = {name: tmp_path / f"{name}.json" for name in "abc"}
     async with joined(*[settings_of(name, keys=(KEY,), keyring_file=path) for name, path in files.items()]) as pool:
         for name, operation, key in (("a", "install", NEW), ("b", "use", NEW), ("c", "remove", KEY)):
-            report = await PoolKeys(pool[name]).ask(operation, key)
+            report = await PoolKeys(pool[name]).ask(KeyOperation(operation), key)
             assert (report.error, sorted(report.answers), report.silent) == ("", ["a", "b", "c"], ())
-        listed = await PoolKeys(pool["a"]).ask("list")
+        listed = await PoolKeys(pool["a"]).ask(KeyOperation.LIST)
         assert {(*answer.keys, answer.primary) for answer in listed.answers.values()} == {(text(NEW), text(NEW))}
     for path in files.values():
         assert json.loads(path.read_text()) == [text(NEW)]
@@ -202,22 +202,22 @@ async def test_a_member_whose_disk_stalls_keeps_responding_and_changes_its_keys_
     async with joined(settings_of("a", keys=(KEY,)), settings_of("b", keys=(KEY,), keyring_file=path)) as pool:
         monkeypatch.setattr(os, "fsync", lambda _: resume.wait(30))
         try:
-            assert "b" in (await pool["a"].change_keys("install", NEW)).silent
-            assert (await PoolKeys(pool["a"]).ask("list")).answers["b"].keys == [text(KEY)]
+            assert "b" in (await pool["a"].change_keys(KeyOperation.INSTALL, NEW)).silent
+            assert (await PoolKeys(pool["a"]).ask(KeyOperation.LIST)).answers["b"].keys == [text(KEY)]
         finally:
             resume.set()
         await until(lambda: list(pool["b"].keys) == [KEY, NEW])
         assert json.loads(path.read_text()) == [text(KEY), text(NEW)]
 
         monkeypatch.setattr(os, "fsync", Mock(side_effect=OSError(28, "No space left on device")))
-        report = await PoolKeys(pool["a"]).ask("remove", NEW)
+        report = await PoolKeys(pool["a"]).ask(KeyOperation.REMOVE, NEW)
         assert report.answers["b"].text == "keyring file not written: No space left on device"
 
 
 async def test_keys_are_not_sent_while_unencrypted_messages_are_accepted() -> None:
     lenient = settings_of("a", keys=[KEY], wire=WireConfig(verify_incoming=False))
     async with joined(lenient, settings_of("b", keys=[KEY])) as pool:
-        report = await pool["b"].change_keys("list")
+        report = await pool["b"].change_keys(KeyOperation.LIST)
         assert {name for name, answer in report.answers.items() if answer.result} == {"b"}
 
 

@@ -21,7 +21,7 @@ from moot.gossip.net.disk.files import Disk
 from moot.gossip.net.disk.snapshotter import CLOCK_INTERVAL, COMPACT_INTERVAL, FLUSH_INTERVAL, Snapshotter
 from moot.gossip.record import Address
 from moot.gossip.serf import snapshot
-from moot.gossip.serf.events import MemberChange, MemberEvent, RejoinAbandoned
+from moot.gossip.serf.events import Event, MemberChange, MemberEvent, RejoinAbandoned
 from moot.gossip.serf.snapshot import Restored, replay
 from tests.support.pool import until
 from tests.support.serf import member_event
@@ -55,7 +55,7 @@ class Snapshot:
     def _report(self, text: str) -> None:
         self.reports.append(text.removeprefix(f"snapshot {self.path}: "))
 
-    def record(self, *events: object) -> None:
+    def record(self, *events: Event) -> None:
         for event in events:
             self.writer.record(event)
 

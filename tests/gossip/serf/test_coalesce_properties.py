@@ -34,6 +34,7 @@ def play(history: list[tuple[float, object]]) -> tuple[list[Delivery], list[Deli
         if event is not None:
             added.append((now, event))
             delivered += [(now, found) for found in coalescer.add(now, event)]
+            coalescer.check_invariants()
     assert coalescer.close() == []
     return added, delivered
 

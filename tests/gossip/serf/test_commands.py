@@ -4,6 +4,7 @@ from collections.abc import Callable
 
 import pytest
 
+from moot.agent.go_formats import serf_stats
 from moot.gossip.errors import CommandError, ConfigError
 from moot.gossip.messages.serf import JoinIntent, LeaveIntent, QueryParams, UserEvent
 from moot.gossip.messages.swim import Dead
@@ -195,7 +196,7 @@ def test_statistics_have_the_names_of_serf(node: SerfDriver) -> None:
     node.in_status("b", FAILED)
     node.in_status("c", LEFT)
     node.gossip_all()
-    assert node.serf.stats() == {
+    assert serf_stats(node.serf.stats()) == {
         "members": "3",
         "failed": "1",
         "left": "1",

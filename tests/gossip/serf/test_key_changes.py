@@ -1,6 +1,6 @@
 """A key change takes effect, and is acknowledged, only after the driver has saved it."""
 
-from moot.gossip.messages.serf import KeyResponse
+from moot.gossip.messages.serf import KeyOperation, KeyResponse
 from moot.gossip.serf.key_changes import WAIT_MAX, KeyChanges
 from tests.support.wire import ring
 
@@ -18,7 +18,7 @@ class Member:
         self.changes = KeyChanges(self.keyring, self.saves.append)
 
     def request(self, operation: str, key: bytes, now: float = 0.0) -> None:
-        self.changes.request(now, operation, key, lambda _, response: self.responses.append(response))
+        self.changes.request(now, KeyOperation(operation), key, lambda _, response: self.responses.append(response))
 
 
 def test_changes_are_saved_and_applied_one_at_a_time_in_order() -> None:

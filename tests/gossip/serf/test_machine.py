@@ -13,6 +13,7 @@ from moot.gossip.messages.member import Member, Status
 from moot.gossip.messages.serf import (
     EventSlot,
     JoinIntent,
+    KeyOperation,
     LeaveIntent,
     NodeFilter,
     Query,
@@ -35,7 +36,7 @@ from moot.gossip.serf.events import (
     UserEventReceived,
 )
 from moot.gossip.serf.lamport import JUMP_MAX, LTIME_MAX
-from moot.gossip.serf.members import MemberStatus, entry_size
+from moot.gossip.serf.members import MemberStatus
 from moot.gossip.swim.effects import Timer
 from moot.gossip.wire.serf_codec import encode_filter
 from tests.support.serf import SERF_TIMERS, SerfDriver
@@ -145,8 +146,8 @@ class SerfMachine(RuleBasedStateMachine):
                 self.serf.received_queries.respond(self.node.now, query, b"fine")
                 self.assert_once("response", query.ltime, query.id)
 
-    @rule(operation=st.sampled_from(("install", "use", "remove", "list")))
-    def send_key_operation(self, operation: str) -> None:
+    @rule(operation=st.sampled_from(KeyOperation))
+    def send_key_operation(self, operation: KeyOperation) -> None:
         self.open_tickets.add(self.serf.sent_queries.key_operation(self.node.now, operation, bytes(16)))
 
     @rule(seconds=st.sampled_from((0.3, 7.0, 140.0)))
@@ -195,21 +196,13 @@ class SerfMachine(RuleBasedStateMachine):
 
     @invariant()
     def counts_and_lists_agree_with_the_members(self) -> None:
+        self.serf.check_invariants()
         counted = Counter(member.status for member in self.serf.members())
         stats = self.serf.stats()
-        assert int(stats["failed"]) == counted[MemberStatus.FAILED]
-        assert int(stats["left"]) == counted[MemberStatus.LEFT]
+        assert (stats.failed, stats.left) == (counted[MemberStatus.FAILED], counted[MemberStatus.LEFT])
         table = self.serf.table
-        assert table.alive_count == counted[MemberStatus.ALIVE]
-        gone = (MemberStatus.FAILED, MemberStatus.LEFT)
-        weights = [(member.status in gone, entry_size(member.name)) for member in self.serf.members()]
-        assert table.size == sum(size * (1 + is_gone) for is_gone, size in weights)
-        assert table.live_size == sum(size for is_gone, size in weights if not is_gone)
         assert dict(table.ltimes()) == {
             member.name: max(0, member.ltime - (member.name in table.leaving)) for member in self.serf.members()
-        }
-        assert set(table.left) == {
-            member.name for member in self.serf.members() if member.status is MemberStatus.LEFT
         }
 
     @invariant()

@@ -8,6 +8,7 @@ from moot.gossip.errors import CommandError
 from moot.gossip.messages.serf import (
     QUERY_ACK,
     RESPONSE_ACK,
+    KeyOperation,
     KeyResponse,
     NodeFilter,
     Query,
@@ -179,9 +180,9 @@ def test_a_limited_number_of_queries_can_be_open(node: SerfDriver) -> None:
     with pytest.raises(CommandError, match=f"{USER_QUERIES_MAX} queries are already open"):
         send(node, QueryParams("load"))
     for _ in range(OPEN_MAX - USER_QUERIES_MAX):  # the rest is reserved for the agent
-        node.serf.sent_queries.key_operation(0.0, "list")
+        node.serf.sent_queries.key_operation(0.0, KeyOperation.LIST)
     with pytest.raises(CommandError, match=f"{OPEN_MAX} queries are already open"):
-        node.serf.sent_queries.key_operation(0.0, "list")
+        node.serf.sent_queries.key_operation(0.0, KeyOperation.LIST)
     node.run(1.1, *SERF_TIMERS)
     send(node, QueryParams("load"))
 
@@ -214,7 +215,7 @@ def key_report(answers: Mapping[str, bytes], wait: float = 0.0) -> KeyReport:
     node = SerfDriver("c", "b", "d", "failed")
     node.receive(Suspect(1, "d", "b"))
     node.dies("failed")
-    ticket = node.serf.sent_queries.key_operation(0.0, "install", bytes(16))
+    ticket = node.serf.sent_queries.key_operation(0.0, KeyOperation.INSTALL, bytes(16))
     (query,) = [body for body in node.gossip() if isinstance(body, Query)]
     node.alive("new")
     for sender, payload in answers.items():
@@ -228,7 +229,9 @@ def key_report(answers: Mapping[str, bytes], wait: float = 0.0) -> KeyReport:
 
 def test_a_key_operation_ends_when_all_live_members_have_answered() -> None:
     answers = dict.fromkeys(("me", "b", "c", "d"), KeyResponse(True, "", [], ""))
-    assert key_report(dict.fromkeys((*answers, "late"), SUCCESS)) == KeyReport("install", 4, answers, (), "")
+    assert key_report(dict.fromkeys((*answers, "late"), SUCCESS)) == KeyReport(
+        KeyOperation.INSTALL, 4, answers, (), ""
+    )
 
 
 def test_members_without_an_answer_are_named_even_if_a_new_member_has_answered() -> None:

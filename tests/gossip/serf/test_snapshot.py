@@ -4,7 +4,7 @@ import pytest
 
 from moot.gossip.record import Address
 from moot.gossip.serf import snapshot
-from moot.gossip.serf.events import MemberChange, MemberLeaving, RejoinAbandoned
+from moot.gossip.serf.events import Event, MemberChange, MemberLeaving, RejoinAbandoned
 from moot.gossip.serf.members import MemberStatus, SerfMember
 from moot.gossip.serf.snapshot import LINE_MAX, WARNINGS_MAX, Restored, SnapshotRecorder, replay
 from tests.support.rpc import user_event
@@ -21,7 +21,7 @@ def read(*lines: str | bytes, rejoin: bool = False) -> Restored:
     return replay([b"".join(line + b"\n" for line in raw)], rejoin_after_leave=rejoin)
 
 
-def recorded(*events: object, recorder: SnapshotRecorder | None = None) -> list[str]:
+def recorded(*events: Event, recorder: SnapshotRecorder | None = None) -> list[str]:
     """The lines for these events, while the member clock does not advance."""
     recorder = recorder or SnapshotRecorder()
     return b"".join(recorder.record(event, 1) for event in events).decode().splitlines()

@@ -1,11 +1,13 @@
 """Appended lines and a compacted file restore the same state, for any events and file contents."""
 
+from typing import Literal
+
 from hypothesis import given
 from hypothesis import strategies as st
 
 from moot.gossip.messages.serf import UserEvent
 from moot.gossip.record import Address
-from moot.gossip.serf.events import MemberChange, MemberEvent, RejoinAbandoned, UserEventReceived
+from moot.gossip.serf.events import Event, MemberChange, MemberEvent, RejoinAbandoned, UserEventReceived
 from moot.gossip.serf.snapshot import Restored, SnapshotRecorder, replay
 from tests.support.serf import member_event, query_event
 
@@ -50,7 +52,7 @@ def state_of(restored: Restored) -> tuple[object, ...]:
     return members, restored.clock, restored.event_clock, restored.query_clock
 
 
-def play(recorder: SnapshotRecorder, history: list[tuple[object, int]]) -> bytes:
+def play(recorder: SnapshotRecorder, history: list[tuple[Event | Literal["tick", "leave"], int]]) -> bytes:
     """The lines of a history; each step comes with a Lamport time."""
     written = []
     for step, time in history:
@@ -61,12 +63,15 @@ def play(recorder: SnapshotRecorder, history: list[tuple[object, int]]) -> bytes
                 written.append(recorder.leave())
             case _:
                 written.append(recorder.record(step, time))
+    recorder.check_invariants()
     return b"".join(written)
 
 
 @given(histories, histories, st.booleans())
 def test_compaction_at_any_point_restores_the_same_state(
-    before: list[tuple[object, int]], after: list[tuple[object, int]], rejoins: bool
+    before: list[tuple[Event | Literal["tick", "leave"], int]],
+    after: list[tuple[Event | Literal["tick", "leave"], int]],
+    rejoins: bool,
 ) -> None:
     recorder = SnapshotRecorder()
     appended = play(recorder, before)
@@ -83,7 +88,9 @@ def test_compaction_at_any_point_restores_the_same_state(
 
 
 @given(files, histories)
-def test_a_recorder_continues_an_existing_file(content: bytes, history: list[tuple[object, int]]) -> None:
+def test_a_recorder_continues_an_existing_file(
+    content: bytes, history: list[tuple[Event | Literal["tick", "leave"], int]]
+) -> None:
     restored = replay([content], rejoin_after_leave=False)
     recorder = SnapshotRecorder(restored)
     assert state_of(replay([recorder.content()], rejoin_after_leave=False)) == state_of(restored)

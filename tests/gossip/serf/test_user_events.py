@@ -240,13 +240,13 @@ def test_long_queues_are_reported_and_truncated(node: SerfDriver) -> None:
     assert node.take(QueueBacklog) == [QueueBacklog("event", 128, 0)]
     for number in range(9000):
         node.event(201 + number // 100, payload=number.to_bytes(4, "big"))
-    assert 4096 < int(node.serf.stats()["event_queue"]) <= 2 * 4096
+    assert 4096 < node.serf.stats().event_queue <= 2 * 4096
     node.run(31, Timer.QUEUE_CHECK)
     (report,) = node.take(QueueBacklog)
-    assert (int(node.serf.stats()["event_queue"]), report.depth - report.dropped) == (4096, 4096)
+    assert (node.serf.stats().event_queue, report.depth - report.dropped) == (4096, 4096)
 
 
 def test_a_message_that_fits_into_no_packet_is_processed_but_not_queued(node: SerfDriver) -> None:
     node.receive(User(UserEvent(5, "long"), bytes(1396)), User(UserEvent(6, "fits"), bytes(1395)))
     assert [name for _, name, _ in events(node)] == ["long", "fits"]
-    assert node.serf.stats()["event_queue"] == "1"
+    assert node.serf.stats().event_queue == 1

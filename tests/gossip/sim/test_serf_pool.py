@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from moot.gossip.faults.model import LinkFault
-from moot.gossip.messages.serf import QueryParams
+from moot.gossip.messages.serf import KeyOperation, QueryParams
 from moot.gossip.serf.events import KeysDone, QueryAcked, QueryDone, QueryReceived
 from moot.gossip.sim import SimCluster
 
@@ -43,7 +43,9 @@ def rotate(cluster: SimCluster) -> None:
             for name in cluster.names[::10]:
                 cluster.serf(name).user_events.send(cluster.now, "busy", operation.encode())
             first = cluster.names[0]
-            done = cluster.finish(first, cluster.serf(first).sent_queries.key_operation(cluster.now, operation, key))
+            done = cluster.finish(
+                first, cluster.serf(first).sent_queries.key_operation(cluster.now, KeyOperation(operation), key)
+            )
             assert isinstance(done, KeysDone)
             if not done.report.error:
                 break

@@ -41,6 +41,8 @@ def history(seed: int, *, wire: bool = False, keys: tuple[bytes, ...] = (), meas
     cluster.run_for(20)
     cluster.force_leave("n00", "n05", prune=True)
     cluster.run_for(40)
+    for host in cluster.hosts.values():
+        host.core.check_invariants()
     if measure:
         assert all(20 < sent.bytes / sent.messages < 400 for sent in (cluster.network.traffic or {}).values())
     return repr((cluster.history, cluster.queue.event_count))

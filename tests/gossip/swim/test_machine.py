@@ -120,6 +120,10 @@ class SwimMachine(RuleBasedStateMachine):
         self.broadcasts.add(self.node.leave())
 
     @invariant()
+    def totals_agree_with_the_tables(self) -> None:
+        self.node.swim.check_invariants()
+
+    @invariant()
     def the_local_member_is_alive_until_it_leaves(self) -> None:
         assert self.node.swim.me.status is (Status.LEFT if self.left else Status.ALIVE)
 

@@ -102,6 +102,8 @@ def test_a_pool_with_copied_tables_detects_a_crash(serf: SerfConfig | None, gone
     assert cluster.converged()
     cluster.crash("n03")
     cluster.run_until(lambda: cluster.all_see({"n03": gone}), 60)
+    for host in cluster.hosts.values():
+        host.core.check_invariants()
 
 
 def test_random_choices_are_distinct_and_find_the_only_candidate_of_a_small_table() -> None:

@@ -22,7 +22,7 @@ class Payloads(Delegate):
         return b"coordinate"
 
     def on_rtt(self, now: float, member: Member, rtt: float, payload: bytes, /) -> None:
-        self._effects.notify((rtt, payload))
+        self._effects.notify((rtt, payload))  # type: ignore[arg-type]  # the test driver records anything
 
 
 def test_a_direct_ack_improves_health_and_yields_a_round_trip_time() -> None:
