@@ -171,7 +171,8 @@ class SimCluster:
     def start(self, name: str, join: Sequence[str] = (), policy: JoinPolicy | None = None) -> None:
         """Start a member and make it join the current addresses of the given members, once or as `policy` says.
 
-        If the member has a snapshot, it restores that first. Raises ConfigError when its name or tags are invalid.
+        If the member has a snapshot, it restores that first. A policy needs the Serf layer. Raises ConfigError when
+        the name or the tags of the member are invalid.
         """
         assert name not in self.hosts, f"{name} is running"
         self.starts[name] = self.starts.get(name, 0) + 1
