@@ -20,7 +20,7 @@ from moot.gossip.durations import go_duration, parse_duration
 from moot.gossip.errors import CommandError, ConfigError, GossipError
 from moot.http.agent import ApiAgent
 from moot.http.encoding import encode
-from moot.http.errors import PERMISSION_DENIED, TOKEN_NOT_FOUND, AccessDenied, ServerError, UnsafeKeyChange
+from moot.http.errors import PERMISSION_DENIED, TOKEN_NOT_FOUND, AccessDenied, NotSent, ServerError, UnsafeKeyChange
 from moot.http.hosts import check_host, check_origin
 from moot.http.messages import HTML, JSON, Headers, HttpError, Parameters, Request, Response, text_response
 from moot.http.schema import KeyRefusal
@@ -151,7 +151,7 @@ def error_response(error: HttpError | GossipError, request: Request) -> Response
     match error:
         case HttpError():
             return text_response(error.status, str(error))
-        case ConfigError():
+        case ConfigError() | NotSent():
             return text_response(400, str(error))
         case AccessDenied():
             return text_response(403, str(error))

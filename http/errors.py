@@ -5,7 +5,7 @@ They know no status codes: `moot.http.app.error_response` chooses those.
 
 from typing import Final
 
-from moot.gossip.errors import GossipError
+from moot.gossip.errors import CommandError, GossipError, TooLarge
 
 PERMISSION_DENIED: Final = "Permission denied"
 TOKEN_NOT_FOUND: Final = "ACL token not found"
@@ -17,6 +17,14 @@ class AccessDenied(GossipError):
 
 class ServerError(GossipError):
     """The request needs a leader or another server, and there is none or the call to it failed."""
+
+
+class NotSent(GossipError):
+    """The node refused a user event or a query."""
+
+    def __init__(self, cause: CommandError) -> None:
+        hint = "; send less, for example a link to the data" if isinstance(cause, TooLarge) else ""
+        super().__init__(f"{cause}{hint}")
 
 
 class UnsafeKeyChange(GossipError):

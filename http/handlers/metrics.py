@@ -113,7 +113,8 @@ class Metrics(Collector):
         yield _gauge("build_info", "The version, as a label.", "version", {__version__: 1})
 
     def _pool(self) -> Iterator[Metric]:
-        node, stats = self._agent.node, self._agent.node.stats()
+        node = self._agent.node
+        stats = node.stats()
         statuses = dict.fromkeys([status.value for status in MemberStatus if status is not MemberStatus.NONE], 0)
         members = Counter(member.status.value for member in node.members())
         queues = {
@@ -133,7 +134,8 @@ class Metrics(Collector):
             stats.health_score,
         )
         rtts = node.counters.probe_rtts
-        buckets = list(zip((*map(str, BOUNDS), "+Inf"), accumulate(map(float, rtts.counts)), strict=True))
+        bounds = [str(bound) for bound in BOUNDS] + ["+Inf"]
+        buckets = list(zip(bounds, accumulate(rtts.counts), strict=True))
         text = "Round-trip times of probes that were answered directly."
         yield HistogramMetricFamily("moot_gossip_probe_rtt_seconds", text, buckets, rtts.total)
 

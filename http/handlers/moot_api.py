@@ -11,7 +11,7 @@ import msgspec
 import trio
 
 from moot.gossip import expressions
-from moot.gossip.errors import CommandError, TooLarge
+from moot.gossip.errors import CommandError
 from moot.gossip.messages.serf import QueryParams
 from moot.gossip.net.event_feed import Answers
 from moot.gossip.serf.events import QueryAcked
@@ -20,6 +20,7 @@ from moot.http import schema
 from moot.http.agent import ApiAgent
 from moot.http.app import escape_html, read_body, read_switch, read_values
 from moot.http.encoding import base64_of, encode, text_of
+from moot.http.errors import NotSent
 from moot.http.messages import HTML, LINES, HttpError, Request, Response, Send, Stream
 from moot.http.situations import Situation, explain
 
@@ -142,7 +143,7 @@ class MootApi:
         try:
             self._agent.node.user_event(body.name, payload, coalesce=body.coalesce)
         except CommandError as error:
-            raise not_sent(error) from error
+            raise NotSent(error) from error
         return schema.EventSent(name=body.name, size=len(payload), coalesce=body.coalesce)
 
     async def query(self, request: Request) -> Response:
@@ -164,7 +165,7 @@ class MootApi:
         try:
             answers = stack.enter_context(self._agent.node.query(params))
         except CommandError as error:
-            raise not_sent(error) from error
+            raise NotSent(error) from error
         return Response(content_type=LINES, stream=Stream(partial(write_replies, answers), stack.close))
 
     async def keys(self, request: Request) -> schema.KeyListing:
@@ -205,12 +206,6 @@ def payload_of(body: schema.EventBody | schema.QueryBody) -> bytes:
         return body.text.encode() or b64decode(body.payload, validate=True)
     except ValueError:
         raise HttpError(400, "payload must be base64; use the `text` field for plain text") from None
-
-
-def not_sent(error: CommandError) -> HttpError:
-    """The response to an event or query that the node refused, with a hint if it is too large."""
-    hint = "; send less, for example a link to the data" if isinstance(error, TooLarge) else ""
-    return HttpError(400, f"{error}{hint}")
 
 
 async def write_replies(answers: Answers, send: Send) -> None:

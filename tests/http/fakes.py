@@ -79,7 +79,6 @@ class FakeNode:
         self.answers: Answers
         """The replies to the next query."""
         self.counters = Counters()
-        self.serf = SimpleNamespace(swim=SimpleNamespace(gossip=SimpleNamespace(queue=[])))
         self.encrypted = True
         self.rings = {member.name: Keyring(keys, lambda: bytes(12)) for member in table}
         self.lost: dict[str, int] = {}
