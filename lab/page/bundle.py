@@ -1,82 +1,102 @@
-"""Bundles the live page's scripts, its style sheet and a history into one file that works offline."""
+"""Builds the live page's HTML, for a server or as one file that works offline.
+
+The scripts are JavaScript modules that import each other as `moot/NAME.js`. An import map tells the browser where
+they are: on the server, or in `data:` URLs within the file.
+"""
 
 import base64
 import gzip
 import hashlib
 import json
-import re
-from collections.abc import Iterable
-from functools import cache
+from collections.abc import Iterable, Mapping
 from html import escape
 from pathlib import Path
-from typing import Final
+from string import Template, punctuation
+from typing import Final, NamedTuple
+from urllib.parse import quote
 
 from moot.http.situations import DESCRIPTIONS
+from moot.lab.model.operations.syntax import VERBS
 
 ASSETS: Final = Path(__file__).parent / "assets"
-POLICY: Final = "default-src 'none'; img-src data:; script-src {script}; style-src {style}"
-IMPORT: Final = re.compile(r'^import (\{[^}]*\}) from "\./(\w+)\.js";\n', re.MULTILINE)
-EXPORT: Final = re.compile(r"^export (?=(?:async )?(?:const|function|class) (\w+|\[[^]]*\]))", re.MULTILINE)
-INDENT_AND_COMMENTS: Final = re.compile(r"^ *(?://.*\n)?", re.MULTILINE)
-LIT_EXPORT: Final = re.compile(r"export\{(.*)\};\s*//# sourceMappingURL=.*\s*$")
-TITLE: Final = "<title>moot</title>"
-STYLE_LINK: Final = '<link rel="stylesheet" href="page.css">'
-SCRIPT_LINK: Final = '<script type="module" src="app.js"></script>'
-VERDICTS: Final = "<!-- verdicts -->"
-SITUATIONS: Final = "<!-- situations -->"
+POLICY: Final = "default-src 'none'; base-uri 'none'; form-action 'none'"
+"""What both kinds of page forbid, unless they add an exception."""
+_PLAIN_IN_URL: Final = " " + "".join(char for char in punctuation if char not in "%#")
 
 
-def index_page() -> str:
-    """Return index.html with the descriptions of problems, which situations.js reads."""
-    table = {situation: description._asdict() for situation, description in DESCRIPTIONS.items()}
-    data = json.dumps(table).replace("<", "\\u003c")  # so that no text can end the element
-    element = f'<script type="application/json" id="situations">{data}</script>'
-    return (ASSETS / "index.html").read_text().replace(SITUATIONS, element)
+class ServedPage(NamedTuple):
+    """A page, and the Content-Security-Policy to send with it."""
+
+    html: str
+    policy: str
+
+
+def served_page(folder: str) -> ServedPage:
+    """Build a page that loads its scripts and its style sheet from a path such as `/assets/1f0c`."""
+    import_map = _import_map({"moot/": f"{folder}/"})
+    head = [
+        f'<link rel="stylesheet" href="{folder}/page.css">',
+        f'<script type="importmap">{import_map}</script>',
+        f'<script type="module" src="{folder}/app.js"></script>',
+    ]
+    policy = (
+        f"{POLICY}; script-src 'self' 'sha256-{_digest(import_map)}'; style-src 'self'; connect-src 'self'; "
+        "img-src 'self' data:; frame-ancestors 'none'"
+    )
+    return ServedPage(_page(head, "moot"), policy)
 
 
 def one_file(lines: Iterable[str], title: str = "moot", verdicts: str = "") -> str:
-    """Build a page with an embedded history. `verdicts` is HTML for the top of the right column."""
-    script, style = bundled_script(), (ASSETS / "page.css").read_text()
-    history = base64.b64encode(gzip.compress("\n".join(lines).encode("utf-8", "surrogatepass"), 9, mtime=0)).decode()
-    policy = POLICY.format(script=_digest(script), style=_digest(style))
-    parts = {
-        TITLE: f'<meta http-equiv="Content-Security-Policy" content="{policy}">\n<title>{escape(title)}</title>',
-        STYLE_LINK: f"<style>{style}</style>",
-        SCRIPT_LINK: f'<script type="application/gzip" id="history">{history}</script>\n<script>{script}</script>',
-        VERDICTS: verdicts,
+    """Build a page with an embedded history. `verdicts` is HTML for the top of the right column.
+
+    The policy does not allow `data:` scripts, because injected markup could then bring its own. It allows the scripts
+    that have the nonce, and the browser passes that permission on to the modules that they import. The nonce is a
+    hash of all text that comes from a run, so none of that text can contain it.
+    """
+    packed = gzip.compress("\n".join(lines).encode("utf-8", "surrogatepass"), mtime=0)
+    history = base64.b64encode(packed).decode()
+    style = (ASSETS / "page.css").read_text(encoding="utf-8")
+    nonce = _digest(json.dumps([history, title, verdicts]))
+    policy = f"{POLICY}; script-src 'nonce-{nonce}'; style-src 'sha256-{_digest(style)}'; img-src data:"
+    head = [
+        f'<meta http-equiv="Content-Security-Policy" content="{policy}">',
+        f"<style>{style}</style>",
+        f'<script type="importmap" nonce="{nonce}">{embedded_modules()}</script>',
+        f'<script type="module" nonce="{nonce}">import "moot/app.js";</script>',
+    ]
+    return _page(head, title, verdicts, history)
+
+
+def embedded_modules() -> str:
+    """An import map that contains the source of every module."""
+    urls = {}
+    for path in sorted(ASSETS.glob("*.js")):
+        source = f"{path.read_text(encoding='utf-8')}\n//# sourceURL={path.name}"  # its name in error messages
+        urls[f"moot/{path.name}"] = f"data:text/javascript;charset=utf-8,{quote(source, safe=_PLAIN_IN_URL)}"
+    return _import_map(urls)
+
+
+def _page(head: Iterable[str], title: str, verdicts: str = "", history: str = "") -> str:
+    """Fill in index.html. tables.js and source.js read the data at its end."""
+    tables = {
+        "situations": {situation: description._asdict() for situation, description in DESCRIPTIONS.items()},
+        "verbs": {name: verb.arguments for name, verb in VERBS.items()},
     }
-    page = index_page()
-    for link, part in parts.items():
-        assert link in page, f"index.html has no {link}"
-        page = page.replace(link, part, 1)
-    return page
+    data = f'<script type="application/json" id="tables">{_json_for_script(tables)}</script>'
+    if history:
+        data += f'\n<script type="application/gzip" id="history">{history}</script>'
+    template = Template((ASSETS / "index.html").read_text(encoding="utf-8"))
+    return template.substitute(head="\n".join(head), title=escape(title), verdicts=verdicts, data=data)
 
 
-def bundled_script() -> str:
-    """Join all modules into one script. Each module becomes a function that returns its exports."""
-    return INDENT_AND_COMMENTS.sub("", "\n".join(map(_as_function, modules("app"))))
+def _import_map(urls: Mapping[str, str]) -> str:
+    return _json_for_script({"imports": urls})
 
 
-@cache
-def modules(name: str) -> list[str]:
-    """A module and its dependencies, in the order in which they must run."""
-    imports = IMPORT.findall((ASSETS / f"{name}.js").read_text())
-    return [*dict.fromkeys(module for _, imported in imports for module in modules(imported)), name]
-
-
-def _as_function(module: str) -> str:
-    text = (ASSETS / f"{module}.js").read_text()
-    if module == "lit":  # minified: export{a as html,b as render}
-        found = LIT_EXPORT.search(text)
-        assert found is not None
-        pairs = (pair.split(" as ") for pair in found[1].split(","))
-        exports = ", ".join(f"{name}: {local}" for local, name in pairs)
-        text = text[: found.start()]
-    else:
-        exports = ", ".join(name.strip("[]") for name in EXPORT.findall(text))
-        text = EXPORT.sub("", IMPORT.sub(r"const \1 = module_\2;\n", text))
-    return f"const module_{module} = (() => {{\n{text}\nreturn {{ {exports} }};\n}})();"
+def _json_for_script(value: object) -> str:
+    """JSON that cannot end the <script> element that contains it."""
+    return json.dumps(value).replace("<", "\\u003c")
 
 
 def _digest(text: str) -> str:
-    return f"'sha256-{base64.b64encode(hashlib.sha256(text.encode()).digest()).decode()}'"
+    return base64.b64encode(hashlib.sha256(text.encode()).digest()).decode()

@@ -29,21 +29,11 @@ from moot.http.messages import (
 from moot.http.server import HttpServer
 from moot.lab.cluster.records import Records
 from moot.lab.model.history import Record, encode_record
-from moot.lab.page.bundle import ASSETS, VERDICTS, index_page
+from moot.lab.page.bundle import ASSETS, served_page
 
 PORTS: Final = range(4640, 4740)
-POLICY: Final = (
-    "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; "
-    "base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
-)
-HEADERS: Final[Headers] = (
-    ("Content-Security-Policy", POLICY),
-    ("X-Content-Type-Options", "nosniff"),
-    ("Referrer-Policy", "no-referrer"),
-)
+HEADERS: Final[Headers] = (("X-Content-Type-Options", "nosniff"), ("Referrer-Policy", "no-referrer"))
 TYPES: Final = {".js": "text/javascript; charset=utf-8", ".css": "text/css; charset=utf-8"}
-IMMUTABLE_HEADERS: Final = (*HEADERS, ("Cache-Control", "max-age=31536000, immutable"))
-NO_STORE_HEADERS: Final = (*HEADERS, ("Cache-Control", "no-store"))
 
 Handler = Callable[[Request], Awaitable[Response]]
 BATCH_TIME: Final = 0.02
@@ -59,14 +49,16 @@ class Page:
         self._handlers = handlers
         files = {path.name: path.read_bytes() for path in sorted(ASSETS.iterdir()) if path.suffix in TYPES}
         digest = hashlib.sha256(b"\0".join(files.values())).hexdigest()[:12]
+        folder = f"/assets/{digest}"
+        page = served_page(folder)
+        headers = (*HEADERS, ("Content-Security-Policy", page.policy))
+        immutable = (*headers, ("Cache-Control", "max-age=31536000, immutable"))
+        self._no_store = (*headers, ("Cache-Control", "no-store"))
         self._assets = {
-            f"/assets/{digest}/{name}": Response(body, TYPES[Path(name).suffix], headers=IMMUTABLE_HEADERS)
+            f"{folder}/{name}": Response(body, TYPES[Path(name).suffix], headers=immutable)
             for name, body in files.items()
         }
-        page = index_page().replace(VERDICTS, "")
-        for name in ("page.css", "app.js"):
-            page = page.replace(f'"{name}"', f'"/assets/{digest}/{name}"')
-        self._index = Response(page.encode(), HTML)
+        self._index = Response(page.html.encode(), HTML)
 
     async def __call__(self, request: Request) -> Response:
         try:
@@ -80,7 +72,7 @@ class Page:
             response = text_response(error.status, str(error))
         except GossipError as error:
             response = text_response(400, str(error))
-        response.headers = NO_STORE_HEADERS
+        response.headers = self._no_store
         return response
 
     async def _answer(self, request: Request) -> Response:
@@ -99,9 +91,10 @@ async def listen(page: Page, host: str = "127.0.0.1", port: int = 0) -> tuple[Ht
         print(f"moot: {what}: {error!r}", file=sys.stderr)
 
     server = HttpServer(page, report=report)
-    for candidate in () if port else PORTS:
-        with suppress(OSError):  # the port is in use
-            return server, (await server.listen([(host, candidate)]))[0]
+    if not port:
+        for candidate in PORTS:
+            with suppress(OSError):  # the port is in use
+                return server, (await server.listen([(host, candidate)]))[0]
     return server, (await server.listen([(host, port)]))[0]
 
 

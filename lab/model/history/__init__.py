@@ -23,10 +23,13 @@ from msgspec import Struct, ValidationError, convert, to_builtins
 from moot.gossip.errors import ConfigError
 from moot.lab.model.goals import format_goal
 from moot.lab.model.history.records import Command, FaultBegan, FaultEnded, Record, Seen, Time, Waited
-from moot.lab.model.operations import inverse, names_in
+from moot.lab.model.operations import Add, Clear, Leave, Operation, ProcessOperation, inverse, names_in, selectors_in
 from moot.lab.model.operations.syntax import format_operation
+from moot.lab.model.selectors import Selector, format_selector
 
 FORMAT: Final = 2
+_LONG_LIST: Final = 3
+"""The live page abbreviates lists with at least this many names."""
 R = TypeVar("R", bound=Record)
 
 
@@ -79,13 +82,17 @@ class History(Struct, tag_field="moot-history", tag=FORMAT):
 class Display(Struct, omit_defaults=True):
     """What the live page shows of an operation or goal.
 
-    `names` are the agents that an operation mentions, `undo` is the text of its inverse, and `reply` is its result.
+    `parts` is `text` in pieces, in which each long list of names is a tuple, so that the page can abbreviate it. It
+    is empty if there is no such list. `names` are the agents that an operation mentions, `undo` is the text of its
+    inverse, and `reply` is its result. `changes_processes` says whether it can start, pause, resume or end agents.
     """
 
     text: str
+    parts: list[str | Selector] = []
     names: list[str] = []
     undo: str = ""
     reply: str = ""
+    changes_processes: bool = False
 
 
 def _display(record: Record) -> Display | None:
@@ -93,12 +100,24 @@ def _display(record: Record) -> Display | None:
         return Display(format_goal(record.goal))
     if not isinstance(record, Command | FaultBegan | FaultEnded):
         return None
-    display = Display(format_operation(record.operation), names_in(record.operation))
-    if undo := inverse(record.operation):
+    operation = record.operation
+    display = Display(format_operation(operation), _parts(operation), names_in(operation))
+    display.changes_processes = isinstance(operation, ProcessOperation | Add | Leave | Clear)
+    if undo := inverse(operation):
         display.undo = format_operation(undo)
     if isinstance(record, Command) and record.reply is not None:
         display.reply = str(record.reply)
     return display
+
+
+def _parts(operation: Operation) -> list[str | Selector]:
+    parts: list[str | Selector] = []
+    rest = format_operation(operation)
+    for selector in selectors_in(operation):
+        if len(selector) >= _LONG_LIST:
+            before, _, rest = rest.partition(format_selector(selector))
+            parts += [before, selector]
+    return [*parts, rest] if parts else []
 
 
 def encode_record(record: Record) -> str:

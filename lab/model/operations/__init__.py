@@ -320,13 +320,18 @@ def map_selectors(operation: Op, convert: Callable[[Selector], Selector]) -> Op:
     return replace(operation, **changes)
 
 
-def names_in(operation: Operation) -> list[str]:
-    """The names that a resolved operation mentions, each once."""
-    names: list[str] = []
+def selectors_in(operation: Operation) -> list[Selector]:
+    """The selectors of an operation other than `ALL`, in the order in which its text has them."""
+    selectors: list[Selector] = []
 
     def collect(selector: Selector) -> Selector:
-        names.extend(selector)
+        selectors.append(selector)
         return selector
 
     map_selectors(operation, collect)
-    return list(dict.fromkeys(names))
+    return selectors
+
+
+def names_in(operation: Operation) -> list[str]:
+    """The names that a resolved operation mentions, each once."""
+    return list(dict.fromkeys(name for selector in selectors_in(operation) for name in selector))

@@ -1,8 +1,10 @@
 // Text versions of the canvases, for screen readers.
-import { explainPool } from "./explain.js";
-import { html, render } from "./lit.js";
-import { STATUSES } from "./state.js";
-import { allNames, clock } from "./format.js";
+import { explainPool } from "moot/status.js";
+import { html, render } from "moot/lit.js";
+import { STATUSES } from "moot/state.js";
+import { allNames, clock } from "moot/format.js";
+
+const ROWS_MAX = 8;
 
 export function readAloud(page) {
   const { model, state, now, player } = page;
@@ -34,10 +36,17 @@ function poolText({ model, state }) {
   </ul>`;
 }
 
+// Describe the rows of the matrix. Equal rows are described once, and the most common ones come first.
 function viewsText({ model, state }) {
-  const groups = state.groups().slice(0, 8);
-  return groups.map((group) => {
-    const lists = (code) => model.members.filter((member) => state.status(group[0], member) === code);
+  const members = model.members;
+  const byRow = new Map();
+  for (const agent of state.groups().flat()) {
+    const row = members.map((member) => state.status(agent, member)).join();
+    byRow.set(row, [...(byRow.get(row) ?? []), agent]);
+  }
+  const common = [...byRow.values()].sort((a, b) => b.length - a.length).slice(0, ROWS_MAX);
+  return common.map((group) => {
+    const lists = (code) => members.filter((member) => state.status(group[0], member) === code);
     const seen = STATUSES.map(
       (status, code) => code && lists(code).length && `${status}: ${allNames(model, lists(code))}`,
     );

@@ -1,49 +1,23 @@
 // Actions: each button and shortcut key runs an operation of `moot chaos`.
-import { DOWN, RUNNING, STOPPED } from "./state.js";
+import { DOWN, RUNNING, STOPPED } from "moot/state.js";
 
+// `size` is the number of agents that the operation needs.
 export const QUESTIONS = [
-  ["a member crashes", "kill 3"],
-  ["a member hangs", "stop 2"],
-  ["the network splits", "partition 1,2"],
-  ["a link loses packets", "loss 40% 4"],
-  ["a new member joins", "add 1"],
+  { question: "a member crashes", operation: "kill 3", size: 3 },
+  { question: "a member hangs", operation: "stop 2", size: 2 },
+  { question: "the network splits", operation: "partition 1,2", size: 2 },
+  { question: "a link loses packets", operation: "loss 40% 4", size: 4 },
+  { question: "a new member joins", operation: "add 1", size: 1 },
 ];
 
-export const VERBS = [
-  "kill ",
-  "stop ",
-  "cont ",
-  "start ",
-  "restart ",
-  "leave ",
-  "partition ",
-  "cut ",
-  "loss 30% ",
-  "delay 200ms±50ms ",
-  "duplicate 5% ",
-  "slow ",
-  "clock ",
-  "disk-full ",
-  "flood ",
-  "heal ",
-  "clear",
-  "join ",
-  "force-leave ",
-  "prune ",
-  "event ",
-  "query ",
-  "key ",
-  "move ",
-  "add ",
-];
+// The last value other than 0 that an operation with this verb had in a field, or undefined.
+function lastUsed(model, verb, field) {
+  return model.commands.findLast(({ operation }) => operation.verb === verb && operation[field])?.operation[field];
+}
 
-// The amount last used with a verb, such as "30%".
-function amount(model, verb, fallback) {
-  return (
-    model.commands
-      .findLast(({ operation }) => operation.startsWith(`${verb} `))
-      ?.operation.match(/\d[\d.]*(%|ms|s)/)?.[0] || fallback
-  );
+// Remove the noise of floating-point arithmetic, as in 0.07 * 100.
+function rounded(number) {
+  return Number(number.toFixed(6));
 }
 
 // The actions available for the selected agents. `key` is a letter of `label`.
@@ -51,8 +25,8 @@ export function actionsFor(model, selected) {
   const targets = model.selector(selected);
   const processes = selected.map((agent) => model.now.processes[agent]);
   const any = (process) => processes.includes(process);
-  const loss = amount(model, "loss", "30%");
-  const delay = amount(model, "slow", "500ms");
+  const percent = rounded(100 * (lastUsed(model, "loss", "share") ?? 0.3));
+  const milliseconds = rounded(1000 * (lastUsed(model, "slow", "delay") ?? 0.5));
   return [
     { key: "k", label: "Kill", operation: `kill ${targets}`, enabled: any(RUNNING) || any(STOPPED) },
     any(STOPPED)
@@ -64,8 +38,8 @@ export function actionsFor(model, selected) {
       operation: `partition ${targets}`,
       enabled: selected.length < model.agents.length,
     },
-    { key: "o", label: `Drop ${loss.replace("%", " %")}`, operation: `loss ${loss} ${targets}`, enabled: true },
-    { key: "w", label: "Slow", operation: `slow ${targets} ${delay}`, enabled: true },
+    { key: "o", label: `Drop ${percent} %`, operation: `loss ${percent}% ${targets}`, enabled: true },
+    { key: "w", label: "Slow", operation: `slow ${targets} ${milliseconds}ms`, enabled: true },
     any(DOWN)
       ? { key: "f", label: "Force-leave", operation: `force-leave ${targets}`, enabled: selected.length === 1 }
       : { key: "l", label: "Leave", operation: `leave ${targets}`, enabled: any(RUNNING) },

@@ -1,16 +1,16 @@
 // The page: holds the selection, follows the history, and redraws on changes.
-import { readAloud } from "./accessibility.js";
-import { listen } from "./input.js";
-import { render } from "./lit.js";
-import { MatrixView } from "./matrix.js";
-import { Model } from "./model.js";
-import { memberPanel } from "./member.js";
-import { actionBar, cellSentence, failure, keysDialog, playerBar, statusLine, viewsBar } from "./panels.js";
-import { Player } from "./player.js";
-import { PoolView } from "./pool.js";
-import { Source } from "./source.js";
-import { story } from "./story.js";
-import { TimelineView } from "./timeline.js";
+import { readAloud } from "moot/accessibility.js";
+import { listen } from "moot/input.js";
+import { render } from "moot/lit.js";
+import { MatrixView } from "moot/matrix.js";
+import { Model } from "moot/model.js";
+import { memberPanel } from "moot/member.js";
+import { actionBar, cellSentence, failure, keysDialog, playerBar, statusLine, viewsBar } from "moot/panels.js";
+import { Player } from "moot/player.js";
+import { PoolView } from "moot/pool.js";
+import { Source } from "moot/source.js";
+import { story } from "moot/story.js";
+import { TimelineView } from "moot/timeline.js";
 
 const TEXT_INTERVAL = 100; // minimum milliseconds between text updates
 const TEXT_MAX_AGE = 500; // keeps "3 s ago" current
@@ -206,10 +206,10 @@ class Page {
     this.relayout();
   }
 
-  // Send `{ operation }` to run an operation, or `{ undo }` to clear a fault. Returns whether it succeeded.
-  async run(request, { canUndo = true } = {}) {
+  // Run an operation, which is given as text. Returns whether it succeeded.
+  async run(operation, { canUndo = true } = {}) {
     this.toEnd();
-    const response = await this.source.post("do", request).catch((error) => ({ error: error.message }));
+    const response = await this.source.post("do", { operation }).catch((error) => ({ error: error.message }));
     this.error = response.error || "";
     if (response.undo && canUndo) this.undo.push(response.undo);
     this.change();
@@ -218,7 +218,7 @@ class Page {
 
   undoLast() {
     const operation = this.undo.pop();
-    if (operation) this.run({ operation }, { canUndo: false });
+    if (operation) this.run(operation, { canUndo: false });
   }
 
   edit(operation) {
@@ -229,7 +229,7 @@ class Page {
   }
 
   async submit(input) {
-    if (input.value.trim() && (await this.run({ operation: input.value }))) input.value = "";
+    if (input.value.trim() && (await this.run(input.value))) input.value = "";
   }
 
   async saveScenario() {

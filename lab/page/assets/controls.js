@@ -1,7 +1,7 @@
 // Controls that several panels use.
-import { html } from "./lit.js";
-import { SYMBOLS } from "./paint.js";
-import { STATUSES } from "./state.js";
+import { html } from "moot/lit.js";
+import { SYMBOLS } from "moot/paint.js";
+import { STATUSES } from "moot/state.js";
 
 // A label with its shortcut key underlined.
 export function underlined(label, key) {
@@ -12,7 +12,7 @@ export function underlined(label, key) {
 // A button that runs an operation. Alt-click copies the operation to the input line instead.
 export function operationButton(page, { label, operation, key = "", enabled = true, main = false }) {
   const title = `moot chaos ${operation}${key && `   (${key})`}`;
-  const click = (event) => (event.altKey ? page.edit(operation) : page.run({ operation }));
+  const click = (event) => (event.altKey ? page.edit(operation) : page.run(operation));
   return html`<button
     class="button ${main ? "main" : ""}"
     title=${title}

@@ -1,8 +1,10 @@
 // Dragging members apart: out of the pool, or to another side of a partition.
-import { pointOf } from "./paint.js";
-import { shorten } from "./format.js";
+import { pointOf } from "moot/paint.js";
+import { printable, ranges } from "moot/format.js";
 
 const DRAG_THRESHOLD = 10; // pixels before a click becomes a drag
+const NO_CHANGE = { operation: "", label: "" };
+const HEAL = { operation: "heal partition", label: "heal partition" };
 
 export function listenToDrags(page) {
   const { canvas } = page.pool;
@@ -17,8 +19,7 @@ export function listenToDrags(page) {
   canvas.addEventListener("pointermove", (event) => {
     const { x, y } = pointOf(event);
     if (!start || (!page.drag && Math.hypot(x - start.x, y - start.y) < DRAG_THRESHOLD)) return;
-    const operation = partitionAfter(page, start.agents, x, y);
-    page.drag = { agents: start.agents, x, y, operation, label: shorten(page.model, operation) };
+    page.drag = { agents: start.agents, x, y, ...partitionAfter(page, start.agents, x, y) };
     page.change();
   });
   canvas.addEventListener("pointerup", () => {
@@ -26,7 +27,7 @@ export function listenToDrags(page) {
     if (!page.drag) return;
     const signal = AbortSignal.timeout(50); // ignore the click that ends the drag
     canvas.addEventListener("click", (event) => event.stopImmediatePropagation(), { capture: true, signal });
-    if (page.drag.operation) page.run({ operation: page.drag.operation });
+    if (page.drag.operation) page.run(page.drag.operation);
     page.drag = null;
     page.change();
   });
@@ -36,18 +37,20 @@ export function listenToDrags(page) {
   });
 }
 
-// The operation that puts members where they are dropped; empty if nothing would change.
+// The operation that puts members where they are dropped, and its label. Both are empty if nothing would change.
 function partitionAfter({ model, state, pool }, agents, x, y) {
   const sides = model.sides(state);
   const target = pool.areas.findIndex((area) => Math.hypot(x - area.x, y - area.y) < area.radius);
-  if (target >= 0 && agents.every((agent) => sides[target].includes(agent))) return "";
+  if (target >= 0 && agents.every((agent) => sides[target].includes(agent))) return NO_CHANGE;
   const changed = sides.map((side, number) => {
     const rest = side.filter((agent) => !agents.includes(agent));
     return number === target ? [...rest, ...agents] : rest;
   });
   if (target < 0) changed.push(agents);
   const bySize = changed.filter((side) => side.length).sort((a, b) => a.length - b.length);
-  if (bySize.length < 2) return sides.length < 2 ? "" : "heal partition";
-  const named = bySize.slice(0, -1).map((side) => model.selector(side)); // the largest side is implied
-  return `partition ${named.join(" ")}`;
+  if (bySize.length < 2) return sides.length < 2 ? NO_CHANGE : HEAL;
+  const listed = bySize.slice(0, -1); // the largest side is implied
+  const selectors = listed.map((side) => model.selector(side));
+  const labels = listed.map((side) => (side.length > 2 ? ranges(model, side) : model.selector(side)));
+  return { operation: `partition ${selectors.join(" ")}`, label: printable(`partition ${labels.join(" ")}`) };
 }

@@ -1,93 +1,14 @@
-// Explains the state of the pool, or of one member, at a given time. Pure functions of the model.
-import { SITUATIONS } from "./situations.js";
-import { ALIVE, DOWN, FAILED, LEAVING, LEFT, NONE, RUNNING, STATUSES, STOPPED, SUSPECT, sum } from "./state.js";
-import { ago, allNames, describeChange, duration, printable, ranges } from "./format.js";
+// Explains the state of one member at a given time. Pure functions of the model.
+import { isPartition } from "moot/model.js";
+import { FRESH } from "moot/news.js";
+import { ALIVE, DOWN, FAILED, LEAVING, LEFT, RUNNING, STOPPED, SUSPECT, sum } from "moot/state.js";
+import { SITUATIONS } from "moot/tables.js";
+import { ago, allNames, duration } from "moot/format.js";
 
-const FRESH = 4; // seconds during which news may still be spreading
 const RECENT = 60; // seconds
 
-// The status line: a mark ("good", "bad", or "open" while unsettled), a summary, details, and an optional remedy.
-export function explainPool(model, state, now) {
-  const groups = state.groups();
-  const running = groups.flat();
-  const names = (members) => allNames(model, members);
-  if (!running.length) {
-    return {
-      mark: "bad",
-      summary: "No agent is running",
-      details: "",
-      offer: { label: "Start all", operation: "start all" },
-    };
-  }
-  if (groups.length === 1) return explainAgreement(model, state, now, running);
-  const sides = model.sides(state).map((side) => side.filter((agent) => state.processes[agent] === RUNNING));
-  const isSide = (group) =>
-    sides.some((side) => side.length === group.length && side.every((agent) => group.includes(agent)));
-  const listed = groups.slice(0, 3).map(names).join(" | ") + (groups.length > 3 ? " | …" : "");
-  if (sides.length > 1 && groups.every(isSide)) return explainSplit(model, state, groups);
-  const newcomer = running.find((agent) => !state.views[agent] && now - model.lifeAt(agent, now).at < FRESH);
-  if (newcomer !== undefined) {
-    return {
-      mark: "open",
-      summary: `${model.label(newcomer)} has just started`,
-      details: "and knows no members yet",
-    };
-  }
-  const knowing = (item) => item.receipts.filter((receipt) => receipt.at <= now).length;
-  const isSpreading = (item) => item.kind === "status" && now - item.at < FRESH && knowing(item) < item.of;
-  const news = model.news.last(now, isSpreading);
-  if (news) {
-    const change = describeChange(news.code, 1, news.joined);
-    return {
-      mark: "open",
-      summary: "News is spreading",
-      details: `${model.label(news.subject)} ${change}: ${knowing(news)} of ${news.of} know`,
-    };
-  }
-  // an agent does not learn of members that had failed or left before it joined
-  const isUndisputed = (member) => {
-    const seen = new Set(running.map((agent) => state.status(agent, member)));
-    return seen.size === 1 || (seen.size === 2 && seen.has(NONE) && (seen.has(FAILED) || seen.has(LEFT)));
-  };
-  if (model.members.every(isUndisputed)) {
-    const unknown = (agent) => model.members.filter((member) => state.status(agent, member) === NONE).length;
-    const byKnowledge = running.toSorted((a, b) => unknown(a) - unknown(b));
-    return explainAgreement(model, state, now, byKnowledge);
-  }
-  return { mark: "bad", summary: `${groups.length} groups disagree`, details: listed };
-}
-
-function explainSplit(model, state, groups) {
-  const sides = groups.toSorted(([a], [b]) => a - b).map((group) => ranges(model, group));
-  const other = groups.length === 2 ? "the other" : "the others";
-  const isSure = model.members.every((member) => !state.countsOf(member)[SUSPECT]);
-  const seen = isSure ? `each sees ${other} as failed` : `each suspects ${other}`;
-  return { mark: "bad", summary: `Split into ${groups.length} pools`, details: `${sides.join(" | ")}: ${seen}` };
-}
-
-function explainAgreement(model, state, now, running) {
-  const observer = running[0];
-  const members = model.members;
-  const seen = (code) => members.filter((member) => state.status(observer, member) === code);
-  const rest = [FAILED, SUSPECT, LEAVING, LEFT].filter((code) => seen(code).length);
-  const late = seen(ALIVE).filter((member) => [DOWN, STOPPED].includes(state.processes[member]));
-  const summary =
-    ["One agent is responding", "Both agents agree"][running.length - 1] || `All ${running.length} agents agree`;
-  const details = [
-    `${seen(ALIVE).length} alive`,
-    ...rest.map((code) => `${allNames(model, seen(code))} ${STATUSES[code]}`),
-  ].join(", ");
-  if (!late.length) return { mark: "good", summary, details };
-  const life = model.lifeAt(late[0], now);
-  const change = { stopped: "was stopped", killed: "was killed", left: "left" }[life.what] || "went down";
-  return {
-    mark: "open",
-    summary,
-    details: `${details} (${model.label(late[0])} ${change} ${ago(now - life.at)})`,
-  };
-}
-
-// Explain one member in sentences. `offers` are buttons that run an operation or select another member.
+// Explain one member in `sentences`. `offers` are buttons that run an operation or select another member, and
+// `faults` are the active faults that name the member.
 export function explainMember(model, state, member, now) {
   const name = model.selector([member]);
   const counts = state.countsOf(member);
@@ -95,7 +16,8 @@ export function explainMember(model, state, member, now) {
   const others = sum(counts);
   const life = model.lifeAt(member, now);
   const about = { model, state, member, name, now, counts, others, life };
-  const faults = state.faults.filter((fault) => !fault.startsWith("partition") && model.namedIn(fault).has(member));
+  const namesMember = ({ display }) => model.named(display.names).includes(member);
+  const faults = state.faults.filter((fault) => !isPartition(fault) && namesMember(fault));
   let found;
   if (!life)
     found = {
@@ -106,8 +28,7 @@ export function explainMember(model, state, member, now) {
   else if (process === STOPPED) found = explainStopped(about);
   else if (counts[FAILED] || counts[SUSPECT]) found = explainAccused(about, faults);
   else found = explainRunning(about);
-  for (const fault of faults) found.sentences.push(`Active fault: \`${printable(fault)}\`.`);
-  return found;
+  return { ...found, faults };
 }
 
 function explainEnded({ model, member, name, now, counts, life }) {
@@ -168,7 +89,7 @@ function explainAccused({ model, state, member, name, now, counts, others }, fau
     return { sentences, offers: [{ label: "Heal the partition", operation: "heal partition" }] };
   }
 
-  const healed = model.faults.findLast((fault) => fault.operation.startsWith("partition") && fault.ended <= now);
+  const healed = model.faults.findLast((fault) => isPartition(fault) && fault.ended <= now);
   if (counts[FAILED] && healed && now - healed.ended < RECENT) {
     sentences.push(
       `The partition was healed ${ago(now - healed.ended)}. The others retry failed members periodically.`,
@@ -192,7 +113,8 @@ function explainAccused({ model, state, member, name, now, counts, others }, fau
     sentences.push(`It refuted ${refuted.length} suspicions in the last minute.`);
     sentences.push(SITUATIONS.refuting.advice);
   } else sentences.push("It will refute this as soon as it receives the news.");
-  return { sentences, offers: faults.slice(0, 1).map((fault) => ({ label: "Clear the fault", clear: fault })) };
+  const offers = faults.slice(0, 1).map(({ display }) => ({ label: "Clear the fault", operation: display.undo }));
+  return { sentences, offers };
 }
 
 function explainRunning({ model, state, member, name, now, counts, others, life }) {
@@ -218,7 +140,7 @@ function explainRunning({ model, state, member, name, now, counts, others, life 
   const refuted = refutations(model, member, now).at(-1);
   if (!refuted) return { sentences, offers };
   const isForced = ({ at, operation }) =>
-    at <= now && now - at < RECENT && operation.startsWith(`force-leave ${name}`);
+    at <= now && now - at < RECENT && operation.verb === "force-leave" && operation.member[0] === model.names[member];
   if (model.commands.some(isForced)) {
     sentences.push(`It ${explain("forced")}`);
   } else sentences.push(`It refuted a suspicion ${ago(now - refuted.at)}.`);

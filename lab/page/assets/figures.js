@@ -1,6 +1,6 @@
 // Timeline rows for the agents' metrics: the median and the maximum across agents.
-import { colours, drawText, strokePath } from "./paint.js";
-import { duration } from "./format.js";
+import { colours, drawText, strokePath } from "moot/paint.js";
+import { duration } from "moot/format.js";
 
 const ROW = 30; // pixels
 const amount = (value) => (value < 1000 ? `${Math.round(value)}` : `${(value / 1000).toFixed(1)} k`);

@@ -68,11 +68,13 @@ export function ranges(model, members) {
   return runs.map(([first, last]) => (first === last ? first : `${first}-${last}`)).join();
 }
 
-// An operation, with long lists of names as ranges.
-export function shorten(model, operation) {
-  const shorter = operation.replace(/[^\s<>]+/g, (list) => {
-    const members = list.split(",").map((name) => model.numbers.get(name));
-    return members.length > 2 && !members.includes(undefined) ? ranges(model, members) : list;
-  });
-  return printable(shorter);
+// A list of names as ranges of numbers, if all of them are known.
+function shortList(model, names) {
+  const agents = model.named(names);
+  return agents.length === names.length ? ranges(model, agents) : names.join();
+}
+
+// The text of a record's operation, with long lists of names as ranges.
+export function shortText(model, { text, parts = [text] }) {
+  return printable(parts.map((part) => (Array.isArray(part) ? shortList(model, part) : part)).join(""));
 }

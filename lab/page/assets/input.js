@@ -1,7 +1,7 @@
 // Pointer and keyboard.
-import { actionsFor } from "./actions.js";
-import { listenToDrags } from "./drag.js";
-import { pointOf, resetColours } from "./paint.js";
+import { actionsFor } from "moot/actions.js";
+import { listenToDrags } from "moot/drag.js";
+import { pointOf, resetColours } from "moot/paint.js";
 
 const DIGITS_TIME = 700; // milliseconds; typing 1 and then 2 within this time selects member 12
 
@@ -66,13 +66,13 @@ function press(page, { key, target, shiftKey }) {
 function act(page, key) {
   if (key === "/") page.edit("");
   else if (key === "u") page.undoLast();
-  else if (key === "a") page.run({ operation: "add 1" });
-  else if (key === "c") page.run({ operation: "clear" });
+  else if (key === "a") page.run("add 1");
+  else if (key === "c") page.run("clear");
   else {
     const actions = page.selected.length ? actionsFor(page.model, page.selected) : [];
     const action = actions.find((candidate) => candidate.key === key);
     if (!action?.enabled) return false;
-    page.run({ operation: action.operation });
+    page.run(action.operation);
   }
   return true;
 }

@@ -1,6 +1,6 @@
 // Who sees whom: a row is an observer, a column a member.
-import { SYMBOLS, clear, colours, drawText, fitText } from "./paint.js";
-import { DOWN, STOPPED } from "./state.js";
+import { SYMBOLS, clear, colours, drawText, fitText } from "moot/paint.js";
+import { DOWN, STOPPED } from "moot/state.js";
 
 const NAMED_MAX = 32; // with more rows than this, names are omitted
 const DOT = 6; // pixels; smaller cells are drawn as one image
@@ -113,7 +113,7 @@ export class MatrixView {
     });
   }
 
-  // Draw a letter after each row. Agents with the same view get the same letter.
+  // Draw a letter after each row. Agents that see the same members as alive get the same letter.
   drawGroups(c, groups) {
     const { font, sides } = colours();
     const { left, top, size, rows, columns } = this.grid;

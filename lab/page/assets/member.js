@@ -1,9 +1,9 @@
 // The panel for the selected member, or suggestions if none is selected.
-import { QUESTIONS } from "./actions.js";
-import { badge, operationButton } from "./controls.js";
-import { explainMember } from "./explain.js";
-import { html, nothing } from "./lit.js";
-import { count, duration, printable } from "./format.js";
+import { QUESTIONS } from "moot/actions.js";
+import { badge, operationButton } from "moot/controls.js";
+import { explainMember } from "moot/explain.js";
+import { html, nothing } from "moot/lit.js";
+import { count, duration, printable } from "moot/format.js";
 
 // Nomad's internal tags, which the panel hides.
 const INTERNAL_TAGS = ["id", "port", "rpc_addr", "vsn", "mvn", "raft_vsn", "expect", "bootstrap", "nonvoter"];
@@ -14,7 +14,7 @@ export function memberPanel(page) {
   if (!selected.length && page.can("process")) return questions(page);
   if (!selected.length) return header.live ? nothing : recordedRun(page);
   const member = selected.at(-1);
-  const { sentences, offers } = explainMember(model, state, member, now);
+  const { sentences, offers, faults } = explainMember(model, state, member, now);
   const buttons = offers.map((offer, index) => offerButton(page, offer, !index)).filter(Boolean);
   const log = html`<button class="link" aria-expanded=${Boolean(page.log)} @click=${() => page.toggleLog()}>
     Log
@@ -25,11 +25,15 @@ export function memberPanel(page) {
       ${selected.length > 1 ? html`<span class="hint">and ${selected.length - 1} more</span>` : nothing}
       ${page.can("logs") ? log : nothing}
     </div>
-    <div class="sentences">${sentences.map((sentence) => html`<p>${withCode(sentence)}</p>`)}</div>
+    <div class="sentences">
+      ${sentences.map((sentence) => html`<p>${withCode(sentence)}</p>`)}
+      ${faults.map(({ display }) => html`<p>Active fault: <code>${printable(display.text)}</code>.</p>`)}
+    </div>
     ${buttons.length ? html`<div class="offers">${buttons}</div>` : nothing} ${facts(page, member)}
     ${page.log ? html`<pre id="log" tabindex="0" aria-label="Log">${logText(page.log)}</pre>` : nothing}`;
 }
 
+// The advice in SITUATIONS marks commands with backticks.
 function withCode(sentence) {
   return sentence.split("`").map((part, index) => (index % 2 ? html`<code>${part}</code>` : part));
 }
@@ -39,11 +43,10 @@ function logText({ text }) {
 }
 
 function offerButton(page, offer, main) {
-  const { label, member, clear } = offer;
+  const { label, member } = offer;
   if (member !== undefined) return html`<button class="button" @click=${() => page.select(member)}>${label}</button>`;
   if (!page.can("process") || !page.player.isAtEnd) return null;
-  if (!clear) return operationButton(page, { ...offer, main });
-  return html`<button class="button main" @click=${() => page.run({ undo: clear })}>${label}</button>`;
+  return operationButton(page, { ...offer, main });
 }
 
 function facts({ model, state, now, details }, member) {
@@ -76,13 +79,13 @@ function durations(seconds) {
 }
 
 function questions(page) {
-  const ask = ([question, operation]) =>
+  const ask = ({ question, operation }) =>
     html`<li>
-      <button class="button" title="moot chaos ${operation}" @click=${() => page.run({ operation })}>
+      <button class="button" title="moot chaos ${operation}" @click=${() => page.run(operation)}>
         … ${question}? <code>${operation}</code>
       </button>
     </li>`;
-  const possible = QUESTIONS.filter(([, operation]) => Number(/\d$/.exec(operation)) <= page.model.agents.length);
+  const possible = QUESTIONS.filter(({ size }) => size <= page.model.agents.length);
   return html`<h1>What happens if …</h1>
     <ul class="questions">
       ${possible.map(ask)}

@@ -1,7 +1,7 @@
 // Model: reads a history, and provides the pool's state at any time and the timeline's data.
-import { News } from "./news.js";
-import { CODES, PoolState, RUNNING, lastBefore } from "./state.js";
-import { printable, ranges } from "./format.js";
+import { News } from "moot/news.js";
+import { PoolState, RUNNING, codeOf, isAlive, lastBefore } from "moot/state.js";
+import { printable, ranges } from "moot/format.js";
 
 const COPY_EVERY = 400; // minimum records between two copies of the state
 const SAMPLES_MAX = 2000; // for each agent
@@ -22,9 +22,9 @@ export class Model {
     this.news = new News(this);
     this.seen = []; // by member: observers per status, over time
     this.lives = []; // by agent: process changes
-    this.faults = [];
+    this.faults = []; // all faults so far, with the times at which they began and ended
     this.commands = [];
-    this.viewCounts = [{ at: 0, count: 0 }]; // number of distinct views among running agents, over time
+    this.viewCounts = [{ at: 0, count: 0 }]; // the number of groups, over time
     this.viewers = new Map(); // by view: how many running agents have it
     this.addresses = []; // by agent
     this.samples = []; // by agent: its metrics over time
@@ -70,8 +70,8 @@ export class Model {
 
   add(lines) {
     for (const line of lines) {
-      if (line.t === "sample") {
-        this.noteSample(this.number(line.agent), line);
+      if (line.t === "sample" || line.t === "http") {
+        this.noteSample(this.number(line.agent), line.t === "http" ? { at: line.at, http: line.seconds } : line);
         continue;
       }
       const record = this.resolve(line);
@@ -83,8 +83,7 @@ export class Model {
       this.news.add(record, before);
       if (record.t === "seen") this.noteView(record, view);
       else if (record.t === "life") this.noteLife(record);
-      else if (record.t === "fault-began")
-        this.faults.push({ operation: record.operation, began: record.at, ended: Infinity });
+      else if (record.t === "fault-began") this.faults.push({ ...record.fault, began: record.at, ended: Infinity });
       else if (record.t === "fault-ended") this.endFault(record);
       else if (record.t === "command") this.commands.push(record);
       if (this.records.length % Math.max(COPY_EVERY, (this.names.length ** 2) >> 3) === 0) {
@@ -106,11 +105,13 @@ export class Model {
         observer,
         subject,
         accuser,
-        code: CODES.get(line.status),
+        code: codeOf(line),
         incarnation: line.incarnation || 0,
       };
     }
-    const record = { ...line, at, operation: line.words };
+    const record = { ...line, at };
+    if (line.t === "command") return { ...record, began: line.at - (line.seconds ?? 0) };
+    if (line.t === "fault-began" || line.t === "fault-ended") return { ...record, fault: faultOf(line) };
     if (!line.agent) return record;
     const agent = this.number(line.agent);
     if (line.t === "life") {
@@ -162,8 +163,8 @@ export class Model {
     else this.viewCounts.push({ at, count });
   }
 
-  endFault({ at, operation }) {
-    const fault = this.faults.findLast((other) => other.operation === operation && other.ended === Infinity);
+  endFault({ at, fault: { key } }) {
+    const fault = this.faults.findLast((other) => other.key === key && other.ended === Infinity);
     if (fault) fault.ended = at;
   }
 
@@ -191,31 +192,33 @@ export class Model {
     return this.samples[agent]?.findLast(({ at, health }) => at <= time && health !== undefined)?.health;
   }
 
+  // Whether the agents of one group see each other as alive, and no other members.
+  // If that holds for the only group, the pool has `agreed` as defined in lab/model/views.py.
+  isPool(state, group) {
+    const members = new Set(group.map((agent) => this.memberOf[agent]));
+    return this.agents.every((member) => isAlive(state.status(group[0], member)) === members.has(member));
+  }
+
   // The sides of the active partition, or all agents as the only side.
   sides(state) {
-    const partition = state.faults.findLast((fault) => fault.startsWith("partition "));
+    const partition = state.faults.findLast(isPartition);
     if (!partition) return [this.agents];
-    const sides = partition
-      .split(" ")
-      .slice(1)
-      .map((side) => this.select(side));
+    const sides = partition.operation.groups.map((group) => this.named(group));
     const rest = this.agents.filter((agent) => !sides.some((side) => side.includes(agent)));
     return [...sides, rest].filter((side) => side.length);
   }
 
-  // The agents that an operation mentions by name.
-  namedIn(operation) {
-    const names = operation.split(/[\s<>,]+/);
-    return new Set(this.agents.filter((agent) => names.includes(this.names[agent])));
+  // The agents with these names. Unknown names are skipped.
+  named(names = []) {
+    return names.filter((name) => this.numbers.has(name)).map((name) => this.numbers.get(name));
   }
+}
 
-  // Parse a selector as the command line does: names, numbers and ranges, separated by commas.
-  select(selector) {
-    return selector.split(",").flatMap((part) => {
-      if (this.numbers.has(part)) return [this.numbers.get(part)];
-      if (part === "all") return this.agents;
-      const [, first, last] = /^(\d+)(?:-(\d+))?$/.exec(part) || [];
-      return first ? this.agents.slice(first - 1, last || first) : [];
-    });
-  }
+export function isPartition({ operation }) {
+  return operation.verb === "partition";
+}
+
+// A fault from its first or last record. Both give the same `key`.
+function faultOf({ operation, display }) {
+  return { operation, display, key: JSON.stringify(operation) };
 }

@@ -1,11 +1,11 @@
 // News: changes in time order. Each change is one item, with a receipt for every member that learns of it.
-import { ALIVE, NONE, RUNNING, lastBefore } from "./state.js";
+import { ALIVE, NONE, RUNNING, lastBefore } from "moot/state.js";
 
+export const FRESH = 4; // seconds during which news may still be spreading
 const OLD_NEWS = 30; // seconds after which the same news is a new item
 const FORMING = 3; // seconds in which agents that start together learn of each other
 const MERGE_WINDOW = 60; // seconds in which rows about the same change are merged
 const EFFECT_WINDOW = 0.25; // changes within this many seconds of an action count as its effects
-const CHANGES_PROCESSES = /^(add|clear|clone|cont|fresh|kill|leave|move|restart|start|stop)\b/;
 const EVENT = 6; // the colour index of user events; lower indexes are statuses
 
 export class News {
@@ -27,11 +27,11 @@ export class News {
     if (record.t === "seen") this.addStatus(record, before);
     else if (record.t === "event-delivered") this.addEvent(record);
     else if (record.t in kinds) {
-      const { at, seconds = 0, agent } = record;
+      const { at, began = at, agent } = record;
       this.items.push({
         ...record,
         kind: kinds[record.t],
-        began: at - seconds,
+        began,
         last: at,
         subject: agent,
         receipts: [],
@@ -99,7 +99,7 @@ export class News {
   sections() {
     if (this.cached?.count === this.receipts.length + this.items.length) return this.cached.sections;
     const items = this.items.toSorted((a, b) => a.began - b.began || isCommand(b) - isCommand(a));
-    const commands = items.filter(isCommand);
+    const commands = items.filter(isCommand).map(sectionOf);
     const sections = [{ began: 0, cause: null, rows: [] }];
     const ended = new Map(); // the section in which each member was killed or stopped
     for (const item of items) {
@@ -112,22 +112,31 @@ export class News {
         addRow(ended.get(item.subject) ?? sections.at(-1), item);
         continue;
       }
-      if (!isEffect(item, section, commands)) sections.push({ began: item.began, cause: item, rows: [] });
+      const caused = isCommand(item) ? undefined : this.causeOf(item, commands);
+      const isStartup = !section.cause && item.kind === "life" && item.what === "started";
+      if (isCommand(item)) sections.push(commands.find(({ cause }) => cause === item));
+      else if (!caused && !isStartup) sections.push(sectionOf(item));
       if (item.kind !== "life") continue;
       if (["started", "continued"].includes(item.what)) ended.delete(item.subject);
-      else ended.set(item.subject, sections.at(-1));
+      else ended.set(item.subject, caused ?? sections.at(-1));
     }
     this.cached = { count: this.receipts.length + this.items.length, sections: sections.filter(hasContent) };
     return this.cached.sections;
   }
+
+  // The section of the command that caused a fault or a process change, if any.
+  causeOf(item, commands) {
+    const isDuring = ({ cause }) => cause.began - EFFECT_WINDOW < item.began && item.began < cause.at + EFFECT_WINDOW;
+    const during = commands.filter(isDuring);
+    if (item.kind !== "life") return during.at(-1);
+    const possible = during.filter(({ cause }) => cause.display.changes_processes);
+    const name = this.model.names[item.subject];
+    return possible.findLast(({ cause }) => cause.display.names?.includes(name)) ?? possible.at(-1);
+  }
 }
 
-// Whether an item is only a side effect of a command or of the pool's start.
-function isEffect(item, section, commands) {
-  if (isCommand(item)) return isSameCommand(section.cause, item);
-  if (!section.cause && item.kind === "life" && item.what === "started") return true;
-  const causes = commands.filter(({ operation }) => item.kind !== "life" || CHANGES_PROCESSES.test(operation));
-  return causes.some(({ began, at }) => began - EFFECT_WINDOW < item.began && item.began < at + EFFECT_WINDOW);
+function sectionOf(cause) {
+  return { began: cause.began, cause, rows: [] };
 }
 
 function isCommand(item) {
@@ -138,16 +147,6 @@ function hasContent(section) {
   const isAlive = section.rows.some((row) => row.code === ALIVE);
   if (isAlive) section.rows = section.rows.filter((row) => row.kind !== "refuted"); // implied by "alive again"
   return section.cause || section.rows.length;
-}
-
-// Whether two records describe the same command: they have the same verb and began at almost the same time.
-function isSameCommand(cause, command) {
-  const verb = (operation) => operation.split(" ")[0];
-  return (
-    cause?.kind === "command" &&
-    command.began - cause.began < 0.05 &&
-    verb(cause.operation) === verb(command.operation)
-  );
 }
 
 // Add news to a section. Members that undergo the same change share a row.

@@ -1,10 +1,11 @@
 // Panels: the text and buttons around the canvases. `page` is the Page from app.js.
-import { KEYS, VERBS, actionsFor } from "./actions.js";
-import { operationButton, underlined } from "./controls.js";
-import { explainPool } from "./explain.js";
-import { html, nothing } from "./lit.js";
-import { DOWN, NONE, STATUSES } from "./state.js";
-import { clock, printable, shorten } from "./format.js";
+import { KEYS, actionsFor } from "moot/actions.js";
+import { operationButton, underlined } from "moot/controls.js";
+import { explainPool } from "moot/status.js";
+import { html, nothing } from "moot/lit.js";
+import { DOWN, NONE, STATUSES } from "moot/state.js";
+import { VERBS } from "moot/tables.js";
+import { clock, printable, shortText } from "moot/format.js";
 
 const MARKS = { good: "✓", bad: "✗", open: "…" };
 
@@ -29,10 +30,11 @@ export function statusLine(page) {
     </div>`;
 }
 
-function activeFault(page, fault) {
-  const clear = html`<button aria-label="Clear ${fault}" @click=${() => page.run({ undo: fault })}>Clear</button>`;
+function activeFault(page, { display }) {
+  const undo = () => page.run(display.undo);
+  const clear = html`<button aria-label="Clear ${display.text}" @click=${undo}>Clear</button>`;
   return html`<span class="fault"
-    >${shorten(page.model, fault)} ${page.can("faults") && page.player.isAtEnd ? clear : html`&nbsp;`}</span
+    >${shortText(page.model, display)} ${page.can("faults") && page.player.isAtEnd ? clear : html`&nbsp;`}</span
   >`;
 }
 
@@ -106,6 +108,7 @@ function inputLine(page) {
     page.submit(event.target.elements.operation);
   };
   const undo = page.undo.at(-1);
+  const option = ([verb, form]) => html`<option value="${verb} " label="${verb} ${form}"></option>`;
   return html`<form @submit=${submit}>
       <span aria-hidden="true">›</span>
       <input
@@ -118,7 +121,7 @@ function inputLine(page) {
         placeholder="kill 3, partition 1,2, delay 200ms 4 …  ( / )"
       />
     </form>
-    <datalist id="verbs">${VERBS.map((verb) => html`<option value=${verb}></option>`)}</datalist>
+    <datalist id="verbs">${Object.entries(VERBS).map(option)}</datalist>
     <button class="button" ?disabled=${!undo} title=${undo || ""} @click=${() => page.undoLast()}>
       ${underlined("Undo", "u")}
     </button>`;

@@ -1,8 +1,9 @@
 // The pool: members on a circle, or on a disc when there are many. The sides of a partition drift apart.
-import { drawCross, drawMember } from "./disc.js";
-import { CIRCLE_MAX, NAME_HEIGHT, arrange } from "./layout.js";
-import { circle, clear, colours, drawText, fillPath, fitText, polyline, strokePath } from "./paint.js";
-import { ALIVE, RUNNING, SUSPECT } from "./state.js";
+import { drawCross, drawMember } from "moot/disc.js";
+import { CIRCLE_MAX, NAME_HEIGHT, arrange } from "moot/layout.js";
+import { isPartition } from "moot/model.js";
+import { circle, clear, colours, drawText, fillPath, fitText, polyline, strokePath } from "moot/paint.js";
+import { ALIVE, RUNNING, SUSPECT } from "moot/state.js";
 
 const RING_SECONDS = 0.9;
 const DRIFT = 7; // higher values move members faster
@@ -129,9 +130,9 @@ export class PoolView {
 
   // A warning badge on each member that a fault names.
   drawFault(c, model, fault) {
-    if (/^(partition|cut) /.test(fault)) return;
+    if (isPartition(fault) || fault.operation.verb === "cut") return; // these have their own pictures
     const { card, fill, ink, font } = colours();
-    for (const agent of model.namedIn(fault)) {
+    for (const agent of model.named(fault.display.names)) {
       const spot = this.spots.get(agent);
       if (!spot || spot.radius < 8) continue;
       const x = spot.x + spot.radius * 0.78;
@@ -167,13 +168,17 @@ export class PoolView {
   }
 }
 
+// The links to draw as cut. Cuts of one protocol, and those of all links of a member or of the pool, are not drawn.
 function cutLinks(model, state) {
+  const isAll = (end) => end[0] === "all";
+  const agentsAt = (end) => (isAll(end) ? model.agents : model.named(end));
   const links = [];
-  for (const fault of state.faults) {
-    const [, sources, arrow, targets] = /^cut ([^\s<>]+)(<?>)([^\s<>]+)$/.exec(fault) || [];
-    if (!sources) continue;
-    for (const from of model.select(sources)) {
-      for (const to of model.select(targets)) if (from !== to) links.push({ from, to, bothWays: arrow === "<>" });
+  for (const { operation } of state.faults) {
+    if (operation.verb !== "cut") continue;
+    const { source, to: target, both_ways: bothWays, protocol } = operation.links;
+    if (protocol || (isAll(target) && (bothWays || isAll(source)))) continue;
+    for (const from of agentsAt(source)) {
+      for (const to of agentsAt(target)) if (from !== to) links.push({ from, to, bothWays });
     }
   }
   return links.slice(0, LINKS_MAX);

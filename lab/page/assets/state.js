@@ -1,8 +1,18 @@
 // PoolState: the pool at one instant. Members are numbers here, in the order in which their names became known.
 
+// The statuses that the page draws: those of Serf, and "suspect" for an alive member that is under suspicion.
 export const STATUSES = ["none", "alive", "suspect", "leaving", "left", "failed"];
 export const [NONE, ALIVE, SUSPECT, LEAVING, LEFT, FAILED] = STATUSES.keys();
-export const CODES = new Map(STATUSES.map((status, code) => [status, code]));
+
+// The status code of a `seen` record.
+export function codeOf({ status, suspected }) {
+  return status === "alive" && suspected ? SUSPECT : STATUSES.indexOf(status);
+}
+
+// A suspect member is alive, and one that is leaving is not.
+export function isAlive(code) {
+  return code === ALIVE || code === SUSPECT;
+}
 
 // The order of statuses in a member's ring and in its timeline row.
 export const DRAW_ORDER = [ALIVE, LEAVING, LEFT, NONE, SUSPECT, FAILED];
@@ -10,10 +20,10 @@ export const DRAW_ORDER = [ALIVE, LEAVING, LEFT, NONE, SUSPECT, FAILED];
 // Process states. UNKNOWN applies before an agent starts, and to members whose process is not observed.
 export const [UNKNOWN, RUNNING, STOPPED, DOWN] = [0, 1, 2, 3];
 
-// A number for each (subject, status). The XOR of an observer's numbers identifies its view, and costs O(1)
-// to update (Zobrist hashing).
-function hash(subject, code) {
-  let x = Math.imul(subject * 8 + code, 0x9e3779b1);
+// A number for each member. The XOR of the numbers of the members that an observer sees as alive identifies that
+// set, and costs O(1) to update (Zobrist hashing).
+function hash(member) {
+  let x = Math.imul(member + 1, 0x9e3779b1);
   x = Math.imul(x ^ (x >>> 15), 0x85ebca6b);
   x = Math.imul(x ^ (x >>> 13), 0xc2b2ae35);
   return (x ^ (x >>> 16)) >>> 0;
@@ -26,11 +36,11 @@ export class PoolState {
     this.size = 0; // members
     this.capacity = 16; // rows and columns of `cells`
     this.cells = new Uint8Array(this.capacity ** 2); // status codes, by observer and subject
-    this.views = new Uint32Array(this.capacity); // by observer; equal for equal rows
+    this.views = new Uint32Array(this.capacity); // by observer: a hash of the members that it sees as alive
     this.processes = new Uint8Array(this.capacity);
     this.incarnations = new Float64Array(this.capacity);
     this.counts = new Uint16Array(this.capacity * 6); // by subject and status: number of running observers
-    this.faults = []; // active faults, as operations
+    this.faults = []; // active faults; see `faultOf` in model.js
   }
 
   copy() {
@@ -78,8 +88,8 @@ export class PoolState {
     this.at = record.at;
     if (record.t === "seen") this.applySeen(record);
     else if (record.t === "life") this.applyLife(record);
-    else if (record.t === "fault-began") this.faults = [...this.faults, record.operation];
-    else if (record.t === "fault-ended") this.faults = this.faults.filter((fault) => fault !== record.operation);
+    else if (record.t === "fault-began") this.faults = [...this.faults, record.fault];
+    else if (record.t === "fault-ended") this.faults = this.faults.filter(({ key }) => key !== record.fault.key);
   }
 
   applySeen({ observer, subject, code, incarnation }) {
@@ -88,7 +98,7 @@ export class PoolState {
     this.incarnations[subject] = Math.max(this.incarnations[subject], incarnation);
     if (before === code) return;
     this.cells[cell] = code;
-    this.views[observer] ^= (before && hash(subject, before)) ^ (code && hash(subject, code));
+    if (isAlive(before) !== isAlive(code)) this.views[observer] ^= hash(subject);
     if (this.processes[observer] === RUNNING && observer !== subject) {
       this.counts[subject * 6 + before] -= 1;
       this.counts[subject * 6 + code] += 1;
@@ -117,7 +127,8 @@ export class PoolState {
     }
   }
 
-  // Running agents with equal views, the largest group first.
+  // Group the running agents that see the same members as alive, with the largest group first.
+  // This repeats `groups` of lab/model/views.py; tests/fixtures/lab/views.json keeps the two the same.
   groups() {
     const byView = new Map();
     for (let observer = 0; observer < this.size; observer += 1) {

@@ -1,8 +1,8 @@
 // The "What happened" panel. Each section shows an action and the news that followed; the newest comes first.
-import { badge } from "./controls.js";
-import { html, nothing } from "./lit.js";
-import { ALIVE } from "./state.js";
-import { clock, describeChange, duration, printable, shorten, someNames } from "./format.js";
+import { badge } from "moot/controls.js";
+import { html, nothing } from "moot/lit.js";
+import { ALIVE } from "moot/state.js";
+import { clock, describeChange, duration, printable, shortText, someNames } from "moot/format.js";
 
 const SECTIONS_MAX = 60;
 const SLOW_MOTION_MAX = 2; // seconds; news that took longer to spread needs no slow motion
@@ -40,7 +40,7 @@ function when(page, time) {
 
 function sectionItem(page, { began, cause, rows }) {
   const title = cause ? describeCause(page.model, cause) : rows[0].joined ? "The pool forms" : "Changes";
-  const hasEffect = rows.length || cause.result || cause.error;
+  const hasEffect = rows.length || cause.reply || cause.error;
   const unseen = html`<p class="row"><span></span><small>No view has changed.</small></p>`;
   return html`<li class=${began > page.now ? "later" : "earlier"}>
     <h3>${when(page, began)}<span>${title}</span></h3>
@@ -48,17 +48,17 @@ function sectionItem(page, { began, cause, rows }) {
   </li>`;
 }
 
-function describeCause(model, { kind, operation, error, result, agent, what }) {
+function describeCause(model, { kind, display, error, reply, agent, what }) {
   if (kind === "life" && model.isRemote) {
     return `${model.label(agent)} ${what === "started" ? "is responding" : "has stopped responding"}`;
   }
   if (kind === "life") return `${model.label(agent)} ${CHANGES[what]}`;
-  const code = html`<code>${shorten(model, operation)}</code>`;
+  const code = html`<code>${shortText(model, display)}</code>`;
   if (kind === "healed") return html`${code} is over`;
   if (error) return html`${code}<small class="error">${printable(error)}</small>`;
-  const isSilent = operation.startsWith("query ") && result === "0 responses";
+  const isSilent = reply?.responses === 0;
   const why = isSilent ? ": no member handles this query, or the responses came too late" : "";
-  return result ? html`${code}<small>${printable(result)}${why}</small>` : code;
+  return reply ? html`${code}<small>${printable(display.reply)}${why}</small>` : code;
 }
 
 function newsRow(page, row) {

@@ -1,8 +1,8 @@
-// Time from left to right: faults, actions, the number of different views, and how the others saw each member.
-import { drawFigures } from "./figures.js";
-import { circle, clear, colours, drawText, fillPath, fitText, polyline, strokePath } from "./paint.js";
-import { DOWN, DRAW_ORDER, STOPPED, lastBefore, sum } from "./state.js";
-import { clock, shorten } from "./format.js";
+// Time from left to right: faults, actions, the number of groups, and how the others saw each member.
+import { drawFigures } from "moot/figures.js";
+import { circle, clear, colours, drawText, fillPath, fitText, polyline, strokePath } from "moot/paint.js";
+import { DOWN, DRAW_ORDER, STOPPED, lastBefore, sum } from "moot/state.js";
+import { clock, shortText } from "moot/format.js";
 
 const STEPS = [
   0.0002, 0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 1800,
@@ -111,7 +111,7 @@ export class TimelineView {
   drawFaults(c, model, end) {
     const { fault: hatch, faint, text, card, font } = colours();
     const busyUntil = [];
-    for (const { operation, began, ended } of model.faults) {
+    for (const { display, began, ended } of model.faults) {
       if (ended < this.from || began > end) continue;
       let row = busyUntil.findIndex((until) => until <= began);
       if (row < 0) row = busyUntil.length;
@@ -127,7 +127,7 @@ export class TimelineView {
       c.strokeRect(x + 0.5, y + 0.5, width - 1, 15);
       if (width < 30) continue;
       c.font = font(11, 600);
-      const label = fitText(c, shorten(model, operation), width - 12);
+      const label = fitText(c, shortText(model, display), width - 12);
       c.fillStyle = card;
       c.fillRect(x + 1, y + 1, c.measureText(label).width + 10, 14);
       drawText(c, label, x + 6, y + 8.5, text, { align: "left" });
@@ -139,8 +139,7 @@ export class TimelineView {
 
   drawActions(c, model, y) {
     const { accent, bad } = colours();
-    for (const { at, seconds = 0, error } of model.commands) {
-      const began = at - seconds;
+    for (const { began, error } of model.commands) {
       const x = this.x(began);
       if (began < this.from || began > this.to) continue;
       polyline(c, [x - 5, y - 4], [x + 5, y - 4], [x, y + 5]);
@@ -148,7 +147,7 @@ export class TimelineView {
     }
   }
 
-  // Plot the number of different views. The line is at the bottom when all agents agree.
+  // Plot the number of groups. The line is at the bottom when all agents see the same members as alive.
   drawViews(c, model, end, bottom) {
     const { accent } = colours();
     const counts = model.viewCounts;

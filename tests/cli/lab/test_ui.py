@@ -63,8 +63,8 @@ def test_remote_agents() -> None:
 
 ROOT = Path(__file__).parents[3]
 PACKAGES = ("src", "agent", "cli", "gossip", "http", "lab")  # src has links to the others
-LINKED = re.compile(r'(?:src=|href=|from |import )"([^":]+)"')
-"""Files that a page or a module loads."""
+LINKED = re.compile(r'(?:src="|href="|from "moot/)([^":]+)"')
+"""Files that a page or a module loads. The import map puts all modules in one folder."""
 
 
 @pytest.mark.live

@@ -1,13 +1,17 @@
-"""The page's files: bundling, sizes and accessible colours."""
+"""The page's files: imports, the policy of a report, sizes and accessible colours."""
 
 import gzip
 import hashlib
 import re
 from itertools import combinations
+from pathlib import Path
 
 import pytest
 
-from moot.lab.page.bundle import ASSETS, IMPORT, bundled_script, modules
+from moot.lab.model.history import History
+from moot.lab.page.bundle import ASSETS, embedded_modules, one_file
+from tests.lab.page.pages import until
+from tests.support.chromium import Chromium
 
 LIT = "b878e7f95dec8a9b6e9b217faca6b6a11bad82ebc44c0caa77419ed83edd81f2"
 """SHA-256 of lit-html.js 3.3.3 as published."""
@@ -22,23 +26,45 @@ def test_lit_is_as_published() -> None:
 
 
 @pytest.mark.parametrize("name", OWN)
-def test_each_module_can_become_a_function(name: str) -> None:
+def test_each_module_is_short_and_turns_no_text_into_markup(name: str) -> None:
     text = (ASSETS / name).read_text()
-    assert len(re.findall(r"\bimport\b", text)) == len(IMPORT.findall(text)), "write: import { a, b } from './x.js';"
-    assert len(re.findall(r"^export\b", text, re.MULTILINE)) == len(
-        re.findall(r"^export (?:const|function|class) [\w[]", text, re.MULTILINE)
-    )
-    assert re.search(r"unsafeHTML|innerHTML|\beval\b|</?script|<!--", text) is None
+    assert re.search(r"unsafeHTML|innerHTML|\beval\b", text) is None
     assert max(map(len, text.splitlines())) <= 118
     assert text.count("\n") <= 300
 
 
-def test_all_modules_are_in_the_bundle_and_it_is_small() -> None:
-    assert {f"{name}.js" for name in modules("app")} == {path.name for path in ASSETS.glob("*.js")}
-    script, style = bundled_script().encode(), (ASSETS / "page.css").read_bytes()
-    assert len(script) <= 120_000
-    assert len(gzip.compress(script)) <= 37_000
-    assert len(style) <= 15_000
+def test_all_modules_are_imported_through_the_import_map() -> None:
+    sources = "".join((ASSETS / name).read_text() for name in OWN)
+    imported = set(re.findall(r' from "(.*)";$', sources, re.MULTILINE))
+    assert {"moot/app.js", *imported} == {f"moot/{path.name}" for path in ASSETS.glob("*.js")}
+
+
+def test_the_modules_are_small() -> None:
+    modules = embedded_modules().encode()
+    assert len(modules) <= 150_000
+    assert len(gzip.compress(modules)) <= 45_000
+    assert (ASSETS / "page.css").stat().st_size <= 15_000
+
+
+async def test_markup_in_a_report_cannot_run_scripts(browser: Chromium, tmp_path: Path) -> None:
+    """Even if a mistake in escaping lets it in, and it has the nonce of the same report without that markup."""
+    lines = list(History(names=["a"]).dump())
+    nonce = re.findall(r'nonce="(.*?)"', one_file(lines))[0]
+    markup = f"""
+        <script>window.ran = "inline"</script>
+        <script nonce="{nonce}">window.ran = "nonce"</script>
+        <script src="data:text/javascript,window.ran='data'"></script>
+        <script type="module" src="data:text/javascript,window.ran='module'"></script>
+        <script type="importmap">{{"imports": {{"moot/app.js": "data:text/javascript,window.ran='map'"}}}}</script>
+        <script src="beside.js"></script>
+        <img src="x" onerror="window.ran = 'handler'">
+    """
+    (tmp_path / "beside.js").write_text("window.ran = 'file'")
+    file = tmp_path / "page.html"
+    file.write_text(one_file(lines, verdicts=markup))
+    await browser.open(file.as_uri())
+    await until(browser, "document.querySelector('.verdict')")
+    assert await browser.run("return window.ran") is None
 
 
 def colours() -> list[dict[str, Colour]]:

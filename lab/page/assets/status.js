@@ -1,0 +1,100 @@
+// The status line: whether the pool has agreed at a given time. Pure functions of the model.
+import { FRESH } from "moot/news.js";
+import { DOWN, FAILED, LEAVING, LEFT, RUNNING, STATUSES, STOPPED, SUSPECT, isAlive } from "moot/state.js";
+import { ago, allNames, describeChange, ranges } from "moot/format.js";
+
+const GROUPS_MAX = 3; // groups to list
+const CHANGES = { stopped: "was stopped", killed: "was killed", left: "left" };
+
+// Returns a mark ("good", "bad", or "open" while unsettled), a summary, details, and an optional remedy.
+// The summary says that agents agree only if the goal `agreed` is reached.
+export function explainPool(model, state, now) {
+  const groups = state.groups();
+  if (!groups.length) {
+    const offer = { label: "Start all", operation: "start all" };
+    return { mark: "bad", summary: "No agent is running", details: "", offer };
+  }
+  const arePools = groups.every((group) => model.isPool(state, group));
+  if (arePools && groups.length === 1) return explainAgreement(model, state, groups[0]);
+  if (groups.length === 1) return explainSameView(model, state, now, groups[0]);
+  if (arePools && areSides(model, state, groups)) return explainSplit(model, groups);
+  return explainSpreading(model, state, now, groups.flat()) ?? explainDisagreement(model, groups);
+}
+
+function explainAgreement(model, state, running) {
+  const summary = running.length === 1 ? "One agent is responding" : `${allOf(running)} agree`;
+  const isDoubted = running.some((agent) => state.countsOf(agent)[SUSPECT]);
+  return { mark: isDoubted ? "open" : "good", summary, details: describeView(model, state, running) };
+}
+
+// All running agents see the same members as alive, but these are not the members that are known to be running.
+function explainSameView(model, state, now, running) {
+  const summary = running.length === 1 ? "One agent is responding" : `${allOf(running)} see the same members`;
+  const details = describeView(model, state, running);
+  const seesAlive = (member) => isAlive(state.status(running[0], member));
+  const isOut = (member) => [DOWN, STOPPED].includes(state.processes[member]);
+  const late = model.members.find((member) => isOut(member) && seesAlive(member));
+  if (late === undefined) {
+    // if they see each other as alive, the only difference is in members whose processes the page cannot observe
+    const seeEachOther = running.every((agent) => seesAlive(model.memberOf[agent]));
+    return { mark: seeEachOther ? "good" : "open", summary, details };
+  }
+  const life = model.lifeAt(late, now);
+  const change = `${model.label(late)} ${CHANGES[life.what] ?? "went down"} ${ago(now - life.at)}`;
+  return { mark: "open", summary, details: `${details} (${change})` };
+}
+
+function allOf(running) {
+  return running.length === 2 ? "Both agents" : `All ${running.length} agents`;
+}
+
+// What one group sees, such as "4 alive, moot-2 suspect, moot-3 failed or left". Its agents may differ in whom they
+// suspect, and in why a member is not alive.
+function describeView(model, state, running) {
+  const alive = model.members.filter((member) => isAlive(state.status(running[0], member)));
+  const byStatus = new Map();
+  for (const member of model.members) {
+    const codes = [FAILED, SUSPECT, LEAVING, LEFT].filter((code) => state.countsOf(member)[code]);
+    const status = codes.map((code) => STATUSES[code]).join(" or ");
+    if (status) byStatus.set(status, [...(byStatus.get(status) ?? []), member]);
+  }
+  const others = [...byStatus].map(([status, members]) => `${allNames(model, members)} ${status}`);
+  return [`${alive.length} alive`, ...others].join(", ");
+}
+
+// Whether each group consists of the running agents on one side of a partition.
+function areSides(model, state, groups) {
+  const sides = model.sides(state).map((side) => side.filter((agent) => state.processes[agent] === RUNNING));
+  const isSide = (group) =>
+    sides.some((side) => side.length === group.length && side.every((agent) => group.includes(agent)));
+  return groups.every(isSide);
+}
+
+function explainSplit(model, groups) {
+  const sides = groups.toSorted(([a], [b]) => a - b).map((group) => ranges(model, group));
+  const other = groups.length === 2 ? "the other" : "the others";
+  const details = `${sides.join(" | ")}: each sees ${other} as failed`;
+  return { mark: "bad", summary: `Split into ${groups.length} pools`, details };
+}
+
+// Explain different views by something that has just happened. Returns null if there is no such reason.
+function explainSpreading(model, state, now, running) {
+  const newcomer = running.find((agent) => !state.views[agent] && now - model.lifeAt(agent, now).at < FRESH);
+  if (newcomer !== undefined) {
+    const summary = `${model.label(newcomer)} has just started`;
+    return { mark: "open", summary, details: "and knows no members yet" };
+  }
+  const knowing = (item) => item.receipts.filter((receipt) => receipt.at <= now).length;
+  const isSpreading = (item) => item.kind === "status" && now - item.at < FRESH && knowing(item) < item.of;
+  const news = model.news.last(now, isSpreading);
+  if (!news) return null;
+  const change = describeChange(news.code, 1, news.joined);
+  const details = `${model.label(news.subject)} ${change}: ${knowing(news)} of ${news.of} know`;
+  return { mark: "open", summary: "News is spreading", details };
+}
+
+function explainDisagreement(model, groups) {
+  const listed = groups.slice(0, GROUPS_MAX).map((group) => allNames(model, group));
+  if (groups.length > GROUPS_MAX) listed.push("…");
+  return { mark: "bad", summary: `${groups.length} groups disagree`, details: listed.join(" | ") };
+}
