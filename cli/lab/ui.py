@@ -32,7 +32,8 @@ def ui(
     On the page you can inject and repair faults, replay events at any speed, and see why a member has its status.
     For remote agents, which can also be real Nomad or Consul, the page is read-only and shows only their views.
     """
-    if sum(map(bool, (path, name, addresses))) > 1:
+    given = [source for source in (path, name, addresses) if source]
+    if len(given) > 1:
         raise click.UsageError("FILE|FOLDER, --name and --address are mutually exclusive")
     if path is not None:
         trio.run(_serve, RecordedRuns(find_histories(path)), port or 0, in_browser, as_json)

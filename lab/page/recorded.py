@@ -34,10 +34,12 @@ class RecordedRuns:
         run = request.query.first("run") or next(iter(self._files))
         if run not in self._files:
             raise HttpError(404, "there is no such run")
-        first, _, records = (await trio.Path(self._files[run]).read_text(errors="replace")).partition("\n")
+        text = await trio.Path(self._files[run]).read_text(errors="replace")
+        first, _, records = text.partition("\n")
         header = json.loads(first) | {"run": run, "runs": list(self._files)}
         logs = log_lines(header.get("began", 0.0), logs_beside(self._files[run]))
-        return Response("\n".join([json.dumps(header), records.rstrip("\n"), *logs]).encode(), LINES)
+        lines = [json.dumps(header), records.rstrip("\n"), *logs]
+        return Response("\n".join(lines).encode(), LINES)
 
 
 def find_histories(path: Path) -> list[Path]:
@@ -53,7 +55,8 @@ def find_histories(path: Path) -> list[Path]:
 def log_lines(began: float, logs: Mapping[str, Path]) -> Iterator[str]:
     """Yield each agent's log as a JSON line, with times in seconds since the Unix time `began`."""
     for agent, path in logs.items():
-        entries, at = [], 0.0
+        entries = []
+        at = 0.0  # a line without a time gets that of the line before it
         with path.open(errors="replace") as lines:
             for line in lines:
                 if time := TIME.match(line):

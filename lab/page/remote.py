@@ -2,7 +2,7 @@
 
 import math
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Final
@@ -13,10 +13,11 @@ from moot.gossip.errors import ConfigError
 from moot.gossip.text import address_of
 from moot.http.client.api import ApiClient, ApiError, EventFollower
 from moot.http.client.inspection import MemberList, member_list
-from moot.http.schema import EventMember, MemberView
+from moot.http.schema import Event, EventKind, MemberView
 from moot.lab.cluster.access import connect
-from moot.lab.cluster.records import Records
-from moot.lab.model.history import Life, Seen
+from moot.lab.cluster.records import RecentRecords
+from moot.lab.model.history.records import Life, LifeEvent, Seen
+from moot.lab.model.views import Status, View
 from moot.lab.page.server import records_handlers
 
 TIMEOUT: Final = 5.0
@@ -25,8 +26,7 @@ POLL_INTERVAL: Final = 1.0
 """Seconds between requests for a member list, and between attempts to reconnect."""
 OVERLAP: Final = "5s"
 """How far back a new connection replays events, so that none is missed."""
-STATUSES: Final = {"suspected": "suspect", "reaped": "none", "pruned": "none"}
-"""The member status that each of these event kinds implies. For other kinds, the event's own status is used."""
+STATUSES: Final = {status.value: status for status in Status}
 
 
 class RemotePool:
@@ -38,9 +38,9 @@ class RemotePool:
 
     def __init__(self, addresses: Sequence[str], names: Sequence[str]) -> None:
         self._addresses = addresses
-        self._records = Records()
-        self._views: dict[str, Mapping[str, str]] = {}
-        """The last member list of each observer that currently responds, as a status per name."""
+        self._records = RecentRecords()
+        self._views: dict[str, View] = {}
+        """The last member list of each observer that currently responds."""
         header = {"scenario": "", "remote": True, "names": list(names)}
         self.handlers = records_handlers(self._records, lambda: header)
 
@@ -68,7 +68,8 @@ class RemotePool:
                 self._stream(client, listed.observer)
             while True:
                 time.sleep(POLL_INTERVAL)
-                previous, listed = listed, member_list(client)
+                previous = listed
+                listed = member_list(client)
                 if listed.observer != previous.observer:  # a client agent has switched to another server
                     trio.from_thread.run_sync(self._record_loss, previous.observer)
                 trio.from_thread.run_sync(self._record_list, listed)
@@ -77,38 +78,51 @@ class RemotePool:
 
     def _stream(self, client: ApiClient, observer: str) -> None:
         """Record a moot server's detailed view, then its events. Raises ApiError when the connection ends."""
-
-        def record(member: MemberView | EventMember, status: str, accuser: str = "") -> None:
-            now, incarnation = self._records.now(), member.incarnation
-            seen = Seen(now, observer, member.name, "", status, incarnation, accuser=accuser)
-            trio.from_thread.run_sync(self._records.add, seen)
-
         for member in client.view().members:
-            record(member, "suspect" if member.suspicion else member.status)
+            trio.from_thread.run_sync(self._record_member, observer, member)
         for event in EventFollower(client, [("since", OVERLAP)]):
-            if event.member:
-                status = STATUSES.get(event.kind, event.member.status)
-                record(event.member, status, event.accuser)
+            trio.from_thread.run_sync(self._record_event, observer, event)
 
     # on the event loop
 
+    def _record_member(self, observer: str, member: MemberView) -> None:
+        status = Status(member.status)
+        suspected = member.suspicion is not None
+        self._records.add(Seen(self._records.now(), observer, member.name, status, suspected, member.incarnation))
+
+    def _record_event(self, observer: str, event: Event) -> None:
+        member = event.member
+        if member is None:
+            return
+        is_removed = event.kind in (EventKind.REAPED, EventKind.PRUNED)
+        seen = Seen(
+            self._records.now(),
+            observer,
+            member.name,
+            Status.NONE if is_removed else Status(member.status),
+            suspected=event.kind is EventKind.SUSPECTED,
+            incarnation=member.incarnation,
+            accuser=event.accuser,
+        )
+        self._records.add(seen)
+
     def _record_list(self, listed: MemberList) -> None:
-        """Record how a member list differs from the observer's previous one."""
-        now, observer = self._records.now(), listed.observer
+        """Record how a member list differs from the observer's previous one. An unknown status counts as `none`."""
+        now = self._records.now()
+        observer = listed.observer
         if observer not in self._views:
             own = next((address_of(member) for member in listed.members if member["Name"] == observer), "")
-            self._records.add(Life(now, observer, "started", address=own))
+            self._records.add(Life(now, observer, LifeEvent.STARTED, address=own))
         before = self._views.get(observer, {})
-        view = self._views[observer] = {member["Name"]: member["Status"] for member in listed.members}
+        view = {member["Name"]: STATUSES.get(member["Status"], Status.NONE) for member in listed.members}
+        self._views[observer] = view
         for name in {**before, **view}:
             if before.get(name) != view.get(name):
-                self._records.add(
-                    Seen(now, observer, name, before=before.get(name, "none"), status=view.get(name, "none"))
-                )
+                self._records.add(Seen(now, observer, name, view.get(name, Status.NONE)))
 
     def _record_loss(self, observer: str) -> None:
         if self._views.pop(observer, None) is not None:
-            self._records.add(Life(self._records.now(), observer, "ended"))
+            self._records.add(Life(self._records.now(), observer, LifeEvent.ENDED))
 
 
 def _is_moot_server(client: ApiClient) -> bool:

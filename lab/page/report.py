@@ -65,7 +65,9 @@ def _write(path: Path, text: str) -> None:
 def _replay(result: Result, scenario: Path) -> str:
     """The command that repeats a run."""
     command = ["moot", "lab", "run", str(scenario), "--seed", str(result.history.seed)]
-    return shlex.join([*command, "--sim"] if result.history.source == "simulator" else command)
+    if result.history.source == "simulator":
+        command.append("--sim")
+    return shlex.join(command)
 
 
 def _verdicts(result: Result, replay: str) -> str:
@@ -93,9 +95,10 @@ def _verdict(result: Result, expect: Expect, verdict: Verdict) -> str:
     more = max(verdict.evidence_count, len(verdict.evidence)) - len(evidence)
     if more > 0:
         evidence.append(f"<li>and {more} more</li>")
+    sentence = f"{summary[:1].upper()}{summary[1:]}."
     return (
         f'<li title="{_text(description)}"><b{mark}>{expect.check}: {verdict.outcome.value}</b> '
-        f"<small>{bounds}</small><p>{summary[:1].upper()}{summary[1:]}.{note}</p><ul>{''.join(evidence)}</ul></li>"
+        f"<small>{bounds}</small><p>{sentence}{note}</p><ul>{''.join(evidence)}</ul></li>"
     )
 
 
@@ -140,9 +143,8 @@ def _junit(runs: Sequence[Result], replays: Sequence[str]) -> bytes:
 
 def _cases(result: Result, replay: str) -> Iterator[Xml.Element]:
     if result.error:
-        yield _case(
-            "run", "failure" if result.crashed else "error", result.error.splitlines()[0], [result.error, replay]
-        )
+        kind = "failure" if result.crashed else "error"
+        yield _case("run", kind, result.error.splitlines()[0], [result.error, replay])
         return
     names: list[str] = []
     for expect, verdict in result.verdicts:
@@ -168,13 +170,15 @@ def _case(name: str, kind: str, message: str, lines: Sequence[str]) -> Xml.Eleme
 def _evidence(verdict: Verdict) -> list[str]:
     lines = [f"{took(piece.at)}: {piece.text}" for piece in verdict.evidence]
     more = verdict.evidence_count - len(lines)
-    return [*lines, f"and {more} more"] if more > 0 else lines
+    if more > 0:
+        lines.append(f"and {more} more")
+    return lines
 
 
 def _count(element: Xml.Element) -> None:
     """Set the element's `tests`, `failures` and `errors` counts."""
     for name, tag in {"tests": "testcase", "failures": "failure", "errors": "error"}.items():
-        element.set(name, str(sum(1 for _ in element.iter(tag))))
+        element.set(name, str(len(list(element.iter(tag)))))
 
 
 def _clean(text: str) -> str:
