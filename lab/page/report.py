@@ -11,13 +11,14 @@ from xml.etree import ElementTree as Xml
 
 from moot.gossip.errors import ConfigError
 from moot.gossip.text import printable
-from moot.lab.checks.membership import CHECKERS
+from moot.lab.checks.registry import CHECKERS
 from moot.lab.checks.verdicts import Outcome, Verdict, took
-from moot.lab.model.scenario import Expect, dump
+from moot.lab.model.scenario import Expect
 from moot.lab.page.bundle import one_file
 from moot.lab.page.recorded import log_lines
 from moot.lab.runs.library import run_names
 from moot.lab.runs.results import Result
+from moot.lab.runs.scenario_file import dump
 
 EVIDENCE_MAX: Final = 5
 TABLE: Final = """<!doctype html>
@@ -143,7 +144,7 @@ def _junit(runs: Sequence[Result], replays: Sequence[str]) -> bytes:
 
 def _cases(result: Result, replay: str) -> Iterator[Xml.Element]:
     if result.error:
-        kind = "failure" if result.crashed else "error"
+        kind = "failure" if result.crash else "error"
         yield _case("run", kind, result.error.splitlines()[0], [result.error, replay])
         return
     names: list[str] = []

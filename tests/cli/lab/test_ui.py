@@ -17,6 +17,7 @@ from urllib.request import Request, urlopen
 import pytest
 
 from moot import __version__
+from moot.lab.model.operations.syntax import parse_operation
 from tests.support.agents import run_cluster
 from tests.support.processes import MOOT, Piped, until
 from tests.support.runs import history
@@ -51,11 +52,11 @@ def test_a_recorded_run(tmp_path: Path) -> None:
 def test_remote_agents() -> None:
     with run_cluster(size=3, name="far") as cluster:
         first, second, third = cluster.status().agents
-        addresses, names = ["--address", first.url, "--address", second.url], [first.member, second.member]
-        cluster.do("kill 3")
+        addresses = ["--address", first.url, "--address", second.url]
+        cluster.do(parse_operation("kill 3"))
         expected = {"observer": second.member, "subject": third.member, "status": "failed"}
         heading, *_ = served(*addresses, wanted=lambda record: expected.items() <= record.items())
-    assert heading["names"] == names
+    assert heading["names"] == [first.member, second.member]
 
 
 # ---- an installed wheel

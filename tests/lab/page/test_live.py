@@ -9,7 +9,9 @@ import pytest
 import trio
 
 from moot.lab.cluster.client import Cluster
-from moot.lab.model.scenario import Step, load
+from moot.lab.model.operations.syntax import parse_operation
+from moot.lab.model.scenario import Step
+from moot.lab.runs.scenario_file import load
 from tests.lab.page.pages import ERROR_EVENTS, shows, text, until
 from tests.support.agents import run_cluster
 from tests.support.chromium import Chromium
@@ -50,7 +52,7 @@ async def test_keys_kill_and_revive_an_agent_and_other_operations_appear(browser
     await browser.key("u")
     await shows(browser, ".verdict", "3 alive")
 
-    await trio.to_thread.run_sync(cluster.do, "partition 1")
+    await trio.to_thread.run_sync(cluster.do, parse_operation("partition 1"))
     await shows(browser, ".faults", "partition dash-1")
     await shows(browser, ".verdict", "Split into 2 pools")
     await browser.drag(await position(browser, 0), await position(browser, 1))
@@ -67,13 +69,13 @@ async def test_keys_kill_and_revive_an_agent_and_other_operations_appear(browser
     await shows(browser, ".error", "there is no member 9")
     saved = load(await browser.run("return (await page.source.request('scenario')).text()"))
     assert isinstance(saved.steps[0], Step)
-    assert saved.steps[0].do == ("kill moot-2",)
+    assert saved.steps[0].do == (parse_operation("kill moot-2"),)
     assert browser.events(ERROR_EVENTS) == []
 
     await trio.to_thread.run_sync(partial(os.kill, cluster.status().agents[2].pid, 9))
     await shows(browser, "#news", "dash-3 was killed")
     await shows(browser, ".verdict", "2 alive, dash-3 failed")
-    await trio.to_thread.run_sync(cluster.do, "add 1")
+    await trio.to_thread.run_sync(cluster.do, parse_operation("add 1"))
     await shows(browser, ".verdict", "3 alive, dash-3 failed")  # the new agent does not learn of dash-3
     await trio.to_thread.run_sync(partial(os.kill, status.pid, 9))
     await shows(browser, ".faults", "The cluster has ended")

@@ -6,10 +6,16 @@ from pathlib import Path
 from random import Random
 
 from moot.lab.checks.timeline import Timeline
-from moot.lab.model.history import FaultBegan, FaultEnded, History, Life, Seen
+from moot.lab.checks.verdicts import describe
+from moot.lab.model.history import History
+from moot.lab.model.history.records import FaultBegan, FaultEnded
+from moot.lab.model.operations import Fault, Links, Loss
+from moot.lab.model.operations.syntax import format_operation
+from moot.lab.model.views import groups
 from moot.lab.page.bundle import one_file
 from moot.lab.runs import library, simulation
 from tests.support.chromium import Chromium
+from tests.support.runs import life, saw
 
 STATUSES = ("none", "alive", "suspect", "leaving", "left", "failed")
 NEXT = {
@@ -34,7 +40,7 @@ return TIMES.map((time) => {
         stopped: running.filter((agent) => state.processes[agent] === 2).map((agent) => model.names[agent]).sort(),
         views: Object.fromEntries(model.names.map((name, agent) => [name, seen(agent)])),
         groups: state.groups().map((group) => group.map((agent) => model.names[agent]).sort()).sort(),
-        faults: [...state.faults].sort(),
+        faults: state.faults.map(({ display }) => display.text).sort(),
         counted: model.agents.every((agent) => String(state.countsOf(agent)) === String(recount(agent))),
     };
 });
@@ -45,19 +51,21 @@ def random_history(random: Random) -> History:
     """Random records in time order, with no causal connection."""
     names = [f"m{number}" for number in range(random.randint(1, 20))]
     history = History(names=names)
-    at, faults, lives = 0.0, set[str](), dict.fromkeys(names, "ended")
+    at = 0.0
+    faults: set[Fault] = set()
+    lives = dict.fromkeys(names, "ended")
     for _ in range(1500):
         at = round(at + random.choice((0, 0, 0.001, 0.5)), 6)
         name, other = random.choice(names), random.choice([*names, "stranger"])
         if random.random() < 0.85:
-            history.add(Seen(at, name, other, "none", random.choice(STATUSES), random.randrange(5)))
+            history.add(saw(at, name, other, random.choice(STATUSES), incarnation=random.randrange(5)))
         elif random.random() < 0.8:
             before = "started" if lives[name] in ("continued", "leaving") else lives[name]
             lives[name] = random.choice(NEXT.get(before, ("started",)))
-            history.add(Life(at, name, lives[name]))
+            history.add(life(at, name, lives[name]))
         else:
-            fault = f"loss {random.randint(1, 3)}% {name}"
-            history.add((FaultEnded if fault in faults else FaultBegan)(at, fault))
+            fault = Loss(random.randint(1, 3) / 100, links=Links((name,)))
+            history.add(FaultEnded(at, fault) if fault in faults else FaultBegan(at, fault))
             faults ^= {fault}
     return history
 
@@ -66,16 +74,15 @@ def pool_at(timeline: Timeline, names: list[str], at: float) -> dict[str, object
     """The pool according to the lab's timeline, in the format that READ returns."""
     running = timeline.running(at)
     stopped = [name for name in running if not timeline.runs(name, at, at)]
-    views = {name: {other: timeline.status(name, other, at) for other in names} for name in names}
-    groups: dict[str, list[str]] = {}
-    for name in sorted(set(running) - set(stopped)):
-        groups.setdefault(json.dumps(views[name]), []).append(name)
-    faults = {fault for span, fault in timeline.faults if span.began <= at < span.ended}
+    shown = {name: {other: describe(timeline.view(name, other, at)) for other in names} for name in names}
+    observers = sorted(set(running) - set(stopped))
+    views = {name: {other: timeline.status(name, other, at) for other in names} for name in observers}
+    faults = [format_operation(fault) for fault in timeline.faults_at(at)]
     return {
         "running": sorted(running),
         "stopped": sorted(stopped),
-        "views": views,
-        "groups": sorted(groups.values()),
+        "views": shown,
+        "groups": sorted(groups(views)),
         "faults": sorted(faults),
         "counted": True,
     }

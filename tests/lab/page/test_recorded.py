@@ -8,16 +8,30 @@ import pytest
 from moot.cli.pool.diagnoses import PORT_ANSWERS, Facts, find_problems
 from moot.http.client.nomad import Member
 from moot.http.situations import DESCRIPTIONS, Situation
-from moot.lab.model.history import Command, FaultBegan, Life, Record, Refuted, Seen
+from moot.lab.model.history.records import Command, FaultBegan, Life, LifeEvent, Record, Refuted, Seen
+from moot.lab.model.operations import Fault, Responded
+from moot.lab.model.operations.syntax import parse_operation
+from moot.lab.model.views import Status
+from moot.lab.page.bundle import ASSETS
 from moot.lab.page.report import write_report
 from moot.lab.runs import library, simulation
 from tests.cli.responses import event
 from tests.lab.page.pages import ERROR_EVENTS, recorded, shows, text, until
 from tests.support.chromium import Chromium
-from tests.support.runs import crash, fault, history, saw
+from tests.support.runs import crash, fault, history, life, saw
 
 NAMES = ("a", "b", "c", "d")
 HOSTILE = ("</script><script>alert(1)</script>", '"><img src=x onerror=alert(1)>', "\x1b[31m\u202ered", "x" * 128)
+
+
+def did(at: float, text: str) -> Command:
+    return Command(at, parse_operation(text))
+
+
+def began(at: float, text: str) -> FaultBegan:
+    operation = parse_operation(text)
+    assert isinstance(operation, Fault)
+    return FaultBegan(at, operation)
 
 
 async def test_a_report_is_one_file_and_keys_move_through_time(browser: Chromium, tmp_path: Path) -> None:
@@ -44,13 +58,15 @@ async def test_a_report_is_one_file_and_keys_move_through_time(browser: Chromium
     await browser.key("End")
     await shows(browser, "#member", "all 5 others see it alive")
     assert browser.events(ERROR_EVENTS) == []
-    assert len(browser.events({"Network.requestWillBeSent"})) == 1
+    modules = list(ASSETS.glob("*.js"))  # the browser reports each data: URL as a request
+    assert len(browser.events({"Network.requestWillBeSent"})) == 1 + len(modules)
+    assert await browser.run("return performance.getEntriesByType('resource').length") == 0
 
 
 async def test_a_folder_of_runs_is_served_and_news_replays_slowly(browser: Chromium, tmp_path: Path) -> None:
     noticed = [saw(11, "a", "c", "failed"), saw(11.004, "b", "c", "failed")]
-    unrelated = Command(9.9, "heal", "a")
-    run = history(unrelated, crash(10, "c"), FaultBegan(10.5, "delay 1ms a"), noticed)
+    unrelated = did(9.9, "heal")
+    run = history(unrelated, crash(10, "c"), began(10.5, "delay 1ms a"), noticed)
     async with recorded(browser, tmp_path, crash=run, calm=history(names=NAMES)):
         assert await browser.run("return [location.hash, page.header.run]") == ["", "crash"]
         assert await text(browser, ".verdict") == "✓ Both agents agree 2 alive, c failed"
@@ -65,6 +81,38 @@ async def test_a_folder_of_runs_is_served_and_news_replays_slowly(browser: Chrom
         )
         await until(browser, "page.header.run === 'calm'")
         await shows(browser, ".verdict", "All 4 agents agree")
+
+
+async def test_commands_are_shown_with_their_effects(browser: Chromium, tmp_path: Path) -> None:
+    run = history(
+        [began(5, "loss 7% a,b,d>c"), did(5, "loss 7% a,b,d>c"), began(6, "cut a>all"), did(6, "cut a>all")],
+        [crash(10, "c"), did(10, "kill c"), crash(10, "d"), did(10, "kill d"), saw(11, "a", "c", "failed")],
+        Command(20, parse_operation("query x by a"), reply=Responded(0)),
+        Command(30, parse_operation("kill 7,8,9"), error="there is no member 7"),
+        names=NAMES,
+    )
+    async with recorded(browser, tmp_path, run=run):
+        await shows(browser, ".faults", "loss 7% 1-2,4>c")
+        news = await text(browser, "#news")
+        assert "kill 7,8,9 there is no member 7" in news
+        assert "0 responses: no member handles this query" in news
+        assert "kill d No view has changed. 0:10 kill c x c failed" in news
+        assert "was killed" not in news
+        assert news.count("loss 7%") == 1
+        actions = await browser.run("return (await import('moot/actions.js')).actionsFor(page.model, [1])")
+        assert {"loss 7% b", "slow b 500ms"} <= {action["operation"] for action in actions}
+
+
+async def test_suspicions_and_other_differences_are_details_of_an_agreement(
+    browser: Chromium, tmp_path: Path
+) -> None:
+    gone = [saw(11, "a", "d", "failed"), saw(11, "b", "d", "left"), saw(11, "c", "d", "none")]
+    run = history(crash(10, "d"), gone, saw(20, "a", "b", "suspect"), names=NAMES)
+    async with recorded(browser, tmp_path, run=run):
+        assert await text(browser, ".verdict") == "… All 3 agents agree 3 alive, b suspect, d failed or left"
+        await browser.run("page.seek(10.5)")
+        await shows(browser, ".verdict", "All 3 agents see the same members")
+        await shows(browser, ".verdict", "4 alive (d was killed just now)")
 
 
 async def test_names_from_the_network_do_no_harm(browser: Chromium, tmp_path: Path) -> None:
@@ -90,9 +138,9 @@ LEFT = [saw(90, observer, "c", "left") for observer in "abd"]
 SITUATIONS: dict[str, tuple[list[Record], str]] = {
     "not noticed": ([crash(90, "c")], "3 members do not know yet"),
     "failed": ([crash(90, "c"), *FAILED], "a noticed after 1.0 s; all 3 knew"),
-    "left": ([Life(90, "c", "left"), *LEFT], "remember it for a while"),
-    "stopped": ([Life(90, "c", "stopped")], "exists, but is not running"),
-    "partitioned": ([FaultBegan(80, "partition c"), *FAILED], "separates them"),
+    "left": ([life(90, "c", "left"), *LEFT], "remember it for a while"),
+    "stopped": ([life(90, "c", "stopped")], "exists, but is not running"),
+    "partitioned": ([began(80, "partition c"), *FAILED], "separates them"),
     "healed": ([*fault(80, 95, "partition c"), *FAILED], "retry failed members"),
     "accusing": (
         [*(suspects("a", name, 95) for name in "bcd"), *(Refuted(96, name, 2, "a") for name in "bd")],
@@ -103,12 +151,12 @@ SITUATIONS: dict[str, tuple[list[Record], str]] = {
         "refuted 3 suspicions",
     ),
     "split": ([*LEFT], "3 of 3 others see it as left"),
-    "fault": ([FaultBegan(80, "loss 30% c"), suspects("a", "c", 99)], "Active fault: loss 30% c"),
+    "fault": ([began(80, "loss 30% c"), suspects("a", "c", 99)], "Active fault: loss 30% c"),
     "forced": (
         [
-            Command(90, "force-leave c", "a"),
+            did(90, "force-leave c by a"),
             saw(90, "a", "c", "leaving"),
-            saw(91, "a", "c", "alive", "leaving"),
+            saw(91, "a", "c", "alive"),
             Refuted(91, "c", 2),
         ],
         "so it refuted a force-leave",
@@ -119,18 +167,19 @@ SITUATIONS: dict[str, tuple[list[Record], str]] = {
 
 def facts_of(records: Sequence[Record]) -> Facts:
     """The facts that `moot why` would get from agent b after these records."""
-    statuses, events = dict.fromkeys(NAMES, "alive"), []
+    statuses = dict.fromkeys(NAMES, Status.ALIVE)
+    events = []
     killed = set()
     for record in records:
         match record:
-            case Life(agent=name, what="killed"):
+            case Life(agent=name, what=LifeEvent.KILLED):
                 killed.add(name)
-            case Seen(subject=name, status="suspect", accuser=accuser):
+            case Seen(subject=name, suspected=True, accuser=accuser):
                 events.append(event("suspected", name, accuser=accuser))
-            case Seen(subject=name, status=status, before=before):
-                statuses[name] = status
-                if before == "leaving":
+            case Seen(subject=name, status=status):
+                if statuses[name] is Status.LEAVING:
                     events.append(event("staying", name))
+                statuses[name] = status
             case Refuted(agent=name, accuser=accuser):
                 events.append(event("refuted", name, accuser=accuser))
     members = {
@@ -170,7 +219,7 @@ async def test_everything_has_a_name_for_screen_readers(browser: Chromium, tmp_p
 
 
 async def test_members_jump_to_their_places_with_reduced_motion(browser: Chromium, tmp_path: Path) -> None:
-    async with recorded(browser, tmp_path, run=history(FaultBegan(10, "partition c"))):
+    async with recorded(browser, tmp_path, run=history(began(10, "partition c"))):
         await until(browser, "page.pool.spots.size")
         seek = "page.seek({}); page.draw(performance.now()); return page.pool.isMoving"
         assert await browser.run(seek.format(5))

@@ -7,11 +7,13 @@ from xml.etree import ElementTree as Xml
 from click.testing import CliRunner
 
 from moot.cli.main import cli
-from moot.lab.model.history import EventSent, History
-from moot.lab.model.scenario import ClusterSpec, Expect, Scenario
+from moot.lab.model.history import History
+from moot.lab.model.history.records import EventSent
+from moot.lab.model.scenario import Expect, Scenario
+from moot.lab.model.spec import ClusterSpec
 from moot.lab.page.report import write_report
 from moot.lab.runs import library
-from moot.lab.runs.results import Result, judge
+from moot.lab.runs.results import Crash, Result, judge
 from tests.support.runs import crash, history, prune, saw
 
 HOSTILE = "</script><img src=x onerror=alert(1)>\x1b[31m"
@@ -59,7 +61,11 @@ def test_names_are_escaped(tmp_path: Path) -> None:
 def test_junit_distinguishes_violated_unknown_and_expected_verdicts(tmp_path: Path) -> None:
     failed = library.scenario("tcp-cut"), History(seed=7)
     page = write_report(
-        [violated(), Result(*failed, error="not ready\n  <moot-2>"), Result(*failed, error="!", crashed=True)],
+        [
+            violated(),
+            Result(*failed, error="not ready\n  <moot-2>"),
+            Result(*failed, error="!", crash=Crash("KeyError in on_packet", "!")),
+        ],
         tmp_path,
     )
     root = Xml.parse(tmp_path / "junit.xml").getroot()
