@@ -19,7 +19,7 @@ from moot.lab.model.goals import Agreed
 from moot.lab.model.operations.syntax import parse_operation
 from moot.lab.model.scenario import Scenario, Step
 from moot.lab.model.spec import ClusterSpec
-from moot.lab.page.bundle import ASSETS, bundled_script, one_file
+from moot.lab.page.bundle import ASSETS, embedded_modules, one_file
 from moot.lab.runs import simulation
 from tests.lab.page.pages import until
 from tests.support.chromium import Chromium, chromium
@@ -29,11 +29,13 @@ IDLE_SECONDS = 10
 EVENT_DELAYS = """
 const delays = [], add = page.model.add.bind(page.model);
 page.model.add = (records) => {
-    for (const { t, at } of records) if (t !== "sample") delays.push(Date.now() - 1000 * (page.header.began + at));
+    for (const { t, at } of records) {
+        if (t !== "sample" && t !== "http") delays.push(Date.now() - 1000 * (page.header.began + at));
+    }
     add(records);
 };
 for (let count = 0; count < 20; count++) {
-    await page.run({ operation: `event deploy v${count}` });
+    await page.run(`event deploy v${count}`);
     await new Promise((resolve) => setTimeout(resolve, 230));
 }
 return delays;
@@ -91,7 +93,7 @@ async def live_page(url: str) -> None:
 
 async def main() -> None:
     print("|  | measured | goal |\n| --- | ---: | --- |")
-    script = bundled_script().encode()
+    script = embedded_modules().encode()
     report("script, kB", len(script) / 1000, 100)
     report("script with gzip, kB", len(gzip.compress(script)) / 1000, 32)
     report("style, kB", (ASSETS / "page.css").stat().st_size / 1000, 15)

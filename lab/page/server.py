@@ -27,8 +27,9 @@ from moot.http.messages import (
     text_response,
 )
 from moot.http.server import HttpServer
-from moot.lab.cluster.records import Records
-from moot.lab.model.history import Record, encode_record
+from moot.lab.cluster.records import RecentRecords
+from moot.lab.model.history import encode_record
+from moot.lab.model.history.records import Record
 from moot.lab.page.bundle import ASSETS, served_page
 
 PORTS: Final = range(4640, 4740)
@@ -101,7 +102,9 @@ async def listen(page: Page, host: str = "127.0.0.1", port: int = 0) -> tuple[Ht
 # serving a history while it grows
 
 
-def records_handlers(records: Records, header: Callable[[], dict[str, object]]) -> dict[tuple[str, str], Handler]:
+def records_handlers(
+    records: RecentRecords, header: Callable[[], dict[str, object]]
+) -> dict[tuple[str, str], Handler]:
     """Build the `history` and `stream` handlers for a Page. `header` returns extra fields for the history header."""
 
     async def history(_request: Request) -> Response:
@@ -120,7 +123,8 @@ def records_handlers(records: Records, header: Callable[[], dict[str, object]]) 
                 with trio.move_on_after(CLOCK_INTERVAL):
                     await records.wait(sent)
                     await trio.sleep(BATCH_TIME)
-                fresh, sent = records.since(sent), records.position
+                fresh = records.since(sent)
+                sent = records.position
                 if fresh:
                     await send(_event(fresh, sent))
                 await send(b"event: now\ndata: %f\n\n" % records.now())

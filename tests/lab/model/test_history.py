@@ -1,5 +1,6 @@
 """History files, and the records that an Observer makes of an engine's events."""
 
+import json
 from itertools import groupby
 from pathlib import Path
 
@@ -11,7 +12,8 @@ from moot.gossip.sim import SimCluster
 from moot.gossip.swim.events import ProtocolEvent
 from moot.lab.model.history import decode_record, encode_record, load
 from moot.lab.model.history.observer import CurrentViews, Observer
-from moot.lab.model.history.records import KeyState, Life, LifeEvent, Record, Seen
+from moot.lab.model.history.records import Command, KeyState, Life, LifeEvent, Record, Seen
+from moot.lab.model.operations.syntax import parse_operation
 from moot.lab.model.views import Status
 from tests.lab.model.strategies import records
 
@@ -108,3 +110,17 @@ def test_an_agent_that_starts_has_an_empty_view() -> None:
     assert (current.view("a"), current.suspects("a")) == ({"b": Status.ALIVE}, {"b"})
     current.apply(Life(2.0, "a", LifeEvent.STARTED))
     assert (current.view("a"), current.suspects("a")) == ({}, set())
+
+
+@pytest.mark.parametrize(
+    ("text", "parts"),
+    [
+        ("kill a,b", None),
+        ("partition a,b,c d e,f,g", ["partition ", ["a", "b", "c"], " d ", ["e", "f", "g"], ""]),
+        ("loss 5% a,b,c>a,b,c udp", ["loss 5% ", ["a", "b", "c"], ">", ["a", "b", "c"], " udp"]),
+    ],
+)
+def test_long_lists_of_names_are_separate_parts_for_the_page(text: str, parts: list[object] | None) -> None:
+    display = json.loads(encode_record(Command(1.0, parse_operation(text))))["display"]
+    assert display["text"] == text
+    assert display.get("parts") == parts

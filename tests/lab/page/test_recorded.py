@@ -103,9 +103,7 @@ async def test_commands_are_shown_with_their_effects(browser: Chromium, tmp_path
         assert {"loss 7% b", "slow b 500ms"} <= {action["operation"] for action in actions}
 
 
-async def test_suspicions_and_other_differences_are_details_of_an_agreement(
-    browser: Chromium, tmp_path: Path
-) -> None:
+async def test_an_agreement_names_the_differences_that_remain(browser: Chromium, tmp_path: Path) -> None:
     gone = [saw(11, "a", "d", "failed"), saw(11, "b", "d", "left"), saw(11, "c", "d", "none")]
     run = history(crash(10, "d"), gone, saw(20, "a", "b", "suspect"), names=NAMES)
     async with recorded(browser, tmp_path, run=run):
