@@ -80,7 +80,11 @@ class BlockingCluster:
             keys=(base64.b64encode(secrets.token_bytes(32)).decode(),) if encrypt else (),
             label=label,
             tags=dict(tags or {}),
-            settings={"reconnect_interval": RECONNECT_INTERVAL, **_parse_durations(timing), **_parse_durations(engine)},
+            settings={
+                "reconnect_interval": RECONNECT_INTERVAL,
+                **_parse_durations(timing),
+                **_parse_durations(engine),
+            },
         ).for_interactive_use()
         self._spec.check_for_processes()
         self._timeout = timeout

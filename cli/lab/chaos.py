@@ -9,48 +9,23 @@ from typing import Any
 import click
 import msgspec
 
-from moot.cli.console import DURATION, echo, exit_on_signal, json_option, print_json, usage_errors
+from moot.cli.console import DURATION, echo, exit_on_signal, json_option, parsed_by, print_json, usage_errors
 from moot.cli.lab.cluster import complete_agent, name_option
 from moot.lab.cluster.client import Cluster, find
-from moot.lab.model.operations import Operation, syntax
+from moot.lab.model import operations as op
+from moot.lab.model.operations.syntax import VERBS, parse_operation
+from moot.lab.model.selectors import Selector, parse_selector
 
-VERBS = {
-    "kill": "Kill agents (SIGKILL).",
-    "stop": "Pause agents (SIGSTOP).",
-    "cont": "Resume paused agents (SIGCONT).",
-    "start": "Start agents that have exited. `via` names members to join; `fresh` discards the saved state.",
-    "restart": "Restart agents. They do not leave the pool first.",
-    "move": "Restart agents at new addresses.",
-    "clone": "Start a second agent with the same name at another address.",
-    "leave": "Make agents leave the pool and exit.",
-    "partition": "Split the pool into groups, such as `1,2 3-5`. Any remaining members form another group.",
-    "cut": "Block traffic: 'a>b' one way, 'a<>b' both ways, or 'a' for all traffic to and from that member.",
-    "loss": "Drop a fraction of packets, such as 10%. TCP retransmits lost packets, so it only gets slower.",
-    "delay": "Delay all messages, for example by 50ms±20ms.",
-    "duplicate": "Deliver a fraction of packets twice.",
-    "reorder": "Delay some packets so that later ones overtake them; `10% 50ms` delays one in ten by 50ms.",
-    "slow": "Make agents handle each message late, for example by 300ms; `off` removes the delay.",
-    "clock": "Make clocks jump (`+5s`) or run at the wrong speed (`drift 1%`); `right` resets them.",
-    "disk-full": "Make snapshot writes fail as on a full disk.",
-    "flood": "Flood agents with garbage, decompression bombs and forged messages, all unencrypted.",
-    "join": "Make agents join TARGETS, which are members or addresses.",
-    "force-leave": "Mark a failed member as left.",
-    "prune": "Remove a failed member from all member lists.",
-    "event": "Send a user event.",
-    "query": "Send a query.",
-    "key": "Send a key request to all members. KEY is a key in base64, or any name to derive a key from.",
-    "heal": "Remove all network faults, or only one kind, such as loss.",
-    "clear": "End all faults, and resume paused agents. Killed agents stay dead.",
-}
-DONE = {
-    "kill": "killed {}",
-    "stop": "stopped {}",
-    "cont": "resumed {}",
-    "start": "started {}",
-    "restart": "restarted {}",
-    "move": "moved {}",
-    "clone": "started {}",
-    "leave": "{} has left",
+DONE: dict[type[op.Operation], str] = {
+    op.Kill: "killed {}",
+    op.Pause: "stopped {}",
+    op.Resume: "resumed {}",
+    op.Start: "started {}",
+    op.Restart: "restarted {}",
+    op.Move: "moved {}",
+    op.Clone: "started {}",
+    op.Add: "added {}",
+    op.Leave: "{} has left",
 }
 """The message to print after each subcommand that acts on processes."""
 
@@ -65,37 +40,38 @@ def chaos() -> None:
     """
 
 
-def _add_verb(verb: str, help_text: str) -> None:
+def _add_verb(verb: str) -> None:
+    help_text = VERBS[verb].help
     settings: dict[str, Any] = {"ignore_unknown_options": True}
     if verb == "clock":
         settings["help_option_names"] = ["--help"]  # no -h, which would clash with `clock 3 -1h`
 
     @chaos.command(verb, help=help_text, short_help=help_text, context_settings=settings)
     @click.argument(
-        "arguments", nargs=-1, metavar=syntax(verb), type=click.UNPROCESSED, shell_complete=complete_agent
+        "arguments", nargs=-1, metavar=VERBS[verb].arguments, type=click.UNPROCESSED, shell_complete=complete_agent
     )
     @name_option
     @json_option
     def run(arguments: tuple[str, ...], name: str | None, as_json: bool) -> None:
         with usage_errors():
-            operation = Operation(" ".join([verb, *arguments]))
+            operation = parse_operation(" ".join([verb, *arguments]))
         outcome = find(name).do(operation)
         if as_json:
             print_json(msgspec.to_builtins(outcome))
             return
-        if verb in DONE:
-            click.echo(DONE[verb].format(", ".join(outcome.agents)))
-        elif outcome.undo or verb in ("heal", "clear"):
+        if type(operation) in DONE:
+            click.echo(DONE[type(operation)].format(", ".join(outcome.agents)))
+        elif isinstance(operation, op.Fault | op.Heal | op.Clear):
             echo(f"faults: {'; '.join(outcome.faults)}" if outcome.faults else "no faults")
         else:
             echo(f"{outcome.did}: {outcome.result or 'done'}")
-        if outcome.undo not in ("", operation):
+        if outcome.undo:
             undo_command = shlex.join(["moot", "chaos", *outcome.undo.split(), *(["--name", name] if name else [])])
             echo(f"undo: {undo_command}")
 
 
-for _verb, _help in VERBS.items():
-    _add_verb(_verb, _help)
+for _verb in VERBS:
+    _add_verb(_verb)
 
 
 @chaos.command("random", context_settings={"show_default": True})
@@ -108,20 +84,28 @@ for _verb, _help in VERBS.items():
     metavar="KIND,...",
     help="Faults to choose from.",
 )
-@click.option("--members", default="all", help="Members that faults may affect.")
+@click.option(
+    "--members",
+    default="all",
+    metavar="MEMBERS",
+    type=parsed_by(parse_selector),
+    help="Members that faults may affect.",
+)
 @name_option
-def random_faults(seed: int, lasts: float, every: float, faults: str, members: str, name: str | None) -> None:
+def random_faults(seed: int, lasts: float, every: float, faults: str, members: Selector, name: str | None) -> None:
     """Inject random faults for a while, one after the other.
 
     At the end, even after Ctrl-C, all faults are cleared, and the agents that this command killed are restarted.
     """
     from moot.lab.model.history import History  # slow to import
     from moot.lab.model.scenario import RandomFaults, Scenario
+    from moot.lab.runs.nemesis import check_kinds
     from moot.lab.runs.processes import ProcessDriver
     from moot.lab.runs.runner import POLL_INTERVAL, ScenarioRunner
 
     kinds = tuple(kind.strip() for kind in faults.split(","))
     with usage_errors():
+        check_kinds(kinds)
         step = RandomFaults(faults=kinds, lasts=lasts, every=every, members=members)
     cluster, began = find(name), time.monotonic()
     dead = _dead(cluster)
@@ -139,12 +123,12 @@ def random_faults(seed: int, lasts: float, every: float, faults: str, members: s
         finally:
             stop.set()
             threads.shutdown()
-            cluster.do("clear")
+            cluster.do(op.Clear())
             while driver.busy:  # an agent may still be leaving
                 time.sleep(POLL_INTERVAL)
             if killed := _dead(cluster) - dead:
-                cluster.do(f"start {','.join(killed)}")
+                cluster.do(op.Start(tuple(killed)))
 
 
 def _dead(cluster: Cluster) -> set[str]:
-    return {agent.name for agent in cluster.status().agents if agent.state == "ended"}
+    return {agent.name for agent in cluster.status().agents if agent.has_ended}

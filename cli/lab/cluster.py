@@ -32,15 +32,13 @@ from moot.gossip import text
 from moot.gossip.errors import ConfigError
 from moot.lab.cluster.client import Cluster, find
 from moot.lab.cluster.directory import check_name, running_clusters
-from moot.lab.cluster.model import (
-    AGENTS_MAX,
-    CLIENTS_MAX,
-    ClusterAgent,
-    ClusterConfig,
-    ClusterError,
-    ClusterStatus,
-)
-from moot.lab.model.selectors import select
+from moot.lab.cluster.model import ClusterAgent, ClusterStatus
+from moot.lab.model.errors import ClusterError
+from moot.lab.model.goals import Agreed
+from moot.lab.model.operations import Add
+from moot.lab.model.selectors import parse_selector, select
+from moot.lab.model.spec import CLIENTS_MAX, PROCESSES_MAX, ClusterSpec
+from moot.lab.model.views import alive_in
 
 IGNORED_BY_PYTHON = (signal.SIGPIPE, signal.SIGXFSZ)
 POLL_INTERVAL = 1.0
@@ -63,7 +61,11 @@ name_option = click.option(
 def complete_agent(ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[CompletionItem]:
     with contextlib.suppress(ConfigError, ClusterError):
         agents = find(ctx.params.get("name")).status().agents
-        return [CompletionItem(agent.name, help=agent.state) for agent in agents if agent.name.startswith(incomplete)]
+        return [
+            CompletionItem(agent.name, help=agent.state.value)
+            for agent in agents
+            if agent.name.startswith(incomplete)
+        ]
     return []
 
 
@@ -73,7 +75,7 @@ def cluster() -> None:
 
 
 @cluster.command("up", context_settings={"show_default": True})
-@click.argument("size", metavar="N", type=click.IntRange(1, AGENTS_MAX))
+@click.argument("size", metavar="N", type=click.IntRange(1, PROCESSES_MAX))
 @click.option("--name", default="moot", metavar="NAME", type=parsed_by(check_name), help="The cluster's name.")
 @click.option("--profile", type=click.Choice(["lan", "wan", "local"]), default="local", help="Protocol timing.")
 @click.option(
@@ -102,7 +104,7 @@ def up(timeout: float | None, in_browser: bool, detach: bool, as_json: bool, **o
 
     The exit code is 1 if the cluster does not become ready, or 128 + the signal number if startup is interrupted.
     """
-    with exit_on_signal("the cluster has ended"), Cluster.start(_config(**options)) as cluster:
+    with exit_on_signal("the cluster has ended"), _start(**options) as cluster:
         elapsed = _await_ready(cluster, timeout, quiet=as_json)
         status = cluster.status()
         agents = text.count(len(status.agents), "agent")
@@ -136,7 +138,7 @@ def run(timeout: float | None, command: tuple[str, ...], **options: Any) -> int:
     The exit code is 128 + the signal number when a signal ended COMMAND, 127 when COMMAND does not exist, 126 when it
     cannot be executed, and 1 when the cluster does not become ready.
     """
-    with exit_on_signal("the cluster has ended"), Cluster.start(_config(**options)) as cluster:
+    with exit_on_signal("the cluster has ended"), _start(**options) as cluster:
         elapsed = _await_ready(cluster, timeout, quiet=False)
         status = cluster.status()
         agents = text.count(len(status.agents), "agent")
@@ -170,14 +172,21 @@ def exit_code_of(command: tuple[str, ...], variables: Mapping[str, str]) -> int:
             os.kill(pid, received.si_signo)
 
 
-def _config(
-    size: int, pool: Literal["nomad", "serf"] | None, with_serf: int, encrypt: bool, **fields: Any
-) -> ClusterConfig:
-    """Build a cluster configuration from the options. Raises UsageError."""
-    pool = pool or ("serf" if with_serf else "nomad")
-    keys = [new_key()] if encrypt else []
+def _start(
+    name: str, size: int, pool: Literal["nomad", "serf"] | None, with_serf: int, encrypt: bool, **fields: Any
+) -> Cluster:
+    """Start the supervisor of the cluster that the options describe. Raises UsageError or ClusterError."""
     with usage_errors():
-        return ClusterConfig(size=size + with_serf, serf=with_serf, pool=pool, keys=keys, **fields)
+        spec = ClusterSpec(
+            size=size + with_serf,
+            prefix=name,
+            serf=with_serf,
+            pool=pool or ("serf" if with_serf else "nomad"),
+            keys=(new_key(),) if encrypt else (),
+            **fields,
+        )
+        spec.check_for_processes()
+    return Cluster.start(spec.for_interactive_use(), name)
 
 
 def _await_ready(cluster: Cluster, timeout: float | None, *, quiet: bool) -> float:
@@ -187,8 +196,8 @@ def _await_ready(cluster: Cluster, timeout: float | None, *, quiet: bool) -> flo
     size = len(cluster.status().members)
     within = timeout or 30.0 + size
     show_progress = sys.stderr.isatty() and not quiet
-    while cluster.wait("agreed", 0.2, starting=True) is None:
-        counts = [sum(seen_as == "alive" for seen_as in view.values()) for view in cluster.status().views.values()]
+    while cluster.wait(Agreed(), 0.2, starting=True) is None:
+        counts = [len(alive_in(view)) for view in cluster.status().views.values()]
         if show_progress:
             click.echo(f"\r{counts.count(size)} of {size} agents see all others ", nl=False, err=True)
         if time.monotonic() - began > within:
@@ -223,10 +232,11 @@ def status(name: str | None, as_json: bool) -> None:
     if not statuses:
         click.echo("no cluster is running; `moot cluster up 3` starts one")
     for status in statuses:
-        running = sum(agent.state != "ended" for agent in status.agents)
+        running = sum(not agent.has_ended for agent in status.agents)
         encryption = "encrypted" if status.encrypted else "not encrypted"
         agents = f"{running} of {text.count(len(status.agents), 'agent')} running"
-        click.echo(f"cluster {status.name}: {agents}, {status.pool} pool, {status.profile} profile, {encryption}")
+        kind = f"{status.spec.pool} pool, {status.spec.profile} profile"
+        click.echo(f"cluster {status.name}: {agents}, {kind}, {encryption}")
         print_table(*table(status))
         _print_faults(status)
 
@@ -255,7 +265,7 @@ def views(name: str | None) -> None:
 def add(count: int, serf: bool, name: str | None) -> None:
     """Start N more agents, which join the others."""
     cluster = find(name)
-    names = cluster.do(f"add {count}{' serf' if serf else ''}").agents
+    names = cluster.do(Add(count, "serf" if serf else "moot")).agents
     click.echo(f"cluster {cluster.name}: added {', '.join(names)}")
 
 
@@ -268,7 +278,7 @@ def logs(members: str, follow: bool, lines: int, name: str | None) -> None:
     """Show the logs of agents. MEMBERS is a name, a number, a range such as 1-3, a pattern, or a list of these."""
     status = find(name).status()
     with usage_errors():
-        chosen = select(members, [agent.name for agent in status.agents])
+        chosen = select(parse_selector(members), [agent.name for agent in status.agents])
     files = {agent: (Path(status.directory) / f"{agent}.log").open(errors="replace") for agent in chosen}
     limit: int | None = lines
     while True:
@@ -293,9 +303,12 @@ def save(file: Path, name: str | None) -> None:
     """
     cluster = find(name)
     if file.suffix == ".toml":
-        file.write_text(cluster.scenario())
+        from moot.lab.runs.replay import scenario_of  # slow to import
+        from moot.lab.runs.scenario_file import dump
+
+        file.write_text(dump(scenario_of(cluster.status(), cluster.commands())), errors="backslashreplace")
     elif file.suffix == ".jsonl":
-        file.write_text(cluster.history())
+        file.write_text("".join(f"{line}\n" for line in cluster.history().dump()))
     else:
         raise click.UsageError("FILE must end with .toml for a scenario, or with .jsonl for a history")
     echo(f"cluster {cluster.name}: saved {file}")
@@ -318,7 +331,7 @@ def env(name: str | None) -> None:
     MOOT_TOKEN and SERF_RPC_AUTH. In sh, bash or zsh, run: eval "$(moot cluster env)"
     """
     cluster = find(name)
-    agent = next((agent for agent in cluster.status().members if agent.url and agent.state == "running"), None)
+    agent = next((agent for agent in cluster.status().members if agent.url and agent.is_running), None)
     if agent is None:
         raise click.ClickException(f"no agent of cluster {cluster.name} is running; try `moot chaos start 1`")
     click.echo(f"export {' '.join(f'{key}={value}' for key, value in _variables(cluster, agent).items())}")

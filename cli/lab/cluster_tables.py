@@ -1,7 +1,7 @@
 """The output of `moot cluster status` and `views`: tables and JSON."""
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 import click
@@ -10,7 +10,8 @@ from moot.cli.console import COLOURS
 from moot.gossip import text
 from moot.gossip.text import natural
 from moot.lab.cluster.model import ClusterAgent, ClusterStatus
-from moot.lab.model.selectors import CLONE, numbered
+from moot.lab.model.selectors import CLONE, format_selector, numbered
+from moot.lab.model.views import Status, agreed, alive_in, groups
 
 HEAD = ["Name", "Status", "Seen by", "Gossip", "HTTP", "Pid"]
 SYMBOLS = {"alive": "+", "suspect": "s", "leaving": "<", "left": "-", "failed": "x"}
@@ -25,25 +26,26 @@ def status_json(status: ClusterStatus) -> dict[str, Any]:
     """Describe a cluster for `--json`: its agents, their views, and the groups of agents whose views match."""
     return {
         "cluster": status.name,
-        "pool": status.pool,
-        "profile": status.profile,
+        "pool": status.spec.pool,
+        "profile": status.spec.profile,
         "encrypted": status.encrypted,
         "faults": status.faults,
         "agents": [
             {
                 "name": agent.name,
                 "member": agent.member,
-                "kind": agent.kind,
+                "program": agent.program,
                 "state": agent.state,
                 "pid": agent.pid,
-                "gossip": agent.gossip if agent.kind != "client" else None,
+                "gossip": agent.gossip if agent.is_member else None,
                 "http": agent.url or None,
                 "rpc": agent.rpc,
                 "view": status.views.get(agent.name),
+                "suspects": sorted(status.suspects.get(agent.name, ()), key=natural),
             }
             for agent in status.agents
         ],
-        "groups": groups(status),
+        "groups": groups(status.views),
     }
 
 
@@ -51,9 +53,17 @@ def majority(status: ClusterStatus) -> dict[str, tuple[str, int]]:
     """For each member, the most commonly reported status and the number of agents that report it."""
     result = {}
     for name in _subjects(status):
-        counts = Counter(view.get(name, "unknown") for view in status.views.values())
+        counts = Counter(_shown(status, observer, name) for observer in status.views)
         result[name] = counts.most_common(1)[0] if counts else ("unknown", 0)
     return result
+
+
+def _shown(status: ClusterStatus, observer: str, member: str) -> str:
+    """The word for how an observer sees a member. A suspicion is shown in place of `alive`."""
+    seen_as = status.views[observer].get(member)
+    if seen_as is Status.ALIVE and member in status.suspects[observer]:
+        return "suspect"
+    return "unknown" if seen_as is None else seen_as.value
 
 
 def table(status: ClusterStatus) -> tuple[Sequence[str], list[list[str]]]:
@@ -64,15 +74,15 @@ def table(status: ClusterStatus) -> tuple[Sequence[str], list[list[str]]]:
         for name, (seen_as, observers) in majority(status).items()
     ]
     for name, agent in agents.items():
-        rows.append([name, "client" if agent.kind == "client" else "clone", "", *_process_cells(agent)])
+        rows.append([name, "clone" if agent.is_member else "client", "", *_process_cells(agent)])
     return HEAD, rows
 
 
 def _process_cells(agent: ClusterAgent | None) -> list[str]:
     if agent is None:
         return ["", "", ""]
-    process = str(agent.pid) if agent.state == "running" else agent.state
-    return [agent.gossip if agent.kind != "client" else "", agent.url or "(serf)", process]
+    process = str(agent.pid) if agent.is_running else agent.state
+    return [agent.gossip if agent.is_member else "", agent.url or f"({agent.program})", process]
 
 
 def _subjects(status: ClusterStatus) -> list[str]:
@@ -92,11 +102,12 @@ def matrix(status: ClusterStatus) -> list[str]:
     label = max(map(len, names))
     lines = [f"{'':<{label}} {gap.join(row)}" for row in zip(*numbers, strict=True)]
     for name, agent in zip(names, status.members, strict=True):
-        view = status.views.get(agent.name)
-        if view is None:
+        if agent.name not in status.views:
             lines.append(f"{name:<{label}} ({agent.state})")
             continue
-        lines.append(f"{name:<{label}} {gap.join(_cell(view.get(subject, '')) for subject in subjects)}")
+        lines.append(
+            f"{name:<{label}} {gap.join(_cell(_shown(status, agent.name, subject)) for subject in subjects)}"
+        )
     known = {agent.name for agent in status.members}
     outsiders = [f"{number} {text.printable(name)}" for number, name in enumerate(subjects, 1) if name not in known]
     return [*lines, *outsiders, LEGEND, *_agreement(status)]
@@ -107,36 +118,19 @@ def _cell(status: str) -> str:
     return click.style(symbol, fg=COLOURS[status]) if status in COLOURS else symbol
 
 
-def groups(status: ClusterStatus) -> list[list[str]]:
-    """Group the agents whose views match, with the largest group first.
-
-    A view can omit a failed or left member and still match: the agent may have joined after that member was gone.
-    """
-    result: list[list[str]] = []
-    for name, view in status.views.items():
-        group = next((names for names in result if _agree(status.views[names[0]], view)), None)
-        if group is None:
-            result.append([name])
-        else:
-            group.append(name)
-    return sorted(result, key=len, reverse=True)
-
-
-def _agree(view: Mapping[str, str], other: Mapping[str, str]) -> bool:
-    pairs = [{view.get(name), other.get(name)} for name in view.keys() | other.keys()]
-    return all(len(pair) == 1 or pair in ({None, "failed"}, {None, "left"}) for pair in pairs)
-
-
 def _agreement(status: ClusterStatus) -> list[str]:
-    agreeing = groups(status)
+    agreeing = groups(status.views)
+    if len(status.views) == 1:
+        return ["only one agent is running"]
     if len(agreeing) == 1:
-        return [
-            f"all {len(agreeing[0])} running agents agree" if len(agreeing[0]) > 1 else "only one agent is running"
-        ]
+        what = "agree" if agreed(status.views) else "see the same members as alive, but not the running ones"
+        return [f"all {len(status.views)} running agents {what}"]
     numbers = {agent.name: number for number, agent in enumerate(status.members, 1)}
     lines = []
     for number, names in enumerate(agreeing, 1):
-        alive = sum(seen_as == "alive" for seen_as in status.views[names[0]].values())
-        agents = ", ".join(names) if len(names) <= NAMES_MAX else numbered([numbers[name] for name in names])
+        alive = len(alive_in(status.views[names[0]]))
+        agents = ", ".join(names)
+        if len(names) > NAMES_MAX:
+            agents = format_selector(numbered([numbers[name] for name in names]))
         lines.append(f"group {number}: {agents}: {alive} alive")
     return lines

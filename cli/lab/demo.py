@@ -8,11 +8,14 @@ import click
 
 from moot.agent.serf_rpc.client import RpcClient
 from moot.cli.console import exit_on_signal, print_table
-from moot.cli.lab.cluster_tables import groups, table
+from moot.cli.lab.cluster_tables import table
 from moot.gossip.errors import GossipError
 from moot.http.client.api import ApiClient, ApiError
 from moot.lab.cluster.client import Cluster
-from moot.lab.cluster.model import ClusterAgent, ClusterConfig, ClusterError
+from moot.lab.cluster.model import ClusterAgent
+from moot.lab.model.errors import ClusterError
+from moot.lab.model.operations import Add, Kill
+from moot.lab.model.spec import ClusterSpec
 
 AGENTS = 5
 TIMEOUT = 60.0
@@ -29,9 +32,10 @@ def demo() -> None:
     """
     began = time.monotonic()
     serf = 1 if shutil.which("serf") else 0
-    config = ClusterConfig(size=AGENTS + serf, serf=serf, name="demo", numbered=True, pool="serf", prefix="demo")
-    click.echo(f"starting {AGENTS} agents{' and a real serf agent' * serf}, each with its own address")
-    with exit_on_signal("the cluster has ended"), Cluster.start(config) as cluster:
+    spec = ClusterSpec(size=AGENTS + serf, serf=serf, prefix="demo").for_interactive_use()
+    agents = f"{AGENTS} agents and a real serf agent" if serf else f"{AGENTS} agents"
+    click.echo(f"starting {agents}, each with its own address")
+    with exit_on_signal("the cluster has ended"), Cluster.start(spec, "demo", numbered=True) as cluster:
         try:
             _run_steps(cluster)
         except (GossipError, ApiError) as error:
@@ -44,14 +48,14 @@ def _run_steps(cluster: Cluster) -> None:
     _expect(cluster, [agent.name for agent in cluster.status().agents], "alive")
     _print_members(cluster)
 
-    cluster.do("add 1 alone")
+    cluster.do(Add(alone=True))
     first, *_, newcomer = cluster.status().agents
     click.echo(f"PUT {newcomer.url}/v1/agent/join?address={first.gossip}")
     ApiClient(newcomer.url).join([first.gossip])
     _expect(cluster, [newcomer.name], "alive")
 
     click.echo("killing demo-3 with SIGKILL")
-    cluster.do("kill 3")
+    cluster.do(Kill(("demo-3",)))
     _expect(cluster, ["demo-3"], "failed")
 
     click.echo(f"PUT {first.url}/v1/agent/force-leave?node=demo-3")
@@ -62,7 +66,7 @@ def _run_steps(cluster: Cluster) -> None:
 
 def _expect(cluster: Cluster, names: list[str], status: str) -> None:
     """Poll all running agents, over HTTP or Serf's RPC, until they report this status for the named members."""
-    agents = [agent for agent in cluster.status().agents if agent.state == "running"]
+    agents = [agent for agent in cluster.status().agents if agent.is_running]
     began, expected = time.monotonic(), dict.fromkeys(names, status)
     goal = f"all {len(agents)} agents see {names[0] if len(names) == 1 else 'each other'} as {status}"
     _wait_until(goal, lambda: all(expected.items() <= _members(agent).items() for agent in agents))
@@ -70,7 +74,11 @@ def _expect(cluster: Cluster, names: list[str], status: str) -> None:
 
 
 def _print_members(cluster: Cluster) -> None:
-    _wait_until("the supervisor has all views", lambda: len(groups(cluster.status())) == 1)
+    def has_all_views() -> bool:
+        status = cluster.status()
+        return all(status.views[agent.name] == _members(agent) for agent in status.members if agent.is_running)
+
+    _wait_until("the supervisor has all views", has_all_views)
     print_table(*table(cluster.status()))
 
 
@@ -85,7 +93,7 @@ def _wait_until(goal: str, check: Callable[[], bool]) -> None:
 def _members(agent: ClusterAgent) -> dict[str, str]:
     """The status of each member in an agent's view. The result is empty if the agent does not respond."""
     try:
-        if agent.kind == "serf":
+        if agent.program == "serf":
             with RpcClient(agent.rpc, timeout=TIMEOUT) as client:
                 return {member.name: member.status for member in client.members()}
         return {member["Name"]: member["Status"] for member in ApiClient(agent.url).members()["Members"]}

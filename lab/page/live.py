@@ -6,16 +6,19 @@ from typing import Any, Final
 
 import trio
 from msgspec import MsgspecError, Struct
-from msgspec.json import decode, encode
+from msgspec.json import decode
 
 from moot.gossip.errors import ConfigError, GossipError
 from moot.http.client.api import ApiClient, ApiError
 from moot.http.messages import JSON, TEXT, HttpError, Parameters, Request, Response
+from moot.lab.cluster.lines import encode_line
 from moot.lab.cluster.model import ClusterAgent
-from moot.lab.cluster.records import scenario_of
 from moot.lab.cluster.supervisor import Supervisor
-from moot.lab.model.operations import Operation
-from moot.lab.page.server import Handler, int_parameter, records_handlers
+from moot.lab.model.backend import Scheduler
+from moot.lab.model.operations.syntax import parse_operation
+from moot.lab.page.server import Handler, Page, int_parameter, listen, records_handlers
+from moot.lab.runs.replay import scenario_of
+from moot.lab.runs.scenario_file import dump
 
 CAPABILITIES: Final = ("process", "faults", "agents", "logs")
 OPERATION_MAX: Final = 4096
@@ -26,19 +29,33 @@ LOG_MAX: Final = 20_000
 
 
 class OperationRequest(Struct, forbid_unknown_fields=True):
-    """The body of a request to the `do` endpoint: an operation to run, or a fault to undo."""
+    """The body of a request to the `do` endpoint."""
 
-    operation: str = ""
-    undo: str = ""
+    operation: str
 
 
 class LivePage:
     """Request handlers that read and change a supervisor's cluster."""
 
-    def __init__(self, supervisor: Supervisor) -> None:
+    def __init__(self, supervisor: Supervisor, scheduler: Scheduler) -> None:
         self._supervisor = supervisor
-        self.handlers: dict[tuple[str, str], Handler] = {
-            **records_handlers(self._supervisor.records, self._header),
+        self._scheduler = scheduler
+        self._opening = trio.Lock()
+        self._url = ""
+
+    async def open(self, port: int) -> str:
+        """Start serving the page if necessary, and return its URL. Raises OSError."""
+        async with self._opening:
+            if not self._url:
+                page = Page(self._handlers())
+                server, address = await listen(page, port=port)
+                self._scheduler.spawn(server.serve)
+                self._url = f"http://{address}/#{page.token}"
+        return self._url
+
+    def _handlers(self) -> dict[tuple[str, str], Handler]:
+        return {
+            **records_handlers(self._supervisor.recent, self._header),
             ("GET", "member"): self.member,
             ("GET", "log"): self.log,
             ("GET", "scenario"): self.scenario,
@@ -57,17 +74,16 @@ class LivePage:
         except MsgspecError as error:
             raise HttpError(400, str(error)) from None
         try:
-            operation = body.operation or str(Operation(body.undo).inverse)
-            if len(operation) > OPERATION_MAX:
+            if len(body.operation) > OPERATION_MAX:
                 raise ConfigError(f"an operation can have at most {OPERATION_MAX} characters")
-            return Response(encode(await self._supervisor.do(" ".join(operation.split()))), JSON)
+            return Response(encode_line(await self._supervisor.do(parse_operation(body.operation))), JSON)
         except GossipError as error:
-            return Response(encode({"error": str(error)}), JSON)
+            return Response(encode_line({"error": str(error)}), JSON)
 
     async def member(self, request: Request) -> Response:
         """The tags of a member, and how some of the other agents see it."""
         subject = self._agent(request.query)
-        others = [agent for agent in self._supervisor.members if agent.state == "running" and agent is not subject]
+        others = [agent for agent in self._supervisor.members if agent.is_running and agent is not subject]
         views: dict[str, Any] = {}
         tags: dict[str, str] = {}
 
@@ -85,7 +101,7 @@ class LivePage:
         async with trio.open_nursery() as nursery:
             for number, observer in enumerate([agent for agent in others if agent.url][:OBSERVERS_MAX]):
                 nursery.start_soon(partial(ask, observer, with_tags=not number))
-        return Response(encode({"views": views, "tags": tags}), JSON)
+        return Response(encode_line({"views": views, "tags": tags}), JSON)
 
     async def log(self, request: Request) -> Response:
         """The tail of an agent's log, starting no earlier than the byte offset in the `after` parameter."""
@@ -96,11 +112,12 @@ class LivePage:
             await file.seek(max(after, end - LOG_MAX))
             text = await file.read(LOG_MAX)
             position = await file.tell()
-        return Response(encode({"position": position, "text": text.decode(errors="replace")}), JSON)
+        return Response(encode_line({"position": position, "text": text.decode(errors="replace")}), JSON)
 
     async def scenario(self, _request: Request) -> Response:
         """All operations so far, as a scenario file."""
-        return Response(scenario_of(self._supervisor.status(), self._supervisor.records.records).encode(), TEXT)
+        scenario = scenario_of(self._supervisor.status(), self._supervisor.commands)
+        return Response(dump(scenario).encode(errors="backslashreplace"), TEXT)
 
     def _agent(self, query: Parameters) -> ClusterAgent:
         agent = self._supervisor.agents.get(query.first("name"))

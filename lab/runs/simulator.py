@@ -7,7 +7,7 @@ from typing import Final, assert_never
 
 from moot.gossip.join_policy import UNTIL_JOINED
 from moot.gossip.messages.member import Status as SwimStatus
-from moot.gossip.messages.serf import QueryParams
+from moot.gossip.messages.serf import KeyOperation, QueryParams
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.events import CommandDone, KeysDone, QueryAnswered, QueryDone
 from moot.gossip.serf.pools import MINIMAL_SERVER_TAGS
@@ -132,7 +132,7 @@ class Simulator:
                 return await self._finish(host, host.serf.sent_queries.send(host.now, QueryParams(query))[0])
             case op.KeyRequest(action, word):
                 key = key_of(word) if word else b""
-                await self._finish(host, host.serf.sent_queries.key_operation(host.now, action, key))
+                await self._finish(host, host.serf.sent_queries.key_operation(host.now, KeyOperation(action), key))
             case _:
                 assert_never(request)
         return None
@@ -159,7 +159,9 @@ class Simulator:
             listed = {agent_name(member.name): Status(member.status.value) for member in host.serf.members()}
             recorded = self.interpreter.current.view(name)
             assert recorded == listed, f"the history has {recorded} for {name}, which lists {listed}"
-            suspects = {agent_name(member.name) for member in host.swim.members if member.status is SwimStatus.SUSPECT}
+            suspects = {
+                agent_name(member.name) for member in host.swim.members if member.status is SwimStatus.SUSPECT
+            }
             stale = self.interpreter.current.suspects(name) - suspects
             assert not stale, f"the history says that {name} suspects {sorted(stale)}, but it does not"
 
