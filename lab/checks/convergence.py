@@ -13,7 +13,7 @@ from moot.lab.checks.checker import Checker
 from moot.lab.checks.timeline import Timeline
 from moot.lab.checks.verdicts import Evidence, Verdict, holds, took, unknown, violated
 from moot.lab.model.amounts import Seconds
-from moot.lab.model.history.records import Command, FaultBegan, FaultEnded, Life, LifeEvent, Record
+from moot.lab.model.history.records import RESOLUTION, Command, FaultBegan, FaultEnded, Life, LifeEvent, Record
 from moot.lab.model.operations import ForceLeave, Join, Prune
 from moot.lab.model.views import Status, is_settled
 
@@ -113,7 +113,7 @@ def _disturbances(run: Timeline) -> dict[float, Record]:
             case Command():
                 if isinstance(record.operation, Join | ForceLeave | Prune):
                     disturbances[record.began] = record
-                first = min(first, record.began)
+                first = min(first, record.began - RESOLUTION)
     return {at: record for at, record in disturbances.items() if at >= first}
 
 

@@ -9,7 +9,7 @@ from moot.lab.checks.checker import Checker
 from moot.lab.checks.timeline import RUNNING, Timeline
 from moot.lab.checks.verdicts import Evidence, Verdict, describe, holds, took, unknown, violated
 from moot.lab.model.amounts import Seconds
-from moot.lab.model.history.records import Command, Sample, Seen
+from moot.lab.model.history.records import RESOLUTION, Command, Sample, Seen
 from moot.lab.model.operations import Prune
 from moot.lab.model.views import Status
 
@@ -56,10 +56,11 @@ def _prunes_of_dead_members(run: Timeline) -> Iterator[tuple[str, float, float]]
     """Yield the member, the time of the prune, and the time at which the member restarted or the run ended."""
     for command in run.history.of(Command):
         if isinstance(command.operation, Prune) and not command.error:
+            at = command.began + RESOLUTION  # so that it follows a kill in the same step
             for member in command.operation.member:
-                until = run.absent_until(member, command.began)
-                if until != command.began:
-                    yield member, command.began, until
+                until = run.absent_until(member, at)
+                if until > at:
+                    yield member, at, until
 
 
 class Resurrection(Checker):

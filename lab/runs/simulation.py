@@ -12,7 +12,7 @@ from moot.lab.model.history import History
 from moot.lab.model.history.records import SAMPLE_INTERVAL, Ended
 from moot.lab.model.operations import Operation
 from moot.lab.model.scenario import Scenario
-from moot.lab.runs.results import Result, Trial, judge
+from moot.lab.runs.results import Crash, Result, Trial, judge
 from moot.lab.runs.runner import POLL_INTERVAL, ScenarioRunner
 from moot.lab.runs.simulator import Simulator
 
@@ -31,8 +31,9 @@ def run_trial(trial: Trial) -> Result:
         return run(trial.scenario, trial.seed)
     except ENGINE_BUGS as error:
         function = traceback.extract_tb(error.__traceback__)[-1].name
-        text = f"{type(error).__name__} in {function}: {error}\n{traceback.format_exc()}"
-        return Result(trial.scenario, History(seed=trial.seed), error=text, crashed=True)
+        crash = Crash(f"{type(error).__name__} in {function}", str(error))
+        text = f"{crash}\n{traceback.format_exc()}"
+        return Result(trial.scenario, History(seed=trial.seed), error=text, crash=crash)
 
 
 class Simulation:

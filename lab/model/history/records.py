@@ -16,6 +16,8 @@ from moot.lab.model.views import Status
 
 Time: TypeAlias = Annotated[float, Meta(ge=-sys.float_info.max, le=sys.float_info.max)]
 """A finite number of seconds."""
+RESOLUTION = 1e-6
+"""History files round times to this many seconds, so `Command.began` can be off by that much."""
 SAMPLE_INTERVAL = 1.0
 """Seconds between samples of an agent's metrics."""
 
@@ -89,7 +91,7 @@ class Command(_Record, frozen=True, tag="command"):
 
     @property
     def began(self) -> float:
-        return round(self.at - self.seconds, 9)  # without rounding, it could seem to precede simultaneous records
+        return self.at - self.seconds
 
 
 class Waited(_Record, frozen=True, tag="waited"):

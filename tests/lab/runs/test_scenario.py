@@ -1,169 +1,21 @@
-"""Scenarios and histories: their files, errors with line numbers, and simulated runs."""
-
-from pathlib import Path
+"""Simulated runs of scenarios: random faults, steps and their undoing, and which expectations apply."""
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
-from moot.gossip.errors import ConfigError
 from moot.lab.checks.verdicts import Outcome
-from moot.lab.model.history import Command, FaultBegan, FaultEnded, History, Life, Waited
-from moot.lab.model.history import load as load_history
+from moot.lab.model.goals import Goal
+from moot.lab.model.history import History, load
+from moot.lab.model.history.records import Command, FaultBegan, FaultEnded, Life, Waited
 from moot.lab.model.operations import Operation
-from moot.lab.model.scenario import ClusterSpec, Expect, Goal, RandomFaults, Scenario, Step, Wait, dump, load
+from moot.lab.model.operations.syntax import format_operation, parse_operation
+from moot.lab.model.scenario import Expect, RandomFaults, Scenario, Step, Wait
+from moot.lab.model.spec import ClusterSpec
+from moot.lab.runs import runner
 from moot.lab.runs.nemesis import FAULT_GENERATORS, draw
 from moot.lab.runs.results import Result, judge
 from moot.lab.runs.runner import ScenarioRunner
 from moot.lab.runs.simulation import Simulation, run
-from tests.support.simulated import do, scenario_of
-
-FIXTURES = Path(__file__).parents[2] / "fixtures"
-WHOLE = """
-name = "whole"
-story = '''
-two
-lines'''
-source = "a report 🐛"
-settle = "1m"
-
-[cluster]
-size = 6
-profile = "lan"
-keys = "first"
-islands = ["1-3", "4-6"]
-snapshots = true
-
-[cluster.settings]
-probe_interval = "500ms"
-event_buffer = 64
-
-[[step]]
-at = "2s"
-do = ["partition 1 2", "loss 10%"]
-for = 20
-
-[[step]]
-after = "1s"
-until = "3 failed"
-within = "30s"
-
-[[step]]
-random = ["kill", "cut"]
-for = "1m"
-every = 7
-members = "2-4"
-
-[[expect]]
-check = "accuracy"
-most = 2
-grace = "10s"
-on = "processes"
-serf = "violated"
-"""
-
-
-def test_a_scenario_is_read_and_written() -> None:
-    scenario = load(WHOLE)
-    assert scenario == Scenario(
-        name="whole",
-        story="two\nlines",
-        source=("a report 🐛",),
-        settle=60.0,
-        cluster=ClusterSpec(
-            size=6,
-            profile="lan",
-            keys=("first",),
-            islands=("1-3", "4-6"),
-            snapshots=True,
-            settings={"probe_interval": 0.5, "event_buffer": 64},
-        ),
-        steps=(
-            Step(do=(Operation("partition 1 2"), Operation("loss 10%")), at=2.0, lasts=20.0),
-            Wait(until=Goal("3 failed"), within=30.0, after=1.0),
-            RandomFaults(faults=("kill", "cut"), lasts=60.0, every=7.0, members="2-4"),
-        ),
-        expects=(Expect(check="accuracy", bounds={"most": 2.0, "grace": 10.0}, on="processes", serf="violated"),),
-    )
-    assert load(dump(scenario)) == scenario
-    assert scenario.cluster.configs()[0].probe_interval == 0.5
-
-
-@pytest.mark.parametrize(
-    ("old", "new", "error"),
-    [
-        ('name = "whole"', "name = whole", "2: "),
-        ('name = "whole"', "title = 1", "2: title: unknown"),
-        ('settle = "1m"', 'settle = "soon"', "7: settle: 'soon' is not a duration"),
-        ("size = 6", "size = 0", "10: cluster.size: Expected `int` >= 1"),
-        (
-            'profile = "lan"',
-            'profile = "moon"',
-            "11: cluster.profile: invalid value 'moon'; choose local, lan or wan",
-        ),
-        ("event_buffer = 64", "event_buffer = 0", "9: cluster: event_buffer"),
-        (
-            "event_buffer = 64",
-            "event_bufer = 64",
-            "18: cluster.settings.event_bufer: unknown; did you mean event_buff",
-        ),
-        ('"loss 10%"]', '"loss 110%"]', "22: step.1.do.2: '110%' is not a fraction"),
-        ('"loss 10%"]', '"loss 10% 9"]', "22: step.1.do: there is no member 9"),
-        ('"loss 10%"]', '"start 2 via moot-7"]', "22: step.1.do: there is no member moot-7"),
-        ('at = "2s"', 'at = "2s"\nafter = 1', "22: step.1.after: cannot be combined with at"),
-        ('until = "3 failed"', "", "25: step.2: needs one of the keys `do`, `until` or `random`"),
-        ('until = "3 failed"', 'until = "3 tired"', "27: step.2.until: '3 tired' is not a goal"),
-        ('until = "3 failed"', 'until = "moot-3~2 alive"', "27: step.2.until: there is no member moot-3~2"),
-        ('["kill", "cut"]', '["dance"]', "31: step.3.random: 'dance' is not a random fault"),
-        ('members = "2-4"', 'members = "2-7"', "34: step.3.members: there is no member 2-7"),
-        ('check = "accuracy"', 'check = "beauty"', "37: expect.1.check: there is no checker 'beauty'"),
-        ("most = 2", "least = 2", "38: expect.1.least: unknown; choose most, suspicions, healthy-only or grace"),
-        ("most = 2", "healthy-only = 1", "38: expect.1.healthy-only: Expected `bool`"),
-        ('on = "processes"', 'on = "mars"', "40: expect.1.on: invalid value 'mars'; choose simulator or processes"),
-    ],
-)
-def test_errors_name_the_line_and_the_key(old: str, new: str, error: str) -> None:
-    assert old in WHOLE
-    with pytest.raises(ConfigError, match=f"^file.toml:{error}"):
-        load(WHOLE.replace(old, new), "file.toml")
-
-
-@given(st.text(max_size=200))
-def test_any_text_is_a_scenario_or_a_config_error(text: str) -> None:
-    for attempt in (text, WHOLE.replace("kill", text), WHOLE.replace("3 failed", text), WHOLE + text):
-        try:
-            scenario = load(attempt)
-        except ConfigError:
-            continue
-        assert load(dump(scenario)) == scenario
-
-
-def test_a_history_of_real_agents_is_written_as_it_was_read() -> None:
-    lines = (FIXTURES / "lab" / "real-agents.jsonl").read_text().splitlines()
-    assert list(load_history(lines).dump()) == lines
-
-
-@pytest.mark.parametrize(
-    ("lines", "number"),
-    [
-        ([], 1),
-        (['{"t": "ended", "at": 1}'], 1),
-        (['{"moot-history": 2}'], 1),
-        *(
-            (['{"moot-history": 1}', line], 2)
-            for line in (
-                "",
-                "[" * 100_000,
-                '{"t": "rumour", "at": 1}',
-                '{"t": "ended", "at": 1e999}',
-                '{"t": "ended", "at": 1, "more": 1}',
-            )
-        ),
-    ],
-)
-def test_an_invalid_history_is_refused_with_the_number_of_the_line(lines: list[str], number: int) -> None:
-    with pytest.raises(ConfigError, match=f"line {number}"):
-        load_history(lines)
+from tests.support.simulated import do, scenario_of, wait
 
 
 def test_a_seed_always_draws_the_same_faults() -> None:
@@ -185,11 +37,11 @@ def run_log(*steps: Step | Wait | RandomFaults) -> list[str]:
             case Life() if record.at > 0 and record.what != "started":
                 lines.append(f"{record.agent} {record.what}")
             case FaultBegan():
-                lines.append(f"began {record.operation}")
+                lines.append(f"began {format_operation(record.operation)}")
             case FaultEnded():
-                lines.append(f"ended {record.operation}")
+                lines.append(f"ended {format_operation(record.operation)}")
             case Command():
-                lines.append(f"{record.operation}: {record.error or record.result or 'done'}")
+                lines.append(f"{format_operation(record.operation)}: {record.error or record.reply or 'done'}")
     return lines
 
 
@@ -221,11 +73,11 @@ def test_commands_have_a_result_or_an_error() -> None:
     )
     assert [line for line in lines if ":" not in line] == ["moot-4 leaving", "moot-2 killed", "moot-4 left"]
     for line in (
-        "query load: 0 answers",
+        "query load by moot-1: 0 responses",
         "force-leave unknown by moot-1: done",
-        "join 2 1: joined 1 of 1",
+        "join moot-2 moot-1: joined 1 of 1",
         "stop 2: moot-2 is not running",
-        "start 1: moot-1 is already running",
+        "start 1: moot-1 is running; use `restart`",
     ):
         assert line in lines
     assert any(line.startswith("kill 9: there is no member 9") for line in lines)
@@ -242,9 +94,9 @@ def test_clear_ends_all_faults() -> None:
     assert len(began) == 5
 
 
-def test_a_pool_that_was_never_ready_is_a_violation() -> None:
-    islands = ("1-3", "3-4")  # they overlap, so they never form two groups
-    result = run(scenario_of(islands=islands, expects=(Expect(check="accuracy", bounds={}),)), 1)
+def test_a_pool_that_was_never_ready_is_a_violation(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(runner, "READY_WITHIN", 0.0)
+    result = run(scenario_of(expects=(Expect(check="accuracy"),)), 1)
     assert [expect.check for expect, _ in result.verdicts] == ["accuracy", "reached"]
     assert not result.as_expected
 
@@ -264,18 +116,18 @@ def test_only_the_effects_of_an_operation_are_undone(steps: list[Step], expected
 
 def test_a_pool_of_mostly_serf_agents_has_expectations_of_its_own() -> None:
     expects = (
-        Expect(check="accuracy", bounds={}),
-        Expect(check="flaps", bounds={}, serf="violated"),
-        Expect(check="detection", bounds={}, verdict="any"),
+        Expect(check="accuracy"),
+        Expect(check="flaps", serf="violated"),
+        Expect(check="detection", verdict="any"),
     )
     for serf, flaps in ((2, "holds"), (3, "violated")):
         scenario = Scenario(name="mixed", cluster=ClusterSpec(size=5, serf=serf), expects=expects)
         result = Result(scenario, History(source="processes"), ())
-        assert [result.expected(expect) for expect in expects] == ["holds", flaps, ""]
+        assert [result.expected(expect) for expect in expects] == ["holds", flaps, None]
 
 
 def test_expectations_of_the_other_driver_are_not_checked() -> None:
-    expects = (Expect(check="answered", bounds={}, on="processes"), Expect(check="accuracy", bounds={}))
+    expects = (Expect(check="answered", on="processes"), Expect(check="accuracy"))
     result = run(scenario_of(expects=expects), 1)
     assert [expect.check for expect, _ in result.verdicts] == ["accuracy"]
     assert result.outcome is Outcome.HOLDS
@@ -286,7 +138,7 @@ def test_expectations_of_the_other_driver_are_not_checked() -> None:
 
 def test_random_faults_end_with_their_time() -> None:
     scenario = scenario_of(
-        RandomFaults(faults=tuple(FAULT_GENERATORS), lasts=60.0, every=3.0), Wait(until=Goal("agreed")), size=6
+        RandomFaults(faults=tuple(FAULT_GENERATORS), lasts=60.0, every=3.0), wait("agreed"), size=6
     )
     lab = Simulation(scenario, 3)
     history = lab.play()
@@ -319,7 +171,7 @@ class SlowDriver:
     "steps",
     [
         [RandomFaults(faults=("partition",), lasts=20.0, every=5.0), do("event x")],
-        [do("partition 1", lasts=5.0), Step(do=(Operation("partition 2"),), at=6.0, lasts=20.0)],
+        [do("partition 1", lasts=5.0), Step(do=(parse_operation("partition 2"),), at=6.0, lasts=20.0)],
     ],
     ids=["random", "consecutive"],
 )
@@ -334,7 +186,7 @@ def test_the_end_of_a_fault_does_not_end_the_next_one_of_its_kind(steps: list[St
 def test_a_member_that_restarts_retries_its_own_join() -> None:
     """Ticket numbers repeat after a restart, so the result of the first join must not count for the second."""
     steps = [do(operation, after=0.1) for operation in ("delay 2s tcp", "move 2", "clear")]
-    found = run(scenario_of(*steps, Wait(until=Goal("agreed"), after=1.0), size=2), 0)
+    found = run(scenario_of(*steps, wait("agreed", after=1.0), size=2), 0)
     assert [wait.reached for wait in found.history.of(Waited)] == [True, True]
 
 
@@ -342,7 +194,33 @@ def test_an_agent_that_leaves_does_not_retry_its_join() -> None:
     lab = Simulation(scenario_of(size=3), 1)
     lab.boot()
     lab.pass_time(10.0)
-    lab.do(Operation("leave 2"))
+    lab.do(parse_operation("leave 2"))
     lab.starts.append((lab.now + 0.05, "moot-2", ["moot-1"]))
     lab.pass_time(20.0)
     assert lives(lab.end(), "moot-2")[-2:] == ["leaving", "left"]
+
+
+# verdicts
+
+
+def outcomes(*steps: Step | Wait, checks: list[str], **cluster: object) -> list[Outcome]:
+    """The outcomes of a simulated run, which must be the same when its history is saved and judged again."""
+    scenario = scenario_of(*steps, settle=200.0, expects=tuple(Expect(check=check) for check in checks), **cluster)
+    result = run(scenario, 1)
+    found = [verdict.outcome for _, verdict in result.verdicts]
+    assert [verdict.outcome for _, verdict in judge(scenario, load(result.history.dump()))] == found
+    return found
+
+
+def test_a_dark_host_that_is_pruned_before_it_is_suspected_stays_gone() -> None:
+    steps = do("cut 3", "kill 3", "prune 3 by 1"), wait("3 gone")
+    assert set(outcomes(*steps, checks=["zombie", "convergence"], size=5, profile="wan")) == {Outcome.HOLDS}
+
+
+@pytest.mark.parametrize("lasting", ["delay 40ms±5ms 1-4<>5-8", "delay 1ms", "loss 1%", "slow 2 50ms", "cut 2 udp"])
+def test_convergence_is_judged_during_a_lasting_fault(lasting: str) -> None:
+    assert outcomes(do(lasting), do("kill 3", after=5.0), checks=["convergence"], size=8) == [Outcome.HOLDS]
+
+
+def test_adding_a_member_is_a_disturbance() -> None:
+    assert outcomes(do("add 1"), checks=["convergence"]) == [Outcome.HOLDS]
