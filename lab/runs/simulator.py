@@ -11,11 +11,11 @@ from moot.gossip.messages.serf import KeyOperation, QueryParams
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.events import CommandDone, KeysDone, QueryAnswered, QueryDone
 from moot.gossip.serf.pools import MINIMAL_SERVER_TAGS
-from moot.gossip.sim.cluster import Exited, SimCluster
+from moot.gossip.sim.cluster import Exited, SimCluster, SimEvent
 from moot.gossip.sim.flood import FLOOD_INTERVAL, forged_message
 from moot.gossip.sim.host import Done, Host
 from moot.gossip.sim.network import Traffic
-from moot.gossip.swim.events import JoinDone, ProtocolEvent
+from moot.gossip.swim.events import JoinDone
 from moot.lab.model import operations as op
 from moot.lab.model.backend import REQUEST_TIMEOUT, ProcessState, Signal, Startup
 from moot.lab.model.errors import ClusterError, Unsupported
@@ -182,10 +182,10 @@ class Simulator:
         self.cluster.crash(name)
         self.interpreter.on_change(name)
 
-    def _on_event(self, at: float, name: str, event: object) -> None:
+    def _on_event(self, at: float, name: str, event: SimEvent) -> None:
         if isinstance(event, Exited):
             self.interpreter.on_change(name)
-        elif isinstance(event, ProtocolEvent):
+        else:
             self._observers[name].on_event(at, event)
 
     # requests

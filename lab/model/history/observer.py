@@ -5,7 +5,7 @@ from hashlib import blake2b
 
 from msgspec.structs import replace
 
-from moot.gossip.serf.events import MemberChange, MemberEvent, MemberLeaving, UserEventReceived
+from moot.gossip.serf.events import Event, MemberChange, MemberEvent, MemberLeaving, UserEventReceived
 from moot.gossip.swim import events as swim
 from moot.lab.model.history.records import EventDelivered, KeyState, Life, LifeEvent, Record, Refuted, Seen
 from moot.lab.model.views import Status
@@ -24,7 +24,7 @@ class Observer:
         """The last record about each member that the agent lists."""
         self._keys: tuple[str, ...] | None = None
 
-    def on_event(self, at: float, event: swim.ProtocolEvent) -> None:
+    def on_event(self, at: float, event: Event) -> None:
         """Record an event of the agent's engine. Events with no matching record type are ignored."""
         match event:
             case MemberEvent():

@@ -18,8 +18,9 @@ from moot.agent.logs import Logs
 from moot.agent.output import run_with_queued_output
 from moot.gossip.errors import CommandError
 from moot.gossip.join_policy import UNTIL_JOINED
+from moot.gossip.net.event_feed import NodeEvent
 from moot.gossip.net.node import Node
-from moot.gossip.swim.events import ProtocolEvent
+from moot.gossip.serf.events import Event
 from moot.lab.cluster.lines import decode_line
 from moot.lab.cluster.network.faulty import FaultInjector, FaultyMachine
 from moot.lab.cluster.network.updates import follow_faults
@@ -95,8 +96,8 @@ class Reporter:
         self._observer = Observer(name, self._waiting.append)
         self._arrived = trio.Event()
 
-    def on_event(self, event: object) -> None:
-        if isinstance(event, ProtocolEvent):
+    def on_event(self, event: NodeEvent) -> None:
+        if isinstance(event, Event):
             self._observer.on_event(time.monotonic(), event)
             self._arrived.set()
 
