@@ -9,7 +9,7 @@ from hypothesis import given
 
 from moot.gossip.errors import ConfigError
 from moot.gossip.sim import SimCluster
-from moot.gossip.swim.events import ProtocolEvent
+from moot.gossip.sim.cluster import Exited, SimEvent
 from moot.lab.model.history import decode_record, encode_record, load
 from moot.lab.model.history.observer import CurrentViews, Observer
 from moot.lab.model.history.records import Command, KeyState, Life, LifeEvent, Record, Seen
@@ -64,8 +64,8 @@ def observed_pool() -> tuple[SimCluster, list[Record]]:
     recorded: list[Record] = []
     observer = Observer("n0", recorded.append)
 
-    def listen(at: float, name: str, event: object) -> None:
-        if name == "n0" and isinstance(event, ProtocolEvent):
+    def listen(at: float, name: str, event: SimEvent) -> None:
+        if name == "n0" and not isinstance(event, Exited):
             observer.on_event(at, event)
 
     cluster.listeners.append(listen)

@@ -10,7 +10,6 @@ from moot.lab.model.operations import Operation
 from moot.lab.model.operations.syntax import format_operation, parse_operation
 from moot.lab.model.scenario import Expect, RandomFaults, Scenario, Step, Wait
 from moot.lab.model.spec import ClusterSpec
-from moot.lab.runs import runner
 from moot.lab.runs.nemesis import FAULT_GENERATORS, draw
 from moot.lab.runs.results import Result, judge
 from moot.lab.runs.runner import ScenarioRunner
@@ -95,7 +94,7 @@ def test_clear_ends_all_faults() -> None:
 
 
 def test_a_pool_that_was_never_ready_is_a_violation(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(runner, "READY_WITHIN", 0.0)
+    monkeypatch.setattr(Simulation, "is_reached", lambda *_: False)
     result = run(scenario_of(expects=(Expect(check="accuracy"),)), 1)
     assert [expect.check for expect, _ in result.verdicts] == ["accuracy", "reached"]
     assert not result.as_expected
@@ -191,13 +190,9 @@ def test_a_member_that_restarts_retries_its_own_join() -> None:
 
 
 def test_an_agent_that_leaves_does_not_retry_its_join() -> None:
-    lab = Simulation(scenario_of(size=3), 1)
-    lab.boot()
-    lab.pass_time(10.0)
-    lab.do(parse_operation("leave 2"))
-    lab.starts.append((lab.now + 0.05, "moot-2", ["moot-1"]))
-    lab.pass_time(20.0)
-    assert lives(lab.end(), "moot-2")[-2:] == ["leaving", "left"]
+    steps = do("kill 1"), do("restart 2 via 1"), do("leave 2", "start 1 via 3")
+    history = run(scenario_of(*steps, size=3, settle=20.0), 1).history
+    assert lives(history, "moot-2")[-2:] == ["leaving", "left"]
 
 
 # verdicts
