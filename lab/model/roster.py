@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
 from moot.lab.model import operations as op
+from moot.lab.model.errors import Refused
 from moot.lab.model.goals import Goal, HasStatus
 from moot.lab.model.operations import Operation, map_selectors
 from moot.lab.model.selectors import CLONE, Selector, format_selector, original_of, select, select_one
@@ -55,7 +56,10 @@ class Roster:
         return self.agents[agent].member if agent in self.agents else agent
 
     def resolve(self, operation: Operation) -> Operation:
-        """Replace the selectors of an operation with names. Raises ConfigError if a member does not exist."""
+        """Replace the selectors of an operation with names.
+
+        Raises ConfigError if a member does not exist, and Refused if a member would only join itself.
+        """
         match operation:
             case op.LinkOperation() | op.Heal():
                 return map_selectors(operation, self._members)
@@ -103,7 +107,7 @@ class Roster:
         resolved = (*(self._members(selector) if selector else ()), *addresses)
         joining = tuple(name for name in members if resolved != (name,))
         if not joining:
-            raise ConfigError(f"{members[0]} cannot join itself; name another member")
+            raise Refused(f"{members[0]} cannot join itself; name another member")
         return op.Join(joining, resolved)
 
 

@@ -15,9 +15,9 @@ from msgspec import Struct
 from moot.gossip.errors import ConfigError
 from moot.lab.checks.registry import CHECKERS
 from moot.lab.model.amounts import decode_seconds
-from moot.lab.model.errors import InvalidField
+from moot.lab.model.errors import InvalidField, Refused
 from moot.lab.model.goals import format_goal, parse_goal
-from moot.lab.model.operations import Add, Clone
+from moot.lab.model.operations import Add, Clone, Operation
 from moot.lab.model.operations.syntax import format_operation, parse_operation
 from moot.lab.model.roster import Roster
 from moot.lab.model.scenario import AnyStep, Expect, RandomFaults, Scenario, Step, Wait
@@ -235,11 +235,7 @@ def _check_members(step: AnyStep, cluster: ClusterSpec, roster: Roster, place: _
         case Step():
             with _errors_at((*place, "do")):
                 for operation in step.do:
-                    resolved = roster.resolve(operation)
-                    if isinstance(resolved, Add | Clone):
-                        roster.add(roster.new_agents(resolved))
-                    if len(roster.members) > SIZE_MAX:
-                        raise ConfigError(f"a cluster can have at most {SIZE_MAX} members")
+                    _check_operation(operation, roster)
         case Wait():
             with _errors_at((*place, "until")):
                 roster.resolve_goal(step.until)
@@ -248,6 +244,17 @@ def _check_members(step: AnyStep, cluster: ClusterSpec, roster: Roster, place: _
                 # the faults are drawn before the run begins, when only the initial members exist
                 if not select(step.members, cluster.names):
                     raise ConfigError(f"{format_selector(step.members)} selects no member")
+
+
+def _check_operation(operation: Operation, roster: Roster) -> None:
+    try:
+        resolved = roster.resolve(operation)
+    except Refused:
+        return  # its members exist, and the run records the refusal as a failed command
+    if isinstance(resolved, Add | Clone):
+        roster.add(roster.new_agents(resolved))
+    if len(roster.members) > SIZE_MAX:
+        raise ConfigError(f"a cluster can have at most {SIZE_MAX} members")
 
 
 # writing

@@ -3,6 +3,7 @@
 import pytest
 
 from moot.gossip.errors import ConfigError
+from moot.lab.model.errors import Refused
 from moot.lab.model.operations import Add, Clone
 from moot.lab.model.operations.syntax import format_operation, parse_operation
 from moot.lab.model.roster import Roster
@@ -35,12 +36,16 @@ def test_selectors_are_replaced_with_names(text: str, resolved: str) -> None:
         ("force-leave 1-2", "exactly one member"),
         ("slow m-client-1 1s", "there is no member m-client-1"),
         ("kill 1,!1", "selects no member"),
-        ("join 1 1", "cannot join itself"),
     ],
 )
 def test_impossible_selections_are_refused(text: str, error: str) -> None:
     with pytest.raises(ConfigError, match=error):
         Roster(SPEC).resolve(parse_operation(text))
+
+
+def test_a_member_cannot_join_only_itself() -> None:
+    with pytest.raises(Refused, match="m-1 cannot join itself"):
+        Roster(SPEC).resolve(parse_operation("join 1 1"))
 
 
 def test_added_members_get_the_next_numbers_even_after_a_clone() -> None:

@@ -92,6 +92,7 @@ def test_a_scenario_is_read_and_written() -> None:
         'do = ["add 1", "kill 6"]',
         'do = "add 2"\n[[step]]\nuntil = "moot-7 alive"',
         'do = ["clone 3", "kill moot-3~2"]',
+        'do = "join 1 1"',
         'do = "join 1 192.0.2.1:7946"',
     ],
 )
