@@ -92,7 +92,7 @@ class BlockingCluster:
     def __enter__(self) -> Self:
         self.cluster = Cluster.start(self._spec, "testing", numbered=True)
         try:
-            self.cluster.start_agents()
+            self.cluster.start_agents(self._timeout)
             if self.cluster.wait(Agreed(), self._timeout, starting=True) is None:
                 raise ClusterError(f"the agents do not agree after {self._timeout:g} s: {json.dumps(self.views())}")
         except BaseException:  # leave no agents behind, even on Ctrl-C

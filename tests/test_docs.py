@@ -21,8 +21,8 @@ from moot.http.app import Route
 from moot.http.handlers.agent_api import LEADER_TIMEOUT
 from moot.http.routes import build_app
 from moot.http.server import Limits
-from moot.lab.cluster.model import AGENTS_MAX
-from moot.lab.model import scenario
+from moot.lab.model.spec import PROCESSES_MAX
+from moot.lab.runs import scenario_file
 from tests.http.fakes import FakeApiAgent, identity
 
 ROOT = Path(__file__).parents[1]
@@ -147,7 +147,7 @@ def test_every_sample_file_loads(tmp_path: Path) -> None:
     secret.write_text("cGVlbGVkIG9yYW5nZXMhIQ==")
     for page, language, content in samples:
         if page == LAB:
-            assert scenario.load(content).name
+            assert scenario_file.load(content).name
         else:
             file = tmp_path / f"{page.stem}.{language}"
             file.write_text(re.sub(r'"(/etc/moot/[^"]+|gossip\.key)"', f'"{secret}"', content))
@@ -155,7 +155,7 @@ def test_every_sample_file_loads(tmp_path: Path) -> None:
 
 
 def test_the_maximum_cluster_size_matches_the_code() -> None:
-    assert f"at most {AGENTS_MAX}" in CLUSTER.read_text()
+    assert f"at most {PROCESSES_MAX}" in CLUSTER.read_text()
 
 
 # files, links, Python

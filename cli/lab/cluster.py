@@ -192,9 +192,9 @@ def _start(
 def _await_ready(cluster: Cluster, timeout: float | None, *, quiet: bool) -> float:
     """Start the agents, wait until they agree, and return the elapsed seconds. Raises ClusterError."""
     began = time.monotonic()
-    cluster.start_agents()
+    within = timeout or 30.0 + cluster.status().spec.size
+    cluster.start_agents(within)
     size = len(cluster.status().members)
-    within = timeout or 30.0 + size
     show_progress = sys.stderr.isatty() and not quiet
     while cluster.wait(Agreed(), 0.2, starting=True) is None:
         counts = [len(alive_in(view)) for view in cluster.status().views.values()]

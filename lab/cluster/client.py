@@ -20,6 +20,7 @@ from moot.lab.model.operations import Operation
 from moot.lab.model.spec import ClusterSpec
 
 T = TypeVar("T")
+START_TIMEOUT: Final = 120.0
 SERVER: Final = (sys.executable, "-P", "-m", "moot.lab.supervise")
 """The supervisor's command line. The option -P prevents imports from the current directory."""
 
@@ -63,9 +64,9 @@ class Cluster:
         if self._supervisor is not None:
             self.end()
 
-    def start_agents(self) -> None:
-        """Start all agents and wait until they are listening. Raises ClusterError."""
-        self._send(control.StartAgents(), type(None))
+    def start_agents(self, within: float = START_TIMEOUT) -> None:
+        """Start all agents, and wait up to `within` seconds until they are listening. Raises ClusterError."""
+        self._send(control.StartAgents(within), type(None))
 
     def status(self) -> ClusterStatus:
         return self._ask(control.GetStatus(), ClusterStatus)

@@ -25,7 +25,8 @@ class NewCluster(Struct):
 class _Request(Struct, tag=True, tag_field="call"): ...
 
 
-class StartAgents(_Request): ...
+class StartAgents(_Request):
+    within: float
 
 
 class GetStatus(_Request): ...

@@ -56,8 +56,8 @@ class ControlServer:
     async def _handle(self, request: control.Request) -> object:
         supervisor = self._supervisor
         match request:
-            case control.StartAgents():
-                await supervisor.interpreter.start_cluster()
+            case control.StartAgents(within):
+                await supervisor.start_cluster(within)
             case control.GetStatus():
                 return supervisor.status()
             case control.GetToken(address):

@@ -119,6 +119,13 @@ class Supervisor:
     def log_path(self, agent: ClusterAgent) -> Path:
         return self.directory / f"{agent.name}.log"
 
+    async def start_cluster(self, within: float) -> None:
+        """Start all agents, and wait up to `within` seconds until they are listening. Raises GossipError."""
+        with trio.move_on_after(within) as scope:
+            await self.interpreter.start_cluster()
+        if scope.cancelled_caught:
+            raise ClusterError(f"some agents are not listening after {within:g} s")
+
     async def do(self, operation: Operation) -> OperationResult:
         """Run an operation, and wait until it has finished. Raises GossipError."""
         outcome = await self.interpreter.run(operation)

@@ -25,7 +25,7 @@ class ProcessState(enum.StrEnum):
 class Signal(enum.Enum):
     KILL = enum.auto()
     TERMINATE = enum.auto()
-    """End the process without a leave, but let it save its state."""
+    """End the process without a leave, but let it save its state unless it is paused."""
     PAUSE = enum.auto()
     RESUME = enum.auto()
 

@@ -347,10 +347,13 @@ class Interpreter:
         fresh = operation.fresh or not self._spec.snapshots
         startups = []
         for name in names:
-            has_snapshot = not fresh and name not in self._left and self.roster.agents[name].is_member
-            needs_peers = operation.via or self._spec.join_on_restart or not has_snapshot
+            needs_peers = operation.via or fresh or self._spec.join_on_restart or not self._remembers_peers(name)
             startups.append(Startup(name, self._peers(name, names, operation.via) if needs_peers else (), fresh))
         await self._backend.start(startups)
+
+    def _remembers_peers(self, name: str) -> bool:
+        """Whether the snapshot of a member's last process lists any other member."""
+        return name not in self._left and len(self.current.view(name)) > 1
 
     async def _create(self, job: _Job, operation: op.Add | op.Clone) -> None:
         agents = self.roster.new_agents(operation)

@@ -7,6 +7,7 @@ from math import inf
 from typing import Final
 
 from moot.gossip.errors import GossipError
+from moot.lab.model.backend import ProcessState
 from moot.lab.model.goals import Goal
 from moot.lab.model.history import History
 from moot.lab.model.history.records import SAMPLE_INTERVAL, Ended
@@ -29,6 +30,8 @@ def run_trial(trial: Trial) -> Result:
     """Like `run`, but catch exceptions from the engine and report them in the Result."""
     try:
         return run(trial.scenario, trial.seed)
+    except GossipError as error:
+        return Result(trial.scenario, History(seed=trial.seed), error=str(error))
     except ENGINE_BUGS as error:
         function = traceback.extract_tb(error.__traceback__)[-1].name
         crash = Crash(f"{type(error).__name__} in {function}", str(error))
@@ -69,6 +72,9 @@ class Simulation:
         self.history.names = self.interpreter.roster.members
         self.history.add(Ended(self.now))
         return self.history
+
+    def state(self, name: str) -> ProcessState:
+        return self._simulator.state(name)
 
     # the Driver protocol
 

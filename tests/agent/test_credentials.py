@@ -13,7 +13,9 @@ from moot.gossip.credentials import split_addresses
 from moot.gossip.errors import ConfigError
 from moot.gossip.net.disk.files import save_keys
 from moot.http.client.api import ApiClient, ApiError
-from moot.lab.model.operations import Operation, without_key
+from moot.lab.model.operations import KeyRequest
+from moot.lab.model.operations.keys import without_key
+from moot.lab.model.operations.syntax import format_operation, parse_operation
 from tests.cli.commands import moot
 from tests.support.agents import KEY, run_agent
 from tests.support.processes import until
@@ -56,11 +58,10 @@ def test_usage_errors_show_no_credentials(command: str) -> None:
 
 
 def test_operations_are_recorded_without_secrets() -> None:
-    assert without_key("key use second by 1") == "key use second by 1"
-    recorded = Operation(without_key(f"key install {KEY} by 1"))
-    assert recorded.startswith("key install key-")
+    assert without_key(KeyRequest("use", "second")) == KeyRequest("use", "second")
+    assert format_operation(without_key(KeyRequest("install", KEY))).startswith("key install key-")
     with pytest.raises(ConfigError, match="not supported"):
-        Operation("join 1 user:canary@host")
+        parse_operation("join 1 user:canary@host")
 
 
 @pytest.mark.live

@@ -12,9 +12,13 @@ from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import Any
 
+from moot.gossip.serf.pools import PoolKind
 from moot.http.client.api import ApiClient
 from moot.lab.cluster.client import Cluster
-from moot.lab.cluster.model import ClusterConfig
+from moot.lab.cluster.model import OperationResult
+from moot.lab.model.goals import Agreed, parse_goal
+from moot.lab.model.operations.syntax import parse_operation
+from moot.lab.model.spec import ClusterSpec
 from tests.http.servers import HttpResponse
 from tests.support.processes import MOOT, TIMEOUT, Net, start, until
 
@@ -148,9 +152,17 @@ def run_pool(size: int, *options: str) -> Iterator[list[Agent]]:
 
 
 @contextmanager
-def run_cluster(**config: Any) -> Iterator[Cluster]:
-    """Run a local cluster whose agents all see each other."""
-    with Cluster.start(ClusterConfig(**config)) as cluster:
+def run_cluster(name: str = "moot", pool: PoolKind = "nomad", **spec: Any) -> Iterator[Cluster]:
+    """Run a local cluster whose agents all see each other, as `moot cluster up` does."""
+    with Cluster.start(ClusterSpec(prefix=name, pool=pool, **spec).for_interactive_use(), name) as cluster:
         cluster.start_agents()
-        assert cluster.wait("agreed", TIMEOUT, starting=True) is not None
+        assert cluster.wait(Agreed(), TIMEOUT, starting=True) is not None
         yield cluster
+
+
+def do(cluster: Cluster, operation: str) -> OperationResult:
+    return cluster.do(parse_operation(operation))
+
+
+def reach(cluster: Cluster, goal: str) -> None:
+    assert cluster.wait(parse_goal(goal), TIMEOUT) is not None, cluster.status().views

@@ -80,11 +80,10 @@ class Processes:
             case Signal.RESUME:
                 await self._change(agents, signal.SIGCONT, ProcessState.RUNNING)
             case Signal.TERMINATE:
-                names = [agent.name for agent in agents]
-                await self._send(SendSignal(names, signal.SIGTERM))
-                await self._send(SendSignal(names, signal.SIGCONT))  # a paused process cannot handle SIGTERM
+                running = [agent for agent in agents if agent.is_running]  # a paused process cannot handle SIGTERM
+                await self._send(SendSignal([agent.name for agent in running], signal.SIGTERM))
                 with trio.move_on_after(TERMINATE_TIMEOUT):
-                    await self._scheduler.until(lambda: all(agent.has_ended for agent in agents))
+                    await self._scheduler.until(lambda: all(agent.has_ended for agent in running))
                 await self._change(agents, signal.SIGKILL, ProcessState.ENDED)
             case _:
                 assert_never(sent)

@@ -7,14 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from moot.cli.lab.chaos import VERBS
 from moot.http.client.api import ApiClient
 from moot.lab.cluster.client import Cluster
-from moot.lab.cluster.model import ClusterError
-from moot.lab.model.operations import FORMS
+from moot.lab.model.errors import ClusterError
 from tests.cli.commands import moot
-from tests.support.agents import KEY, run_cluster
-from tests.support.processes import MOOT, TIMEOUT, Piped, until
+from tests.support.agents import KEY, do, reach, run_cluster
+from tests.support.processes import MOOT, Piped, until
 
 pytestmark = pytest.mark.live
 
@@ -24,21 +22,13 @@ def mixed(serf_binary: str, tmp_path_factory: pytest.TempPathFactory) -> Iterato
     """Two moot agents and two real serf agents. Each test leaves all running and without faults."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("XDG_RUNTIME_DIR", str(tmp_path_factory.mktemp("chaos")))
-        with run_cluster(size=4, serf=2, pool="serf", keys=[KEY]) as cluster:
+        with run_cluster(size=4, serf=2, pool="serf", keys=(KEY,)) as cluster:
             yield cluster
-
-
-def reach(cluster: Cluster, goal: str) -> None:
-    assert cluster.wait(goal, TIMEOUT) is not None, cluster.status().views
 
 
 def is_healthy(cluster: Cluster) -> bool:
     status = cluster.status()
     return not status.faults and not status.busy and all(agent.state == "running" for agent in status.agents)
-
-
-def test_every_operation_is_a_command() -> None:
-    assert VERBS.keys() == FORMS.keys()
 
 
 def test_a_partition_is_noticed_by_both_kinds_of_agents_and_healed(mixed: Cluster) -> None:
@@ -49,17 +39,17 @@ def test_a_partition_is_noticed_by_both_kinds_of_agents_and_healed(mixed: Cluste
         return mixed.status().views[observer]["moot-3"]
 
     until(lambda: seen("moot-1") == seen("moot-4") == "failed", "the failure of the agent behind the partition")
-    mixed.do("heal")
-    mixed.do("join 1 3")  # sooner than the agents would find each other again
+    do(mixed, "heal")
+    do(mixed, "join 1 3")  # sooner than the agents would find each other again
     reach(mixed, "agreed")
 
 
 def test_processes_are_stopped_killed_and_leave(mixed: Cluster) -> None:
-    assert mixed.do("stop 2,4").faults == ["stop moot-2", "stop moot-4"]
-    assert mixed.do("slow 1 10ms").faults == ["slow moot-1 10ms", "stop moot-2", "stop moot-4"]
+    assert do(mixed, "stop 2,4").faults == ["stop moot-2", "stop moot-4"]
+    assert do(mixed, "slow 1 10ms").faults == ["slow moot-1 10ms", "stop moot-2", "stop moot-4"]
     with pytest.raises(ClusterError, match="moot-4 is a real serf agent, which `clock` cannot affect"):
-        mixed.do("clock 4 +5s")
-    assert mixed.do("clear").faults == []
+        do(mixed, "clock 4 +5s")
+    assert do(mixed, "clear").faults == []
     assert json.loads(moot("chaos", "kill", "1,4", "--json").stdout)["undo"] == "start 1,4"
     reach(mixed, "1 failed")
     for operation, reason in (
@@ -68,24 +58,24 @@ def test_processes_are_stopped_killed_and_leave(mixed: Cluster) -> None:
         ("restart 2 via 9", "no member 9"),
     ):
         with pytest.raises(ClusterError, match=reason):
-            mixed.do(operation)
-    mixed.do("start 1,4")
+            do(mixed, operation)
+    do(mixed, "start 1,4")
     reach(mixed, "agreed")
     # if serf's first join ends during a leave, its join intent overrides the leave, and it is listed as failed
     serf_log = Path(mixed.status().directory, "moot-4.log")
     until(lambda: "Join completed" in serf_log.read_text().rpartition("Starting Serf agent")[2], "serf's join")
-    mixed.do("leave 2,4")
+    do(mixed, "leave 2,4")
     reach(mixed, "2,4 left")
-    mixed.do("start 2,4 fresh")
+    do(mixed, "start 2,4 fresh")
     reach(mixed, "agreed")
 
 
 def test_a_flood_reaches_members_until_it_is_ended(mixed: Cluster) -> None:
     log = Path(mixed.status().directory) / "moot-2.log"
-    assert mixed.do("flood 1,2").faults == ["flood moot-1", "flood moot-2"]
+    assert do(mixed, "flood 1,2").faults == ["flood moot-1", "flood moot-2"]
     until(lambda: "the stream is not encrypted" in log.read_text(), "a refusal")
-    assert mixed.do("flood 1 off").faults == ["flood moot-2"]
-    assert mixed.do("clear").faults == []
+    assert do(mixed, "flood 1 off").faults == ["flood moot-2"]
+    assert do(mixed, "clear").faults == []
     reach(mixed, "agreed")
 
 
@@ -95,7 +85,7 @@ def test_a_flood_carries_the_label_of_its_victim(label: str, effective: str) -> 
     with run_cluster(size=1, label=label) as cluster:
         api = ApiClient(cluster.status().agents[0].url)
         assert api.agent().label == effective
-        cluster.do("flood 1")
+        do(cluster, "flood 1")
         until(lambda: api.agent().counters["refutations"] > 0, "a forged message that the agent reads")
 
 
@@ -119,18 +109,18 @@ def test_logs_are_printed_by_member_and_followed(mixed: Cluster) -> None:
     assert moot("cluster", "logs", "9").returncode == 2
     with Piped(*MOOT, "cluster", "logs", "1", "-f", "-n", "1") as tail:
         assert tail.stdout.readline()
-        mixed.do("restart 1")
+        do(mixed, "restart 1")
         assert any("moot agent started" in line for line in tail.stdout)
         assert tail.finish(signal.SIGINT)[0] == 130
     reach(mixed, "agreed")
 
 
 def test_manual_operations_are_saved_as_scenario_and_history(mixed: Cluster, tmp_path: Path) -> None:
-    mixed.do("event deploy v8 by 2")
+    do(mixed, "event deploy v8 by 2")
     scenario, history = tmp_path / "mine.toml", tmp_path / "mine.jsonl"
     for file in (scenario, history):
         assert moot("cluster", "save", str(file)).returncode == 0
-    assert "event deploy v8 by 2" in scenario.read_text()
+    assert "event deploy v8 by moot-2" in scenario.read_text()
     assert moot("lab", "check", str(scenario)).returncode == 0
     verdicts = moot("lab", "judge", str(history), "--scenario", str(scenario)).stdout
     assert "convergence:" in verdicts
@@ -138,14 +128,14 @@ def test_manual_operations_are_saved_as_scenario_and_history(mixed: Cluster, tmp
 
 
 def test_agents_that_are_added_after_a_key_rotation_get_the_new_key() -> None:
-    with run_cluster(name="rotated", size=1, keys=[KEY]) as cluster:
+    with run_cluster(name="rotated", size=1, keys=(KEY,)) as cluster:
         assert moot("keys", "rotate", "--address", cluster.status().members[0].url).returncode == 0
-        cluster.do("add 1")
+        do(cluster, "add 1")
         reach(cluster, "agreed")
 
 
 def test_a_clone_does_not_take_the_number_of_an_agent_that_is_added_later() -> None:
     with run_cluster(name="cloned", size=1) as cluster:
-        cluster.do("clone 1")
-        cluster.do("add 1 alone")
-        assert cluster.do("kill 2").agents == [cluster.status().agents[1].name] == ["cloned-2"]
+        do(cluster, "clone 1")
+        do(cluster, "add 1 alone")
+        assert do(cluster, "kill 2").agents == [cluster.status().agents[1].name] == ["cloned-2"]

@@ -23,12 +23,15 @@ from moot.cli.lab.cluster_tables import majority, matrix, status_json, table
 from moot.gossip.errors import ConfigError
 from moot.http.client.api import ApiClient, ApiError
 from moot.lab.cluster.access import cluster_token, connect
-from moot.lab.cluster.client import Cluster, find
+from moot.lab.cluster.client import find
 from moot.lab.cluster.directory import claim, clusters_directory, running_clusters
-from moot.lab.cluster.model import ClusterAgent, ClusterConfig, ClusterStatus, Kind, State
-from moot.lab.model.scenario import Step, load
+from moot.lab.cluster.model import ClusterAgent, ClusterStatus
+from moot.lab.model.backend import ProcessState
+from moot.lab.model.operations.syntax import format_operation
+from moot.lab.model.scenario import Step
+from moot.lab.runs.replay import scenario_of
 from tests.cli.commands import moot
-from tests.support.agents import KEY, run_agent, run_cluster
+from tests.support.agents import KEY, do, reach, run_agent, run_cluster
 from tests.support.processes import MOOT, TIMEOUT, Piped, is_running, until
 
 pytestmark = pytest.mark.usefixtures("own_runtime_dir")
@@ -69,22 +72,23 @@ def test_a_name_is_taken_while_a_supervisor_listens_and_free_after_that() -> Non
 # output
 
 
-def agent(name: str, kind: Kind = "moot", state: State = "running") -> ClusterAgent:
-    return ClusterAgent(name, name, kind, "127.1.1.1", http_port=2, rpc_port=3, gossip_port=1, pid=7, state=state)
+def agent(name: str, program: str = "moot", state: str = "running") -> ClusterAgent:
+    is_member = program != "client"
+    return ClusterAgent(name, name, program, "127.1.1.1", 2, 3, 1, "", is_member, pid=7, state=ProcessState(state))
 
 
-def cluster(views: dict[str, dict[str, str]], *agents: ClusterAgent) -> ClusterStatus:
-    about = {"name": "a", "pool": "serf", "profile": "local", "encrypted": False, "pid": 1, "directory": ""}
-    now = {"faults": [], "age": 0.0, "busy": False}
-    return convert({**about, "agents": agents, "views": views, **now}, ClusterStatus)
+def cluster(views: dict[str, dict[str, str]], *agents: ClusterAgent, suspects: tuple[str, ...] = ()) -> ClusterStatus:
+    about = {"name": "a", "spec": {}, "pid": 1, "directory": "", "agents": agents}
+    now = {"views": views, "suspects": dict.fromkeys(views, suspects), "faults": [], "age": 0.0, "busy": False}
+    return convert(about | now, ClusterStatus)
 
 
 def test_the_matrix_shows_each_view_and_the_groups_that_agree() -> None:
     views = {
         "a-1": {"a-1": "alive", "a-2": "failed", "\x1b[31mred": "left"},
-        "a-3": {"a-1": "alive", "a-2": "leaving", "a-3": "suspect"},
+        "a-3": {"a-1": "alive", "a-2": "leaving", "a-3": "alive"},
     }
-    found = cluster(views, agent("a-1"), agent("a-2", state="ended"), agent("a-3", "serf"))
+    found = cluster(views, agent("a-1"), agent("a-2", state="ended"), agent("a-3", "serf"), suspects=("a-3",))
     assert [click.unstyle(line) for line in matrix(found)] == [
         "      1 2 3 4",
         "1 a-1 + x . -",
@@ -93,11 +97,13 @@ def test_the_matrix_shows_each_view_and_the_groups_that_agree() -> None:
         "4 \\x1b[31mred",
         "+ alive   s suspect   < leaving   - left   x failed   . unknown",
         "group 1: a-1: 1 alive",
-        "group 2: a-3: 1 alive",
+        "group 2: a-3: 2 alive",
     ]
     assert status_json(found)["groups"] == [["a-1"], ["a-3"]]
     late = {"a-1": {"a-1": "alive", "a-2": "failed", "a-3": "alive"}, "a-3": {"a-1": "alive", "a-3": "alive"}}
     assert matrix(cluster(late, *found.agents))[-1] == "all 2 running agents agree"
+    stale = dict.fromkeys(late, dict.fromkeys(["a-1", "a-2", "a-3"], "alive"))
+    assert matrix(cluster(stale, *found.agents))[-1].endswith("but not the running ones")
 
 
 def test_the_table_has_a_row_for_each_member_clone_and_client() -> None:
@@ -187,7 +193,7 @@ def test_a_detached_cluster_serves_the_documented_endpoints_at_every_address() -
 def test_with_two_clusters_a_command_needs_a_name(serf_binary: str) -> None:
     first = detached("2", "--with-serf", "1", "--profile", "lan", "--encrypt", "--tag", "a=b=c", "--name", "x")
     assert (first["pool"], first["profile"], first["encrypted"]) == ("serf", "lan", True)
-    assert [agent["kind"] for agent in first["agents"]] == ["moot", "moot", "serf"]
+    assert [agent["program"] for agent in first["agents"]] == ["moot", "moot", "serf"]
     keys = json.loads(moot("keys", "list", "--json", "--address", first["agents"][0]["http"]).stdout)
     assert [key["lacking"] for key in keys["keys"]] == [[]]
     members = connect(first["agents"][0]["http"], TIMEOUT).members()["Members"]
@@ -201,7 +207,7 @@ def test_with_two_clusters_a_command_needs_a_name(serf_binary: str) -> None:
 
 @pytest.mark.live
 def test_only_its_owner_can_use_an_encrypted_cluster(serf_binary: str) -> None:
-    with run_cluster(size=3, serf=1, pool="serf", keys=[KEY]) as cluster:
+    with run_cluster(size=3, serf=1, pool="serf", keys=(KEY,)) as cluster:
         first, second, serf = cluster.status().agents
         with pytest.raises(ApiError, match="403"):
             ApiClient(first.url).keys(show=True)
@@ -209,12 +215,12 @@ def test_only_its_owner_can_use_an_encrypted_cluster(serf_binary: str) -> None:
             rpc.call("list-keys")
         assert moot("keys", "list", NOMAD_TOKEN="another").returncode == 0
         assert moot("why", "--address", serf.rpc).stdout.startswith("moot-3 sees 3 members")
-        cluster.do(f"key install {KEY} by 3")
+        do(cluster, f"key install {KEY} by 3")
         token = cluster_token(second.url)
         assert f" NOMAD_TOKEN={token} MOOT_TOKEN={token} SERF_RPC_AUTH={token}" in moot("cluster", "env").stdout
-        public = [cluster.history(), repr(cluster.status()), Path(f"/proc/{serf.pid}/cmdline").read_text()]
+        public = [repr(cluster.history()), repr(cluster.status()), Path(f"/proc/{serf.pid}/cmdline").read_text()]
         assert [text for text in public if token in text or KEY in text] == []
-        cluster.do("kill 2")  # now any user could listen at its address
+        do(cluster, "kill 2")  # now any user could listen at its address
         assert cluster_token(second.url) == cluster_token(f"{first.host}:1") == ""
 
 
@@ -257,17 +263,18 @@ def test_no_agent_outlives_the_command_that_started_it(attached: Attached, own_r
 def test_a_saved_cluster_has_its_added_members_and_keys_but_no_clients() -> None:
     detached("2", "--name", "force", "--clients", "1", "--encrypt")
     cluster = find()
-    cluster.do("add")
-    assert cluster.do("restart 3").agents == ["force-3"]
-    cluster.do("restart force-client-1")
-    cluster.do("kill force-2")
-    cluster.do("force-leave force-2")
-    scenario = load(cluster.scenario())
-    assert (scenario.cluster.size, scenario.cluster.keys) == (3, ("first",))
-    assert scenario.story.endswith("Omitted: add. Omitted: restart force-client-1.")
-    operations = [step.do[0] for step in scenario.steps if isinstance(step, Step)]
-    assert operations == ["restart 3 via all", "kill moot-2", "force-leave moot-2"]
-    assert '"agent":"force-client-1"' not in cluster.history()
+    do(cluster, "add")
+    assert do(cluster, "restart 3").agents == ["force-3"]
+    do(cluster, "restart force-client-1")
+    do(cluster, "kill force-2")
+    do(cluster, "force-leave force-2")
+    scenario = scenario_of(cluster.status(), cluster.commands())
+    assert (scenario.cluster.size, scenario.cluster.clients) == (2, 0)
+    assert [key.partition("-")[0] for key in scenario.cluster.keys] == ["key"]
+    assert scenario.story == "Recorded from a cluster. Omitted: restart force-client-1."
+    operations = [format_operation(step.do[0]) for step in scenario.steps if isinstance(step, Step)]
+    assert operations == ["add 1", "restart force-3", "kill force-2", "force-leave force-2 by force-1"]
+    assert '"agent":"force-client-1"' not in "".join(cluster.history().dump())
 
 
 def sockets_of(agents: list[ClusterAgent]) -> set[str]:
@@ -281,7 +288,7 @@ def sockets_of(agents: list[ClusterAgent]) -> set[str]:
 @pytest.mark.parametrize("victim", ["supervisor", "fork server"])
 def test_no_process_and_no_port_remains_after_kill_9(victim: str, serf_binary: str) -> None:
     with run_cluster(size=3, serf=1, pool="serf") as cluster:
-        cluster.do("stop 1")
+        do(cluster, "stop 1")
         status = cluster.status()
         fork_server = int(Path(f"/proc/{status.pid}/task/{status.pid}/children").read_text())
         pids = [status.pid, fork_server, *(agent.pid for agent in status.agents)]
@@ -297,10 +304,9 @@ def test_no_process_and_no_port_remains_after_kill_9(victim: str, serf_binary: s
 
 @pytest.mark.live
 def test_a_real_serf_agent_restarts_at_the_same_address(serf_binary: str) -> None:
-    with Cluster.start(ClusterConfig(size=2, serf=2, pool="serf")) as cluster:
-        cluster.start_agents()
-        cluster.do("restart 2")
-        assert cluster.wait("agreed", TIMEOUT) is not None
+    with run_cluster(size=2, serf=2, pool="serf") as cluster:
+        do(cluster, "restart 2")
+        reach(cluster, "agreed")
 
 
 @pytest.mark.live
@@ -315,7 +321,7 @@ def test_a_signal_during_the_start_is_the_exit_code(hanging_serf: None) -> None:
 def test_a_cluster_that_does_not_become_ready_ends_and_says_why(hanging_serf: None) -> None:
     done = moot("cluster", "up", "1", "--with-serf", "1", "--timeout", "1")
     assert (done.returncode, running_clusters()) == (1, [])
-    assert "the agents do not agree after 1 s; they see [1, 0] members alive" in done.stderr
+    assert "some agents are not listening after 1 s" in done.stderr
     tags = [part for number in range(30) for part in ("--tag", f"long-{number}={'x' * 30}")]
     done = moot("cluster", "up", "2", *tags)
     assert (done.returncode, running_clusters()) == (1, [])

@@ -9,11 +9,12 @@ import pytest
 
 from moot.lab.cluster.client import find
 from moot.lab.cluster.directory import running_clusters
-from moot.lab.model.history import EventDelivered, History, KeyState, Life, Sample, Seen
-from moot.lab.model.scenario import load
+from moot.lab.model.history import History
+from moot.lab.model.history.records import EventDelivered, HttpProbe, KeyState, Life, Sample, Seen
 from moot.lab.runs import processes as lab
 from moot.lab.runs.library import history_of
 from moot.lab.runs.results import Trial
+from moot.lab.runs.scenario_file import load
 from tests.cli.commands import moot
 from tests.support.processes import MOOT, Piped, is_running, until
 
@@ -103,7 +104,7 @@ def play(text: str, logs: Path) -> History:
 
 def test_all_operations_are_applied_to_real_agents_and_recorded(tmp_path: Path) -> None:
     history = play(QUICK, tmp_path)
-    lives = [(life.agent, life.what) for life in history.of(Life)]
+    lives = [(life.agent, life.what.value) for life in history.of(Life)]
     for life in (("moot-4", "killed"), ("moot-3", "stopped"), ("moot-3", "continued"), ("moot-2", "left")):
         assert life in lives
     assert lives.count(("moot-4", "started")) == lives.count(("moot-1", "started")) == 2
@@ -111,8 +112,8 @@ def test_all_operations_are_applied_to_real_agents_and_recorded(tmp_path: Path) 
     assert {seen.observer for seen in history.of(Seen) if (seen.subject, seen.status) == ("moot-4", "failed")}
     assert {event.agent for event in history.of(EventDelivered)} >= {"moot-1", "moot-2"}  # gossip may miss others
     assert {len(state.keys) for state in history.of(KeyState)} == {1, 2}
-    assert any(sample.http > 0 for sample in history.of(Sample))
-    assert any(sample.bytes > 0 for sample in history.of(Sample))
+    assert any(probe.seconds for probe in history.of(HttpProbe))
+    assert any(sample.bytes for sample in history.of(Sample))
     assert [record.at for record in history.records] == sorted(record.at for record in history.records)
     assert running_clusters() == []
 

@@ -10,7 +10,8 @@ import pytest
 from moot.lab.cluster.client import find
 from tests.cli.commands import moot
 from tests.cli.test_terminal import on_terminal
-from tests.support.processes import TIMEOUT, until
+from tests.support.agents import do, reach
+from tests.support.processes import until
 
 pytestmark = pytest.mark.live
 DOCS = Path(__file__).parents[3] / "docs"
@@ -43,16 +44,16 @@ def test_the_pool_does_what_the_lesson_says(own_runtime_dir: Path) -> None:
 
     for command in re.findall(r"^\$ (moot c.*)", (DOCS / "swim.md").read_text(), re.MULTILINE):
         if command == "moot chaos stop 3; sleep 4; moot chaos cont 3":  # the right pause depends on luck and load
-            find().do("stop 3")
+            do(find(), "stop 3")
             until(lambda: events().count("suspected") == 2, "the suspicion")
-            find().do("cont 3")
+            do(find(), "cont 3")
             until(lambda: events()[-1] != "suspected", "the end of the suspicion")
             continue
         subprocess.run(command.replace("--open", "--detach"), shell=True, check=True, stdout=subprocess.DEVNULL)
         if command == "moot chaos stop 3":
-            assert find().wait("3 failed", TIMEOUT) is not None
+            reach(find(), "3 failed")
         elif command == "moot chaos cont 3":
-            assert find().wait("agreed", TIMEOUT) is not None
+            reach(find(), "agreed")
     alive = dict.fromkeys(["moot-1", "moot-2", "moot-3", "moot-6"], "alive")
     until(lambda: find().status().views["moot-1"] == alive | {"moot-4": "failed", "moot-5": "left"}, "the last view")
     assert events() == ["joined", "suspected", "failed", "joined", "flapped", "suspected", "refuted"]

@@ -5,7 +5,7 @@ import socket
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, closing, suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 from unittest.mock import Mock
 
 import pytest
@@ -20,10 +20,12 @@ from moot.gossip.net.node import Node
 from moot.gossip.net.transport import ByteStream, Transport, to_address
 from moot.gossip.record import Address
 from moot.lab.cluster.network.faulty import DelayLine, FaultInjector, FaultyMachine, FaultyStream, FaultyTransport
-from moot.lab.model.operations import Operation, apply
-from moot.lab.programs import serf_proxy
-from moot.lab.programs.moot_process import dialling_process
-from moot.lab.programs.serf_proxy import SerfProxy
+from moot.lab.cluster.network.updates import dialling_process
+from moot.lab.model.operations import Fault
+from moot.lab.model.operations.faults import effects
+from moot.lab.model.operations.syntax import parse_operation
+from moot.lab.programs.serf import proxy as serf_proxy
+from moot.lab.programs.serf.proxy import SerfProxy
 from tests.support.pool import PATIENCE, open_pool, settings_of, until
 
 
@@ -238,9 +240,8 @@ async def test_the_sockets_of_a_node_use_its_injector() -> None:
 
 def set_faults(proxy: Member, members: Sequence[Member], *operations: str) -> None:
     """Replace the faults of the proxy. The members apply none themselves."""
-    faults, addresses = Faults(), {member.name: [member.address] for member in members}
-    for operation in operations:
-        apply(faults, Operation(operation), list(addresses))
+    addresses = {member.name: [member.address] for member in members}
+    faults = effects(cast(Fault, parse_operation(text)) for text in operations)
     proxy.transport.injector.update(faults, addresses, frozenset(addresses))
 
 

@@ -11,8 +11,9 @@ from moot.gossip.serf.events import QueryDone
 from moot.gossip.sim.cluster import SimCluster
 from moot.gossip.sim.host import Disk
 from moot.gossip.swim.events import JoinDone, PushPullFailed
-from moot.lab.model.history import Seen
-from moot.lab.model.scenario import ClusterSpec, Scenario
+from moot.lab.model.history.records import Seen
+from moot.lab.model.scenario import Scenario
+from moot.lab.model.spec import ClusterSpec
 from moot.lab.runs.simulation import Simulation
 from tests.support.simulated import do, failures, joined, settled
 
@@ -138,7 +139,7 @@ def test_a_member_that_leaves_records_it_first_if_its_disk_has_room() -> None:
         (ClusterSpec(size=2), ("flood 1",), True),
         (ClusterSpec(size=2), ("loss 100%", "flood 1"), False),
         (ClusterSpec(size=2), ("partition 1 2", "flood 1"), False),
-        (ClusterSpec(size=2, islands=("1-2",), labels=("east",)), ("flood 1",), True),
+        (ClusterSpec(size=2, islands=(("1-2",),), labels=("east",)), ("flood 1",), True),
     ],
     ids=["open", "loss", "partition", "label"],
 )
@@ -150,5 +151,5 @@ def test_a_flood_reaches_the_members_that_its_packets_reach(
 
 
 def test_the_members_of_a_nomad_pool_have_its_default_label_unless_they_have_another() -> None:
-    cluster = ClusterSpec(size=2, pool="nomad", islands=("1",), labels=("east",))
+    cluster = ClusterSpec(size=2, pool="nomad", islands=(("1",),), labels=("east",))
     assert [host.label for host in played(cluster).cluster.hosts.values()] == [b"east", b"moot"]

@@ -10,14 +10,17 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 from msgspec.structs import replace
 
-from moot.gossip.errors import GossipError
 from moot.gossip.serf.members import MemberStatus
 from moot.lab.checks.verdicts import Outcome
-from moot.lab.model.history import Life
-from moot.lab.model.operations import FORMS, Operation
-from moot.lab.model.scenario import AnyStep, ClusterSpec, Expect, Goal, Scenario, Step, Wait, dump
+from moot.lab.model.errors import Refused
+from moot.lab.model.goals import Agreed
+from moot.lab.model.history.records import Life
+from moot.lab.model.operations.syntax import parse_operation
+from moot.lab.model.scenario import AnyStep, Expect, Scenario, Step, Wait
+from moot.lab.model.spec import ClusterSpec
 from moot.lab.runs.results import judge
 from moot.lab.runs.runner import READY_WITHIN, ScenarioRunner
+from moot.lab.runs.scenario_file import dump
 from moot.lab.runs.simulation import Simulation
 
 EXAMPLES = int(os.environ.get("MOOT_EXAMPLES", "75"))
@@ -65,7 +68,7 @@ class PoolMachine(RuleBasedStateMachine):
     @rule(verb=st.sampled_from(("kill", "leave", "start", "restart", "move")), number=others, fresh=st.booleans())
     def process(self, verb: str, number: int, fresh: bool) -> None:
         if self.member(number) != "1":
-            self.do(f"{verb} {self.member(number)}{' fresh' if fresh and 'fresh' in FORMS[verb] else ''}")
+            self.do(f"{verb} {self.member(number)}{' fresh' if fresh and verb not in ('kill', 'leave') else ''}")
 
     @rule(verb=st.sampled_from(("stop", "cont")), number=members)
     def pause_process(self, verb: str, number: int) -> None:
@@ -133,11 +136,11 @@ class PoolMachine(RuleBasedStateMachine):
         self.pause += MOMENT
         self.lab.pass_time(self.lab.now + self.pause)
         try:
-            self.lab.do(Operation(operation))
-        except GossipError:
+            self.lab.do(parse_operation(operation))
+        except Refused:
             self.skipped += self.pause
         else:
-            self.steps.append(Step(do=(Operation(operation),), after=round(self.pause + self.skipped, 3)))
+            self.steps.append(Step(do=(parse_operation(operation),), after=round(self.pause + self.skipped, 3)))
             self.skipped = 0.0
         self.pause = 0.0
 
@@ -153,15 +156,12 @@ class PoolMachine(RuleBasedStateMachine):
             for number, name in enumerate(self.lab.names[1:], 2):
                 if name not in self.lab.cluster.hosts:
                     self.do(f"start {number} via 1")
-                elif len(self.lab.cluster.view(name)) == 1:
-                    # it left, so its snapshot is empty and it needs a join
-                    self.do(f"join {number} 1")
             self.pause += RECHECK_AFTER
             self.do("clear")
         self.runner.await_ready()
         self.lab.pass_time(self.lab.now + SETTLE)
         verdicts = judge(self.scenario, self.lab.end())
-        self.steps.append(Wait(until=Goal("agreed"), within=READY_WITHIN))
+        self.steps.append(Wait(until=Agreed(), within=READY_WITHIN))
         note(dump(replace(self.scenario, steps=tuple(self.steps), settle=SETTLE)))
         note(f"save this as found.toml, then: moot lab run found.toml --sim --seed {self.seed}")
         assert not {expect.check: verdict for expect, verdict in verdicts if verdict.outcome is Outcome.VIOLATED}

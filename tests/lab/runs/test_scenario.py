@@ -190,9 +190,9 @@ def test_a_member_that_restarts_retries_its_own_join() -> None:
 
 
 def test_an_agent_that_leaves_does_not_retry_its_join() -> None:
-    steps = do("kill 1"), do("restart 2 via 1"), do("leave 2", "start 1 via 3")
-    history = run(scenario_of(*steps, size=3, settle=20.0), 1).history
-    assert lives(history, "moot-2")[-2:] == ["leaving", "left"]
+    steps = [do("cut 2"), do("restart 2"), do("leave 2"), do("heal")]
+    found = run(scenario_of(*steps, size=3, settle=20.0), 1)
+    assert lives(found.history, "moot-2")[-2:] == ["leaving", "left"]
 
 
 # verdicts

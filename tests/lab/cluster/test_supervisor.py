@@ -1,0 +1,87 @@
+"""The supervisor survives simultaneous, invalid and failing requests, and its history is complete."""
+
+import os
+import socket
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+
+from moot.lab.cluster import directory, records
+from moot.lab.cluster.records import HistoryFile, RecentRecords
+from moot.lab.model.errors import ClusterError
+from moot.lab.model.history import decode_record
+from moot.lab.model.history.records import Command, Life, Record, Sample
+from moot.lab.model.operations import Kill
+from tests.cli.commands import moot
+from tests.support.agents import do, reach, run_cluster
+from tests.support.processes import Piped, until
+
+pytestmark = pytest.mark.usefixtures("own_runtime_dir")
+
+
+@pytest.mark.live
+def test_simultaneous_operations_on_one_member_run_one_after_another() -> None:
+    with run_cluster(size=3) as cluster, ThreadPoolExecutor(6) as threads:
+        list(threads.map(lambda text: do(cluster, text), ["restart 3", "move 3", "restart 2,3"] * 2))
+        reach(cluster, "agreed")
+        lives = [life.what for life in cluster.history().of(Life) if life.agent == "moot-3"]
+        assert lives == ["started", *["killed", "started"] * 6]
+
+
+@pytest.mark.live
+def test_a_member_whose_name_is_not_utf_8_is_shown_and_recorded(serf_binary: str) -> None:
+    name = os.fsdecode(b"caf\xe9")
+    with run_cluster(size=1, pool="serf") as cluster:
+        (seed,) = cluster.status().agents
+        host = seed.host.removesuffix("1") + "200"
+        options = [f"-node={name}", f"-bind={host}:7946", f"-rpc-addr={host}:7373", f"-join={seed.gossip}"]
+        with Piped("sh", "-c", 'exec "$@" >/dev/null', "sh", serf_binary, "agent", *options):
+            until(lambda: name in cluster.status().views["moot-1"], "the join")
+            assert "1 of 1 agent running" in moot("cluster", "status").stdout
+            assert moot("cluster", "status", "--json").returncode == 0
+        reach(cluster, "agreed")
+        do(cluster, f"force-leave {name}")
+        assert cluster.history().of(Command)[-1].error == ""
+
+
+@pytest.mark.live
+def test_failed_requests_do_not_end_the_cluster() -> None:
+    with run_cluster(size=2) as cluster:
+        path = Path(cluster.status().directory)
+        with socket.socket(socket.AF_UNIX) as connection, directory.socket_path(path) as address:
+            connection.connect(address)
+            connection.sendall(b'\xff\n{"request": {"call": "Explode"}}\n')
+            with connection.makefile("rb") as responses:
+                assert all(b"invalid request" in responses.readline() for _ in range(2))
+        (path / "moot-2.snapshot").unlink()
+        (path / "moot-2.snapshot").mkdir()
+        with pytest.raises(ClusterError, match=r"could not be started: .*Is a directory"):
+            do(cluster, "restart 2 fresh")
+        (path / "moot-2.snapshot").rmdir()
+        do(cluster, "start 2")
+        reach(cluster, "agreed")
+        assert [bool(command.error) for command in cluster.commands()] == [True, False]
+
+
+async def test_the_history_file_keeps_the_records_that_the_page_drops(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(records, "RECENT_MAX", 100)
+    file, recent = HistoryFile(tmp_path / "history.jsonl"), RecentRecords()
+    added: list[Record] = [Command(0.0, Kill(("a",))), *(Sample(float(at), "a") for at in range(300))]
+    for record in added:
+        file.add(record)
+        recent.add(record)
+    assert len(recent.records) <= 100
+    assert await file.flush() == file.path.stat().st_size
+    assert [decode_record(line) for line in file.path.read_text().splitlines()] == added
+
+
+async def test_a_history_that_has_lost_records_is_refused(tmp_path: Path) -> None:
+    file = HistoryFile(tmp_path / "missing" / "history.jsonl")
+    file.add(Sample(0.0, "a"))
+    for _ in range(2):
+        with pytest.raises(ClusterError, match="the history is incomplete"):
+            await file.flush()
+        file.path.parent.mkdir(exist_ok=True)

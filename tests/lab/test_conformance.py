@@ -1,0 +1,141 @@
+"""Every operation, in every state of a process, has the same result in the simulator and on real processes."""
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import NamedTuple
+
+import pytest
+from msgspec.structs import replace
+
+from moot.lab.cluster.client import Cluster
+from moot.lab.model.backend import ProcessState
+from moot.lab.model.errors import Refused
+from moot.lab.model.goals import Agreed
+from moot.lab.model.history import History
+from moot.lab.model.history.records import Command, EventSent, FaultBegan, FaultEnded, Life, Record
+from moot.lab.model.operations.syntax import VERBS, parse_operation
+from moot.lab.model.scenario import Scenario
+from moot.lab.model.spec import ClusterSpec
+from moot.lab.runs.processes import ProcessDriver
+from moot.lab.runs.runner import Driver
+from moot.lab.runs.simulation import Simulation
+from tests.support.processes import TIMEOUT
+
+pytestmark = [pytest.mark.live, pytest.mark.usefixtures("own_runtime_dir")]
+
+SPEC = ClusterSpec(size=3, keys=("first",), snapshots=True)
+OPERATIONS = """
+    query uptime by 3; query uptime; key list by 3; key install second by 3; key remove first; event deploy v1 by 3
+    join 3 1; join 1 3; join 1 1; join all 2; force-leave 2 by 3; force-leave 3; force-leave nobody; force-leave 9
+    prune 3 by 1
+    loss 1% 3; delay 1ms 1>3 udp; duplicate 1% 3; reorder 1% 1ms 3; heal loss 3; cut 3; partition 3; heal
+    slow 3 1ms; clock 3 +1s; disk-full 3; flood 3; flood 3 off; clear
+    kill 3; stop 3; cont 3; leave 3; start 3; restart 3; move 3 via 1 fresh; kill 1,3,9
+    add 1; clone 3
+""".replace("\n", ";").split(";")
+"""All of these concern member 3. Requests that need a settled pool come first."""
+REFUSED = {
+    ProcessState.RUNNING: {"start 3"},
+    ProcessState.PAUSED: {"start 3", "leave 3"},
+    ProcessState.ENDED: {"kill 3", "stop 3", "cont 3", "leave 3"},
+}
+NEED_A_RUNNING_MEMBER = {"join 3 1", "join all 2"} | {text.strip() for text in OPERATIONS if text.endswith("by 3")}
+ALWAYS_REFUSED = {"join 1 1", "force-leave 9", "kill 1,3,9"}
+
+
+class Backend(NamedTuple):
+    driver: Driver
+    state: Callable[[str], ProcessState]
+    history: Callable[[], History]
+
+
+class Result(NamedTuple):
+    """What an operation did. The records have no times or addresses, and say only whether there was an error."""
+
+    refusal: str
+    records: list[Record]
+    states: list[ProcessState]
+
+
+@contextmanager
+def simulated() -> Iterator[Backend]:
+    lab = Simulation(Scenario(name="conformance", cluster=SPEC), seed=1)
+    lab.boot()
+    yield Backend(lab, lab.state, lambda: lab.history)
+    lab.end()
+
+
+@contextmanager
+def real() -> Iterator[Backend]:
+    with Cluster.start(SPEC, "conformance") as cluster:
+        cluster.start_agents()
+
+        def state(name: str) -> ProcessState:
+            return next(agent.state for agent in cluster.status().agents if agent.name == name)
+
+        yield Backend(ProcessDriver(cluster, History()), state, cluster.history)
+
+
+def wait(driver: Driver, condition: Callable[[], bool]) -> None:
+    deadline = driver.now + TIMEOUT
+    while not condition():
+        assert driver.now < deadline
+        driver.pass_time(driver.now + 0.02)
+
+
+def bring_about(backend: Backend, wanted: ProcessState) -> None:
+    """Put member 3 into a state."""
+    if backend.state("moot-3") is wanted:
+        return
+    backend.driver.do(parse_operation("restart 3 via 1"))
+    if wanted is not ProcessState.RUNNING:
+        backend.driver.do(parse_operation("stop 3" if wanted is ProcessState.PAUSED else "kill 3"))
+
+
+def comparable(record: Record) -> Record | None:
+    match record:
+        case Command():
+            return replace(record, at=0.0, seconds=0.0, error="failed" if record.error else "")
+        case Life(agent="moot-3~2", what="ended"):
+            return None  # the clone notices the conflict some time later
+        case Life():
+            return replace(record, at=0.0, address="")
+        case FaultBegan() | FaultEnded() | EventSent():
+            return replace(record, at=0.0)
+        case _:
+            return None
+
+
+def results(backend: Backend, state: ProcessState) -> dict[str, Result]:
+    driver = backend.driver
+    wait(driver, lambda: driver.is_reached(Agreed()))
+    bring_about(backend, state)
+    wait(driver, lambda: driver.is_reached(Agreed()))
+    found = {}
+    for text in filter(None, map(str.strip, OPERATIONS)):
+        bring_about(backend, state)
+        known = len(list(filter(comparable, backend.history().records)))
+        refusal = ""
+        try:
+            driver.do(parse_operation(text))
+        except Refused as error:
+            refusal = str(error)
+        wait(driver, lambda: not driver.busy)
+        records = [record for record in map(comparable, backend.history().records) if record][known:]
+        found[text] = Result(refusal, records, [backend.state(name) for name in SPEC.names])
+    return found
+
+
+@pytest.mark.parametrize("state", REFUSED)
+def test_both_backends_agree_on_every_operation(state: ProcessState) -> None:
+    with simulated() as backend:
+        in_simulator = results(backend, state)
+    with real() as backend:
+        on_processes = results(backend, state)
+    assert {text.split()[0] for text in in_simulator} == VERBS.keys()
+    for text, result in in_simulator.items():
+        assert on_processes[text] == result, text
+        assert bool(result.records) != bool(result.refusal), f"`{text}` must be either refused or recorded"
+    refused = {text for text, result in in_simulator.items() if result.refusal}
+    needing_member = set() if state is ProcessState.RUNNING else NEED_A_RUNNING_MEMBER
+    assert refused == ALWAYS_REFUSED | REFUSED[state] | needing_member
