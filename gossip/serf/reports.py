@@ -1,4 +1,4 @@
-"""What a member reports about itself and about other members."""
+"""The statistics of a member, and its details about other members."""
 
 from msgspec import Struct
 
@@ -29,7 +29,7 @@ class Stats(Struct, frozen=True, kw_only=True):
 
 
 class MemberDetails(Struct, frozen=True, kw_only=True):
-    """What the local member knows about a name, besides its entry in the member list."""
+    """Details about a name, besides its entry in the member list."""
 
     record: Member | None
     """SWIM's record. It can be newer than the one in the member list, and is forgotten sooner."""

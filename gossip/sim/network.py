@@ -36,7 +36,7 @@ class Traffic:
 
 
 class Endpoint(Protocol):
-    """What the network needs of a member's process. `host.Host` implements and describes it."""
+    """The parts of a member's process that the network uses. `host.Host` implements and describes it."""
 
     name: str
     address: Address
@@ -262,7 +262,7 @@ class Network:
 
 
 def _read_failure(stream: RequestStream, source: Endpoint, to: Endpoint) -> JoinFailure | None:
-    """What the client learns if the receiver cannot read a message on this stream, or None if it can."""
+    """The client's failure if the receiver cannot read a message on this stream, or None if it can."""
     if stream.label != stream.server.label:
         return DROPPED
     if _can_decrypt(source, to):
