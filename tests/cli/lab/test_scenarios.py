@@ -17,6 +17,7 @@ from moot.gossip.serf.membership import Membership
 from moot.gossip.swim.core import Swim
 from moot.lab.cluster.client import Cluster
 from moot.lab.model.errors import ClusterError
+from moot.lab.model.history.records import FaultBegan, Seen
 from moot.lab.model.scenario import RandomFaults
 from moot.lab.model.spec import PROCESSES_MAX
 from moot.lab.runs import library, search
@@ -343,7 +344,12 @@ def test_a_scheduler_that_does_not_answer_is_an_error() -> None:
 
 
 def test_a_trace_shows_messages_between_members() -> None:
-    window = ["trace", "zombie-after-prune", "--from", "12.2s", "--to", "12.5s"]
+    history = run(library.scenario("zombie-after-prune"), 1).history
+    partitioned = history.of(FaultBegan)[0].at
+    suspected = next(seen.at for seen in history.of(Seen) if seen.suspected and seen.at > partitioned)
+    first = round(suspected - 0.5, 1)
+    last = round(suspected + 0.5, 1)
+    window = ["trace", "zombie-after-prune", "--from", f"{first}s", "--to", f"{last}s"]
     head, *rows = lab_prints(0, *window).splitlines()
     assert head.split()[:3] == ["moot-1", "moot-2", "moot-3"]
     for marks in (("●", "▶", "Ping"), ("✗", "lost"), ("◆", "→")):
@@ -352,7 +358,7 @@ def test_a_trace_shows_messages_between_members() -> None:
     head, *fewer = lab_prints(0, *window, "--member", "2").splitlines()
     assert 0 < len(fewer) < len(rows)
     lane = head.index("moot-2") + 3
-    assert all(row[lane] in "●▶◀✗◆" and 12.2 <= float(row.partition("s")[0]) <= 12.5 for row in fewer)
+    assert all(row[lane] in "●▶◀✗◆" and first <= float(row.partition("s")[0]) <= last for row in fewer)
     assert moot("lab", "trace", "dead-seed", "--from", "900s").stderr == "nothing happened in that period\n"
     whole = moot("lab", "trace", "random-faults")
     assert len(whole.stdout.splitlines()) == 401
