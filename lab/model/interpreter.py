@@ -113,7 +113,8 @@ class Interpreter:
         """Record that a process is about to start at this gossip address."""
         self._left.discard(name)
         original = original_of(name) if CLONE in name else ""
-        self._record(Life(self._scheduler.now, name, LifeEvent.STARTED, original, address))
+        is_client = not self.roster.agents[name].is_member
+        self._record(Life(self._scheduler.now, name, LifeEvent.STARTED, original, address, is_client))
 
     def on_change(self, name: str, *, by_signal: bool = False) -> None:
         """Record that a process has paused, resumed or exited. `by_signal` means that a signal has ended it."""

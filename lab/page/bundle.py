@@ -20,7 +20,7 @@ from moot.lab.model.operations.syntax import VERBS
 
 ASSETS: Final = Path(__file__).parent / "assets"
 POLICY: Final = "default-src 'none'; base-uri 'none'; form-action 'none'"
-"""What both kinds of page forbid, unless they add an exception."""
+"""The common part of both policies. Each kind of page adds its own exceptions."""
 _PLAIN_IN_URL: Final = " " + "".join(char for char in punctuation if char not in "%#")
 
 

@@ -63,12 +63,17 @@ EXITS = (LifeEvent.LEFT, LifeEvent.KILLED, LifeEvent.ENDED)
 
 
 class Life(_Record, frozen=True, tag="life"):
-    """An agent's process changed state. For a clone that starts, `member` is the agent whose name it claims."""
+    """An agent's process changed state.
+
+    Only the record of a start has the other fields. For a clone, `member` is the agent whose name it claims.
+    `is_client` marks an agent that is not a member, and so has no view.
+    """
 
     agent: str
     what: LifeEvent
     member: str = ""
     address: str = ""
+    is_client: bool = False
 
 
 class FaultBegan(_Record, frozen=True, tag="fault-began"):

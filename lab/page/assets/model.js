@@ -14,6 +14,7 @@ export class Model {
     this.numbers = new Map(); // by name
     this.agents = []; // agent numbers, in the order that the command line uses
     this.memberOf = []; // by agent: its member number, which agents with the same name share
+    this.clients = new Set(); // the names of agents that are not members; they have no views, and are not shown
     this.records = [];
     this.now = new PoolState();
     this.copies = [this.now.copy()];
@@ -70,6 +71,8 @@ export class Model {
 
   add(lines) {
     for (const line of lines) {
+      if (line.is_client) this.clients.add(line.agent);
+      if (this.clients.has(line.agent)) continue;
       if (line.t === "sample" || line.t === "http") {
         this.noteSample(this.number(line.agent), line.t === "http" ? { at: line.at, http: line.seconds } : line);
         continue;

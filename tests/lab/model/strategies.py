@@ -87,7 +87,7 @@ measured = st.none() | counts
 replies: st.SearchStrategy[Any] = st.none() | st.builds(op.Joined, counts, counts) | st.builds(op.Responded, counts)
 records: st.SearchStrategy[rec.Record] = st.one_of(
     st.builds(rec.Seen, seconds, names, names, st.sampled_from(Status), st.booleans(), measured, measured, names),
-    st.builds(rec.Life, seconds, names, st.sampled_from(rec.LifeEvent), names, names),
+    st.builds(rec.Life, seconds, names, st.sampled_from(rec.LifeEvent), names, names, st.booleans()),
     st.builds(rec.FaultBegan, seconds, st.one_of(*FAULTS.values())),
     st.builds(rec.FaultEnded, seconds, st.one_of(*FAULTS.values())),
     st.builds(rec.Command, seconds, st.one_of(*OPERATIONS.values()), seconds, names, replies),

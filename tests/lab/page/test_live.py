@@ -69,7 +69,7 @@ async def test_keys_kill_and_revive_an_agent_and_other_operations_appear(browser
     await shows(browser, ".error", "there is no member 9")
     saved = load(await browser.run("return (await page.source.request('scenario')).text()"))
     assert isinstance(saved.steps[0], Step)
-    assert saved.steps[0].do == (parse_operation("kill moot-2"),)
+    assert saved.steps[0].do == (parse_operation("kill dash-2"),)
     assert browser.events(ERROR_EVENTS) == []
 
     await trio.to_thread.run_sync(partial(os.kill, cluster.status().agents[2].pid, 9))
@@ -89,3 +89,10 @@ async def test_the_address_with_the_token_works_in_a_tab_that_was_refused(
     await shows(browser, ".verdict", "moot ui")
     await browser.open(cluster.page())
     await shows(browser, ".verdict", "All 3 agents agree")
+
+
+@pytest.mark.usefixtures("own_runtime_dir")
+async def test_a_client_has_no_view_to_disagree_with(browser: Chromium) -> None:
+    with run_cluster(size=2, clients=1, name="dash") as cluster:
+        await browser.open(cluster.page())
+        await shows(browser, ".verdict", "Both agents agree")
