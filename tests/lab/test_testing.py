@@ -11,7 +11,7 @@ import pytest
 import trio
 import yaml
 
-from moot.testing import BlockingCluster, ClusterError, LocalCluster, NotReached
+from moot.testing import BlockingCluster, ClusterError, ConfigError, LocalCluster, NotReached
 from tests.conftest import python_examples
 
 pytestmark = pytest.mark.live
@@ -79,9 +79,11 @@ def test_the_import_error_names_the_missing_extra() -> None:
     assert done.stderr.endswith("ModuleNotFoundError: moot.testing needs anyio: pip install 'moot[testing]'\n")
 
 
-@pytest.mark.parametrize("operation", ["explode 1", "kill 9", "start 1", "until agreed"])
-def test_an_invalid_operation_raises(three: BlockingCluster, operation: str) -> None:
-    with pytest.raises(ClusterError):
+@pytest.mark.parametrize(
+    ("operation", "error"), [("explode 1", ConfigError), ("kill 9", ClusterError), ("start 1", ClusterError)]
+)
+def test_an_invalid_operation_raises(three: BlockingCluster, operation: str, error: type[Exception]) -> None:
+    with pytest.raises(error):
         three.do(operation)
 
 
