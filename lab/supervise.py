@@ -7,6 +7,7 @@ output has the cluster's name once the control socket is ready, or a failure. Th
 input closes, unless a client has detached it.
 """
 
+import functools
 import os
 import secrets
 import signal
@@ -17,13 +18,14 @@ from typing import Final
 
 import trio
 
-from moot.gossip.errors import GossipError
+from moot.gossip.errors import ConfigError, GossipError
 from moot.lab.cluster import directory
 from moot.lab.cluster.control import Failure, NewCluster, Response
 from moot.lab.cluster.control_server import ControlServer
 from moot.lab.cluster.lines import decode_line, encode_line
 from moot.lab.cluster.network.loopback import Loopback
 from moot.lab.cluster.processes.fork_server import start_fork_server
+from moot.lab.cluster.program import Program
 from moot.lab.cluster.scheduler import TrioScheduler
 from moot.lab.cluster.supervisor import Supervisor
 from moot.lab.page.live import LivePage
@@ -43,12 +45,19 @@ def create_supervisor(
     token = secrets.token_hex(16) if spec.keys else ""
     network = Loopback(scheduler)
     files = ClusterFiles(path, spec.keys)
-    moot = MootProgram(spec, files, network, token=token, measure_http=request.measure_http)
-    serf = SerfProgram(spec, files, network, scheduler, token=token)
+
+    @functools.cache
+    def programs(name: str) -> Program:
+        if name in ("moot", "client"):
+            return MootProgram(spec, files, network, token=token, measure_http=request.measure_http)
+        if name == "serf":
+            return SerfProgram(spec, files, network, scheduler, token=token)
+        raise ConfigError(f"there is no program {name}")
+
     return Supervisor(
         spec,
         path,
-        programs={"moot": moot, "client": moot, "serf": serf},
+        programs=programs,
         network=network,
         fork_server=fork_server,
         scheduler=scheduler,

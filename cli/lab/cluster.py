@@ -265,7 +265,7 @@ def views(name: str | None) -> None:
 def add(count: int, serf: bool, name: str | None) -> None:
     """Start N more agents, which join the others."""
     cluster = find(name)
-    names = cluster.do(Add(count, "serf" if serf else "moot")).agents
+    names = cluster.do(Add(count, "serf" if serf else None)).agents
     click.echo(f"cluster {cluster.name}: added {', '.join(names)}")
 
 

@@ -4,7 +4,7 @@ The simulated network and the sockets of real agents call `Faults.packet` and `F
 whether and when a message arrives.
 """
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from random import Random
 from typing import Annotated, TypeAlias
 
@@ -30,21 +30,29 @@ class LinkFault(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_un
     delayed by `reorder_delay`, so that later ones overtake it. Streams are never duplicated or reordered; lost data
     is retransmitted after a delay. Every message is delayed by `delay` plus a random time of up to `jitter`. If
     `transport` is None, the fault affects both packets and streams.
+
+    If `rejects` is true, the sender of a lost message is told that the port is unreachable. Packets that are larger
+    than `mtu` bytes, including their IP header, are dropped silently. `port` limits the fault to one port, by name.
     """
 
     source: frozenset[str] | None = None
     to: frozenset[str] | None = None
     both_ways: bool = False
     transport: Transport | None = None
+    port: str | None = None
     loss: Share = 0.0
+    rejects: bool = False
+    mtu: int | None = None
     duplicate: Share = 0.0
     delay: float = 0.0
     jitter: float = 0.0
     reorder: Share = 0.0
     reorder_delay: float = 0.0
 
-    def affects(self, source: str, to: str, transport: Transport) -> bool:
-        """Whether the fault applies to messages from `source` to `to` over this transport."""
+    def affects(self, source: str, to: str, transport: Transport | None, ports: Collection[str] = ()) -> bool:
+        """Whether the fault applies to a message. `transport` is None for ICMP, and `ports` names its ports."""
+        if self.port is not None and self.port not in ports:
+            return False
         if self.transport is not None and self.transport != transport:
             return False
         return self._matches_link(source, to) or (self.both_ways and self._matches_link(to, source))
@@ -148,13 +156,33 @@ class Faults(Struct, omit_defaults=True, forbid_unknown_fields=True):
             fault.loss == 1.0 and fault.affects(source, to, transport) for fault in self.links.values()
         )
 
-    def packet(self, source: str, to: str, rng: Random) -> list[float]:
-        """The extra delay in seconds for each delivered copy of a packet, or an empty list if the packet is lost."""
+    def is_rejected(self, source: str, to: str, transport: Transport, ports: Collection[str] = ()) -> bool:
+        """Whether a firewall answers a message with "port unreachable". A partition keeps it from getting there."""
+        return not self._is_partitioned(source, to) and any(
+            fault.rejects and fault.affects(source, to, transport, ports) for fault in self.links.values()
+        )
+
+    def packet(
+        self,
+        source: str,
+        to: str,
+        rng: Random,
+        *,
+        size: int = 0,
+        transport: Transport | None = "packet",
+        ports: Collection[str] = (),
+    ) -> list[float]:
+        """The extra delay in seconds for each delivered copy of a packet, or an empty list if the packet is lost.
+
+        `size` includes the IP header. A switch also passes TCP segments and ICMP messages; see `LinkFault.affects`.
+        """
         if self._is_partitioned(source, to):
             return []
         delay, copies = 0.0, 1
         for fault in self.links.values():
-            if fault.affects(source, to, "packet"):
+            if fault.affects(source, to, transport, ports):
+                if fault.mtu is not None and size > fault.mtu:
+                    return []
                 if fault.loss and rng.random() < fault.loss:
                     return []
                 if fault.duplicate and rng.random() < fault.duplicate:

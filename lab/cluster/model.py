@@ -11,19 +11,19 @@ class ClusterAgent(Struct):
     """An agent, its addresses and its process. After a restart, a new object describes the new process.
 
     `member` is the agent's name in the pool, with a region suffix in nomad pools. A clone has the same member name
-    as its original. `program` is `moot`, `serf`, or `client` for a client-only moot agent.
+    as its original. `program` is a short name such as `moot` or `nomad`, or `client` for a client-only moot agent.
+    `ports` has the numbers of the program's ports by name. `applies_faults` is true if the process applies faults
+    itself, as moot's agents do.
     """
 
     name: str
     member: str
     program: str
     host: str
-    http_port: int
-    rpc_port: int
-    gossip_port: int
+    ports: dict[str, int]
     label: str = ""
     is_member: bool = True
-    serves_http: bool = True
+    applies_faults: bool = False
     pid: int = 0
     state: ProcessState = ProcessState.NEW
 
@@ -35,6 +35,21 @@ class ClusterAgent(Struct):
     @property
     def has_ended(self) -> bool:
         return self.state is ProcessState.ENDED
+
+    @property
+    def gossip_port(self) -> int:
+        """0 if the program has no port named `gossip`."""
+        return self.ports.get("gossip", 0)
+
+    @property
+    def rpc_port(self) -> int:
+        """0 if the program has no port named `rpc`."""
+        return self.ports.get("rpc", 0)
+
+    @property
+    def http_port(self) -> int:
+        """0 if the program has no port named `http`."""
+        return self.ports.get("http", 0)
 
     @property
     def gossip(self) -> str:
@@ -54,7 +69,7 @@ class ClusterAgent(Struct):
     @property
     def url(self) -> str:
         """The base URL of the agent's HTTP API; empty if its program has none."""
-        return f"http://{self.http}" if self.serves_http else ""
+        return f"http://{self.http}" if "http" in self.ports else ""
 
 
 class ClusterStatus(Struct, kw_only=True):

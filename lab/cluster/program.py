@@ -1,13 +1,15 @@
 """What the supervisor needs from a program in order to run it in a cluster. See `moot.lab.programs`."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Protocol, TypeAlias
 
 from moot.lab.cluster.model import ClusterAgent
 from moot.lab.cluster.processes import Launch
 from moot.lab.model.backend import Startup
+from moot.lab.model.coverage import Coverage
 from moot.lab.model.history.records import Record
 from moot.lab.model.operations import Operation, Reply, Request
+from moot.lab.model.spec import AgentSpec
 
 Report: TypeAlias = Callable[[Record], None]
 """Receives what an agent observes. Times are on the machine's monotonic clock, and names are those in the pool."""
@@ -17,17 +19,36 @@ class Program(Protocol):
     """For each process, the supervisor calls `launch`, starts it, and then runs `observe` and `ready` together."""
 
     @property
-    def serves_http(self) -> bool:
-        """Whether the program answers on its agents' HTTP port."""
+    def coverage(self) -> Coverage:
+        """The program's short name, and what `observe` reports."""
+
+    @property
+    def ports(self) -> Mapping[str, int]:
+        """The ports that an agent wants, by name. Peers join the one named `gossip`."""
+
+    @property
+    def applies_faults(self) -> bool:
+        """Whether the program's processes apply the faults from `Network.open_channel`."""
+
+    def member_name(self, agent: AgentSpec) -> str:
+        """The name under which the pool lists an agent."""
 
     def check(self, operation: Operation) -> None:
-        """Raise Unsupported if an operation on agents of this program, or one that adds them, cannot take effect."""
+        """Raise Unsupported if an operation cannot take effect.
 
-    async def launch(self, agent: ClusterAgent, startup: Startup, peers: Sequence[ClusterAgent]) -> Launch:
+        The operation adds agents of this program, or has one of them as its only member or as its `by`.
+        """
+
+    async def launch(
+        self, agent: ClusterAgent, spec: AgentSpec, startup: Startup, peers: Sequence[ClusterAgent]
+    ) -> Launch:
         """Prepare an agent's files, and describe its process. Raises GossipError or OSError."""
 
     async def ready(self, agent: ClusterAgent) -> None:
         """Wait until the agent is listening. The supervisor cancels this if the process exits."""
+
+    async def serving(self, agent: ClusterAgent) -> None:
+        """Wait until a new cluster can be used through this agent, for example because it has elected a leader."""
 
     async def observe(self, agent: ClusterAgent, report: Report) -> None:
         """Report what the agent observes, and return once its process has exited."""

@@ -5,7 +5,7 @@ It knows its programs and its network only through the interfaces `Program` and 
 
 import os
 import socket
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -14,6 +14,7 @@ from typing import Final
 import trio
 from msgspec.structs import replace
 
+from moot.gossip.errors import ConfigError
 from moot.lab.cluster.model import ClusterAgent, ClusterStatus, OperationResult
 from moot.lab.cluster.network import Network
 from moot.lab.cluster.processes import Processes
@@ -22,6 +23,7 @@ from moot.lab.cluster.records import HistoryFile, RecentRecords
 from moot.lab.cluster.scheduler import TrioScheduler
 from moot.lab.model import operations as op
 from moot.lab.model.backend import REQUEST_TIMEOUT, ProcessState, Signal, Startup
+from moot.lab.model.coverage import Coverage
 from moot.lab.model.errors import ClusterError, Unsupported
 from moot.lab.model.goals import Goal
 from moot.lab.model.history.records import Command, Record
@@ -30,7 +32,7 @@ from moot.lab.model.operations import Operation, Reply, Request
 from moot.lab.model.operations.faults import ActiveFaults
 from moot.lab.model.operations.keys import key_name, without_key
 from moot.lab.model.operations.syntax import format_operation
-from moot.lab.model.spec import PROCESSES_MAX, AgentSpec, ClusterSpec
+from moot.lab.model.spec import PROCESSES_MAX, AgentSpec, ClusterSpec, program_name
 
 READY_TIMEOUT: Final = 60.0
 """How long to wait for a new process to listen, in seconds."""
@@ -41,7 +43,7 @@ LOG_TAIL: Final = 5
 
 
 class Supervisor:
-    """A cluster in `directory`. `programs` has an entry for each program name that `spec` can use.
+    """A cluster in `directory`. `programs` returns the program with a name or path, or raises ConfigError.
 
     `fork_server` is the control socket from `start_fork_server`. `token` protects the agents' APIs; it may be empty.
     """
@@ -51,7 +53,7 @@ class Supervisor:
         spec: ClusterSpec,
         directory: Path,
         *,
-        programs: Mapping[str, Program],
+        programs: Callable[[str], Program],
         network: Network,
         fork_server: socket.socket,
         scheduler: TrioScheduler,
@@ -62,12 +64,12 @@ class Supervisor:
         self.recent = RecentRecords(scheduler.began)
         self.history = HistoryFile(directory / "history.jsonl")
         self.commands: list[Command] = []
-        self.interpreter = Interpreter(spec, self, scheduler, self._record)
         self._spec = spec
         self._programs = programs
         self._network = network
         self._scheduler = scheduler
         self._token = token
+        self.interpreter = Interpreter(spec, self, scheduler, self._record)
         self._processes = Processes(
             fork_server, scheduler, lambda change: self.interpreter.on_change(change.name, by_signal=change.by_signal)
         )
@@ -123,6 +125,8 @@ class Supervisor:
         """Start all agents, and wait up to `within` seconds until they are listening. Raises GossipError."""
         with trio.move_on_after(within) as scope:
             await self.interpreter.start_cluster()
+            for first, *_ in self._spec.pools:
+                await self._program_of(first).serving(self.agents[first])
         if scope.cancelled_caught:
             raise ClusterError(f"some agents are not listening after {within:g} s")
 
@@ -152,6 +156,9 @@ class Supervisor:
             await trio.sleep(POLL_INTERVAL)
         return trio.current_time() - began
 
+    def _program_of(self, name: str) -> Program:
+        return self._programs(self.interpreter.roster.agents[name].program)
+
     def _attached(self, names: Sequence[str]) -> list[ClusterAgent]:
         return [self.agents[name] for name in names if name in self.agents]
 
@@ -171,26 +178,40 @@ class Supervisor:
     def state(self, name: str) -> ProcessState:
         return self.agents[name].state if name in self.agents else ProcessState.NEW
 
+    def member_name(self, agent: AgentSpec) -> str:
+        return self._programs(agent.program).member_name(agent)
+
+    def coverage(self, name: str) -> Coverage:
+        return self._program_of(name).coverage
+
     def check(self, operation: Operation) -> None:
         roster = self.interpreter.roster
+        if isinstance(operation, op.Fault):
+            self._network.check(operation, self.members)
         if isinstance(operation, op.Add):
             if len(roster.members) + operation.count > PROCESSES_MAX:
                 raise Unsupported(f"a cluster can have at most {PROCESSES_MAX} members")
-            self._programs[operation.program].check(operation)
+            try:
+                self._programs(roster.group_for(operation).program).check(operation)
+            except ConfigError as error:
+                raise Unsupported(str(error)) from None
         elif isinstance(operation, op.MemberOperation):
             for name in operation.members:
-                self._programs[roster.agents[name].program].check(replace(operation, members=(name,)))
+                self._program_of(name).check(replace(operation, members=(name,)))
+        elif isinstance(operation, op.PoolRequest):
+            self._program_of(operation.by[0]).check(operation)
 
     async def attach(self, agent: AgentSpec) -> None:
-        endpoint = await self._network.attach(agent.name)
+        program = self._programs(agent.program)
+        endpoint = await self._network.attach(agent.name, program.ports)
         self.agents[agent.name] = ClusterAgent(
             agent.name,
-            agent.member,
-            agent.program,
+            program.member_name(agent),
+            program_name(agent.program),
             *endpoint,
             label=agent.label,
             is_member=agent.is_member,
-            serves_http=self._programs[agent.program].serves_http,
+            applies_faults=program.applies_faults,
         )
 
     async def start(self, startups: Sequence[Startup]) -> None:
@@ -224,7 +245,7 @@ class Supervisor:
             request = replace(request, targets=tuple(addresses))
         with trio.move_on_after(REQUEST_TIMEOUT):
             try:
-                return await self._programs[agent.program].call(agent, request)
+                return await self._program_of(agent.name).call(agent, request)
             except OSError as error:
                 raise ClusterError(f"{name} could not be reached: {error}") from None
         raise ClusterError(f"{name} did not finish the request within {REQUEST_TIMEOUT:g} s")
@@ -237,7 +258,9 @@ class Supervisor:
         await self.set_faults(self.interpreter.faults)  # the others must know the new addresses first
         agents = [self.agents[startup.name] for startup in startups]
         for agent, startup in zip(agents, startups, strict=True):
-            launch = await self._programs[agent.program].launch(agent, startup, self._attached(startup.peers))
+            launch = await self._program_of(agent.name).launch(
+                agent, self.interpreter.roster.agents[agent.name], startup, self._attached(startup.peers)
+            )
             self.interpreter.on_starting(agent.name, agent.gossip)
             await self._processes.start(agent, launch, self.log_path(agent))
             self._observed.add(agent.name)
@@ -260,7 +283,7 @@ class Supervisor:
         is_ready = False
         async with trio.open_nursery() as nursery:
             nursery.start_soon(cancel_on_exit, nursery.cancel_scope.cancel)
-            await self._programs[agent.program].ready(agent)
+            await self._program_of(agent.name).ready(agent)
             is_ready = True
             nursery.cancel_scope.cancel()
         if not is_ready:
@@ -280,7 +303,7 @@ class Supervisor:
             self.interpreter.observe(replace(record, at=round(record.at - self._scheduler.began, 6)))
 
         try:
-            await self._programs[agent.program].observe(agent, report)
+            await self._program_of(agent.name).observe(agent, report)
         finally:
             self._observed.remove(agent.name)
             self._scheduler.notify()

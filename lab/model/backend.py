@@ -6,6 +6,7 @@ from typing import Final, Protocol
 
 from msgspec import Struct
 
+from moot.lab.model.coverage import Coverage
 from moot.lab.model.operations import Operation, Reply, Request
 from moot.lab.model.operations.faults import ActiveFaults
 from moot.lab.model.spec import AgentSpec
@@ -51,8 +52,14 @@ class Backend(Protocol):
 
     def state(self, name: str) -> ProcessState: ...
 
+    def member_name(self, agent: AgentSpec) -> str:
+        """The name under which the pool lists an agent."""
+
+    def coverage(self, name: str) -> Coverage:
+        """What the backend can observe of an agent."""
+
     def check(self, operation: Operation) -> None:
-        """Raise Unsupported if a resolved operation cannot take effect here."""
+        """Raise Unsupported if a resolved operation cannot take effect here. `by` has only one member."""
 
     async def attach(self, agent: AgentSpec) -> None:
         """Give a new address to an agent that is not running."""

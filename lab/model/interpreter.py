@@ -17,7 +17,7 @@ from moot.gossip.errors import ConfigError, GossipError
 from moot.lab.model import goals
 from moot.lab.model import operations as op
 from moot.lab.model.backend import Backend, ProcessState, Scheduler, Signal, Startup
-from moot.lab.model.errors import ClusterError, Refused
+from moot.lab.model.errors import ClusterError, Refused, Unsupported
 from moot.lab.model.history.observer import CurrentViews
 from moot.lab.model.history.records import (
     Command,
@@ -73,7 +73,7 @@ class Interpreter:
     def __init__(
         self, spec: ClusterSpec, backend: Backend, scheduler: Scheduler, add: Callable[[Record], None]
     ) -> None:
-        self.roster = Roster(spec)
+        self.roster = Roster(spec, backend.member_name)
         self.current = CurrentViews()
         self.faults: ActiveFaults = ()
         self._spec = spec
@@ -114,7 +114,8 @@ class Interpreter:
         self._left.discard(name)
         original = original_of(name) if CLONE in name else ""
         is_client = not self.roster.agents[name].is_member
-        self._record(Life(self._scheduler.now, name, LifeEvent.STARTED, original, address, is_client))
+        coverage = self._backend.coverage(name)
+        self._record(Life(self._scheduler.now, name, LifeEvent.STARTED, original, address, is_client, coverage))
 
     def on_change(self, name: str, *, by_signal: bool = False) -> None:
         """Record that a process has paused, resumed or exited. `by_signal` means that a signal has ended it."""
@@ -188,11 +189,26 @@ class Interpreter:
             resolved = self.roster.resolve(operation)
         except ConfigError as error:
             raise Refused(str(error)) from None
-        self._backend.check(resolved)
+        resolved = self._supported(resolved)
         job = _Job(resolved, self._claims(resolved))
         self._jobs.append(job)
         self._scheduler.spawn(partial(self._run_job, job))
         return job
+
+    def _supported(self, operation: Operation) -> Operation:
+        """Raises Unsupported if an operation cannot take effect. Narrows `by` to the members that support it."""
+        if not isinstance(operation, op.PoolRequest):
+            self._backend.check(operation)
+            return operation
+        reasons: dict[str, Unsupported] = {}
+        for name in operation.by:
+            try:
+                self._backend.check(replace(operation, by=(name,)))
+            except Unsupported as error:
+                reasons[name] = error
+        if len(reasons) == len(operation.by):
+            raise reasons[operation.by[0]]
+        return replace(operation, by=tuple(name for name in operation.by if name not in reasons))
 
     def _claims(self, operation: Operation) -> set[str]:
         match operation:

@@ -1,6 +1,6 @@
 """The agents of a cluster, their numbers, and what the selectors of an operation mean."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import assert_never
 
 from msgspec.structs import replace
@@ -11,14 +11,18 @@ from moot.lab.model.errors import Refused
 from moot.lab.model.goals import Goal, HasStatus
 from moot.lab.model.operations import Operation, map_selectors
 from moot.lab.model.selectors import CLONE, Selector, format_selector, original_of, select, select_one
-from moot.lab.model.spec import AgentSpec, ClusterSpec
+from moot.lab.model.spec import AgentSpec, ClusterSpec, Group
 
 
 class Roster:
-    """All agents that a cluster has had. Agents are never removed, so their numbers stay valid."""
+    """All agents that a cluster has had. Agents are never removed, so their numbers stay valid.
 
-    def __init__(self, spec: ClusterSpec) -> None:
+    `member_name` gives an agent's name in the pool. The default is right for moot and serf.
+    """
+
+    def __init__(self, spec: ClusterSpec, member_name: Callable[[AgentSpec], str] | None = None) -> None:
         self._spec = spec
+        self._member_name = member_name or spec.member_name
         self.agents: dict[str, AgentSpec] = {}
         self.members: list[str] = []
         """The names of the members. Clones come last, so that `moot-4` is always number 4."""
@@ -30,7 +34,7 @@ class Roster:
     def add(self, agents: Iterable[AgentSpec]) -> None:
         for agent in agents:
             self.agents[agent.name] = agent
-            self._by_member.setdefault(agent.member, original_of(agent.name))
+            self._by_member.setdefault(self._member_name(agent), original_of(agent.name))
         members = [name for name, agent in self.agents.items() if agent.is_member]
         self.members = sorted(members, key=lambda name: CLONE in name)
         self.names = [*self.members, *(name for name, agent in self.agents.items() if not agent.is_member)]
@@ -38,14 +42,24 @@ class Roster:
     def new_agents(self, operation: op.Add | op.Clone) -> list[AgentSpec]:
         """The agents that a resolved operation would create. Pass them to `add` once they exist."""
         if isinstance(operation, op.Add):
-            first = 1 + sum(CLONE not in name for name in self.members)
-            numbers = range(first, first + operation.count)
-            return [self._spec.agent(f"{self._spec.prefix}-{number}", operation.program) for number in numbers]
+            group = self.group_for(operation)
+            last = max((agent.number for agent in self.agents.values() if agent.group.name == group.name), default=0)
+            return [self._spec.agent(group, last + 1 + index) for index in range(operation.count)]
         clones = []
         for original in dict.fromkeys(map(original_of, operation.members)):
             number = 1 + sum(original_of(name) == original for name in self.agents)
             clones.append(replace(self.agents[original], name=f"{original}{CLONE}{number}"))
         return clones
+
+    def group_for(self, operation: op.Add) -> Group:
+        """The group that gets the new members. A program that no group runs gets one with the first group's name."""
+        groups = self._spec.all_groups
+        if operation.program is None:
+            return groups[0]
+        matches = [group for group in groups if group.program == operation.program]
+        if not matches and self._spec.groups:
+            matches = [group for group in groups if group.name == operation.program]
+        return matches[0] if matches else Group(name=groups[0].name, program=operation.program)
 
     def agent_name(self, member: str) -> str:
         """The agent with this name in the pool. A member that the cluster did not start keeps its name."""
@@ -53,7 +67,7 @@ class Roster:
 
     def member_name(self, agent: str) -> str:
         """The inverse of `agent_name`."""
-        return self.agents[agent].member if agent in self.agents else agent
+        return self._member_name(self.agents[agent]) if agent in self.agents else agent
 
     def resolve(self, operation: Operation) -> Operation:
         """Replace the selectors of an operation with names.

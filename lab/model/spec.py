@@ -1,11 +1,13 @@
 """The description of a cluster, for scenarios, `moot cluster up` and `moot.testing` alike."""
 
 import dataclasses
-from collections.abc import Mapping
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from pathlib import PurePath
 from typing import Annotated, Any, Final, Literal, TypeAlias
 
 from msgspec import Meta, Struct, field
-from msgspec.structs import replace
+from msgspec.structs import force_setattr, replace
 
 from moot.gossip.config import PROFILES, SerfConfig, SwimConfig
 from moot.gossip.errors import ConfigError
@@ -17,6 +19,8 @@ from moot.lab.model.selectors import Selector, original_of, select
 
 Setting: TypeAlias = float | int | bool | str
 Profile: TypeAlias = Literal["local", "lan", "wan"]
+NetworkKind: TypeAlias = Literal["loopback", "namespaces"]
+Name: TypeAlias = Annotated[str, Meta(pattern=r"^[A-Za-z0-9][A-Za-z0-9_-]{0,39}\Z")]
 SETTING_TYPES: Final[dict[str, Any]] = {
     info.name: Seconds if info.type is float else info.type
     for info in (*dataclasses.fields(SwimConfig), *dataclasses.fields(SerfConfig))
@@ -31,26 +35,59 @@ LOCAL_SETTINGS: Final[Mapping[str, Setting]] = {"retransmit_mult": 4, "push_pull
 waits up to 15 s for the next push/pull. These settings send more messages, which is cheap on one machine."""
 
 
-class AgentSpec(Struct, frozen=True):
-    """One agent of a cluster.
+class Group(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """Members that run the same program, as in a `[[cluster.group]]` table. They are named `NAME-1` and so on.
 
-    `member` is its name in the pool, which a clone shares with its original. `program` names what runs. An agent
-    that is not a member, such as a Nomad client, has no view and no gossip.
+    `program` is `moot`, `serf`, the name of a built-in recipe, or the absolute path of a recipe. `config` is the
+    absolute path of a configuration file for the program. Groups with the same name continue each other's numbers.
+    """
+
+    name: Name
+    size: Annotated[int, Meta(ge=1, le=SIZE_MAX)] = 1
+    program: str = "moot"
+    region: Name | None = None
+    config: str | None = None
+
+
+class AgentSpec(Struct, frozen=True):
+    """One agent of a cluster. `number` is its position in its group, from 1. A clone copies all but the name.
+
+    An agent that is not a member, such as a Nomad client, has no view and no gossip.
     """
 
     name: str
-    member: str
-    program: str
+    group: Group
+    number: int
     label: str
     is_member: bool = True
 
+    @property
+    def program(self) -> str:
+        return self.group.program
+
+
+def program_name(program: str) -> str:
+    """The short name of a program: `ring` for the recipe `/src/ring.toml`."""
+    return PurePath(program).stem
+
+
+def is_recipe_file(program: str) -> bool:
+    return program.endswith(".toml")
+
 
 class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A cluster, as in the `[cluster]` table of a scenario. Raises ConfigError if it is inconsistent."""
+    """A cluster, as in the `[cluster]` table of a scenario. Raises ConfigError if it is inconsistent.
+
+    `size`, `prefix`, `program` and `serf` are a short form of `groups`. If there are groups, `size` is their sum.
+    """
 
     size: Annotated[int, Meta(ge=1, le=SIZE_MAX)] = 5
-    prefix: Annotated[str, Meta(pattern=r"^[A-Za-z0-9][A-Za-z0-9_-]{0,39}\Z")] = "moot"
+    prefix: Name = "moot"
     """Members are named `PREFIX-1`, `PREFIX-2` and so on."""
+    program: str = "moot"
+    groups: tuple[Group, ...] = field(default=(), name="group")
+    network: NetworkKind | None = None
+    """None selects the loopback network if all members are moot agents, and otherwise namespaces."""
     profile: Profile = "local"
     pool: PoolKind = "serf"
     keys: tuple[str, ...] = ()
@@ -73,6 +110,12 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
     """Overrides for fields of SwimConfig and SerfConfig."""
 
     def __post_init__(self) -> None:
+        if self.groups:
+            if self.serf or self.program != "moot":
+                raise InvalidField("group", "cannot be combined with `program` or `serf`; give each group a program")
+            force_setattr(self, "size", sum(group.size for group in self.groups))
+        if self.size > SIZE_MAX:
+            raise InvalidField("size", f"a cluster can have at most {SIZE_MAX} members")
         if self.serf > self.size:
             raise InvalidField("serf", f"must be at most the cluster size ({self.size})")
         if self.clients and self.pool != "nomad":
@@ -85,9 +128,34 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
         self.apply_settings(PROFILES[self.profile], SerfConfig())
 
     @property
+    def all_groups(self) -> tuple[Group, ...]:
+        """The groups, also if the short form describes them."""
+        sizes = {self.program: self.size - self.serf}
+        sizes["serf"] = sizes.get("serf", 0) + self.serf
+        short = (Group(name=self.prefix, size=size, program=program) for program, size in sizes.items() if size)
+        return self.groups or tuple(short)
+
+    @property
+    def programs(self) -> list[str]:
+        """The programs of the initial members, each once."""
+        return list(dict.fromkeys(group.program for group in self.all_groups))
+
+    @property
+    def network_kind(self) -> NetworkKind:
+        return self.network or ("loopback" if self.programs == ["moot"] else "namespaces")
+
+    @property
     def names(self) -> list[str]:
         """The names of the initial members."""
-        return [f"{self.prefix}-{number}" for number in range(1, self.size + 1)]
+        return [f"{group.name}-{number}" for group, number in self._numbered()]
+
+    def _numbered(self) -> Iterator[tuple[Group, int]]:
+        """Yield the group and the number of each initial member."""
+        counts: Counter[str] = Counter()
+        for group in self.all_groups:
+            for _ in range(group.size):
+                counts[group.name] += 1
+                yield group, counts[group.name]
 
     @property
     def pools(self) -> list[Selector]:
@@ -113,17 +181,22 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
             for island, label in zip(self.islands, self.labels, strict=False)
             for name in select(island, self.names)
         }
-        members = [
-            self.agent(name, "serf" if number > self.size - self.serf else "moot", labels.get(name))
-            for number, name in enumerate(self.names, 1)
+        members = [self.agent(group, number) for group, number in self._numbered()]
+        members = [replace(member, label=labels.get(member.name) or member.label) for member in members]
+        clients = Group(name=f"{self.prefix}-client", size=self.clients, program="client")
+        return [
+            *members,
+            *(replace(self.agent(clients, 1 + index), is_member=False) for index in range(self.clients)),
         ]
-        clients = [self.agent(f"{self.prefix}-client-{number}", "client") for number in range(1, self.clients + 1)]
-        return [*members, *(replace(client, is_member=False) for client in clients)]
 
-    def agent(self, name: str, program: str, label: str | None = None) -> AgentSpec:
-        """Describe a member of this cluster. `label` overrides the cluster's label."""
-        member = f"{original_of(name)}.global" if self.pool == "nomad" else original_of(name)
-        return AgentSpec(name, member, program, pool_label(self.pool, self.label if label is None else label))
+    def agent(self, group: Group, number: int) -> AgentSpec:
+        """Describe a member of one of this cluster's groups."""
+        return AgentSpec(f"{group.name}-{number}", group, number, pool_label(self.pool, self.label))
+
+    def member_name(self, agent: AgentSpec) -> str:
+        """The name of a moot or serf agent in the pool. As in Nomad, it ends with the region in a nomad pool."""
+        node = original_of(agent.name)
+        return f"{node}.{agent.group.region or 'global'}" if self.pool == "nomad" else node
 
     def apply_settings(self, swim: SwimConfig, serf: SerfConfig) -> tuple[SwimConfig, SerfConfig]:
         """Copy an agent's configuration with `settings` applied. Raises ConfigError."""
@@ -139,7 +212,7 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
             raise ConfigError(
                 f"a cluster can have at most {PROCESSES_MAX} members; use the simulator for larger pools"
             )
-        if self.serf and (self.pool != "serf" or self.label or self.labels):
+        if "serf" in self.programs and (self.pool != "serf" or self.label or self.labels):
             raise ConfigError("real serf agents need a serf pool without labels (--pool serf)")
 
     def for_interactive_use(self) -> "ClusterSpec":

@@ -18,6 +18,7 @@ from moot.gossip.sim.network import Traffic
 from moot.gossip.swim.events import JoinDone
 from moot.lab.model import operations as op
 from moot.lab.model.backend import REQUEST_TIMEOUT, ProcessState, Signal, Startup
+from moot.lab.model.coverage import MOOT, Coverage
 from moot.lab.model.errors import ClusterError, Unsupported
 from moot.lab.model.history.observer import Observer
 from moot.lab.model.history.records import Record, Sample
@@ -52,6 +53,7 @@ class Simulator:
             snapshots=spec.snapshots,
         )
         self.scheduler = VirtualScheduler(self.cluster.queue)
+        self._spec = spec
         self.interpreter = Interpreter(spec, self, self.scheduler, add)
         self._tags = {**spec.tags, **MINIMAL_SERVER_TAGS} if spec.pool == "nomad" else spec.tags
         self._observers: dict[str, Observer] = {}
@@ -70,7 +72,15 @@ class Simulator:
             return ProcessState.RUNNING
         return ProcessState.ENDED if name in self.cluster.starts else ProcessState.NEW
 
+    def member_name(self, agent: AgentSpec) -> str:
+        return self._spec.member_name(agent)
+
+    def coverage(self, name: str) -> Coverage:
+        return MOOT
+
     def check(self, operation: op.Operation) -> None:
+        if isinstance(operation, op.Custom):
+            raise Unsupported(f"moot has no operation `{operation.name}`; only recipes define such operations")
         if isinstance(operation, op.Join):
             for target in operation.targets:
                 if target not in self.interpreter.roster.agents:
@@ -82,7 +92,7 @@ class Simulator:
         if agent.name in self.cluster.addresses:
             self.cluster.assign_address(agent.name)
         else:
-            self.cluster.add(agent.name, member=agent.member, tags=self._tags, label=agent.label)
+            self.cluster.add(agent.name, member=self.member_name(agent), tags=self._tags, label=agent.label)
 
     async def start(self, startups: Sequence[Startup]) -> None:
         if self.cluster.starts:
@@ -133,6 +143,8 @@ class Simulator:
             case op.KeyRequest(action, word):
                 key = key_of(word) if word else b""
                 await self._finish(host, host.serf.sent_queries.key_operation(host.now, KeyOperation(action), key))
+            case op.Custom():
+                raise AssertionError("`check` refuses this")
             case _:
                 assert_never(request)
         return None

@@ -1,27 +1,50 @@
 """Where the agents of a cluster run: their addresses, and the faults between them."""
 
-from collections.abc import Sequence
+import socket
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from subprocess import CompletedProcess
 from typing import NamedTuple, Protocol
 
+import trio
+
 from moot.lab.cluster.model import ClusterAgent
+from moot.lab.model.operations import Fault
 from moot.lab.model.operations.faults import ActiveFaults
 
 
 class Endpoint(NamedTuple):
-    """An agent's IP address and ports."""
+    """An agent's IP address, and its ports by name."""
 
     host: str
-    http_port: int
-    rpc_port: int
-    gossip_port: int
+    ports: dict[str, int]
 
 
 class Network(Protocol):
-    async def attach(self, name: str) -> Endpoint:
-        """Give an agent an address that no agent has had before. Raises GossipError."""
+    # for the supervisor
+
+    def check(self, fault: Fault, members: Sequence[ClusterAgent]) -> None:
+        """Raise Unsupported, with the reason, if a resolved fault cannot take effect on these members."""
+
+    async def attach(self, name: str, ports: Mapping[str, int]) -> Endpoint:
+        """Give an agent an address that no agent has had before. Raises GossipError.
+
+        The agent gets the ports that it asks for, unless another program on the machine has taken one of them.
+        """
 
     async def apply(self, faults: ActiveFaults, members: Sequence[ClusterAgent]) -> None:
         """Replace the whole state, and wait until it applies to every running member. Raises GossipError.
 
         The supervisor calls this whenever the faults change, and whenever a process starts or resumes.
         """
+
+    # for programs
+
+    def open_channel(self, agent: ClusterAgent) -> socket.socket:
+        """A socket for `follow_faults`, which gets the faults that the agent's new process must apply itself."""
+
+    async def connect(self, agent: ClusterAgent, port: int) -> trio.SocketStream:
+        """Connect to an agent's TCP port, regardless of any faults. Raises OSError."""
+
+    async def run_command(self, agent: ClusterAgent, command: Sequence[str], folder: Path) -> CompletedProcess[bytes]:
+        """Run a command beside an agent, in `folder`, and capture its output. Cancelling kills it. Raises OSError."""

@@ -1,8 +1,8 @@
 """Finds free addresses in 127.0.0.0/8 for a cluster."""
 
 import contextlib
-import itertools
 import socket
+from collections.abc import Mapping
 from typing import Final
 
 from moot.gossip.errors import ConfigError
@@ -10,8 +10,9 @@ from moot.lab.cluster.directory import IP_PREFIXES
 from moot.lab.cluster.network import Endpoint
 
 NETWORKS: Final = [f"{prefix}{number}" for prefix in IP_PREFIXES for number in range(250)]
-PORTS: Final = ((4646, 4647, 4648), (24646, 24647, 24648))
-"""Ports for HTTP, RPC and gossip. The second set is a fallback if a port in the first is taken."""
+FALLBACK_OFFSET: Final = 20_000
+"""If a port is taken on all addresses, as by a real Nomad agent, an agent's ports are shifted by this much."""
+CLAIM_PORT: Final = 24_649
 ATTACKER_HOST: Final = 253
 """The last octet of the IP address that `flood` sends from."""
 CLAIM_HOST: Final = 254
@@ -22,26 +23,31 @@ class AddressAllocator:
     """Reserves an unused 127.x.y.0/24 network, and gives each agent an address in it. Raises ConfigError."""
 
     def __init__(self) -> None:
-        network, self._ports, self._claim = _claim_network()
-        self._hosts = (f"{network}.{number}" for number in range(1, ATTACKER_HOST))
-        self.attacker = f"{network}.{ATTACKER_HOST}"
+        self._network, self._claim = _claim_network()
+        self._numbers = iter(range(1, ATTACKER_HOST))
+        self.attacker = f"{self._network}.{ATTACKER_HOST}"
 
-    def next(self) -> Endpoint:
-        """The next free address. Raises ConfigError."""
-        for host in self._hosts:
-            if all(is_free(host, port) for port in self._ports):
-                return Endpoint(host, *self._ports)
+    def next(self, ports: Mapping[str, int]) -> Endpoint:
+        """The next address at which these ports are free, or else their fallbacks. Raises ConfigError."""
+        spare = f"{self._network}.{CLAIM_HOST}"  # no agent listens there, so only a wildcard can have its ports
+        if not all(is_free(spare, port) for port in ports.values()):
+            ports = {name: (port + FALLBACK_OFFSET) % 65_536 for name, port in ports.items()}
+        if taken := [port for port in ports.values() if not is_free(spare, port)]:
+            raise ConfigError(f"port {taken[0]} is not available on this machine; choose another one")
+        for number in self._numbers:
+            host = f"{self._network}.{number}"
+            if all(is_free(host, port) for port in ports.values()):
+                return Endpoint(host, dict(ports))
         raise ConfigError("this cluster has no free address left")
 
 
-def _claim_network() -> tuple[str, tuple[int, int, int], socket.socket]:
-    """Return an unused network, its free ports, and the socket that reserves it. Raises ConfigError."""
-    for ports, network in itertools.product(PORTS, NETWORKS):
+def _claim_network() -> tuple[str, socket.socket]:
+    """Return an unused network, and the socket that reserves it. Raises ConfigError."""
+    for network in NETWORKS:
         claim = socket.socket()
         with contextlib.suppress(OSError):
-            claim.bind((f"{network}.{CLAIM_HOST}", ports[-1]))
-            if all(is_free(f"{network}.1", port) for port in ports):
-                return network, ports, claim
+            claim.bind((f"{network}.{CLAIM_HOST}", CLAIM_PORT))
+            return network, claim
         claim.close()
     raise ConfigError("no free addresses in 127.0.0.0/8")
 

@@ -37,9 +37,11 @@ INHERITED_MAX: Final = 8
 
 
 class Execute(Struct, tag=True):
-    """Run a program."""
+    """Run a program in `folder`, with additional environment variables."""
 
     command: list[str]
+    folder: str
+    environment: dict[str, str] = {}
 
 
 class Call(Struct, tag=True):
@@ -159,7 +161,9 @@ class ForkServer:
             os.dup2(log, 2)
             os.close(log)
             if isinstance(request.body, Execute):
-                os.execvp(request.body.command[0], request.body.command)
+                os.chdir(request.body.folder)
+                signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # Python ignores it, and programs would inherit that
+                os.execvpe(request.body.command[0], request.body.command, os.environ | request.body.environment)
             Path("/proc/self/comm").write_text(request.name)  # the name in `ps` and `top`
             code = pkgutil.resolve_name(request.body.function)(request.body.argument, fds)
         except BaseException:  # must not unwind into the parent's code

@@ -127,7 +127,7 @@ def encode_record(record: Record) -> str:
     fields = {
         key: round(value, 6) if isinstance(value, float) else value
         for key, value in to_builtins(record).items()
-        if value != defaults.get(key)
+        if getattr(record, key, value) != defaults.get(key)
     }
     if display := _display(record):
         fields["display"] = to_builtins(display)

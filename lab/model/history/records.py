@@ -10,6 +10,7 @@ from typing import Annotated, TypeAlias
 
 from msgspec import Meta, Struct
 
+from moot.lab.model.coverage import MOOT, Coverage
 from moot.lab.model.goals import Goal
 from moot.lab.model.operations import Fault, Operation, Reply
 from moot.lab.model.views import Status
@@ -66,7 +67,7 @@ class Life(_Record, frozen=True, tag="life"):
     """An agent's process changed state.
 
     Only the record of a start has the other fields. For a clone, `member` is the agent whose name it claims.
-    `is_client` marks an agent that is not a member, and so has no view.
+    `is_client` marks an agent that is not a member, and so has no view. `coverage` says what can be observed.
     """
 
     agent: str
@@ -74,6 +75,7 @@ class Life(_Record, frozen=True, tag="life"):
     member: str = ""
     address: str = ""
     is_client: bool = False
+    coverage: Coverage = MOOT
 
 
 class FaultBegan(_Record, frozen=True, tag="fault-began"):
@@ -161,6 +163,14 @@ class HttpProbe(_Record, frozen=True, tag="http"):
     seconds: Time | None = None
 
 
+class Value(_Record, frozen=True, tag="value"):
+    """A value that an agent reports has changed, such as the leader. None means that it cannot be read."""
+
+    agent: str
+    name: str
+    value: str | None = None
+
+
 class Ended(_Record, frozen=True, tag="ended"):
     """The run ended; the history is complete."""
 
@@ -178,5 +188,6 @@ Record: TypeAlias = (
     | KeyState
     | Sample
     | HttpProbe
+    | Value
     | Ended
 )

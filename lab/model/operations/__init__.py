@@ -190,10 +190,13 @@ class Clone(StartOperation, frozen=True, tag="clone"):
 
 
 class Add(_Operation, frozen=True, tag="add"):
-    """Start new members, which join the others unless `alone` is true."""
+    """Start new members, which join the others unless `alone` is true.
+
+    `program` is the name of a group, of a program, or the path of a recipe. The default is the cluster's first group.
+    """
 
     count: Annotated[int, Meta(ge=1, le=999)] = 1
-    program: Literal["moot", "serf"] = "moot"
+    program: str | None = None
     alone: bool = False
 
 
@@ -240,11 +243,18 @@ class KeyRequest(PoolRequest, frozen=True, tag="key"):
     key: str = ""
 
 
+class Custom(PoolRequest, frozen=True, tag="call"):
+    """An operation that the program's recipe defines, such as a write."""
+
+    name: str
+    argument: str = ""
+
+
 MemberFault: TypeAlias = Slow | SetClock | FillDisk | Flood
 Fault: TypeAlias = Loss | Delay | Duplicate | Reorder | Cut | Partition | MemberFault
 """The operations whose effect lasts until it is repaired."""
 ProcessOperation: TypeAlias = Kill | Pause | Resume | Start | Restart | Move | Clone
-Request: TypeAlias = Leave | Join | ForceLeave | Prune | SendEvent | SendQuery | KeyRequest
+Request: TypeAlias = Leave | Join | ForceLeave | Prune | SendEvent | SendQuery | KeyRequest | Custom
 """The operations that a member's program carries out. They take time, and can fail after they have begun."""
 Operation: TypeAlias = Fault | Heal | Clear | ProcessOperation | Add | Request
 Op = TypeVar("Op", bound=Operation)

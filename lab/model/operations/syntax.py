@@ -128,7 +128,8 @@ def _read_start(kind: type[S], args: _Arguments) -> S:
 
 def _read_add(args: _Arguments) -> op.Add:
     count = int(args.word()) if args.rest and re.fullmatch("[1-9][0-9]{0,2}", args.rest[0]) else 1
-    return op.Add(count, "serf" if args.flag("serf") else "moot", alone=args.flag("alone"))
+    program = args.word() if args.rest and args.rest[0] != "alone" and not args.rest[0].isdecimal() else None
+    return op.Add(count, program, alone=args.flag("alone"))
 
 
 def _read_join(args: _Arguments) -> op.Join:
@@ -139,10 +140,11 @@ def _read_join(args: _Arguments) -> op.Join:
     return op.Join(members, parse_selector(targets))
 
 
-def _read_event(args: _Arguments) -> op.SendEvent:
+def _read_named(kind: type[op.SendEvent | op.Custom], args: _Arguments) -> Operation:
+    """Read `NAME [ARGUMENT] [by MEMBER]`."""
     name = args.word()
-    payload = args.word() if len(args.rest) in (1, 3) else ""  # `by MEMBER` is two words
-    return op.SendEvent(name, payload, by=args.by())
+    argument = args.word() if len(args.rest) in (1, 3) else ""  # `by MEMBER` is two words
+    return kind(name, argument, by=args.by())
 
 
 def _read_key(args: _Arguments) -> op.KeyRequest:
@@ -187,7 +189,9 @@ VERBS: Final[dict[str, Verb]] = {
         "Start a second agent with the same name at another address.",
         lambda args: _read_start(op.Clone, args),
     ),
-    "add": Verb("[N] [serf] [alone]", "Start new agents. They join the others, unless you add `alone`.", _read_add),
+    "add": Verb(
+        "[N] [GROUP|PROGRAM] [alone]", "Start new agents. They join the others, unless you add `alone`.", _read_add
+    ),
     "leave": Verb("MEMBERS", "Make agents leave the pool and exit.", lambda args: op.Leave(args.members())),
     "partition": Verb(
         "GROUPS",
@@ -246,12 +250,17 @@ VERBS: Final[dict[str, Verb]] = {
         "Remove a failed member from all member lists.",
         lambda args: op.Prune(args.members(), by=args.by()),
     ),
-    "event": Verb("NAME [PAYLOAD] [by MEMBER]", "Send a user event.", _read_event),
+    "event": Verb("NAME [PAYLOAD] [by MEMBER]", "Send a user event.", lambda args: _read_named(op.SendEvent, args)),
     "query": Verb("NAME [by MEMBER]", "Send a query.", lambda args: op.SendQuery(args.word(), by=args.by())),
     "key": Verb(
         "list|install KEY|use KEY|remove KEY [by MEMBER]",
         "Send a key request to all members. KEY is a key in base64, or any name to derive a key from.",
         _read_key,
+    ),
+    "call": Verb(
+        "NAME [ARGUMENT] [by MEMBER]",
+        "Run an operation that the program's recipe defines.",
+        lambda args: _read_named(op.Custom, args),
     ),
     "heal": Verb("[KIND [WAY] [udp|tcp]]", "Remove all network faults, or only one kind, such as loss.", _read_heal),
     "clear": Verb("", "End all faults, and resume paused agents. Killed agents stay dead.", lambda _: op.Clear()),
@@ -309,13 +318,13 @@ def _arguments_of(operation: Operation) -> list[str]:
         case op.StartOperation(members, via, fresh):
             return [format_selector(members), f"via {format_selector(via)}" if via else "", "fresh" if fresh else ""]
         case op.Add(count, program, alone):
-            return [str(count), "" if program == "moot" else program, "alone" if alone else ""]
+            return [str(count), program or "", "alone" if alone else ""]
         case op.Join(members, targets):
             return [format_selector(members), format_selector(targets)]
         case op.ForceLeave(member) | op.Prune(member):
             return [format_selector(member), _by(operation)]
-        case op.SendEvent(name, payload):
-            return [name, payload, _by(operation)]
+        case op.SendEvent(name, argument) | op.Custom(name, argument):
+            return [name, argument, _by(operation)]
         case op.SendQuery(name):
             return [name, _by(operation)]
         case op.KeyRequest(action, key):

@@ -2,7 +2,7 @@
 
 import socket
 from base64 import b64encode
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -12,16 +12,18 @@ import trio
 
 from moot.lab.cluster.lines import encode_line, read_lines
 from moot.lab.cluster.model import ClusterAgent
-from moot.lab.cluster.network.loopback import Loopback
+from moot.lab.cluster.network import Network
 from moot.lab.cluster.processes import Launch
 from moot.lab.cluster.processes.fork_server import Call
 from moot.lab.cluster.program import Report
 from moot.lab.model.backend import Startup
+from moot.lab.model.coverage import MOOT
+from moot.lab.model.errors import Unsupported
 from moot.lab.model.history import decode_record
-from moot.lab.model.operations import Operation, Reply, Request
+from moot.lab.model.operations import Custom, Operation, Reply, Request
 from moot.lab.model.operations.keys import key_of
 from moot.lab.model.selectors import original_of
-from moot.lab.model.spec import ClusterSpec
+from moot.lab.model.spec import AgentSpec, ClusterSpec
 from moot.lab.programs.files import ClusterFiles
 from moot.lab.programs.moot.process import LISTENING, AgentArguments, run_agent
 from moot.lab.programs.moot.requests import probe_http, send_request
@@ -40,10 +42,12 @@ class _Connection:
 class MootProgram:
     """Implements `Program` for members and clients. With `measure_http`, it also records their response times."""
 
-    serves_http = True
+    coverage = MOOT
+    ports: Mapping[str, int] = {"http": 4646, "rpc": 4647, "gossip": 4648}
+    applies_faults = True
 
     def __init__(
-        self, spec: ClusterSpec, files: ClusterFiles, network: Loopback, *, token: str, measure_http: bool
+        self, spec: ClusterSpec, files: ClusterFiles, network: Network, *, token: str, measure_http: bool
     ) -> None:
         self._spec = spec
         self._files = files
@@ -52,10 +56,16 @@ class MootProgram:
         self._measure_http = measure_http
         self._connections: dict[str, _Connection] = {}
 
-    def check(self, operation: Operation) -> None:
-        """Every operation works on moot's agents."""
+    def member_name(self, agent: AgentSpec) -> str:
+        return self._spec.member_name(agent)
 
-    async def launch(self, agent: ClusterAgent, startup: Startup, peers: Sequence[ClusterAgent]) -> Launch:
+    def check(self, operation: Operation) -> None:
+        if isinstance(operation, Custom):
+            raise Unsupported(f"moot has no operation `{operation.name}`; only recipes define such operations")
+
+    async def launch(
+        self, agent: ClusterAgent, spec: AgentSpec, startup: Startup, peers: Sequence[ClusterAgent]
+    ) -> Launch:
         await self._files.prepare(agent, startup)
         options = self._options(agent, peers)
         to_join = [peer.gossip for peer in peers] if agent.is_member else []
@@ -70,6 +80,9 @@ class MootProgram:
         listening = self._connections[agent.name].listening
         if not listening.is_set():
             await listening.wait()
+
+    async def serving(self, agent: ClusterAgent) -> None:
+        """An agent serves as soon as it listens."""
 
     async def observe(self, agent: ClusterAgent, report: Report) -> None:
         connection = self._connections[agent.name]

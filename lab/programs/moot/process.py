@@ -23,7 +23,7 @@ from moot.gossip.net.node import Node
 from moot.gossip.serf.events import Event
 from moot.lab.cluster.lines import decode_line
 from moot.lab.cluster.network.faulty import FaultInjector, FaultyMachine
-from moot.lab.cluster.network.updates import follow_faults
+from moot.lab.cluster.network.feed import follow_faults
 from moot.lab.model.history import encode_record
 from moot.lab.model.history.observer import Observer
 from moot.lab.model.history.records import SAMPLE_INTERVAL, Record, Sample

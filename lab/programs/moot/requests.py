@@ -52,6 +52,8 @@ def _send(api: ApiClient, request: op.Request) -> op.Reply:
             else:
                 done = api.change_keys(action, b64encode(key_of(word)).decode(), force=True)
                 _check_confirmed([*done.failed, *done.silent])
+        case op.Custom():
+            raise AssertionError("`check` refuses this")
         case _:
             assert_never(request)
     return None

@@ -47,6 +47,8 @@ def send_request(agent: ClusterAgent, request: op.Request, token: str) -> op.Rep
                     client.call("list-keys")
                 else:
                     client.call(f"{action}-key", Key=b64encode(key_of(word)).decode())
+            case op.Custom():
+                raise AssertionError("`check` refuses this")
             case _:
                 assert_never(request)
     return None
