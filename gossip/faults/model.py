@@ -21,6 +21,8 @@ RESENDS_MAX = 6
 """A stream fails after this many losses in a row. The retries take 12.6 s, longer than any LAN stream timeout."""
 RETRY_FIRST, RETRY_MAX = 0.2, 1.0
 """The initial and the maximum delay in seconds before a blocked stream is retried."""
+GOSSIP_PORT = "gossip"
+"""The name of the port that carries a program's membership protocol."""
 
 
 class LinkFault(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
@@ -151,9 +153,9 @@ class Faults(Struct, omit_defaults=True, forbid_unknown_fields=True):
             faulty.clear()
 
     def is_cut(self, source: str, to: str, transport: Transport) -> bool:
-        """Whether the faults block every message on this link and transport."""
+        """Whether the faults block all gossip on this link and transport, by dropping or by rejecting it."""
         return self._is_partitioned(source, to) or any(
-            fault.loss == 1.0 and fault.affects(source, to, transport) for fault in self.links.values()
+            fault.loss == 1.0 and fault.affects(source, to, transport, [GOSSIP_PORT]) for fault in self.links.values()
         )
 
     def is_rejected(self, source: str, to: str, transport: Transport, ports: Collection[str] = ()) -> bool:

@@ -6,7 +6,7 @@ selectors contain only names; see `Roster.resolve`. Backends and records get res
 """
 
 from collections.abc import Callable
-from typing import Annotated, Literal, TypeAlias, TypeVar, assert_never
+from typing import Annotated, Final, Literal, TypeAlias, TypeVar, assert_never
 
 from msgspec import Meta, Struct
 from msgspec.structs import replace
@@ -17,6 +17,9 @@ from moot.lab.model.selectors import ALL, Selector
 
 Protocol: TypeAlias = Literal["udp", "tcp"]
 Duration: TypeAlias = Annotated[float, Meta(ge=0.0, le=1e9)]
+MTU_MIN: Final = 68
+MTU_MAX: Final = 65535
+"""The range of MTUs that IPv4 allows, in bytes."""
 
 
 class _Operation(Struct, frozen=True, tag_field="verb", forbid_unknown_fields=True):
@@ -32,6 +35,7 @@ class _Operation(Struct, frozen=True, tag_field="verb", forbid_unknown_fields=Tr
 class Links(Struct, frozen=True, forbid_unknown_fields=True):
     """The links from `source` to `to`. If `protocol` is None, both UDP and TCP are meant.
 
+    `port` is the name of one of a program's ports, and selects the traffic to and from it. None means all ports.
     `ALL` is never resolved at either end, so that it includes members that are added later.
     """
 
@@ -39,6 +43,7 @@ class Links(Struct, frozen=True, forbid_unknown_fields=True):
     to: Selector = ALL
     both_ways: bool = False
     protocol: Protocol | None = None
+    port: str | None = None
 
 
 class LinkOperation(_Operation, frozen=True, kw_only=True):
@@ -100,6 +105,28 @@ class Cut(LinkOperation, frozen=True, tag="cut"):
         return LinkFault(loss=1.0)
 
 
+class Reject(LinkOperation, frozen=True, tag="reject"):
+    """Block messages like a firewall that answers each of them with "port unreachable"."""
+
+    @property
+    def effect(self) -> LinkFault:
+        return LinkFault(loss=1.0, rejects=True)
+
+
+class Mtu(LinkOperation, frozen=True, tag="mtu"):
+    """Silently drop the packets that are larger than `size` bytes, including their IP header."""
+
+    size: int
+
+    def __post_init__(self) -> None:
+        if not MTU_MIN <= self.size <= MTU_MAX:
+            raise ConfigError(f"an MTU must be between {MTU_MIN} and {MTU_MAX} bytes, got {self.size}")
+
+    @property
+    def effect(self) -> LinkFault:
+        return LinkFault(mtu=self.size)
+
+
 class Partition(_Operation, frozen=True, tag="partition"):
     """Block all messages between groups. The remaining members form one more group."""
 
@@ -141,12 +168,14 @@ class Flood(MemberOperation, frozen=True, tag="flood"):
 class Heal(_Operation, frozen=True, tag="heal"):
     """End the partition and all faults on links, or only those whose verb is `kind`.
 
-    If `links` is given, only the fault on exactly these links ends. Otherwise `protocol` can limit the choice.
+    If `links` is given, only the fault on exactly these links ends. Otherwise `protocol` and `port` can limit
+    the choice.
     """
 
     kind: str | None = None
     links: Links | None = None
     protocol: Protocol | None = None
+    port: str | None = None
 
 
 class Clear(_Operation, frozen=True, tag="clear"):
@@ -251,7 +280,7 @@ class Custom(PoolRequest, frozen=True, tag="call"):
 
 
 MemberFault: TypeAlias = Slow | SetClock | FillDisk | Flood
-Fault: TypeAlias = Loss | Delay | Duplicate | Reorder | Cut | Partition | MemberFault
+Fault: TypeAlias = Loss | Delay | Duplicate | Reorder | Cut | Reject | Mtu | Partition | MemberFault
 """The operations whose effect lasts until it is repaired."""
 ProcessOperation: TypeAlias = Kill | Pause | Resume | Start | Restart | Move | Clone
 Request: TypeAlias = Leave | Join | ForceLeave | Prune | SendEvent | SendQuery | KeyRequest | Custom

@@ -53,6 +53,7 @@ def effects(active: Iterable[Fault]) -> Faults:
                     to=_end(links.to),
                     both_ways=links.both_ways,
                     transport=_TRANSPORTS[links.protocol],
+                    port=links.port,
                 )
             case op.Partition(groups):
                 faults.partition(*groups)
@@ -82,7 +83,7 @@ def _place(fault: Fault) -> Hashable:
     """A key that two faults share if the later one replaces the earlier one."""
     match fault:
         case op.LinkOperation(links=links):
-            return fault.verb, _directions(links), links.protocol
+            return fault.verb, _directions(links), links.protocol, links.port
         case op.Partition():
             return fault.verb
         case op.MemberOperation(members):
@@ -102,9 +103,13 @@ def _heals(heal: op.Heal, fault: Fault) -> bool:
         return heal.kind in (None, fault.verb)
     if not isinstance(fault, op.LinkOperation):
         return False
-    is_cut = fault.effect.loss == 1.0  # `heal cut` also ends a loss of 100%
-    if heal.kind not in (None, fault.verb) and not (heal.kind == "cut" and is_cut):
+    is_total_loss = isinstance(fault, op.Loss) and fault.share == 1.0  # which `heal cut` also ends
+    if heal.kind not in (None, fault.verb) and not (heal.kind == "cut" and is_total_loss):
         return False
     if heal.links is None:
-        return heal.protocol in (None, fault.links.protocol)
-    return heal.links.protocol == fault.links.protocol and _directions(heal.links) == _directions(fault.links)
+        return heal.protocol in (None, fault.links.protocol) and heal.port in (None, fault.links.port)
+    return (
+        heal.links.protocol == fault.links.protocol
+        and heal.links.port == fault.links.port
+        and _directions(heal.links) == _directions(fault.links)
+    )

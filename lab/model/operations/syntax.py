@@ -2,7 +2,7 @@
 
 The command line, scenarios and the live page share this grammar. MEMBERS is a selector, and WAY names links: `a>b`
 for one direction, `a<>b` for both, or `a` for all links to and from that member. A trailing `udp` or `tcp` limits a
-fault to that protocol. Arguments in brackets are optional.
+fault to that protocol, and `port NAME` to one port of the members' program. Arguments in brackets are optional.
 """
 
 import re
@@ -22,6 +22,7 @@ from moot.lab.model.selectors import ALL, Selector, format_selector, parse_selec
 Word = TypeVar("Word", bound=str)
 S = TypeVar("S", bound=op.StartOperation)
 PROTOCOLS: Final[tuple[Protocol, ...]] = ("udp", "tcp")
+_LINKS: Final = "[WAY] [udp|tcp] [port NAME]"
 _ARROW: Final = re.compile("(<>|>|↔|→)")
 
 
@@ -57,26 +58,36 @@ class _Arguments:
     def by(self) -> Selector:
         return self.members() if self.flag("by") else ALL
 
+    def port(self) -> str | None:
+        return self.word() if self.flag("port") else None
+
     @property
     def has_way(self) -> bool:
-        return bool(self.rest) and self.rest[0] not in PROTOCOLS
+        return bool(self.rest) and self.rest[0] not in (*PROTOCOLS, "port")
 
     def links(self) -> Links:
-        """Read `[WAY] [udp|tcp]`."""
+        """Read `[WAY] [udp|tcp] [port NAME]`."""
         if not self.has_way:
-            return Links(protocol=self.one_of(PROTOCOLS))
+            return Links(protocol=self.one_of(PROTOCOLS), port=self.port())
         source, *rest = _ARROW.split(self.word(), maxsplit=1)
         arrow, to = rest or ("<>", "all")
         ends = [parse_selector(source), parse_selector(to)]
         both_ways = arrow in ("<>", "↔") and ends != [ALL, ALL]
         if both_ways and ends[0] == ALL:
             ends.reverse()  # `all<>a` is the same as `a`
-        return Links(ends[0], ends[1], both_ways, self.one_of(PROTOCOLS))
+        return Links(ends[0], ends[1], both_ways, self.one_of(PROTOCOLS), self.port())
 
 
 def _read_delay(args: _Arguments) -> op.Delay:
     delay, _, variation = args.word().replace("+-", "±").partition("±")
     return op.Delay(parse_seconds(delay), parse_seconds(variation or "0"), links=args.links())
+
+
+def _read_mtu(args: _Arguments) -> op.Mtu:
+    size = args.word()
+    if not re.fullmatch("[0-9]{1,9}", size):
+        raise ConfigError(f"{size!r} is not a number of bytes, such as 1280")
+    return op.Mtu(int(size), links=args.links())
 
 
 def _read_partition(args: _Arguments) -> op.Partition:
@@ -117,7 +128,7 @@ def _read_heal(args: _Arguments) -> op.Heal:
         raise _WrongForm
     if args.has_way:
         return op.Heal(kind, args.links())
-    return op.Heal(kind, protocol=args.one_of(PROTOCOLS))
+    return op.Heal(kind, protocol=args.one_of(PROTOCOLS), port=args.port())
 
 
 def _read_start(kind: type[S], args: _Arguments) -> S:
@@ -199,23 +210,33 @@ VERBS: Final[dict[str, Verb]] = {
         _read_partition,
     ),
     "cut": Verb(
-        "[WAY] [udp|tcp]",
+        _LINKS,
         "Block traffic: 'a>b' one way, 'a<>b' both ways, or 'a' for all traffic to and from that member.",
         lambda args: op.Cut(links=args.links()),
     ),
+    "reject": Verb(
+        _LINKS,
+        "Block traffic like a firewall that answers with 'port unreachable'.",
+        lambda args: op.Reject(links=args.links()),
+    ),
+    "mtu": Verb(
+        f"BYTES {_LINKS}",
+        "Silently drop packets larger than BYTES, such as 1280. Outside network namespaces, only UDP is affected.",
+        _read_mtu,
+    ),
     "loss": Verb(
-        "PERCENT [WAY] [udp|tcp]",
+        f"PERCENT {_LINKS}",
         "Drop a fraction of packets, such as 10%. TCP retransmits lost packets, so it only gets slower.",
         lambda args: op.Loss(parse_share(args.word()), links=args.links()),
     ),
-    "delay": Verb("DELAY [WAY] [udp|tcp]", "Delay all messages, for example by 50ms±20ms.", _read_delay),
+    "delay": Verb(f"DELAY {_LINKS}", "Delay all messages, for example by 50ms±20ms.", _read_delay),
     "duplicate": Verb(
-        "PERCENT [WAY] [udp|tcp]",
+        f"PERCENT {_LINKS}",
         "Deliver a fraction of packets twice.",
         lambda args: op.Duplicate(parse_share(args.word()), links=args.links()),
     ),
     "reorder": Verb(
-        "PERCENT TIME [WAY] [udp|tcp]",
+        f"PERCENT TIME {_LINKS}",
         "Delay some packets so that later ones overtake them; `10% 50ms` delays one in ten by 50ms.",
         lambda args: op.Reorder(parse_share(args.word()), parse_seconds(args.word()), links=args.links()),
     ),
@@ -262,7 +283,7 @@ VERBS: Final[dict[str, Verb]] = {
         "Run an operation that the program's recipe defines.",
         lambda args: _read_named(op.Custom, args),
     ),
-    "heal": Verb("[KIND [WAY] [udp|tcp]]", "Remove all network faults, or only one kind, such as loss.", _read_heal),
+    "heal": Verb(f"[KIND {_LINKS}]", "Remove all network faults, or only one kind, such as loss.", _read_heal),
     "clear": Verb("", "End all faults, and resume paused agents. Killed agents stay dead.", lambda _: op.Clear()),
 }
 
@@ -297,8 +318,10 @@ def _arguments_of(operation: Operation) -> list[str]:
             return [format_duration(delay) + spread, *_links(operation.links)]
         case op.Reorder(share, delay):
             return [format_share(share), format_duration(delay), *_links(operation.links)]
-        case op.Cut():
+        case op.Cut() | op.Reject():
             return ["all"] if operation.links == Links() else _links(operation.links)
+        case op.Mtu(size):
+            return [str(size), *_links(operation.links)]
         case op.Partition(groups):
             return [format_selector(group) for group in groups]
         case op.Slow(members, delay):
@@ -307,10 +330,10 @@ def _arguments_of(operation: Operation) -> list[str]:
             return [format_selector(members), *_clock(clock)]
         case op.FillDisk(members, on) | op.Flood(members, on):
             return [format_selector(members), "" if on else "off"]
-        case op.Heal(kind, links, protocol):
+        case op.Heal(kind, links, protocol, port):
             if links is None:
-                return [kind or "", protocol or ""]
-            return [kind or "", _way(links), links.protocol or ""]
+                return [kind or "", protocol or "", _port(port)]
+            return [kind or "", _way(links), links.protocol or "", _port(links.port)]
         case op.Clear():
             return []
         case op.Kill(members) | op.Pause(members) | op.Resume(members) | op.Leave(members):
@@ -335,7 +358,11 @@ def _arguments_of(operation: Operation) -> list[str]:
 
 def _links(links: Links) -> list[str]:
     is_everywhere = links.source == ALL and links.to == ALL
-    return ["" if is_everywhere else _way(links), links.protocol or ""]
+    return ["" if is_everywhere else _way(links), links.protocol or "", _port(links.port)]
+
+
+def _port(port: str | None) -> str:
+    return "" if port is None else f"port {port}"
 
 
 def _way(links: Links) -> str:

@@ -19,10 +19,11 @@ words = st.text("abcxyz019-_.=é", min_size=1, max_size=6)
 seconds = st.integers(0, 10**10).map(lambda micros: micros / 10**6)
 shares = st.integers(0, 10**6).map(lambda millionths: millionths / 10**6)
 protocols = st.sampled_from([None, "udp", "tcp"])
-one_way = st.builds(Links, selectors, selectors, st.just(False), protocols)
-both_ways = st.builds(Links, some, selectors, st.just(True), protocols)  # `all<>a` is written as `a`
+ports = st.sampled_from([None, "gossip", "rpc"])
+one_way = st.builds(Links, selectors, selectors, st.just(False), protocols, ports)
+both_ways = st.builds(Links, some, selectors, st.just(True), protocols, ports)  # `all<>a` is written as `a`
 links = one_way | both_ways
-link_kinds = st.sampled_from(["loss", "delay", "duplicate", "reorder", "cut"])
+link_kinds = st.sampled_from(["loss", "delay", "duplicate", "reorder", "cut", "reject", "mtu"])
 offsets = seconds | seconds.map(lambda offset: -offset)
 drifts = st.integers(-9999, 10_000).map(lambda parts: parts / 10_000)
 
@@ -41,6 +42,8 @@ FAULTS: dict[str, st.SearchStrategy[Operation]] = {
     "duplicate": st.builds(op.Duplicate, shares, links=links),
     "reorder": st.builds(op.Reorder, shares, seconds, links=links),
     "cut": st.builds(op.Cut, links=links),
+    "reject": st.builds(op.Reject, links=links),
+    "mtu": st.builds(op.Mtu, st.integers(op.MTU_MIN, op.MTU_MAX), links=links),
     "partition": st.builds(op.Partition, st.lists(selectors, min_size=1, max_size=3).map(tuple)),
     "slow": st.builds(op.Slow, selectors, seconds),
     "clock": st.builds(op.SetClock, selectors, st.builds(Clock, offsets, drifts)),
@@ -51,7 +54,7 @@ OPERATIONS: dict[str, st.SearchStrategy[Operation]] = FAULTS | {
     "heal": st.one_of(
         st.builds(op.Heal, st.sampled_from([None, "partition"])),
         st.builds(op.Heal, link_kinds, links),
-        st.builds(op.Heal, link_kinds, protocol=protocols),
+        st.builds(op.Heal, link_kinds, protocol=protocols, port=ports),
     ),
     "clear": st.just(op.Clear()),
     "kill": st.builds(op.Kill, selectors),
@@ -68,6 +71,7 @@ OPERATIONS: dict[str, st.SearchStrategy[Operation]] = FAULTS | {
     "prune": st.builds(op.Prune, selectors, by=selectors),
     "event": st.builds(op.SendEvent, words, words | st.just(""), by=selectors),
     "query": st.builds(op.SendQuery, words, by=selectors),
+    "call": st.builds(op.Custom, words, words | st.just(""), by=selectors),
     "key": st.one_of(
         st.builds(op.KeyRequest, st.just("list"), by=selectors),
         st.builds(op.KeyRequest, st.sampled_from(["install", "use", "remove"]), words, by=selectors),

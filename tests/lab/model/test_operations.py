@@ -25,6 +25,8 @@ NAMES = [f"moot-{number}" for number in range(1, 13)]
         ("loss 0.1 udp", op.Loss(0.1, links=Links(protocol="udp"))),
         ("cut a→b tcp", op.Cut(links=Links(("a",), ("b",), protocol="tcp"))),
         ("cut udp", op.Cut(links=Links(protocol="udp"))),
+        ("cut port rpc", op.Cut(links=Links(port="rpc"))),
+        ("heal reject tcp port rpc", op.Heal("reject", protocol="tcp", port="rpc")),
         ("partition 1,2  3-5", op.Partition((("1", "2"), ("3-5",)))),
         ("clock 3 -5s drift -1%", op.SetClock(("3",), Clock(-5.0, -0.01))),
         ("heal loss 1>2", op.Heal("loss", Links(("1",), ("2",)))),
@@ -61,6 +63,8 @@ def test_parsing_is_the_inverse_of_formatting(verb: str, data: st.DataObject) ->
         ),
         ("loss 1% udp", LinkFault(transport="packet", loss=0.01)),
         ("cut all>a tcp", LinkFault(to=frozenset("a"), transport="stream", loss=1.0)),
+        ("reject port rpc", LinkFault(port="rpc", loss=1.0, rejects=True)),
+        ("mtu 1280 udp", LinkFault(transport="packet", mtu=1280)),
     ],
 )
 def test_operations_on_links_are_faults(text: str, fault: LinkFault) -> None:
@@ -78,6 +82,9 @@ def test_operations_on_links_are_faults(text: str, fault: LinkFault) -> None:
         ("delay 10ms±20ms", "negative"),
         ("cut a>b>c", "is not a selector"),
         ("loss 10% a b", "loss PERCENT"),
+        ("cut 3 port", "port NAME"),
+        ("mtu 1k", "not a number of bytes"),
+        ("mtu 67", "between 68 and 65535"),
         ("slow 3", "slow MEMBERS"),
         ("clock 3", "clock MEMBERS"),
         ("clock 3 drift -100%", "drift"),
@@ -159,6 +166,9 @@ def texts_of(faults: ActiveFaults) -> list[str]:
         (["loss 10% a>b udp", "loss 5% tcp", "heal loss udp"], ["loss 5% tcp"]),
         (["slow a,b 1s", "slow a 2s", "slow b off"], ["slow a 2s"]),
         (["cut all<>a", "heal cut a"], []),
+        (["cut a", "reject a", "heal cut a"], ["reject a"]),
+        (["cut a", "cut a port rpc", "heal cut a"], ["cut a port rpc"]),
+        (["cut a", "cut b port rpc", "cut c port http", "heal cut port rpc"], ["cut a", "cut c port http"]),
     ],
 )
 def test_a_fault_replaces_one_of_its_kind_and_way_until_it_is_healed(done: list[str], left: list[str]) -> None:
@@ -171,6 +181,8 @@ FAULTS = [
     "delay 50ms±20ms a<>b",
     "duplicate 5% all>c udp",
     "cut d tcp",
+    "reject d tcp port rpc",
+    "mtu 1280 a>b",
     "reorder 10% 50ms a>all",
     "slow a 300ms",
     "clock b +5s drift -1%",
