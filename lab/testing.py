@@ -22,14 +22,18 @@ from moot.gossip.errors import ConfigError
 from moot.http.client.api import ApiClient
 from moot.lab.cluster.client import Cluster
 from moot.lab.cluster.model import ClusterAgent, OperationResult
-from moot.lab.model.amounts import Seconds, parse_seconds
 from moot.lab.model.errors import ClusterError
 from moot.lab.model.goals import Agreed, parse_goal
+from moot.lab.model.history import History
+from moot.lab.model.history.records import Ended
 from moot.lab.model.operations.syntax import parse_operation
 from moot.lab.model.selectors import parse_selector, select
-from moot.lab.model.spec import SETTING_TYPES, ClusterSpec, Setting
+from moot.lab.model.spec import NetworkKind
+from moot.lab.model.spec_file import locate_recipe, read_cluster
+from moot.lab.model.tables import TomlValue
 from moot.lab.model.views import Views
 
+SIZE: Final = 3
 TIMEOUT: Final = 60.0
 """Default time limit for startup and for `until`, in seconds."""
 RECONNECT_INTERVAL: Final = 2.0
@@ -43,25 +47,26 @@ class NotReached(AssertionError):
     """The agents did not reach a goal in time. The message shows their actual views."""
 
 
-def _parse_durations(settings: Mapping[str, Setting] | None) -> dict[str, Setting]:
-    """Copy settings, with durations such as `"5s"` converted to seconds. Raises ConfigError."""
-    return {
-        name: parse_seconds(value) if isinstance(value, str) and SETTING_TYPES.get(name) is Seconds else value
-        for name, value in (settings or {}).items()
-    }
+def _plain(value: object) -> object:
+    return str(value) if isinstance(value, Path) else value
 
 
 class BlockingCluster:
     """A cluster of real agents named `moot-1`, `moot-2` and so on. Entering it waits until they all see each other.
 
-    `real_serf` is how many agents, counted from the end, run the serf binary. `timing` has keys of the
-    `moot.timing` block, and `engine` any fields of SwimConfig and SerfConfig. Raises GossipError if the start fails.
+    `program` is `moot`, `serf`, a built-in recipe such as `consul`, or the path of a recipe. `group` has one table per
+    group, as in a cluster file, and replaces `size` and `program`. `real_serf` is how many agents, counted from the
+    end, run the serf binary. `timing` has keys of the `moot.timing` block, and `engine` any fields of SwimConfig and
+    SerfConfig; both apply only to moot's agents. Raises GossipError if the start fails.
     """
 
     def __init__(
         self,
-        size: int = 3,
+        size: int | None = None,
         *,
+        program: str | Path = "moot",
+        group: Sequence[Mapping[str, object]] = (),
+        network: NetworkKind | None = None,
         real_serf: int = 0,
         profile: Literal["local", "lan", "wan"] = "local",
         pool: Literal["serf", "nomad"] = "serf",
@@ -72,20 +77,24 @@ class BlockingCluster:
         engine: Mapping[str, Any] | None = None,
         timeout: float = TIMEOUT,
     ) -> None:
-        self._spec = ClusterSpec(
-            size=size,
-            serf=real_serf,
-            profile=profile,
-            pool=pool,
-            keys=(base64.b64encode(secrets.token_bytes(32)).decode(),) if encrypt else (),
-            label=label,
-            tags=dict(tags or {}),
-            settings={
-                "reconnect_interval": RECONNECT_INTERVAL,
-                **_parse_durations(timing),
-                **_parse_durations(engine),
-            },
-        ).for_interactive_use()
+        table: dict[str, object] = {
+            "network": network,
+            "profile": profile,
+            "pool": pool,
+            "keys": [base64.b64encode(secrets.token_bytes(32)).decode()] if encrypt else [],
+            "label": label,
+            "tags": dict(tags or {}),
+            "settings": {"reconnect_interval": RECONNECT_INTERVAL, **(timing or {}), **(engine or {})},
+        }
+        if group:
+            table["group"] = [{key: _plain(value) for key, value in entry.items()} for entry in group]
+        if size is not None or not group:
+            table["size"] = SIZE if size is None else size
+        if program != "moot":
+            table["program"] = str(program)
+        if real_serf:
+            table["serf"] = real_serf
+        self._spec = read_cluster(TomlValue(table), Path()).for_interactive_use()
         self._spec.check_for_processes()
         self._timeout = timeout
 
@@ -115,10 +124,10 @@ class BlockingCluster:
         return agents[name]
 
     def client(self, member: str | int, *, timeout: float = 10.0) -> ApiClient:
-        """A client for an agent's HTTP API. Raises ConfigError for a real serf agent, which has none."""
+        """A client for an agent's HTTP API. Raises ConfigError for a program that has none."""
         agent = self.agent(member)
         if not agent.url:
-            raise ConfigError(f"{agent.name} is a real serf agent, which has no HTTP API")
+            raise ConfigError(f"{agent.name} runs {agent.program}, which has no HTTP API")
         return ApiClient(agent.url, token=self.token(member), timeout=timeout)
 
     def token(self, member: str | int = 1) -> str:
@@ -132,11 +141,17 @@ class BlockingCluster:
 
     def do(self, operation: str) -> OperationResult:
         """Run a `moot chaos` operation such as `kill 3`, and return once it has taken effect."""
-        return self.cluster.do(parse_operation(operation))
+        return self.cluster.do(locate_recipe(parse_operation(operation)))
 
     def views(self) -> Views:
         """The status of each member as each running agent sees it."""
         return self.cluster.status().views
+
+    def history(self) -> History:
+        """Everything that has happened so far, for checkers."""
+        history = self.cluster.history()
+        history.add(Ended(self.cluster.status().age))
+        return history
 
     def until(self, condition: Condition, within: float = TIMEOUT) -> float:
         """Wait until the views meet a condition, and return the elapsed seconds. Raises NotReached."""
@@ -162,7 +177,7 @@ class LocalCluster:
     It takes the same arguments. `blocking` gives access to agents, clients and logs.
     """
 
-    def __init__(self, size: int = 3, **options: Any) -> None:
+    def __init__(self, size: int | None = None, **options: Any) -> None:
         self.blocking = BlockingCluster(size, **options)
 
     @classmethod
@@ -188,6 +203,10 @@ class LocalCluster:
     async def views(self) -> Views:
         """Async version of `BlockingCluster.views`."""
         return await to_thread.run_sync(self.blocking.views)
+
+    async def history(self) -> History:
+        """Async version of `BlockingCluster.history`."""
+        return await to_thread.run_sync(self.blocking.history)
 
     async def until(self, condition: Condition, within: float = TIMEOUT) -> float:
         """Async, cancellable version of `BlockingCluster.until`."""

@@ -15,6 +15,7 @@ from moot.lab.cluster.client import Cluster, find
 from moot.lab.model import operations as op
 from moot.lab.model.operations.syntax import VERBS, parse_operation
 from moot.lab.model.selectors import Selector, parse_selector
+from moot.lab.model.spec_file import locate_recipe
 
 DONE: dict[type[op.Operation], str] = {
     op.Kill: "killed {}",
@@ -54,7 +55,7 @@ def _add_verb(verb: str) -> None:
     @json_option
     def run(arguments: tuple[str, ...], name: str | None, as_json: bool) -> None:
         with usage_errors():
-            operation = parse_operation(" ".join([verb, *arguments]))
+            operation = locate_recipe(parse_operation(" ".join([verb, *arguments])))
         outcome = find(name).do(operation)
         if as_json:
             print_json(msgspec.to_builtins(outcome))

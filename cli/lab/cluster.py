@@ -7,12 +7,14 @@ import sys
 import time
 import webbrowser
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from pathlib import Path
-from typing import Any, Literal, NoReturn
+from typing import Any, NoReturn
 
 import click
+from click.core import ParameterSource
 from click.shell_completion import CompletionItem
+from msgspec.structs import replace
 
 from moot.cli.console import (
     STOP_SIGNALS,
@@ -30,6 +32,7 @@ from moot.cli.lab.cluster_tables import majority, matrix, status_json, table
 from moot.cli.pool.keys import new_key
 from moot.gossip import text
 from moot.gossip.errors import ConfigError
+from moot.gossip.serf.pools import PoolKind
 from moot.lab.cluster.client import Cluster, find
 from moot.lab.cluster.directory import check_name, running_clusters
 from moot.lab.cluster.model import ClusterAgent, ClusterStatus
@@ -37,7 +40,8 @@ from moot.lab.model.errors import ClusterError
 from moot.lab.model.goals import Agreed
 from moot.lab.model.operations import Add
 from moot.lab.model.selectors import parse_selector, select
-from moot.lab.model.spec import CLIENTS_MAX, PROCESSES_MAX, ClusterSpec
+from moot.lab.model.spec import CLIENTS_MAX, PROCESSES_MAX, ClusterSpec, NetworkKind
+from moot.lab.model.spec_file import load_cluster, locate_program
 from moot.lab.model.views import alive_in
 
 IGNORED_BY_PYTHON = (signal.SIGPIPE, signal.SIGXFSZ)
@@ -58,6 +62,35 @@ name_option = click.option(
 )
 
 
+def _complete_program(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[CompletionItem]:
+    names = [name for name in ("moot", "serf", "nomad", "consul", "alertmanager") if name.startswith(incomplete)]
+    return [CompletionItem(name) for name in names] or [CompletionItem(incomplete, type="file")]
+
+
+program_option = click.option(
+    "--program",
+    metavar="NAME|FILE",
+    type=parsed_by(locate_program),
+    shell_complete=_complete_program,
+    help="What the members run: moot, serf, nomad, consul, alertmanager, or your own recipe (FILE.toml).",
+)
+network_option = click.option(
+    "--network",
+    type=click.Choice(["loopback", "namespaces"]),
+    help="Where the members run.  [default: loopback if all are moot agents, else namespaces]",
+)
+
+
+def _size_or_file(text: str) -> int | Path:
+    if text.endswith(".toml"):
+        return Path(text)
+    if not (text.isascii() and text.isdecimal()):
+        raise ConfigError(f"{text!r} is neither a number of agents nor a cluster file (FILE.toml)")
+    if len(text) > len(str(PROCESSES_MAX)) or not 1 <= int(text) <= PROCESSES_MAX:
+        raise ConfigError(f"{text} is not in the range from 1 to {PROCESSES_MAX}")
+    return int(text)
+
+
 def complete_agent(ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[CompletionItem]:
     with contextlib.suppress(ConfigError, ClusterError):
         agents = find(ctx.params.get("name")).status().agents
@@ -71,17 +104,19 @@ def complete_agent(ctx: click.Context, _param: click.Parameter, incomplete: str)
 
 @click.group("cluster")
 def cluster() -> None:
-    """Run N real agents on this machine, each with its own loopback address."""
+    """Run N real agents on this machine, each with its own address: moot, Nomad, Consul, or your own service."""
 
 
 @cluster.command("up", context_settings={"show_default": True})
-@click.argument("size", metavar="N", type=click.IntRange(1, PROCESSES_MAX))
+@click.argument("members", metavar="N|FILE.toml", type=parsed_by(_size_or_file))
+@program_option
+@network_option
 @click.option("--name", default="moot", metavar="NAME", type=parsed_by(check_name), help="The cluster's name.")
 @click.option("--profile", type=click.Choice(["lan", "wan", "local"]), default="local", help="Protocol timing.")
 @click.option(
     "--pool",
     type=click.Choice(["nomad", "serf"]),
-    help="`nomad` uses Nomad's naming; `serf` lets serf agents join.  [default: nomad; serf with --with-serf]",
+    help="`nomad` uses Nomad's naming; `serf` lets serf agents join.  [default: nomad; serf with other programs]",
 )
 @click.option("--with-serf", type=click.IntRange(min=0), default=0, metavar="K", help="Add K real serf agents.")
 @click.option("--clients", type=click.IntRange(0, CLIENTS_MAX), default=0, metavar="K", help="Add K client agents.")
@@ -100,7 +135,7 @@ def cluster() -> None:
 @click.option("--detach", is_flag=True, help="Leave the cluster running in the background until `moot cluster down`.")
 @json_option
 def up(timeout: float | None, in_browser: bool, detach: bool, as_json: bool, **options: Any) -> None:
-    """Start N agents, and report membership changes. Ctrl-C shuts the cluster down.
+    """Start N agents, or the cluster in a file, and report membership changes. Ctrl-C shuts the cluster down.
 
     The exit code is 1 if the cluster does not become ready, or 128 + the signal number if startup is interrupted.
     """
@@ -172,21 +207,38 @@ def exit_code_of(command: tuple[str, ...], variables: Mapping[str, str]) -> int:
             os.kill(pid, received.si_signo)
 
 
-def _start(
-    name: str, size: int, pool: Literal["nomad", "serf"] | None, with_serf: int, encrypt: bool, **fields: Any
-) -> Cluster:
-    """Start the supervisor of the cluster that the options describe. Raises UsageError or ClusterError."""
-    with usage_errors():
-        spec = ClusterSpec(
-            size=size + with_serf,
-            prefix=name,
-            serf=with_serf,
-            pool=pool or ("serf" if with_serf else "nomad"),
-            keys=(new_key(),) if encrypt else (),
-            **fields,
-        )
-        spec.check_for_processes()
-    return Cluster.start(spec.for_interactive_use(), name)
+def _start(members: int | Path, name: str, network: NetworkKind | None, **options: Any) -> Cluster:
+    """Start the supervisor of the cluster that a file or the options describe. Raises UsageError or GossipError."""
+    if isinstance(members, Path):
+        _refuse_options(options)
+        spec = load_cluster(members.read_text(errors="replace"), str(members))
+    else:
+        with usage_errors():
+            spec = _spec_of(members, name, **options)
+            spec.check_for_processes()
+    return Cluster.start(replace(spec, network=network or spec.network).for_interactive_use(), name)
+
+
+def _refuse_options(names: Collection[str]) -> None:
+    context = click.get_current_context()
+    for parameter in context.command.params:
+        if parameter.name in names and context.get_parameter_source(parameter.name) is not ParameterSource.DEFAULT:
+            raise click.UsageError(f"{parameter.opts[0]} cannot be combined with a cluster file; set it in the file")
+
+
+def _spec_of(
+    size: int, name: str, program: str | None, pool: PoolKind | None, with_serf: int, encrypt: bool, **fields: Any
+) -> ClusterSpec:
+    is_only_moot = program in (None, "moot") and not with_serf
+    return ClusterSpec(
+        size=size + with_serf,
+        prefix=name,
+        program=program or "moot",
+        serf=with_serf,
+        pool=pool or ("nomad" if is_only_moot else "serf"),
+        keys=(new_key(),) if encrypt else (),
+        **fields,
+    )
 
 
 def _await_ready(cluster: Cluster, timeout: float | None, *, quiet: bool) -> float:
@@ -235,8 +287,11 @@ def status(name: str | None, as_json: bool) -> None:
         running = sum(not agent.has_ended for agent in status.agents)
         encryption = "encrypted" if status.encrypted else "not encrypted"
         agents = f"{running} of {text.count(len(status.agents), 'agent')} running"
-        kind = f"{status.spec.pool} pool, {status.spec.profile} profile"
-        click.echo(f"cluster {status.name}: {agents}, {kind}, {encryption}")
+        programs = list(dict.fromkeys(agent.program for agent in status.members))
+        facts = [agents, " and ".join(programs)] if programs not in ([], ["moot"]) else [agents]
+        if {"moot", "serf"} & set(programs):
+            facts += [f"{status.spec.pool} pool", f"{status.spec.profile} profile", encryption]
+        echo(f"cluster {status.name}: {', '.join(facts)}, {status.spec.network_kind} network")
         print_table(*table(status))
         _print_faults(status)
 
@@ -260,12 +315,13 @@ def views(name: str | None) -> None:
 
 @cluster.command("add")
 @click.argument("count", type=click.IntRange(1, 100), metavar="[N]", default=1)
-@click.option("--serf", is_flag=True, help="Add real serf agents.")
+@program_option
+@click.option("--serf", "program", flag_value="serf", help="Short for --program serf.")
 @name_option
-def add(count: int, serf: bool, name: str | None) -> None:
-    """Start N more agents, which join the others."""
+def add(count: int, program: str | None, name: str | None) -> None:
+    """Start N more agents, which join the others. --program also takes the name of a group; the default is the first."""
     cluster = find(name)
-    names = cluster.do(Add(count, "serf" if serf else None)).agents
+    names = cluster.do(Add(count, program)).agents
     click.echo(f"cluster {cluster.name}: added {', '.join(names)}")
 
 
@@ -316,7 +372,10 @@ def save(file: Path, name: str | None) -> None:
 
 def _variables(cluster: Cluster, agent: ClusterAgent) -> dict[str, str]:
     """The environment variables that point API clients to this agent, with the token of an encrypted cluster."""
-    variables = {"NOMAD_ADDR": agent.url, "MOOT_ADDR": agent.url}
+    if not agent.url:
+        return {}
+    names = ["CONSUL_HTTP_ADDR" if agent.program == "consul" else "NOMAD_ADDR", "MOOT_ADDR"]
+    variables = dict.fromkeys(names, agent.url)
     if token := cluster.token_for(agent.http):
         variables |= {"NOMAD_TOKEN": token, "MOOT_TOKEN": token, "SERF_RPC_AUTH": token}
     return variables
@@ -327,13 +386,17 @@ def _variables(cluster: Cluster, agent: ClusterAgent) -> dict[str, str]:
 def env(name: str | None) -> None:
     """Print a shell command that sets NOMAD_ADDR and MOOT_ADDR.
 
-    Both variables point to the first running agent. For an encrypted cluster, the command also sets NOMAD_TOKEN,
+    Both point to the first running agent. For Consul, CONSUL_HTTP_ADDR replaces NOMAD_ADDR.
+
+    For an encrypted cluster, the command also sets NOMAD_TOKEN,
     MOOT_TOKEN and SERF_RPC_AUTH. In sh, bash or zsh, run: eval "$(moot cluster env)"
     """
     cluster = find(name)
     agent = next((agent for agent in cluster.status().members if agent.url and agent.is_running), None)
     if agent is None:
-        raise click.ClickException(f"no agent of cluster {cluster.name} is running; try `moot chaos start 1`")
+        raise click.ClickException(
+            f"no agent of cluster {cluster.name} is running and serves HTTP; see `moot cluster status`"
+        )
     click.echo(f"export {' '.join(f'{key}={value}' for key, value in _variables(cluster, agent).items())}")
 
 

@@ -28,6 +28,7 @@ def status_json(status: ClusterStatus) -> dict[str, Any]:
         "cluster": status.name,
         "pool": status.spec.pool,
         "profile": status.spec.profile,
+        "network": status.spec.network_kind,
         "encrypted": status.encrypted,
         "faults": status.faults,
         "agents": [
@@ -37,9 +38,10 @@ def status_json(status: ClusterStatus) -> dict[str, Any]:
                 "program": agent.program,
                 "state": agent.state,
                 "pid": agent.pid,
-                "gossip": agent.gossip if agent.is_member else None,
+                "gossip": agent.gossip if agent.is_member and agent.gossip_port else None,
                 "http": agent.url or None,
-                "rpc": agent.rpc,
+                "rpc": agent.rpc if agent.rpc_port else None,
+                "ports": agent.ports,
                 "view": status.views.get(agent.name),
                 "suspects": sorted(status.suspects.get(agent.name, ()), key=natural),
             }
@@ -82,7 +84,7 @@ def _process_cells(agent: ClusterAgent | None) -> list[str]:
     if agent is None:
         return ["", "", ""]
     process = str(agent.pid) if agent.is_running else agent.state
-    return [agent.gossip if agent.is_member else "", agent.url or f"({agent.program})", process]
+    return [agent.gossip if agent.is_member and agent.gossip_port else "", agent.url or f"({agent.program})", process]
 
 
 def _subjects(status: ClusterStatus) -> list[str]:

@@ -32,7 +32,7 @@ def demo() -> None:
     """
     began = time.monotonic()
     serf = 1 if shutil.which("serf") else 0
-    spec = ClusterSpec(size=AGENTS + serf, serf=serf, prefix="demo").for_interactive_use()
+    spec = ClusterSpec(size=AGENTS + serf, serf=serf, prefix="demo", network="loopback").for_interactive_use()
     agents = f"{AGENTS} agents and a real serf agent" if serf else f"{AGENTS} agents"
     click.echo(f"starting {agents}, each with its own address")
     with exit_on_signal("the cluster has ended"), Cluster.start(spec, "demo", numbered=True) as cluster:

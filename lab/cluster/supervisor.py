@@ -145,8 +145,10 @@ class Supervisor:
     async def wait(self, goal: Goal, within: float, *, starting: bool) -> float | None:
         """Wait until a goal is reached. Returns the elapsed seconds, or None if `within` seconds pass first.
 
-        If `starting` is true, raises ClusterError as soon as an agent exits.
+        If `starting` is true, raises ClusterError as soon as an agent exits, and does not wait if no member has a view.
         """
+        if starting and not self.interpreter.has_views:
+            return 0.0
         began = trio.current_time()
         while not self.interpreter.is_reached(goal):
             if starting:

@@ -17,6 +17,7 @@ from moot.gossip.errors import ConfigError, GossipError
 from moot.lab.model import goals
 from moot.lab.model import operations as op
 from moot.lab.model.backend import Backend, ProcessState, Scheduler, Signal, Startup
+from moot.lab.model.coverage import Observable
 from moot.lab.model.errors import ClusterError, Refused, Unsupported
 from moot.lab.model.history.observer import CurrentViews
 from moot.lab.model.history.records import (
@@ -99,13 +100,34 @@ class Interpreter:
         return [name for name in names if self._backend.state(name) is state]
 
     def views(self) -> Views:
-        """The views of all members that are running and not paused."""
-        return {name: self.current.view(name) for name in self.in_state(ProcessState.RUNNING, self.roster.members)}
+        """The views of all members that are running and not paused, if their programs reveal them."""
+        running = self.in_state(ProcessState.RUNNING, self.roster.members)
+        return {name: self.current.view(name) for name in running if self._has_view(name)}
 
     def is_reached(self, goal: goals.Goal) -> bool:
-        """Whether all agents have started, and the goal holds. Raises ConfigError for an unknown member."""
-        is_reached = goals.is_reached(goal, self.views(), self.roster.members)
+        """Whether all agents have started, and the goal holds.
+
+        Raises ConfigError for an unknown member, and Unsupported if no member has a view.
+        """
+        hidden = {name for name in self.roster.members if not self._has_view(name)}
+        if len(hidden) == len(self.roster.members):
+            raise Unsupported(
+                "no member reports a member list, so no goal can be reached; add [members] to the recipe"
+            )
+        views = self.views()
+        if hidden and not isinstance(goal, goals.HasStatus):  # they may or may not be part of the pool
+            views = {
+                observer: {name: view[name] for name in view.keys() - hidden} for observer, view in views.items()
+            }
+        is_reached = goals.is_reached(goal, views, self.roster.members)
         return is_reached and not self.in_state(ProcessState.NEW, self.roster.names)
+
+    @property
+    def has_views(self) -> bool:
+        return any(map(self._has_view, self.roster.members))
+
+    def _has_view(self, name: str) -> bool:
+        return Observable.MEMBERS in self._backend.coverage(name).observables
 
     # reports from the backend
 

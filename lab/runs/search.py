@@ -145,6 +145,8 @@ def with_settings(scenario: Scenario, settings: Mapping[str, Any]) -> Scenario:
     engine = dict(scenario.cluster.settings)
     for name, value in settings.items():
         if name == "size":
+            if scenario.cluster.groups:
+                raise ConfigError("size: this scenario has groups; change their sizes in the file")
             scenario = replace(scenario, cluster=replace(scenario.cluster, size=value))
         elif name == "loss":
             scenario = replace(scenario, steps=(Step(do=(Loss(parse_share(value)),)), *scenario.steps))

@@ -144,6 +144,8 @@ def fewer_steps(scenario: Scenario) -> Iterator[Scenario]:
 
 def fewer_members(scenario: Scenario) -> Iterator[Scenario]:
     """Remove some members, starting with the highest numbers, because the lowest are used as join targets."""
+    if scenario.cluster.groups:
+        return  # the members' names and programs depend on their groups
     size = scenario.cluster.size
     for first, last in _chunks(size):
         kept = [number for number in range(1, size + 1) if not first < number <= last]

@@ -25,7 +25,7 @@ from moot.lab.model.history.records import Record, Sample
 from moot.lab.model.interpreter import Interpreter
 from moot.lab.model.operations.faults import ActiveFaults, effects, flooded
 from moot.lab.model.operations.keys import key_of
-from moot.lab.model.spec import AgentSpec, ClusterSpec
+from moot.lab.model.spec import AgentSpec, ClusterSpec, Group, program_name
 from moot.lab.model.views import Status
 from moot.lab.programs.moot.settings import protocol_of
 from moot.lab.runs.virtual_time import VirtualScheduler
@@ -81,6 +81,8 @@ class Simulator:
     def check(self, operation: op.Operation) -> None:
         if isinstance(operation, op.Custom):
             raise Unsupported(f"moot has no operation `{operation.name}`; only recipes define such operations")
+        if isinstance(operation, op.Add):
+            _check_group(self.interpreter.roster.group_for(operation))
         if isinstance(operation, op.Join):
             for target in operation.targets:
                 if target not in self.interpreter.roster.agents:
@@ -89,6 +91,7 @@ class Simulator:
     async def attach(self, agent: AgentSpec) -> None:
         if not agent.is_member:
             raise Unsupported("the simulator has no client agents; remove `clients`, or run real agents")
+        _check_group(agent.group)
         if agent.name in self.cluster.addresses:
             self.cluster.assign_address(agent.name)
         else:
@@ -253,3 +256,11 @@ class Simulator:
                 for _ in self.cluster.faults.packet(str(ATTACKER), name, self._flood_rng):
                     host.receive(host.core.on_packet, ATTACKER, [message])
         self.cluster.queue.after(FLOOD_INTERVAL, self._send_forged)
+
+
+def _check_group(group: Group) -> None:
+    """Raises Unsupported if the simulator cannot stand in for a group. For serf, it runs moot's engine."""
+    if group.program not in ("moot", "serf"):
+        raise Unsupported(f"the simulator cannot run {program_name(group.program)}; leave out --sim")
+    if group.config is not None:
+        raise Unsupported("the simulator reads no configuration files; use [cluster.settings], or leave out --sim")

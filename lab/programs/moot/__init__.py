@@ -23,7 +23,7 @@ from moot.lab.model.history import decode_record
 from moot.lab.model.operations import Custom, Operation, Reply, Request
 from moot.lab.model.operations.keys import key_of
 from moot.lab.model.selectors import original_of
-from moot.lab.model.spec import AgentSpec, ClusterSpec
+from moot.lab.model.spec import AgentSpec, ClusterSpec, Group
 from moot.lab.programs.files import ClusterFiles
 from moot.lab.programs.moot.process import LISTENING, AgentArguments, run_agent
 from moot.lab.programs.moot.requests import probe_http, send_request
@@ -67,9 +67,9 @@ class MootProgram:
         self, agent: ClusterAgent, spec: AgentSpec, startup: Startup, peers: Sequence[ClusterAgent]
     ) -> Launch:
         await self._files.prepare(agent, startup)
-        options = self._options(agent, peers)
+        options = self._options(agent, spec.group, peers)
         to_join = [peer.gossip for peer in peers] if agent.is_member else []
-        arguments = encode_line(AgentArguments(agent.name, self._spec, options, to_join)).decode()
+        arguments = encode_line(AgentArguments(agent.name, self._spec, spec.group.config, options, to_join)).decode()
         ours, theirs = socket.socketpair()
         stream = trio.SocketStream(trio.socket.from_stdlib_socket(ours))
         self._connections[agent.name] = _Connection(stream, trio.Event())
@@ -101,9 +101,11 @@ class MootProgram:
     async def call(self, agent: ClusterAgent, request: Request) -> Reply:
         return await in_thread(partial(send_request, agent, request, self._token))
 
-    def _options(self, agent: ClusterAgent, peers: Sequence[ClusterAgent]) -> dict[str, Any]:
+    def _options(self, agent: ClusterAgent, group: Group, peers: Sequence[ClusterAgent]) -> dict[str, Any]:
         options: dict[str, Any] = {
             "name": original_of(agent.name),
+            "region": group.region or "global",
+            "data_dir": "",  # the members of a group must not share one
             "bind_addr": agent.host,
             "ports.http": agent.http_port,
             "ports.rpc": agent.rpc_port,

@@ -7,6 +7,7 @@ import contextlib
 import socket
 import time
 from collections.abc import Sequence
+from pathlib import Path
 from typing import Any, Final
 
 import trio
@@ -16,7 +17,7 @@ from moot.agent.agent import Agent
 from moot.agent.config.files import load
 from moot.agent.logs import Logs
 from moot.agent.output import run_with_queued_output
-from moot.gossip.errors import CommandError
+from moot.gossip.errors import CommandError, GossipError
 from moot.gossip.join_policy import UNTIL_JOINED
 from moot.gossip.net.event_feed import NodeEvent
 from moot.gossip.net.node import Node
@@ -35,10 +36,11 @@ BATCH_TIME: Final = 0.005
 
 
 class AgentArguments(Struct):
-    """`options` holds the agent's configuration by key, and `peers` are the addresses that it joins."""
+    """`options` overrides the keys of the file `config`, and `peers` are the addresses that it joins."""
 
     name: str
     spec: ClusterSpec
+    config: str | None
     options: dict[str, Any]
     peers: list[str]
 
@@ -50,13 +52,17 @@ def run_agent(argument: str, descriptors: Sequence[int]) -> int:
 
     def run() -> int:
         injector = FaultInjector(arguments.name)
-        config = load(options=arguments.options)
+        config = load([Path(arguments.config)] if arguments.config else [], arguments.options)
         logs = Logs(level=config.log_level.general, levels=config.log_level.modules, as_json=config.log_json)
         protocol = arguments.spec.apply_settings(*config.protocol())
         agent = Agent(config, logs, reread=lambda: config, machine=FaultyMachine(injector), protocol=protocol)
         return trio.run(_run, agent, arguments.peers, injector, faults, report)
 
-    return run_with_queued_output(run)
+    try:
+        return run_with_queued_output(run)
+    except* GossipError as errors:
+        print(f"moot: {errors.exceptions[0]}")  # the supervisor shows the end of the log
+    return 1
 
 
 async def _run(

@@ -3,7 +3,7 @@
 import json
 import shutil
 from collections.abc import Mapping, Sequence
-from contextlib import ExitStack, suppress
+from contextlib import suppress
 from functools import partial
 from typing import Final
 
@@ -12,7 +12,6 @@ from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
 from moot.gossip.net.disk.files import replace_file
-from moot.gossip.record import Address
 from moot.lab.cluster.model import ClusterAgent
 from moot.lab.cluster.network import Network
 from moot.lab.cluster.processes import Launch
@@ -69,7 +68,11 @@ class SerfProgram:
     async def launch(
         self, agent: ClusterAgent, spec: AgentSpec, startup: Startup, peers: Sequence[ClusterAgent]
     ) -> Launch:
+        if spec.group.region is not None:
+            raise ConfigError(f"serf has no regions; remove `region` from the group {spec.group.name}")
         command = self._command(agent, peers)
+        if spec.group.config is not None:
+            command.append(f"-config-file={spec.group.config}")
         await self._files.prepare(agent, startup)
         if self._token:  # in a private file, because `ps` would show an option
             content = json.dumps({"rpc_auth": self._token}).encode()
