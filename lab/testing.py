@@ -54,7 +54,7 @@ def _plain(value: object) -> object:
 class BlockingCluster:
     """A cluster of real agents named `moot-1`, `moot-2` and so on. Entering it waits until they all see each other.
 
-    `program` is `moot`, `serf`, a built-in recipe such as `consul`, or the path of a recipe. `group` has one table per
+    `program` is `moot`, `serf`, a built-in recipe such as `consul`, or a recipe's path. `group` has one table per
     group, as in a cluster file, and replaces `size` and `program`. `real_serf` is how many agents, counted from the
     end, run the serf binary. `timing` has keys of the `moot.timing` block, and `engine` any fields of SwimConfig and
     SerfConfig; both apply only to moot's agents. Raises GossipError if the start fails.

@@ -319,7 +319,10 @@ def views(name: str | None) -> None:
 @click.option("--serf", "program", flag_value="serf", help="Short for --program serf.")
 @name_option
 def add(count: int, program: str | None, name: str | None) -> None:
-    """Start N more agents, which join the others. --program also takes the name of a group; the default is the first."""
+    """Start N more agents, which join the others.
+
+    --program also takes the name of a group. The default is the first group.
+    """
     cluster = find(name)
     names = cluster.do(Add(count, program)).agents
     click.echo(f"cluster {cluster.name}: added {', '.join(names)}")
@@ -395,7 +398,7 @@ def env(name: str | None) -> None:
     agent = next((agent for agent in cluster.status().members if agent.url and agent.is_running), None)
     if agent is None:
         raise click.ClickException(
-            f"no agent of cluster {cluster.name} is running and serves HTTP; see `moot cluster status`"
+            f"no agent of cluster {cluster.name} serves HTTP; see `moot cluster status`"
         )
     click.echo(f"export {' '.join(f'{key}={value}' for key, value in _variables(cluster, agent).items())}")
 

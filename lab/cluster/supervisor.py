@@ -145,7 +145,7 @@ class Supervisor:
     async def wait(self, goal: Goal, within: float, *, starting: bool) -> float | None:
         """Wait until a goal is reached. Returns the elapsed seconds, or None if `within` seconds pass first.
 
-        If `starting` is true, raises ClusterError as soon as an agent exits, and does not wait if no member has a view.
+        If `starting` is true, raises ClusterError as soon as an agent exits, and waits only if a member has a view.
         """
         if starting and not self.interpreter.has_views:
             return 0.0

@@ -112,7 +112,7 @@ class Interpreter:
         hidden = {name for name in self.roster.members if not self._has_view(name)}
         if len(hidden) == len(self.roster.members):
             raise Unsupported(
-                "no member reports a member list, so no goal can be reached; add [members] to the recipe"
+                "goals need a member list, which no member reports; add [members] to the recipe"
             )
         views = self.views()
         if hidden and not isinstance(goal, goals.HasStatus):  # they may or may not be part of the pool
