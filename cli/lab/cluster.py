@@ -397,9 +397,7 @@ def env(name: str | None) -> None:
     cluster = find(name)
     agent = next((agent for agent in cluster.status().members if agent.url and agent.is_running), None)
     if agent is None:
-        raise click.ClickException(
-            f"no agent of cluster {cluster.name} serves HTTP; see `moot cluster status`"
-        )
+        raise click.ClickException(f"no agent of cluster {cluster.name} serves HTTP; see `moot cluster status`")
     click.echo(f"export {' '.join(f'{key}={value}' for key, value in _variables(cluster, agent).items())}")
 
 

@@ -11,7 +11,7 @@ from typing import Annotated, TypeAlias
 from msgspec import Meta, Struct
 
 from moot.gossip.errors import ConfigError
-from moot.gossip.record import Transport
+from moot.gossip.record import Address, Transport
 from moot.gossip.text import natural
 
 Share: TypeAlias = Annotated[float, Meta(ge=0.0, le=1.0)]
@@ -23,6 +23,12 @@ RETRY_FIRST, RETRY_MAX = 0.2, 1.0
 """The initial and the maximum delay in seconds before a blocked stream is retried."""
 GOSSIP_PORT = "gossip"
 """The name of the port that carries a program's membership protocol."""
+
+
+def datagram_size(payload: int, to: Address) -> int:
+    """The size in bytes of a UDP packet with its IP and UDP headers, given the size of its payload."""
+    ip_header = 40 if ":" in to.plain.host else 20
+    return ip_header + 8 + payload
 
 
 class LinkFault(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
@@ -163,6 +169,19 @@ class Faults(Struct, omit_defaults=True, forbid_unknown_fields=True):
         return not self._is_partitioned(source, to) and any(
             fault.rejects and fault.affects(source, to, transport, ports) for fault in self.links.values()
         )
+
+    def rejection(self, source: str, to: str, rng: Random) -> list[float]:
+        """Like `packet`, for the error with which a firewall answers a rejected message from `source` to `to`.
+
+        The error passes all firewalls on its way back, but other faults can drop, delay or duplicate it.
+        """
+        others = {text: fault for text, fault in self.links.items() if not fault.rejects}
+        return Faults(others, self.sides).packet(to, source, rng, transport=None)
+
+    @property
+    def has_mtu(self) -> bool:
+        """Whether the size of a packet can matter."""
+        return any(fault.mtu is not None for fault in self.links.values())
 
     def packet(
         self,

@@ -8,7 +8,7 @@ from typing import Final, Literal, NamedTuple, Protocol
 
 from moot.gossip.config import WireConfig
 from moot.gossip.errors import CryptoError
-from moot.gossip.faults.model import RETRY_FIRST, RETRY_MAX, Faults
+from moot.gossip.faults.model import RETRY_FIRST, RETRY_MAX, Faults, datagram_size
 from moot.gossip.join_failure import FailureKind, JoinFailure
 from moot.gossip.messages.swim import Message, PacketMessage, StreamMessage, StreamResult
 from moot.gossip.record import Address, Ticket, Transport
@@ -18,7 +18,7 @@ from moot.gossip.sim.trace import Sent
 from moot.gossip.swim.core import Swim
 from moot.gossip.wire.codec import size_of
 from moot.gossip.wire.keyring import Keyring
-from moot.gossip.wire.packet import PacketCodec
+from moot.gossip.wire.packet import CRC_SIZE, PacketCodec
 from moot.gossip.wire.stream import StreamReader, frame, read_failure
 
 LATENCY: Final = (0.0002, 0.001)
@@ -93,12 +93,20 @@ class Network:
 
     def send_packet(self, source: Endpoint, to: Address, messages: Sequence[PacketMessage], crc: bool) -> None:
         compound_header = 2 + 2 * len(messages) if len(messages) > 1 else 0
-        self._count(source, messages, source.packet_overhead + compound_header)
+        overhead = source.packet_overhead + compound_header
+        self._count(source, messages, overhead)
+        size = 0
+        if self.faults.links:
+            if self.faults.is_rejected(source.name, self._name_at(to), "packet"):
+                self._reject_packet(source, to, messages)
+                return
+            if self.faults.has_mtu:  # measuring takes as long as encoding
+                size = datagram_size(sum(map(size_of, messages)) + overhead + (CRC_SIZE if crc else 0), to)
         target = self.hosts.get(to)
         if target is None or not target.alive:
             self._report(source, to, "udp", messages, (), self._unreachable_reason(source, to, "packet"))
             if not self._is_host_down(to):
-                self._transmit(source.name, self._name_at(to), self._refuse_packet, source, to)
+                self._transmit(source.name, self._name_at(to), self._refuse_packet, source, to, size=size)
             return
         latency = self._rng.uniform(*LATENCY)
         if source.label != target.label or not _can_decrypt(source, target):
@@ -108,7 +116,7 @@ class Network:
             packet = PacketCodec(WIRE, target.keyring).decode(PacketCodec(WIRE, source.keyring).encode(messages, crc))
             assert not packet.errors, packet.errors
             messages = packet.messages
-        delays = [latency + delay for delay in self.faults.packet(source.name, target.name, self._rng)]
+        delays = [latency + delay for delay in self.faults.packet(source.name, target.name, self._rng, size=size)]
         for delay in delays:
             self.queue.after(delay, self._deliver_packet, source, to, messages)
         self._report(source, to, "udp", messages, delays, "lost")
@@ -124,10 +132,20 @@ class Network:
         """Report a closed port to the sender, as ICMP does."""
         self._transmit(self._name_at(to), source.name, source.process, source.core.on_refused, to, "packet")
 
-    def _transmit(self, source: str, to: str, call: Callable[..., None], *args: object) -> None:
+    def _reject_packet(self, source: Endpoint, to: Address, messages: Sequence[PacketMessage]) -> None:
+        self._report(source, to, "udp", messages, (), "rejected")
+        for delay in self._rejection_delays(source, to):
+            self.queue.after(delay, source.process, source.core.on_refused, to, "packet")
+
+    def _rejection_delays(self, source: Endpoint, to: Address) -> list[float]:
+        """When each copy of a firewall's error reaches the sender, in seconds from now."""
+        round_trip = 2 * self._rng.uniform(*LATENCY)
+        return [round_trip + delay for delay in self.faults.rejection(source.name, self._name_at(to), self._rng)]
+
+    def _transmit(self, source: str, to: str, call: Callable[..., None], *args: object, size: int = 0) -> None:
         """Schedule `call` to run when a packet arrives. Faults can drop, delay or duplicate the packet."""
         latency = self._rng.uniform(*LATENCY)
-        for delay in self.faults.packet(source, to, self._rng):
+        for delay in self.faults.packet(source, to, self._rng, size=size):
             self.queue.after(latency + delay, call, *args)
 
     # streams
@@ -143,12 +161,31 @@ class Network:
             self._count(client, [request])
             self._send(stream, request, RETRY_FIRST, False)
             return
+        if self._reject_connection(client, to, request, ticket):
+            return
         self._report(client, to, "tcp", [request], (), self._unreachable_reason(client, to, "stream"))
         delay = None if self._is_host_down(to) else self._stream_delay(client.name, self._name_at(to), client.name)
         if delay is not None:
-            self.queue.after(delay, client.process, client.core.on_refused, to, "stream")
-            failure = JoinFailure(FailureKind.CONNECTION_REFUSED, f"dial tcp {to}: connect: connection refused")
-            self._fail(client, ticket, delay, failure)
+            self._refuse_connection(client, to, ticket, delay)
+
+    def _reject_connection(self, client: Endpoint, to: Address, request: StreamMessage, ticket: Ticket) -> bool:
+        """Refuse a connection if a firewall rejects it and the error reaches the client. Returns whether it does.
+
+        Like Linux, the simulator ignores such errors on an established connection, which stalls as if it were cut.
+        """
+        if not self.faults.is_rejected(client.name, self._name_at(to), "stream"):
+            return False
+        delays = self._rejection_delays(client, to)
+        if not delays:
+            return False
+        self._report(client, to, "tcp", [request], (), "rejected")
+        self._refuse_connection(client, to, ticket, min(delays))
+        return True
+
+    def _refuse_connection(self, client: Endpoint, to: Address, ticket: Ticket, delay: float) -> None:
+        self.queue.after(delay, client.process, client.core.on_refused, to, "stream")
+        failure = JoinFailure(FailureKind.CONNECTION_REFUSED, f"dial tcp {to}: connect: connection refused")
+        self._fail(client, ticket, delay, failure)
 
     def send_reply(self, stream: RequestStream, reply: StreamMessage | None) -> None:
         """Send a reply, or close the stream without one."""
@@ -166,6 +203,9 @@ class Network:
             delay = self._stream_delay(source.name, target.name)
         else:
             source, target = stream.client, stream.server
+            assert message is not None, "only a server closes a stream without a message"
+            if self._reject_connection(source, target.address, message, stream.ticket):
+                return
             delay = self._stream_delay(source.name, target.name, source.name, target.name)  # includes the handshake
         if delay is None:
             if message is not None and pause == RETRY_FIRST:

@@ -19,7 +19,7 @@ class Sent(Struct, frozen=True):
 
     `to` is the name of the receiver, or its address if no member ever used that address. `delays` contains one
     travel time for each copy, since a fault can duplicate a packet. If the message does not arrive, `failure` is
-    `lost`, `refused`, `unreadable` or `host down`.
+    `lost`, `rejected`, `refused`, `unreadable` or `host down`.
     """
 
     at: float

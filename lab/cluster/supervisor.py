@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
 from moot.lab.cluster.model import ClusterAgent, ClusterStatus, OperationResult
-from moot.lab.cluster.network import Network
+from moot.lab.cluster.network import Endpoint, Network
 from moot.lab.cluster.processes import Processes
 from moot.lab.cluster.program import Program
 from moot.lab.cluster.records import HistoryFile, RecentRecords
@@ -197,16 +197,31 @@ class Supervisor:
                 self._programs(roster.group_for(operation).program).check(operation)
             except ConfigError as error:
                 raise Unsupported(str(error)) from None
+            self._check_active_faults(roster.new_agents(operation))
         elif isinstance(operation, op.MemberOperation):
             for name in operation.members:
                 self._program_of(name).check(replace(operation, members=(name,)))
         elif isinstance(operation, op.PoolRequest):
             self._program_of(operation.by[0]).check(operation)
 
+    def _check_active_faults(self, newcomers: Sequence[AgentSpec]) -> None:
+        """Raises Unsupported if an active fault could not take effect on new members."""
+        members = self.members
+        for agent in newcomers:
+            members.append(self._describe(agent, Endpoint("", dict(self._programs(agent.program).ports))))
+        for fault in self.interpreter.faults:
+            try:
+                self._network.check(fault, members)
+            except Unsupported as error:
+                raise Unsupported(f"end the active fault first: {error}") from None
+
     async def attach(self, agent: AgentSpec) -> None:
+        endpoint = await self._network.attach(agent.name, self._programs(agent.program).ports)
+        self.agents[agent.name] = self._describe(agent, endpoint)
+
+    def _describe(self, agent: AgentSpec, endpoint: Endpoint) -> ClusterAgent:
         program = self._programs(agent.program)
-        endpoint = await self._network.attach(agent.name, program.ports)
-        self.agents[agent.name] = ClusterAgent(
+        return ClusterAgent(
             agent.name,
             program.member_name(agent),
             program_name(agent.program),

@@ -111,9 +111,7 @@ class Interpreter:
         """
         hidden = {name for name in self.roster.members if not self._has_view(name)}
         if len(hidden) == len(self.roster.members):
-            raise Unsupported(
-                "goals need a member list, which no member reports; add [members] to the recipe"
-            )
+            raise Unsupported("goals need a member list, which no member reports; add [members] to the recipe")
         views = self.views()
         if hidden and not isinstance(goal, goals.HasStatus):  # they may or may not be part of the pool
             views = {
@@ -301,6 +299,8 @@ class Interpreter:
 
     def _checked(self, operation: Operation) -> Operation:
         """Raises Refused if a member is in the wrong state. Narrows `by` to the member that will get the request."""
+        if isinstance(operation, op.Fault | op.Add):
+            self._backend.check(operation)  # the members or the faults may have changed while the operation waited
         match operation:
             case op.Kill(members) | op.Pause(members) | op.Resume(members):
                 self._require(members, ProcessState.RUNNING, ProcessState.PAUSED)

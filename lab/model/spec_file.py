@@ -47,9 +47,7 @@ def read_cluster(table: TomlValue, folder: Path) -> ClusterSpec:
     keys = table.table()
     for key in SHORT_FORM:
         if key in keys and "group" in keys:
-            raise Mistake(
-                keys[key].place, "cannot be combined with groups; set each group's size and program"
-            )
+            raise Mistake(keys[key].place, "cannot be combined with groups; set each group's size and program")
     read_program = parsed(lambda program: locate_program(program, folder))
     read_config = parsed(lambda path: str((folder / path).absolute()))
     return table.struct(

@@ -45,6 +45,8 @@ FAULT_GENERATORS: Final[dict[str, FaultGenerator]] = {
     "leave": lambda rng, names: op.Leave(_member(rng, names)),
     "partition": _partition,
     "cut": _cut,
+    "reject": lambda rng, names: op.Reject(links=Links(ALL, _member(rng, names))),
+    "mtu": lambda rng, names: op.Mtu(rng.randint(200, 1200)),
     "loss": lambda rng, names: op.Loss(_share(rng)),
     "delay": lambda rng, names: op.Delay(_delay(rng)),
     "duplicate": lambda rng, names: op.Duplicate(_share(rng)),

@@ -23,7 +23,7 @@ from moot.lab.model.errors import ClusterError, Unsupported
 from moot.lab.model.history.observer import Observer
 from moot.lab.model.history.records import Record, Sample
 from moot.lab.model.interpreter import Interpreter
-from moot.lab.model.operations.faults import ActiveFaults, effects, flooded
+from moot.lab.model.operations.faults import ActiveFaults, check_without_ip_packets, effects, flooded
 from moot.lab.model.operations.keys import key_of
 from moot.lab.model.spec import AgentSpec, ClusterSpec, Group, program_name
 from moot.lab.model.views import Status
@@ -79,6 +79,8 @@ class Simulator:
         return MOOT
 
     def check(self, operation: op.Operation) -> None:
+        if isinstance(operation, op.Fault):
+            check_without_ip_packets(operation)
         if isinstance(operation, op.Custom):
             raise Unsupported(f"moot has no operation `{operation.name}`; only recipes define such operations")
         if isinstance(operation, op.Add):

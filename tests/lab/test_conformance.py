@@ -27,8 +27,9 @@ SPEC = ClusterSpec(size=3, keys=("first",), snapshots=True)
 OPERATIONS = """
     query uptime by 3; query uptime; key list by 3; key install second by 3; key remove first; event deploy v1 by 3
     join 3 1; join 1 3; join 1 1; join all 2; force-leave 2 by 3; force-leave 3; force-leave nobody; force-leave 9
-    prune 3 by 1
+    prune 3 by 1; call write x by 1
     loss 1% 3; delay 1ms 1>3 udp; duplicate 1% 3; reorder 1% 1ms 3; heal loss 3; cut 3; partition 3; heal
+    reject 1>3 udp; mtu 1280 3; mtu 1280 tcp; cut 3 port gossip; heal reject; heal mtu 3
     slow 3 1ms; clock 3 +1s; disk-full 3; flood 3; flood 3 off; clear
     kill 3; stop 3; cont 3; leave 3; start 3; restart 3; move 3 via 1 fresh; kill 1,3,9
     add 1; clone 3
@@ -40,7 +41,7 @@ REFUSED = {
     ProcessState.ENDED: {"kill 3", "stop 3", "cont 3", "leave 3"},
 }
 NEED_A_RUNNING_MEMBER = {"join 3 1", "join all 2"} | {text.strip() for text in OPERATIONS if text.endswith("by 3")}
-ALWAYS_REFUSED = {"join 1 1", "force-leave 9", "kill 1,3,9"}
+ALWAYS_REFUSED = {"join 1 1", "force-leave 9", "kill 1,3,9", "call write x by 1", "mtu 1280 tcp", "cut 3 port gossip"}
 
 
 class Backend(NamedTuple):

@@ -1,8 +1,8 @@
 """A network, clock and disk with fault injection, for clusters and chaos tests.
 
-For a packet, the sender applies the faults. For a connection, the client applies them in both directions. *Passive*
-members, such as Serf agents, cannot apply faults, so the receiver does it for the packets and connections that come
-from them. Each message is therefore affected exactly once, provided that all members have the same faults.
+For a packet, the sender applies the faults. For a connection, the client applies them in both directions. Senders
+outside the cluster, such as the attacker of a flood, apply no faults, so the receiver does it for their packets. Each
+message is therefore affected only once, provided that all members have the same faults.
 """
 
 import errno
@@ -11,7 +11,7 @@ import heapq
 import itertools
 import os
 import socket
-from collections.abc import Awaitable, Callable, Collection, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import AbstractContextManager
 from math import inf
 from pathlib import Path
@@ -20,11 +20,11 @@ from random import Random
 import trio
 
 from moot.gossip.counters import Counters
-from moot.gossip.faults.model import RETRY_FIRST, RETRY_MAX, TRUE_CLOCK, Faults, SkewedClock
+from moot.gossip.faults.model import RETRY_FIRST, RETRY_MAX, TRUE_CLOCK, Faults, SkewedClock, datagram_size
 from moot.gossip.net.disk.files import Disk
 from moot.gossip.net.machine import Machine
 from moot.gossip.net.timers import Timers
-from moot.gossip.net.transport import NO_CONTEXT, ByteStream, PacketHandler, Transport, peer_address, to_address
+from moot.gossip.net.transport import NO_CONTEXT, ByteStream, PacketHandler, Transport
 from moot.gossip.record import Address
 from moot.gossip.swim.effects import Timer
 
@@ -36,47 +36,35 @@ arrived together is delayed only once."""
 
 
 class FaultInjector:
-    """Holds one member's copy of the injected faults, and the addresses of all members. `me` is that member's name.
+    """The injected faults and the addresses of all members, as the member named `me` knows them."""
 
-    If `is_proxy` is true, this process is a proxy for a passive member. The proxy applies faults to that member's
-    packets only if the receiver is also passive, because other receivers apply the faults themselves. The `owner`
-    callback takes a connection's two addresses and returns the name of the passive member that opened it, or None.
-    """
-
-    def __init__(
-        self,
-        me: str,
-        *,
-        is_proxy: bool = False,
-        owner: Callable[[Address, Address], str | None] = lambda source, to: None,
-        seed: int | None = None,
-    ) -> None:
+    def __init__(self, me: str, *, seed: int | None = None) -> None:
         self.me = me
-        self.is_proxy = is_proxy
         self.faults = Faults()
         self.rng = Random(seed)
-        self.owner = owner
-        self.changed: Callable[[], None] = lambda: None
-        """Called after the faults change, so that timers can be adjusted to a new clock fault."""
-        self.passive: frozenset[str] = frozenset()
         self._clock = SkewedClock()
         self._names: dict[Address, str] = {}
-        self._members: frozenset[str] = frozenset()
+        self._timers: list[Timers] = []
 
-    def update(self, faults: Faults, addresses: Mapping[str, Collection[Address]], passive: frozenset[str]) -> None:
-        """Replace all faults. `addresses` contains the gossip addresses of each member."""
+    def update(self, faults: Faults, addresses: Mapping[str, Address]) -> None:
+        """Replace all faults. `addresses` contains the gossip address of each member."""
         self.faults = faults
-        self._names = {address: name for name, own in addresses.items() for address in own}
-        self._members, self.passive = frozenset(addresses), passive
-        self.changed()
+        self._names = {address: name for name, address in addresses.items()}
+        for timers in self._timers:
+            timers.update_sleep()  # the clock may have changed
+
+    def create_timers(self, fire: Callable[[Timer, int], None], is_needed: Callable[[Timer, int], bool]) -> Timers:
+        """Timers that follow the member's clock."""
+        timers = Timers(fire, is_needed, self.now, self.to_trio_time)
+        self._timers.append(timers)
+        return timers
 
     def name_of(self, address: Address) -> str:
         """The name of the member at an address. An unknown address is returned as text."""
         return self._names.get(address) or str(address)
 
-    def is_passive(self, name: str) -> bool:
-        """Whether the receiver must apply the faults on behalf of this sender. Unknown senders count as passive."""
-        return name in self.passive or name not in self._members
+    def is_member(self, address: Address) -> bool:
+        return address in self._names
 
     @property
     def slowness(self) -> float:
@@ -96,6 +84,19 @@ class FaultInjector:
         """Wait as long as the faults delay or block data on a stream."""
         pause = RETRY_FIRST
         while (delay := self.faults.stream(source, to, self.rng)) is None:
+            await trio.sleep(pause)
+            pause = min(2 * pause, RETRY_MAX)
+        await trio.sleep(delay)
+
+    async def wait_to_connect(self, to: str) -> None:
+        """Like `wait_for_link`, for a new connection. Raises ConnectionRefusedError if a firewall rejects it."""
+        pause = RETRY_FIRST
+        while (delay := self.faults.stream(self.me, to, self.rng)) is None:
+            if self.faults.is_rejected(self.me, to, "stream"):
+                error_delays = self.faults.rejection(self.me, to, self.rng)
+                if error_delays:
+                    await trio.sleep(min(error_delays))
+                    raise ConnectionRefusedError(errno.ECONNREFUSED, os.strerror(errno.ECONNREFUSED))
             await trio.sleep(pause)
             pause = min(2 * pause, RETRY_MAX)
         await trio.sleep(delay)
@@ -134,15 +135,19 @@ class FaultyTransport(Transport):
         super().__init__(udp, tcp, counters)
         self.injector = injector
         self._delayed = DelayLine()
+        self._on_rejected: Callable[[Address], None] | None = None
 
     def send_packet(self, data: bytes, to: Address) -> None:
-        """Send a datagram, unless a fault drops it. Faults can also delay or duplicate it."""
+        """Send a datagram, unless a fault drops or rejects it. Faults can also delay or duplicate it."""
         injector = self.injector
         target = injector.name_of(to)
-        if injector.is_proxy and not injector.is_passive(target):
-            super().send_packet(data, to)
-        else:
-            self._apply_faults(injector.me, target, 0.0, data, super().send_packet, to)
+        if not injector.faults.is_rejected(injector.me, target, "packet"):
+            for delay in injector.faults.packet(injector.me, target, injector.rng, size=datagram_size(len(data), to)):
+                self._call_after(delay, functools.partial(super().send_packet, data, to))
+        elif self._on_rejected is not None:
+            for delay in injector.faults.rejection(injector.me, target, injector.rng):
+                # Even without a delay, the error must wait until the engine has returned from sending.
+                self._schedule(delay, functools.partial(self._on_rejected, to))
 
     async def receive_packets(
         self, handle: PacketHandler, context: AbstractContextManager[None] = NO_CONTEXT
@@ -159,68 +164,61 @@ class FaultyTransport(Transport):
         injector = self.injector
 
         def receive(to: Address) -> None:
-            self._apply_faults(injector.name_of(to), injector.me, 0.0, b"", lambda _, source: handle(source), to)
+            for delay in injector.faults.packet(injector.name_of(to), injector.me, injector.rng):
+                self._call_after(delay, functools.partial(handle, to))
 
+        self._on_rejected = handle
         super().report_refusals(receive)
 
     def _receive(self, handle: PacketHandler, data: bytes, source: Address) -> None:
         injector = self.injector
-        sender, extra_delay = injector.name_of(source), injector.slowness
-        if injector.is_passive(sender):
-            self._apply_faults(sender, injector.me, extra_delay, data, handle, source)
+        if injector.is_member(source):
+            delays = [0.0]  # the sender has applied the faults
         else:
-            self._deliver(extra_delay, data, handle, source)
+            delays = injector.faults.packet(
+                str(source), injector.me, injector.rng, size=datagram_size(len(data), source)
+            )
+        for delay in delays:
+            self._call_after(delay + injector.slowness, functools.partial(handle, data, source))
 
-    def _apply_faults(
-        self, sender: str, to: str, extra_delay: float, data: bytes, handle: PacketHandler, other: Address
-    ) -> None:
-        """Pass a packet to `handle` after `extra_delay` seconds. Faults can drop, duplicate or further delay it."""
-        for delay in self.injector.faults.packet(sender, to, self.injector.rng):
-            self._deliver(delay + extra_delay, data, handle, other)
+    def _call_after(self, delay: float, call: Callable[[], None]) -> None:
+        """Make a call after `delay` seconds, or at once if the delay is 0."""
+        if delay:
+            self._schedule(delay, call)
+        else:
+            call()
 
-    def _deliver(self, after: float, data: bytes, handle: PacketHandler, other: Address) -> None:
-        if not after:
-            handle(data, other)
-        elif not self._delayed.add(after, functools.partial(handle, data, other)):
+    def _schedule(self, delay: float, call: Callable[[], None]) -> None:
+        if not self._delayed.add(delay, call):
             self._counters.dropped_out += 1
 
     async def accept_streams(self, serve: Callable[[ByteStream], Awaitable[None]], nursery: trio.Nursery) -> None:
-        async def serve_with_faults(stream: ByteStream) -> None:
-            async with stream:  # close the stream if `_client` is cancelled
-                await serve(FaultyStream(stream, self.injector, await self._client(stream), is_client=False))
-
-        await super().accept_streams(serve_with_faults, nursery)
-
-    async def _client(self, stream: ByteStream) -> str | None:
-        """The name of the passive member that opened a connection. None if the client applies faults itself."""
-        source = peer_address(stream)
-        if source is None or not self.injector.passive:
-            return None
-        local = to_address(*stream.socket.getsockname()[:2])
-        return await trio.to_thread.run_sync(self.injector.owner, source, local)
+        await super().accept_streams(lambda stream: serve(FaultyStream(stream, self.injector, None)), nursery)
 
     async def dial(self, to: Address) -> ByteStream:
         """Connect to a peer. Waits for as long as the faults block the connection. Raises OSError."""
         injector = self.injector
         target = injector.name_of(to)
-        await injector.wait_for_link(injector.me, target)
+        await injector.wait_to_connect(target)
         stream = await super().dial(to)
         try:
             await injector.wait_for_link(target, injector.me)
         except BaseException:  # close the socket on cancellation, too
             stream.socket.close()
             raise
-        return FaultyStream(stream, injector, target, is_client=True)
+        return FaultyStream(stream, injector, target)
 
 
 class FaultyStream(trio.abc.AsyncResource):
-    """A connection with injected faults. If `peer` is None, only the local member's `slow` fault applies."""
+    """A connection with injected faults. As on Linux, a firewall that rejects its data only makes it stall.
 
-    def __init__(self, stream: ByteStream, injector: FaultInjector, peer: str | None, *, is_client: bool) -> None:
+    On the client's side, `peer` is the server's name. On the server's side it is None, and only `slow` applies.
+    """
+
+    def __init__(self, stream: ByteStream, injector: FaultInjector, peer: str | None) -> None:
         self._stream = stream
         self._injector = injector
         self._peer = peer
-        self._is_client = is_client
         self._buffer = bytearray()
         self._starts_message = True
         """Whether the next read starts a new request or reply."""
@@ -232,8 +230,6 @@ class FaultyStream(trio.abc.AsyncResource):
     async def send_all(self, data: bytes | bytearray) -> None:
         if self._peer is not None:
             await self._injector.wait_for_link(self._injector.me, self._peer)
-            if not self._is_client:
-                await trio.sleep(self._injector.faults.slow.get(self._peer, 0.0))
         self._starts_message = True
         await self._stream.send_all(data)
 
@@ -284,9 +280,7 @@ class FaultyMachine(Machine):
         return FaultyTransport.bind(host, port, counters, self._injector)
 
     def create_timers(self, fire: Callable[[Timer, int], None], is_needed: Callable[[Timer, int], bool]) -> Timers:
-        timers = Timers(fire, is_needed, self._injector.now, self._injector.to_trio_time)
-        self._injector.changed = timers.update_sleep
-        return timers
+        return self._injector.create_timers(fire, is_needed)
 
     def open_disk(self) -> FaultyDisk:
         return FaultyDisk(self._injector)

@@ -42,8 +42,8 @@ async def follow_faults(
     with suppress(trio.BrokenResourceError):  # the supervisor has exited
         async for lines in read_lines(stream):
             update = decode_line(lines[-1], FaultUpdate)
-            addresses = {name: [Address.parse(*pair)] for name, pair in update.addresses.items()}
-            injector.update(update.faults, addresses, frozenset())
+            addresses = {name: Address.parse(*pair) for name, pair in update.addresses.items()}
+            injector.update(update.faults, addresses)
             await stream.send_all(encode_line(update.version))
             if is_first:
                 task_status.started()

@@ -16,9 +16,13 @@ from moot.lab.cluster.network import Endpoint
 from moot.lab.cluster.network.addresses import AddressAllocator
 from moot.lab.cluster.network.feed import FaultFeed
 from moot.lab.cluster.network.flood import flood
+from moot.lab.model import operations as op
 from moot.lab.model.backend import Scheduler
+from moot.lab.model.errors import Unsupported
 from moot.lab.model.operations import Fault
-from moot.lab.model.operations.faults import ActiveFaults, effects, flooded
+from moot.lab.model.operations.faults import ActiveFaults, check_without_ip_packets, effects, flooded
+from moot.lab.model.operations.syntax import format_operation
+from moot.lab.model.selectors import ALL
 
 
 class Loopback:
@@ -32,7 +36,13 @@ class Loopback:
         self._is_flooding = False
 
     def check(self, fault: Fault, members: Sequence[ClusterAgent]) -> None:
-        """To do."""
+        check_without_ip_packets(fault)
+        for agent in members:
+            if not agent.applies_faults and _affects_messages_of(fault, agent.name):
+                raise Unsupported(
+                    f"`{format_operation(fault)}` involves {agent.name}, which runs {agent.program}. On the loopback "
+                    "network, only moot agents can apply this fault; start a cluster with `--network namespaces`"
+                )
 
     async def attach(self, name: str, ports: Mapping[str, int]) -> Endpoint:
         return self._addresses.next(ports)
@@ -59,3 +69,16 @@ class Loopback:
             await flood(self._addresses.attacker, members, lambda: self._victims)
         finally:
             self._is_flooding = False
+
+
+def _affects_messages_of(fault: Fault, name: str) -> bool:
+    """Whether a resolved fault drops or delays messages to or from a member."""
+    match fault:
+        case op.LinkOperation(links=links):
+            return any(end == ALL or name in end for end in (links.source, links.to))
+        case op.Partition():
+            return True  # a member that no group names is in the remaining group
+        case op.Slow(members, delay):
+            return delay > 0 and name in members
+        case _:
+            return False

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from moot.gossip.faults.model import Faults
 from moot.gossip.record import Transport
 from moot.lab.model import operations as op
+from moot.lab.model.errors import Unsupported
 from moot.lab.model.operations import Fault, Links, Protocol, inverse
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.selectors import ALL, Selector
@@ -68,6 +69,17 @@ def effects(active: Iterable[Fault]) -> Faults:
             case _:
                 assert_never(fault)
     return faults
+
+
+def check_without_ip_packets(fault: Fault) -> None:
+    """Raises Unsupported if a fault cannot take effect in the simulator or in the transport of moot's agents."""
+    if not isinstance(fault, op.LinkOperation):
+        return
+    remedy = "start a cluster with `--network namespaces`"
+    if fault.links.port is not None:
+        raise Unsupported(f"faults affect only gossip here, so they cannot select a port; omit `port`, or {remedy}")
+    if isinstance(fault, op.Mtu) and fault.links.protocol == "tcp":
+        raise Unsupported(f"`mtu` affects only UDP here; to drop large TCP segments, {remedy}")
 
 
 def flooded(active: Iterable[Fault]) -> list[str]:

@@ -112,7 +112,7 @@ async def test_timers_follow_an_injected_clock_error(autojump_clock: MockClock) 
     log.add(10, 20, 30, 40)
 
     def set_clock(clock: Clock) -> None:
-        injector.update(Faults(clocks={"me": clock}), {}, frozenset())
+        injector.update(Faults(clocks={"me": clock}), {})
 
     async with log.running():
         await trio.sleep(1)

@@ -1,12 +1,9 @@
 """Injected faults on real sockets: which side applies them, and what they do to packets and streams."""
 
-import os
-import socket
-from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import asynccontextmanager, closing, suppress
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, closing
 from pathlib import Path
-from typing import Any, cast
-from unittest.mock import Mock
+from typing import Any
 
 import pytest
 import trio
@@ -17,36 +14,28 @@ from moot.gossip.counters import Counters
 from moot.gossip.faults.model import RETRY_FIRST, Faults, LinkFault
 from moot.gossip.net.event_feed import SnapshotNote
 from moot.gossip.net.node import Node
-from moot.gossip.net.transport import ByteStream, Transport, to_address
+from moot.gossip.net.transport import ByteStream, Transport
 from moot.gossip.record import Address
 from moot.lab.cluster.network.faulty import DelayLine, FaultInjector, FaultyMachine, FaultyStream, FaultyTransport
-from moot.lab.cluster.network.updates import dialling_process
-from moot.lab.model.operations import Fault
-from moot.lab.model.operations.faults import effects
-from moot.lab.model.operations.syntax import parse_operation
-from moot.lab.programs.serf import proxy as serf_proxy
-from moot.lab.programs.serf.proxy import SerfProxy
 from tests.support.pool import PATIENCE, open_pool, settings_of, until
 
 
 class Member:
     """A member that keeps the packets it receives, and echoes streams."""
 
-    def __init__(self, name: str, **options: Any) -> None:
+    def __init__(self, name: str) -> None:
         self.name = name
         self.counters = Counters()
-        injector = FaultInjector(name, seed=1, **options)
+        injector = FaultInjector(name, seed=1)
         self.transport = FaultyTransport.bind("127.41.2.1", 0, self.counters, injector)
         self.address = self.transport.address
         self.received: list[bytes] = []
-        self.sources: list[Address] = []
 
     def send(self, data: bytes, to: "Member") -> None:
         self.transport.send_packet(data, to.address)
 
     def handle(self, data: bytes, source: Address) -> None:
         self.received.append(data)
-        self.sources.append(source)
 
     async def echo(self, stream: ByteStream) -> None:
         try:
@@ -67,13 +56,13 @@ class Member:
 
 
 @asynccontextmanager
-async def running(*members: Member, passive: Sequence[str] = ()) -> AsyncIterator[Callable[[Faults], None]]:
+async def running(*members: Member) -> AsyncIterator[Callable[[Faults], None]]:
     """Run members, and yield a function that sets their faults. No injector knows the member `unknown`."""
-    addresses = {member.name: [member.address] for member in members if member.name != "unknown"}
+    addresses = {member.name: member.address for member in members if member.name != "unknown"}
 
     def update(faults: Faults) -> None:
         for member in members:
-            member.transport.injector.update(faults, addresses, frozenset(passive))
+            member.transport.injector.update(faults, addresses)
 
     update(Faults())
     async with trio.open_nursery() as nursery:
@@ -95,7 +84,7 @@ async def test_the_error_from_a_closed_port_is_delayed_like_a_packet() -> None:
     one.transport.report_refusals(refused.append)
     two.transport.close()
     async with running(one):
-        one.transport.injector.update(fault(delay=0.3), {"one": [one.address], "two": [two.address]}, frozenset())
+        one.transport.injector.update(fault(delay=0.3), {"one": one.address, "two": two.address})
         began = trio.current_time()
         Transport.send_packet(one.transport, b"ping", two.address)  # bypasses the injector
         await until(lambda: refused == [two.address])
@@ -103,10 +92,9 @@ async def test_the_error_from_a_closed_port_is_delayed_like_a_packet() -> None:
 
 
 async def test_without_faults_packets_and_streams_pass_directly() -> None:
-    one = Member("one", owner=Mock(side_effect=AssertionError("no member is passive")))
+    one = Member("one")
     one.send(b"x", one)
     assert one.counters.packets_out == 1
-    assert one.transport.injector.is_passive("unknown")
     async with running(one):
         await one.exchange(one)
 
@@ -136,24 +124,38 @@ async def test_the_sender_drops_delays_and_duplicates_packets() -> None:
         assert trio.current_time() - began >= 0.05
 
 
-async def test_the_receiver_applies_the_faults_of_passive_and_unknown_members() -> None:
-    one, active, passive, unknown = (Member(name) for name in ("one", "active", "passive", "unknown"))
-    async with running(one, active, passive, unknown, passive=["passive"]) as update:
+async def test_the_receiver_applies_the_faults_of_unknown_senders() -> None:
+    one, two, unknown = Member("one"), Member("two"), Member("unknown")
+    async with running(one, two, unknown) as update:
         update(fault(loss=1.0))
-        for other in (passive, unknown, active):
+        for other in (unknown, two):
             Transport.send_packet(other.transport, other.name.encode(), one.address)  # bypasses the injector
-        await until(lambda: one.counters.packets_in == 3)
-        assert one.received == [b"active"]
+        await until(lambda: one.counters.packets_in == 2)
+        assert one.received == [b"two"]
 
 
-async def test_a_relay_applies_faults_only_to_packets_for_passive_members() -> None:
-    relay, one, passive = Member("front", is_proxy=True), Member("one"), Member("passive")
-    async with running(relay, one, passive, passive=["front", "passive"]) as update:
-        update(fault(loss=1.0))
-        relay.send(b"x", passive)
-        relay.send(b"x", one)
-        await until(lambda: one.counters.packets_in == 1)
-        assert passive.received == []
+async def test_a_firewall_refuses_packets_and_connections_but_not_its_own_errors() -> None:
+    one, two, refused = Member("one"), Member("two"), list[Address]()
+    one.transport.report_refusals(refused.append)
+    async with running(one, two) as update:
+        update(fault(loss=1.0, rejects=True))
+        one.send(b"rejected", two)
+        assert refused == []  # the engine is still sending
+        await until(lambda: refused == [two.address])
+        with pytest.raises(ConnectionRefusedError):
+            await one.exchange(two)
+        assert (one.counters.packets_out, two.received) == (0, [])
+
+
+async def test_an_mtu_counts_the_headers_and_spares_streams() -> None:
+    one, two = Member("one"), Member("two")
+    async with running(one, two) as update:
+        update(fault(mtu=100))
+        one.send(bytes(73), two)
+        one.send(bytes(72), two)
+        await until(lambda: two.received == [bytes(72)])
+        update(fault(mtu=1))
+        await one.exchange(two)
 
 
 async def test_the_number_of_delayed_packets_is_limited(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -195,6 +197,18 @@ async def test_a_blocked_stream_continues_when_the_fault_ends(way: tuple[str, st
         update(Faults())
 
 
+async def test_an_established_stream_survives_a_firewall_that_rejects_its_data() -> None:
+    one, two = Member("one"), Member("two")
+    async with running(one, two) as update, await one.transport.dial(two.address) as stream:
+        update(fault(loss=1.0, rejects=True))
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(stream.send_all, b"hello")
+            await trio.testing.wait_all_tasks_blocked()
+            assert len(nursery.child_tasks) == 1
+            update(Faults())
+        assert await stream.receive_some() == b"hello"
+
+
 async def test_a_stream_is_delayed_in_both_directions() -> None:
     one, two = Member("one"), Member("two")
     async with running(one, two) as update:
@@ -205,9 +219,9 @@ async def test_a_stream_is_delayed_in_both_directions() -> None:
 
 async def test_data_that_arrived_together_is_delayed_together(autojump_clock: MockClock) -> None:
     injector = FaultInjector("one")
-    injector.update(fault(delay=1.0), {}, frozenset())
+    injector.update(fault(delay=1.0), {})
     near, far = trio.testing.memory_stream_pair()
-    stream = FaultyStream(near, injector, "two", is_client=True)  # type: ignore[arg-type]  # no socket
+    stream = FaultyStream(near, injector, "two")  # type: ignore[arg-type]  # no socket
     await far.send_all(bytes(10 * 65_536))
     began = trio.current_time()
     assert sum([len(await stream.receive_some(65_536)) for _ in range(10)]) == 10 * 65_536
@@ -218,7 +232,7 @@ async def test_data_that_arrived_together_is_delayed_together(autojump_clock: Mo
 
 async def test_a_node_with_a_full_disk_reports_it(tmp_path: Path) -> None:
     injector = FaultInjector("a")
-    injector.update(Faults(disk_full={"a"}), {}, frozenset())
+    injector.update(Faults(disk_full={"a"}), {})
     async with open_pool() as pool:
         await pool.adopt(Node(settings_of("a", snapshot=tmp_path / "snapshot"), machine=FaultyMachine(injector)))
         with pool["a"].subscribe() as events, trio.fail_after(PATIENCE):
@@ -233,84 +247,3 @@ async def test_the_sockets_of_a_node_use_its_injector() -> None:
     with closing(FaultyMachine(injector).open_transport("127.41.0.1", 0, Counters())) as transport:
         assert isinstance(transport, FaultyTransport)
         assert transport.injector is injector
-
-
-# the proxy in front of a Serf agent, which cannot apply faults itself
-
-
-def set_faults(proxy: Member, members: Sequence[Member], *operations: str) -> None:
-    """Replace the faults of the proxy. The members apply none themselves."""
-    addresses = {member.name: [member.address] for member in members}
-    faults = effects(cast(Fault, parse_operation(text)) for text in operations)
-    proxy.transport.injector.update(faults, addresses, frozenset(addresses))
-
-
-@asynccontextmanager
-async def proxied(*, gone: bool = False) -> AsyncIterator[list[Member]]:
-    """A proxy, its agent and two other members. With `gone`, no agent listens at the address that the proxy uses."""
-    proxy = Member("serf", is_proxy=True, owner=lambda source, here: "one")
-    members = [Member(name) for name in ("serf", "one", "two")]
-    set_faults(proxy, members)
-    address = Address.parse("127.41.4.2", members[0].address.port) if gone else members[0].address
-    with closing(proxy.transport):
-        async with running(*members), trio.open_nursery() as nursery:
-            nursery.start_soon(SerfProxy(proxy.transport, address).run)
-            await trio.testing.wait_all_tasks_blocked()
-            yield [proxy, *members]
-            nursery.cancel_scope.cancel()
-
-
-async def test_packets_reach_the_agent_and_its_responses_their_senders() -> None:
-    async with proxied() as (proxy, agent, one, two):
-        one.send(b"1", proxy)
-        two.send(b"2", proxy)
-        await until(lambda: len(agent.received) == 2)
-        for data, source in zip(agent.received, agent.sources, strict=True):
-            agent.transport.send_packet(b"re: " + data, source)
-        await until(lambda: one.received == [b"re: 1"])
-        await until(lambda: two.received == [b"re: 2"])
-        assert one.sources == two.sources == [proxy.address]
-        set_faults(proxy, [agent, one, two], "cut one>serf")
-        one.send(b"lost", proxy)
-        two.send(b"3", proxy)
-        await until(lambda: len(agent.received) == 3)
-        assert agent.received[-1] == b"3"
-
-
-async def test_streams_pass_with_the_faults_of_passive_members() -> None:
-    async with proxied() as (proxy, agent, one, two):
-        await one.exchange(proxy)
-        set_faults(proxy, [agent, one, two], "delay 100ms one<>serf tcp")
-        assert await one.exchange(proxy) >= 0.2
-
-
-async def test_a_stream_ends_if_the_agent_has_ended() -> None:
-    async with proxied(gone=True) as (proxy, _, one, _):
-        one.send(b"lost", proxy)
-        with trio.fail_after(PATIENCE), suppress(trio.BrokenResourceError):
-            async with await one.transport.dial(proxy.address) as stream:
-                assert await stream.receive_some(10) == b""
-
-
-async def test_the_proxy_forgets_the_peer_that_was_silent_longest(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(serf_proxy, "ROUTES_MAX", 1)
-    async with proxied() as (proxy, agent, one, two):
-        one.send(b"x", proxy)
-        await until(lambda: len(agent.received) == 1)
-        two.send(b"x", proxy)
-        await until(lambda: len(agent.received) == 2)
-        for source in agent.sources:
-            agent.transport.send_packet(b"response", source)
-        await until(lambda: len(two.received) == 1)
-        assert one.received == []
-
-
-def test_the_process_that_opened_a_connection_is_found() -> None:
-    with (
-        socket.create_server(("127.41.3.1", 0)) as listener,
-        socket.create_connection(listener.getsockname()) as link,
-    ):
-        source, to = to_address(*link.getsockname()), to_address(*link.getpeername())
-        assert dialling_process(source, to, {"other": os.getppid(), "dialler": os.getpid()}) == "dialler"
-        assert dialling_process(source, to, {"other": os.getppid(), "gone": 1 << 22}) is None
-        assert dialling_process(to, source, {"dialler": os.getpid()}) is None

@@ -4,13 +4,16 @@ from unittest.mock import ANY, Mock
 
 import pytest
 
+from moot.gossip.config import WireConfig
 from moot.gossip.faults.model import Clock, LinkFault
 from moot.gossip.messages.serf import QueryParams
 from moot.gossip.messages.swim import Ack
 from moot.gossip.serf.events import QueryDone
 from moot.gossip.sim.cluster import SimCluster
 from moot.gossip.sim.host import Disk
+from moot.gossip.sim.trace import Sent
 from moot.gossip.swim.events import JoinDone, PushPullFailed
+from moot.gossip.wire.packet import PacketCodec
 from moot.lab.model.history.records import Seen
 from moot.lab.model.scenario import Scenario
 from moot.lab.model.spec import ClusterSpec
@@ -77,6 +80,31 @@ def test_a_packet_is_refused_if_its_receiver_crashes_while_it_travels() -> None:
     refused.assert_any_call(ANY, cluster.addresses["n1"], "packet")
 
 
+@pytest.mark.parametrize("is_return_cut", [False, True])
+def test_a_firewall_reports_a_rejected_packet_unless_the_way_back_is_cut(is_return_cut: bool) -> None:
+    cluster, refused = settled(2), Mock()
+    cluster.serf("n0").on_refused = refused
+    cluster.faults.links["firewall"] = LinkFault(loss=1.0, rejects=True)
+    if is_return_cut:
+        cluster.faults.links["cut"] = LinkFault(to=frozenset({"n0"}), loss=1.0)
+    cluster.network.send_packet(cluster.hosts["n0"], cluster.addresses["n1"], [Ack(1)], False)
+    cluster.run_for(0.01)
+    assert refused.called is not is_return_cut
+
+
+@pytest.mark.parametrize("wire", [False, True])
+@pytest.mark.parametrize("keys", [(), (bytes(16),)])
+def test_an_mtu_drops_a_packet_by_its_real_size(keys: tuple[bytes, ...], wire: bool) -> None:
+    cluster, sent = joined(2, keys=keys, wire=wire), list[Sent]()
+    cluster.network.trace = sent.append
+    host, messages = cluster.hosts["n0"], [Ack(1, bytes(200)), Ack(2)]
+    size = 20 + 8 + len(PacketCodec(WireConfig(), host.keyring).encode(messages, True))
+    for mtu in (size, size - 1):
+        cluster.faults.links["tunnel"] = LinkFault(mtu=mtu)
+        cluster.network.send_packet(host, cluster.addresses["n1"], messages, True)
+    assert [packet.failure for packet in sent] == ["", "lost"]
+
+
 def join(cluster: SimCluster, wait: float) -> tuple[float, str | None]:
     """Let n0 join n1. Returns the seconds that it took, and the error."""
     began = cluster.now
@@ -94,6 +122,27 @@ def test_a_refused_connection_crosses_the_same_link() -> None:
     took, reason = join(cluster, 8.0)
     assert 4.0 < took < 4.1
     assert str(reason).endswith("connection refused")
+
+
+@pytest.mark.parametrize("has_crashed", [False, True])
+def test_a_firewall_refuses_a_new_connection(has_crashed: bool) -> None:
+    cluster = settled(2)
+    cluster.faults.links["firewall"] = LinkFault(loss=1.0, rejects=True)
+    if has_crashed:
+        cluster.crash("n1", host_down=True)
+    took, reason = join(cluster, 1.0)
+    assert took < 0.01
+    assert str(reason).endswith("connection refused")
+
+
+def test_an_established_stream_survives_a_firewall_that_rejects_its_data() -> None:
+    cluster = settled(2)
+    cluster.faults.slow["n1"] = 1.0  # it replies while the firewall is up
+    cluster.queue.after(0.5, cluster.faults.links.update, {"firewall": LinkFault(loss=1.0, rejects=True)})
+    cluster.queue.after(2.0, cluster.faults.heal)
+    took, reason = join(cluster, 5.0)
+    assert took > 2.0
+    assert reason is None
 
 
 @pytest.mark.parametrize(("host_down", "error"), [(False, "connection reset by peer"), (True, "i/o timeout")])

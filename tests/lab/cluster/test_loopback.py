@@ -1,0 +1,35 @@
+"""The faults that the loopback network refuses, because they could not take effect."""
+
+from unittest.mock import Mock, patch
+
+import pytest
+
+from moot.lab.cluster.model import ClusterAgent
+from moot.lab.cluster.network.loopback import Loopback
+from moot.lab.model.errors import Unsupported
+from moot.lab.model.operations import Fault
+from moot.lab.model.operations.syntax import parse_operation
+
+MEMBERS = [
+    ClusterAgent("a", "a", "moot", "", {}, applies_faults=True),
+    ClusterAgent("b", "b", "moot", "", {}, applies_faults=True),
+    ClusterAgent("c", "c", "serf", "", {}),
+]
+
+
+def check(text: str) -> None:
+    fault = parse_operation(text)
+    assert isinstance(fault, Fault)
+    with patch("moot.lab.cluster.network.loopback.AddressAllocator"):
+        Loopback(Mock()).check(fault, MEMBERS)
+
+
+@pytest.mark.parametrize("text", ["cut a>c", "reject c>a", "cut a", "loss 1%", "partition a b", "slow a,c 1s"])
+def test_a_fault_that_involves_another_program_is_refused(text: str) -> None:
+    with pytest.raises(Unsupported, match=r"involves c, which runs serf.*--network namespaces"):
+        check(text)
+
+
+@pytest.mark.parametrize("text", ["cut a<>b", "mtu 1280 a>b", "slow a 1s", "slow c off", "flood c"])
+def test_other_faults_are_accepted(text: str) -> None:
+    check(text)
