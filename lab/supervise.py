@@ -9,6 +9,7 @@ input closes, unless a client has detached it.
 
 import functools
 import os
+import resource
 import secrets
 import signal
 import socket
@@ -23,7 +24,11 @@ from moot.lab.cluster import directory
 from moot.lab.cluster.control import Failure, NewCluster, Response
 from moot.lab.cluster.control_server import ControlServer
 from moot.lab.cluster.lines import decode_line, encode_line
+from moot.lab.cluster.network import Network
 from moot.lab.cluster.network.loopback import Loopback
+from moot.lab.cluster.network.namespaces.network import Namespaces
+from moot.lab.cluster.network.namespaces.permission import enter_user_namespace
+from moot.lab.cluster.network.namespaces.switch_process import SwitchProcess
 from moot.lab.cluster.processes.fork_server import start_fork_server
 from moot.lab.cluster.program import Program
 from moot.lab.cluster.scheduler import TrioScheduler
@@ -38,12 +43,16 @@ SETTINGS_PREFIX: Final = "MOOT_"
 
 
 def create_supervisor(
-    request: NewCluster, path: Path, fork_server: socket.socket, scheduler: TrioScheduler
+    request: NewCluster,
+    path: Path,
+    fork_server: socket.socket,
+    switch: SwitchProcess | None,
+    scheduler: TrioScheduler,
 ) -> Supervisor:
     """Raises GossipError."""
     spec = request.spec
     token = secrets.token_hex(16) if spec.keys else ""
-    network = Loopback(scheduler)
+    network: Network = Loopback(scheduler) if switch is None else Namespaces(switch, scheduler)
     files = ClusterFiles(path, spec.keys)
 
     @functools.cache
@@ -65,14 +74,16 @@ def create_supervisor(
     )
 
 
-async def supervise(request: NewCluster, path: Path, listener: socket.socket, fork_server: socket.socket) -> None:
+async def supervise(
+    request: NewCluster, path: Path, listener: socket.socket, fork_server: socket.socket, switch: SwitchProcess | None
+) -> None:
     """Run a cluster until a signal arrives. A ShutDown request and the end of standard input both raise SIGTERM."""
     listener.setblocking(False)
     with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM, signal.SIGHUP) as signals:
         async with trio.open_nursery() as nursery:
             scheduler = TrioScheduler(nursery)
             try:
-                supervisor = create_supervisor(request, path, fork_server, scheduler)
+                supervisor = create_supervisor(request, path, fork_server, switch, scheduler)
             except GossipError as error:
                 directory.release(path)
                 _respond(Response(failure=Failure("failed", str(error))))
@@ -87,6 +98,16 @@ async def supervise(request: NewCluster, path: Path, listener: socket.socket, fo
             await supervisor.stop()
             directory.release(path)  # skipped after a crash, so that clients can read the supervisor's log
             nursery.cancel_scope.cancel()
+
+
+def _prepare_network(request: NewCluster) -> SwitchProcess | None:
+    """Do what must happen before any thread starts. Only namespaces have a switch. Raises ConfigError."""
+    if request.spec.network_kind == "namespaces":
+        enter_user_namespace()
+        return SwitchProcess(None if request.capture is None else Path(request.capture))
+    if request.capture is not None:
+        raise ConfigError("packets cannot be captured on the loopback network; use --network namespaces")
+    return None
 
 
 def _respond(response: Response[str]) -> None:
@@ -110,7 +131,16 @@ def main() -> None:
         return
     log = os.open(path / directory.LOG, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
     os.dup2(log, 2)
-    trio.run(supervise, request, path, listener, start_fork_server())
+    try:
+        switch = _prepare_network(request)
+    except GossipError as error:
+        directory.release(path)
+        _respond(Response(failure=Failure("failed", str(error))))
+        return
+    fork_server = start_fork_server()
+    _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))  # each agent needs several
+    trio.run(supervise, request, path, listener, fork_server, switch)
 
 
 if __name__ == "__main__":

@@ -33,18 +33,28 @@ class Cluster:
         self._supervisor = supervisor
 
     @classmethod
-    def start(cls, spec: ClusterSpec, name: str, *, numbered: bool = False, measure_http: bool = False) -> "Cluster":
+    def start(
+        cls,
+        spec: ClusterSpec,
+        name: str,
+        *,
+        numbered: bool = False,
+        measure_http: bool = False,
+        capture: Path | None = None,
+    ) -> "Cluster":
         """Start a new cluster's supervisor, which exits when the calling process exits. Call `start_agents` next.
 
         If the name is taken and `numbered` is true, the cluster is called `NAME-2` and so on. With `measure_http`,
-        the history includes the agents' HTTP response times. Raises ConfigError or ClusterError.
+        the history includes the agents' HTTP response times. `capture` is a pcap file for all packets between the
+        agents, which needs namespaces. Raises ConfigError or ClusterError.
         """
         spec.check_for_processes()
+        request = control.NewCluster(spec, name, numbered, measure_http, None if capture is None else str(capture))
         supervisor = subprocess.Popen(SERVER, stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True)
         assert supervisor.stdin is not None
         assert supervisor.stdout is not None
         try:
-            supervisor.stdin.write(encode_line(control.NewCluster(spec, name, numbered, measure_http)))
+            supervisor.stdin.write(encode_line(request))
             supervisor.stdin.flush()
             response = decode_line(supervisor.stdout.readline() or b"{}", Response[str])
         except KeyboardInterrupt:

@@ -20,6 +20,8 @@ class NewCluster(Struct):
     """If the name is taken, use `NAME-2` and so on."""
     measure_http: bool
     """Record the HTTP response time of each agent every second."""
+    capture: str | None = None
+    """The path of a pcap file for all packets between the agents."""
 
 
 class _Request(Struct, tag=True, tag_field="call"): ...

@@ -18,15 +18,16 @@ from moot.gossip.errors import ConfigError
 from moot.lab.cluster.model import ClusterAgent, ClusterStatus, OperationResult
 from moot.lab.cluster.network import Endpoint, Network
 from moot.lab.cluster.processes import Processes
+from moot.lab.cluster.processes.fork_server import ProcessChange
 from moot.lab.cluster.program import Program
 from moot.lab.cluster.records import HistoryFile, RecentRecords
 from moot.lab.cluster.scheduler import TrioScheduler
 from moot.lab.model import operations as op
 from moot.lab.model.backend import REQUEST_TIMEOUT, ProcessState, Signal, Startup
-from moot.lab.model.coverage import Coverage
+from moot.lab.model.coverage import Coverage, Observable
 from moot.lab.model.errors import ClusterError, Unsupported
 from moot.lab.model.goals import Goal
-from moot.lab.model.history.records import Command, Record
+from moot.lab.model.history.records import Command, Record, Sample
 from moot.lab.model.interpreter import Interpreter
 from moot.lab.model.operations import Operation, Reply, Request
 from moot.lab.model.operations.faults import ActiveFaults
@@ -70,9 +71,7 @@ class Supervisor:
         self._scheduler = scheduler
         self._token = token
         self.interpreter = Interpreter(spec, self, scheduler, self._record)
-        self._processes = Processes(
-            fork_server, scheduler, lambda change: self.interpreter.on_change(change.name, by_signal=change.by_signal)
-        )
+        self._processes = Processes(fork_server, scheduler, self._on_change)
         self._observed: set[str] = set()
         """The agents whose latest process may still have records to report."""
 
@@ -80,12 +79,14 @@ class Supervisor:
         """Follow the processes and write the history, until cancelled. Raises ClusterError if that is impossible."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.history.run)
+            nursery.start_soon(self._network.run, self._on_traffic)
             await self._processes.follow()
 
     async def stop(self) -> None:
         """End all processes."""
         started = [agent for agent in self.agents.values() if agent.state is not ProcessState.NEW]
         await self._processes.signal(started, Signal.TERMINATE)
+        await self._network.stop()
 
     # for clients and the live page
 
@@ -175,6 +176,22 @@ class Supervisor:
         if isinstance(record, Command):
             self.commands.append(record)
 
+    def _report(self, record: Record) -> None:
+        """Take a record whose time is on the machine's monotonic clock."""
+        self.interpreter.observe(replace(record, at=round(record.at - self._scheduler.began, 6)))
+
+    def _on_traffic(self, sample: Sample) -> None:
+        agent = self.agents.get(sample.agent)
+        if agent is None or not agent.is_running:
+            return
+        if Observable.TRAFFIC not in self._program_of(agent.name).coverage.observables:
+            self._report(sample)
+
+    def _on_change(self, change: ProcessChange) -> None:
+        if change.state is ProcessState.ENDED:
+            self._network.release(self.agents[change.name])
+        self.interpreter.on_change(change.name, by_signal=change.by_signal)
+
     # the Backend protocol
 
     def state(self, name: str) -> ProcessState:
@@ -184,7 +201,10 @@ class Supervisor:
         return self._programs(agent.program).member_name(agent)
 
     def coverage(self, name: str) -> Coverage:
-        return self._program_of(name).coverage
+        coverage = self._program_of(name).coverage
+        if self._network.counts_traffic and Observable.TRAFFIC not in coverage.observables:
+            return replace(coverage, observables=(*coverage.observables, Observable.TRAFFIC))
+        return coverage
 
     def check(self, operation: Operation) -> None:
         roster = self.interpreter.roster
@@ -246,6 +266,7 @@ class Supervisor:
             for startup in startups:
                 if startup.name not in self._observed and self.state(startup.name) is ProcessState.NEW:
                     self.agents[startup.name].state = ProcessState.ENDED  # it was never launched
+                    self._network.release(self.agents[startup.name])
 
     async def signal(self, names: Sequence[str], signal: Signal) -> None:
         await self._processes.signal(self._attached(names), signal)
@@ -278,8 +299,9 @@ class Supervisor:
             launch = await self._program_of(agent.name).launch(
                 agent, self.interpreter.roster.agents[agent.name], startup, self._attached(startup.peers)
             )
+            await self._network.admit(agent)
             self.interpreter.on_starting(agent.name, agent.gossip)
-            await self._processes.start(agent, launch, self.log_path(agent))
+            await self._processes.start(agent, launch, self.log_path(agent), self._network.namespace(agent))
             self._observed.add(agent.name)
             self._scheduler.spawn(partial(self._observe, agent))
         await self._scheduler.until(lambda: all(agent.state is not ProcessState.NEW for agent in agents))
@@ -316,11 +338,8 @@ class Supervisor:
                 raise ClusterError("\n  ".join([f"{agent.name} has ended:", *log.splitlines()[-LOG_TAIL:]]))
 
     async def _observe(self, agent: ClusterAgent) -> None:
-        def report(record: Record) -> None:
-            self.interpreter.observe(replace(record, at=round(record.at - self._scheduler.began, 6)))
-
         try:
-            await self._program_of(agent.name).observe(agent, report)
+            await self._program_of(agent.name).observe(agent, self._report)
         finally:
             self._observed.remove(agent.name)
             self._scheduler.notify()

@@ -1,7 +1,7 @@
 """Where the agents of a cluster run: their addresses, and the faults between them."""
 
 import socket
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from subprocess import CompletedProcess
 from typing import NamedTuple, Protocol
@@ -9,6 +9,7 @@ from typing import NamedTuple, Protocol
 import trio
 
 from moot.lab.cluster.model import ClusterAgent
+from moot.lab.model.history.records import Sample
 from moot.lab.model.operations import Fault
 from moot.lab.model.operations.faults import ActiveFaults
 
@@ -23,6 +24,19 @@ class Endpoint(NamedTuple):
 class Network(Protocol):
     # for the supervisor
 
+    @property
+    def counts_traffic(self) -> bool:
+        """Whether `run` reports samples."""
+
+    async def run(self, report: Callable[[Sample], None]) -> None:
+        """Report every second what each agent has sent since `admit`. Raises ClusterError if the network breaks.
+
+        Times are on the machine's monotonic clock.
+        """
+
+    async def stop(self) -> None:
+        """Called last, when all agents have exited. Afterwards the capture is complete."""
+
     def check(self, fault: Fault, members: Sequence[ClusterAgent]) -> None:
         """Raise Unsupported, with the reason, if a resolved fault cannot take effect on these members."""
 
@@ -31,6 +45,15 @@ class Network(Protocol):
 
         The agent gets the ports that it asks for, unless another program on the machine has taken one of them.
         """
+
+    async def admit(self, agent: ClusterAgent) -> None:
+        """Make an agent's ports reachable from the machine, before its process starts. Raises OSError."""
+
+    def release(self, agent: ClusterAgent) -> None:
+        """Undo `admit`, because the agent's process has exited."""
+
+    def namespace(self, agent: ClusterAgent) -> int | None:
+        """A file descriptor of the agent's network namespace, or None if it runs in the machine's network."""
 
     async def apply(self, faults: ActiveFaults, members: Sequence[ClusterAgent]) -> None:
         """Replace the whole state, and wait until it applies to every running member. Raises GossipError.

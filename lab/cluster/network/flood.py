@@ -6,7 +6,7 @@ A label is not a secret, so the attacker uses the victim's.
 
 import socket
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from random import Random
 from typing import Final
@@ -35,14 +35,20 @@ BOGUS_LENGTHS: Final = (
 )
 
 
-async def flood(host: str, members: Sequence[str], victims: Callable[[], Sequence[ClusterAgent]]) -> None:
+async def flood(
+    host: str,
+    members: Sequence[str],
+    victims: Callable[[], Sequence[ClusterAgent]],
+    open_socket: Callable[[socket.SocketKind], Awaitable[trio.socket.SocketType]],
+) -> None:
     """Send forged messages about `members` from `host` to the agents in `victims()`, until that list is empty."""
-    rng, source, codec = Random(), Address.parse(host, 7946), PacketCodec(WireConfig(), None)
-    connections: deque[trio.SocketStream] = deque()
+    rng = Random()
+    source = Address.parse(host, 7946)
+    codec = PacketCodec(WireConfig(), None)
+    connections: deque[trio.socket.SocketType] = deque()
     sent = 0
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as packets:
-        packets.bind((host, 0))
-        packets.setblocking(False)
+    with await open_socket(socket.SOCK_DGRAM) as packets:
+        await packets.bind((host, 0))
         while agents := victims():
             for agent in agents:
                 target, label = (agent.host, agent.gossip_port), label_header(agent.label.encode())
@@ -54,16 +60,18 @@ async def flood(host: str, members: Sequence[str], victims: Callable[[], Sequenc
                     packet = rng.randbytes(rng.randrange(GARBAGE_MAX))
                 else:
                     packet = rng.choice((BOMB, *BOGUS_LENGTHS))
-                with suppress(OSError):  # the port is closed, or the buffer is full
-                    packets.sendto(label + packet, target)
+                with suppress(OSError):  # the port is closed
+                    await packets.sendto(label + packet, target)
                 if sent % PACKETS_PER_CONNECTION == 0:
                     with suppress(OSError, trio.BrokenResourceError), trio.move_on_after(CONNECT_TIMEOUT):
-                        connection = await trio.open_tcp_stream(*target, local_address=host)
+                        connection = await open_socket(socket.SOCK_STREAM)
                         connections.append(connection)
+                        await connection.bind((host, 0))
+                        await connection.connect(target)
                         request = rng.choice((b"", rng.randbytes(GARBAGE_MAX), *BOGUS_LENGTHS))
-                        await connection.send_all(label + request)
+                        await trio.SocketStream(connection).send_all(label + request)
                 while len(connections) > CONNECTIONS_MAX:
-                    connections.popleft().socket.close()
+                    connections.popleft().close()
             await trio.sleep(FLOOD_INTERVAL)
     for connection in connections:
-        connection.socket.close()
+        connection.close()

@@ -4,7 +4,7 @@ moot's agents apply the faults in their own transport. Other programs can run he
 """
 
 import socket
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from subprocess import CompletedProcess
@@ -14,11 +14,13 @@ import trio
 from moot.lab.cluster.model import ClusterAgent
 from moot.lab.cluster.network import Endpoint
 from moot.lab.cluster.network.addresses import AddressAllocator
+from moot.lab.cluster.network.commands import finish_command, start_command
 from moot.lab.cluster.network.feed import FaultFeed
 from moot.lab.cluster.network.flood import flood
 from moot.lab.model import operations as op
 from moot.lab.model.backend import Scheduler
 from moot.lab.model.errors import Unsupported
+from moot.lab.model.history.records import Sample
 from moot.lab.model.operations import Fault
 from moot.lab.model.operations.faults import ActiveFaults, check_without_ip_packets, effects, flooded
 from moot.lab.model.operations.syntax import format_operation
@@ -28,12 +30,20 @@ from moot.lab.model.selectors import ALL
 class Loopback:
     """Implements `Network`. Raises ConfigError if no addresses are free."""
 
+    counts_traffic = False
+
     def __init__(self, scheduler: Scheduler) -> None:
         self._scheduler = scheduler
         self._addresses = AddressAllocator()
         self._feed = FaultFeed(scheduler)
         self._victims: list[ClusterAgent] = []
         self._is_flooding = False
+
+    async def run(self, report: Callable[[Sample], None]) -> None:
+        """The kernel carries the packets."""
+
+    async def stop(self) -> None:
+        """There is nothing to complete."""
 
     def check(self, fault: Fault, members: Sequence[ClusterAgent]) -> None:
         check_without_ip_packets(fault)
@@ -46,6 +56,15 @@ class Loopback:
 
     async def attach(self, name: str, ports: Mapping[str, int]) -> Endpoint:
         return self._addresses.next(ports)
+
+    async def admit(self, agent: ClusterAgent) -> None:
+        """Agents listen on the machine itself."""
+
+    def release(self, agent: ClusterAgent) -> None:
+        """The agent's ports have closed with its process."""
+
+    def namespace(self, agent: ClusterAgent) -> None:
+        return None
 
     async def apply(self, faults: ActiveFaults, members: Sequence[ClusterAgent]) -> None:
         names = flooded(faults)
@@ -62,11 +81,11 @@ class Loopback:
         return await trio.open_tcp_stream(agent.host, port)
 
     async def run_command(self, agent: ClusterAgent, command: Sequence[str], folder: Path) -> CompletedProcess[bytes]:
-        return await trio.run_process(command, cwd=folder, capture_stdout=True, capture_stderr=True, check=False)
+        return await finish_command(await trio.to_thread.run_sync(start_command, command, folder))
 
     async def _flood(self, members: Sequence[str]) -> None:
         try:
-            await flood(self._addresses.attacker, members, lambda: self._victims)
+            await flood(self._addresses.attacker, members, lambda: self._victims, _open_socket)
         finally:
             self._is_flooding = False
 
@@ -82,3 +101,7 @@ def _affects_messages_of(fault: Fault, name: str) -> bool:
             return delay > 0 and name in members
         case _:
             return False
+
+
+async def _open_socket(kind: socket.SocketKind) -> trio.socket.SocketType:
+    return trio.socket.socket(socket.AF_INET, kind)

@@ -53,7 +53,7 @@ class Processes:
         while data := await self._control.recv(MESSAGE_MAX):
             change = decode_line(data, ProcessChange)
             agent = self._agents[change.name]
-            has_just_started = agent.state is ProcessState.NEW
+            has_just_started = agent.state is ProcessState.NEW and change.state is ProcessState.RUNNING
             agent.pid = change.pid
             agent.state = change.state
             if not has_just_started:
@@ -61,11 +61,17 @@ class Processes:
             self._scheduler.notify()
         raise ClusterError("the fork server exited, which killed all agents")
 
-    async def start(self, agent: ClusterAgent, launch: Launch, log: Path) -> None:
-        """Ask the fork server for a process. The agent's state stays NEW until it exists."""
+    async def start(self, agent: ClusterAgent, launch: Launch, log: Path, network: int | None) -> None:
+        """Ask the fork server for a process. The agent's state stays NEW until it exists.
+
+        If `network` is the file descriptor of a network namespace, the process runs there, in its own PID namespace.
+        """
         self._agents[agent.name] = agent
+        descriptors = [inherited.fileno() for inherited in launch.sockets]
+        if network is not None:
+            descriptors.append(network)
         try:
-            await self._send(Fork(agent.name, str(log), launch.body), launch.sockets)
+            await self._send(Fork(agent.name, str(log), launch.body, is_isolated=network is not None), descriptors)
         finally:
             for inherited in launch.sockets:
                 inherited.close()
@@ -95,8 +101,7 @@ class Processes:
         if scope.cancelled_caught:
             raise ClusterError(f"{signal.Signals(number).name} had no effect within {SIGNAL_TIMEOUT:g} s")
 
-    async def _send(self, action: Fork | SendSignal, sockets: Sequence[socket.socket] = ()) -> None:
-        descriptors = array.array("i", [inherited.fileno() for inherited in sockets])
-        rights = [(socket.SOL_SOCKET, socket.SCM_RIGHTS, descriptors)] if sockets else []
+    async def _send(self, action: Fork | SendSignal, descriptors: Sequence[int] = ()) -> None:
+        rights = [(socket.SOL_SOCKET, socket.SCM_RIGHTS, array.array("i", descriptors))] if descriptors else []
         async with self._sending:
             await self._control.sendmsg([encode_line(ForkRequest(action))], rights)

@@ -5,7 +5,8 @@ starts in tens of milliseconds, and its agents share that memory. To make forkin
 and no event loop. The supervisor forks it before starting trio.
 
 No process outlives the supervisor: the kernel kills the fork server when its parent exits (PR_SET_PDEATHSIG), and
-then kills the agents in the same way. It uses SIGKILL, which works even on paused processes.
+then kills the agents in the same way. It uses SIGKILL, which works even on paused processes. For an isolated
+agent, this includes every process that it has started; see `isolation`.
 """
 
 import contextlib
@@ -18,12 +19,16 @@ import signal
 import socket
 import sys
 import traceback
+from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Final, NoReturn
 
 from msgspec import Struct
 
 from moot.lab.cluster.lines import decode_line, encode_line
+from moot.lab.cluster.processes import linux
+from moot.lab.cluster.processes.isolation import Init, start_isolated
 from moot.lab.cluster.processes.orphans import die_with
 from moot.lab.model.backend import ProcessState
 
@@ -31,7 +36,8 @@ MESSAGE_MAX: Final = 128 * 1024
 WAIT_FLAGS: Final = os.WEXITED | os.WSTOPPED | os.WCONTINUED | os.WNOHANG
 STATES: Final = {os.CLD_STOPPED: ProcessState.PAUSED, os.CLD_CONTINUED: ProcessState.RUNNING}
 """The state after each kind of change that `waitid` reports. All other kinds are exits."""
-DESCRIPTORS_MAX: Final = 1024
+FORCED_SIGNALS: Final = (signal.SIGKILL, signal.SIGSTOP, signal.SIGCONT)
+"""These reach every process of an isolated agent. Other signals go to its process group, as from a terminal."""
 INHERITED_MAX: Final = 8
 """How many file descriptors a request can pass to a new process."""
 
@@ -52,11 +58,15 @@ class Call(Struct, tag=True):
 
 
 class Fork(Struct, tag=True):
-    """Start a process, and append its output to the file `log`. It inherits the descriptors of the request."""
+    """Start a process, and append its output to the file `log`. It inherits the descriptors of the request.
+
+    If `is_isolated` is true, the last descriptor is instead the network namespace in which the process runs.
+    """
 
     name: str
     log: str
     body: Execute | Call
+    is_isolated: bool = False
 
 
 class SendSignal(Struct, tag=True):
@@ -88,8 +98,7 @@ def start_fork_server() -> socket.socket:
         return supervisor_end
     try:
         die_with(supervisor)
-        os.closerange(3, control.fileno())  # close the supervisor's files
-        os.closerange(control.fileno() + 1, DESCRIPTORS_MAX)
+        linux.close_descriptors(keep=[control.fileno()])
         ForkServer(control).run()
     except BaseException:  # must not unwind into the parent's code
         traceback.print_exc()
@@ -97,12 +106,34 @@ def start_fork_server() -> socket.socket:
         os._exit(0)
 
 
+@dataclass
+class _Child:
+    """An agent's process. `init` is None unless the agent is isolated."""
+
+    name: str
+    pid: int
+    init: Init | None = None
+    leads_group: bool = False
+    """Whether signals go to its process group. moot's own agents end their event handlers themselves."""
+
+    def send_signal(self, number: int) -> None:
+        """The ids stay valid until the process is reaped."""
+        if self.init is not None and number in FORCED_SIGNALS:
+            self.init.signal_all(number)
+        elif self.leads_group and os.getpgid(self.pid) == self.pid:  # a new process has no group yet
+            os.killpg(self.pid, number)
+        else:
+            os.kill(self.pid, number)
+
+
 class ForkServer:
     """Handles requests until the supervisor closes the socket."""
 
     def __init__(self, control: socket.socket) -> None:
         self._control = control
-        self._pids: dict[str, int] = {}
+        self._children: dict[int, _Child] = {}
+        self._exits: dict[int, ProcessChange] = {}
+        """The exits of isolated agents, by the id of their init. Once that has exited too, no process is left."""
 
     def run(self) -> None:
         woken, wake = os.pipe()
@@ -122,40 +153,73 @@ class ForkServer:
                     case Fork() as fork:
                         self._start(fork, fds)
                     case SendSignal(names, number):
-                        for name in self._pids.keys() & names:
-                            os.kill(self._pids[name], number)  # the pid stays valid until the child is reaped
+                        for child in self._children.values():
+                            if child.name in names:
+                                child.send_signal(number)
 
     def _report_changes(self) -> None:
-        while self._pids and (change := os.waitid(os.P_ALL, 0, WAIT_FLAGS)) is not None:
-            name = next(name for name, pid in self._pids.items() if pid == change.si_pid)
-            state = STATES.get(change.si_code, ProcessState.ENDED)
-            if state is ProcessState.ENDED:
-                del self._pids[name]
-            self._report(ProcessChange(name, change.si_pid, state, change.si_code in (os.CLD_KILLED, os.CLD_DUMPED)))
+        with contextlib.suppress(ChildProcessError):  # there are no children left
+            while (result := os.waitid(os.P_ALL, 0, WAIT_FLAGS)) is not None:
+                self._on_change(result.si_pid, result.si_code)
+
+    def _on_change(self, pid: int, code: int) -> None:
+        state = STATES.get(code, ProcessState.ENDED)
+        if state is ProcessState.ENDED and pid in self._exits:
+            self._report(self._exits.pop(pid))
+        if pid not in self._children:
+            return
+        child = self._children[pid]
+        change = ProcessChange(child.name, pid, state, by_signal=code in (os.CLD_KILLED, os.CLD_DUMPED))
+        if state is ProcessState.ENDED:
+            del self._children[pid]
+            if child.init is not None:  # an init cannot finish exiting before the agent has been reaped
+                child.init.channel.close()
+                self._exits[child.init.pid] = change
+                return
+            if child.leads_group:
+                with contextlib.suppress(ProcessLookupError, PermissionError):
+                    os.killpg(pid, signal.SIGKILL)
+        self._report(change)
 
     def _report(self, change: ProcessChange) -> None:
         with contextlib.suppress(BrokenPipeError):  # the supervisor is exiting
             self._control.send(encode_line(change))
 
     def _start(self, request: Fork, fds: list[int]) -> None:
+        try:
+            child = self._fork(request, fds)
+        except OSError as error:
+            with contextlib.suppress(OSError), Path(request.log).open("a") as log:
+                print(f"moot could not create the process: {error.strerror}", file=log)
+            self._report(ProcessChange(request.name, 0, ProcessState.ENDED))
+        else:
+            self._children[child.pid] = child
+            self._report(ProcessChange(request.name, child.pid, ProcessState.RUNNING))
+        for fd in fds:
+            os.close(fd)
+
+    def _fork(self, request: Fork, fds: list[int]) -> _Child:
+        leads_group = isinstance(request.body, Execute)
+        if request.is_isolated:
+            *inherited, network = fds
+            pid, init = start_isolated(request.name, network, partial(self._run_child, request, inherited, None))
+            return _Child(request.name, pid, init, leads_group)
         server = os.getpid()
         pid = os.fork()
         if pid == 0:
             self._run_child(request, fds, server)
-        for fd in fds:
-            os.close(fd)
-        self._pids[request.name] = pid
-        self._report(ProcessChange(request.name, pid, ProcessState.RUNNING))
+        return _Child(request.name, pid, leads_group=leads_group)
 
-    def _run_child(self, request: Fork, fds: list[int], server: int) -> NoReturn:
-        """Run an agent in the forked process, and exit with the agent's exit code."""
+    def _run_child(self, request: Fork, fds: list[int], server: int | None) -> NoReturn:
+        """Run an agent in the forked process, and exit with its exit code. `server` is None if it has an init."""
         code = 1
         try:
-            die_with(server)
+            if server is not None:
+                die_with(server)
             signal.set_wakeup_fd(-1)
             signal.signal(signal.SIGCHLD, signal.SIG_DFL)
             os.setsid()  # keep the terminal's Ctrl-C from reaching the agent
-            self._control.close()
+            linux.close_descriptors(keep=fds)
             log = os.open(request.log, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
             os.dup2(log, 1)
             os.dup2(log, 2)
@@ -164,7 +228,7 @@ class ForkServer:
                 os.chdir(request.body.folder)
                 signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # Python ignores it, and programs would inherit that
                 os.execvpe(request.body.command[0], request.body.command, os.environ | request.body.environment)
-            Path("/proc/self/comm").write_text(request.name)  # the name in `ps` and `top`
+            linux.set_process_name(request.name)
             code = pkgutil.resolve_name(request.body.function)(request.body.argument, fds)
         except BaseException:  # must not unwind into the parent's code
             traceback.print_exc()

@@ -1,0 +1,85 @@
+"""Forwards TCP ports from the machine to an agent's host, so that curl and browsers reach it despite any faults."""
+
+import socket
+import struct
+from collections.abc import Awaitable, Callable, Iterable
+from contextlib import suppress
+from functools import partial
+from typing import Final
+
+import trio
+
+from moot.lab.model.backend import Scheduler
+
+ACCEPT_PAUSE: Final = 0.1
+"""Seconds to wait after a connection could not be accepted."""
+RESET_ON_CLOSE: Final = struct.pack("ii", 1, 0)
+"""The value of SO_LINGER that makes `close` reset a connection."""
+
+
+class ForwardedPorts:
+    """Listens on the machine until `close`. `connect` opens a connection to a port on the host. Raises OSError."""
+
+    def __init__(
+        self,
+        address: str,
+        ports: Iterable[int],
+        connect: Callable[[int], Awaitable[trio.SocketStream]],
+        scheduler: Scheduler,
+    ) -> None:
+        self._connect = connect
+        self._listeners: dict[int, trio.SocketListener] = {}
+        try:
+            for port in ports:
+                listening = socket.create_server((address, port), backlog=socket.SOMAXCONN)
+                self._listeners[port] = trio.SocketListener(trio.socket.from_stdlib_socket(listening))
+        except OSError:
+            self.close()
+            raise
+        for port in self._listeners:
+            scheduler.spawn(partial(self._serve, port, scheduler))
+
+    def close(self) -> None:
+        """Free the ports at once. Open connections end when the host's side of them does."""
+        for listener in self._listeners.values():
+            listener.socket.close()
+
+    async def _serve(self, port: int, scheduler: Scheduler) -> None:
+        with suppress(trio.ClosedResourceError):
+            while True:
+                try:
+                    client = await self._listeners[port].accept()
+                except OSError:  # too many files are open
+                    await trio.sleep(ACCEPT_PAUSE)
+                else:
+                    scheduler.spawn(partial(self._forward, client, port))
+
+    async def _forward(self, client: trio.SocketStream, port: int) -> None:
+        with client.socket:
+            try:
+                server = await self._connect(port)
+            except OSError:  # the program is not listening, and it is too late to refuse the connection
+                client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, RESET_ON_CLOSE)
+                return
+            with server.socket:
+                async with trio.open_nursery() as nursery:
+                    nursery.start_soon(_copy, client, server, nursery.cancel_scope)
+                    nursery.start_soon(_copy, server, client, nursery.cancel_scope)
+
+
+async def _copy(source: trio.SocketStream, to: trio.SocketStream, connection: trio.CancelScope) -> None:
+    """Pass on data, its end, and a reset. If `to` is broken, the other direction still delivers what it has sent."""
+    while True:
+        try:
+            data = await source.receive_some()
+        except trio.BrokenResourceError:
+            to.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, RESET_ON_CLOSE)
+            connection.cancel()
+            return
+        try:
+            if not data:
+                await to.send_eof()
+                return
+            await to.send_all(data)
+        except trio.BrokenResourceError:
+            return

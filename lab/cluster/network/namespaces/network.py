@@ -1,0 +1,158 @@
+"""The `Network` of namespaces."""
+
+import socket
+import time
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from pathlib import Path
+from subprocess import CompletedProcess
+from typing import Final
+
+import trio
+from msgspec.structs import replace
+
+from moot.gossip.faults.model import Faults
+from moot.lab.cluster.model import ClusterAgent
+from moot.lab.cluster.network import Endpoint
+from moot.lab.cluster.network.addresses import AddressAllocator
+from moot.lab.cluster.network.commands import finish_command
+from moot.lab.cluster.network.feed import FaultFeed
+from moot.lab.cluster.network.flood import flood
+from moot.lab.cluster.network.namespaces.forwarding import ForwardedPorts
+from moot.lab.cluster.network.namespaces.hosts import Host, Hosts
+from moot.lab.cluster.network.namespaces.switch import GetTraffic, Plug, ResetTraffic, SetFaults
+from moot.lab.cluster.network.namespaces.switch_process import SwitchProcess
+from moot.lab.model.backend import Scheduler
+from moot.lab.model.errors import ClusterError, Unsupported
+from moot.lab.model.history.records import SAMPLE_INTERVAL, Sample
+from moot.lab.model.operations import Fault
+from moot.lab.model.operations.faults import ActiveFaults, effects, flooded
+
+ATTACKER: Final = "the attacker"
+"""The name of the host that floods come from. No agent can have it."""
+
+
+class Namespaces:
+    """Implements `Network`, in a process that has called `enter_user_namespace`. Raises ConfigError.
+
+    A host stays when its agent exits, so its kernel refuses packets. When the agent moves, its old host is removed,
+    and packets to that address are dropped silently, like those to a pod that has been replaced.
+    """
+
+    counts_traffic = True
+
+    def __init__(self, switch: SwitchProcess, scheduler: Scheduler) -> None:
+        self._switch = switch
+        self._scheduler = scheduler
+        self._addresses = AddressAllocator()
+        self._feed = FaultFeed(scheduler)
+        self._hosts = Hosts()
+        self._host_of: dict[str, Host] = {}
+        self._forwarded: dict[str, ForwardedPorts] = {}
+        self._victims: list[ClusterAgent] = []
+        self._is_flooding = False
+        self._sampling = trio.CancelScope()
+
+    async def run(self, report: Callable[[Sample], None]) -> None:
+        with self._sampling:
+            while True:
+                await trio.sleep(SAMPLE_INTERVAL)
+                traffic = await self._switch.ask(GetTraffic())
+                now = time.monotonic()
+                for name, sent in traffic.items():
+                    if name != ATTACKER:
+                        report(Sample(now, name, bytes=sent.bytes, messages=sent.packets))
+
+    async def stop(self) -> None:
+        self._sampling.cancel()
+        await self._switch.stop()
+
+    def check(self, fault: Fault, members: Sequence[ClusterAgent]) -> None:
+        for link in effects([fault]).links.values():
+            if link.port is None:
+                continue
+            affected = members
+            if link.source is not None and link.to is not None:
+                affected = [agent for agent in members if agent.name in link.source | link.to]
+            names = sorted({name for agent in affected for name in agent.ports})
+            if link.port not in names:
+                raise Unsupported(
+                    f"none of these members has a port named {link.port}; they have: {', '.join(names) or 'none'}"
+                )
+
+    async def attach(self, name: str, ports: Mapping[str, int]) -> Endpoint:
+        endpoint = self._addresses.next(ports)
+        await self._add_host(name, endpoint)
+        return endpoint
+
+    async def admit(self, agent: ClusterAgent) -> None:
+        await self._switch.ask(ResetTraffic(agent.name))
+        self.release(agent)
+        ports = set(agent.ports.values()) - {agent.gossip_port}
+        self._forwarded[agent.name] = ForwardedPorts(agent.host, ports, partial(self.connect, agent), self._scheduler)
+
+    def release(self, agent: ClusterAgent) -> None:
+        if agent.name in self._forwarded:
+            self._forwarded.pop(agent.name).close()
+
+    def namespace(self, agent: ClusterAgent) -> int:
+        return self._host_of[agent.name].namespace
+
+    async def apply(self, faults: ActiveFaults, members: Sequence[ClusterAgent]) -> None:
+        everything = effects(faults)
+        passive = {agent.name for agent in members if not agent.applies_faults}
+        slow_in_switch = {name: delay for name, delay in everything.slow.items() if name in passive}
+        slow_in_agents = {name: delay for name, delay in everything.slow.items() if name not in passive}
+        in_switch = Faults(links=everything.links, sides=everything.sides, slow=slow_in_switch)
+        await self._switch.ask(SetFaults(in_switch, frozenset(agent.name for agent in members)))
+        await self._feed.publish(replace(everything, links={}, sides={}, slow=slow_in_agents), members)
+        await self._set_victims(flooded(faults), members)
+
+    def open_channel(self, agent: ClusterAgent) -> socket.socket:
+        return self._feed.open_channel(agent)
+
+    async def connect(self, agent: ClusterAgent, port: int) -> trio.SocketStream:
+        connection = await self._hosts.open_socket(self._host_of[agent.name], socket.SOCK_STREAM)
+        try:
+            await connection.connect((agent.host, port))
+        except BaseException:  # close the socket on cancellation, too
+            connection.close()
+            raise
+        return trio.SocketStream(connection)
+
+    async def run_command(self, agent: ClusterAgent, command: Sequence[str], folder: Path) -> CompletedProcess[bytes]:
+        return await finish_command(await self._hosts.start_command(self._host_of[agent.name], command, folder))
+
+    async def _add_host(self, name: str, endpoint: Endpoint) -> None:
+        try:
+            host, wire = await self._hosts.create(endpoint.host)
+        except OSError as error:
+            raise ClusterError(
+                f"cannot create a network namespace for {name} ({error.strerror}); check the sysctl "
+                "user.max_net_namespaces and the kernel module veth, or use --network loopback"
+            ) from None
+        old = self._host_of.get(name)
+        self._host_of[name] = host
+        with wire:
+            await self._switch.ask(Plug(name, endpoint.host, endpoint.ports), wire)
+        if old is not None:
+            await self._hosts.remove(old)
+
+    async def _set_victims(self, names: Sequence[str], members: Sequence[ClusterAgent]) -> None:
+        self._victims = [agent for agent in members if agent.name in names]
+        if self._victims and not self._is_flooding:
+            self._is_flooding = True
+            try:
+                if ATTACKER not in self._host_of:
+                    await self._add_host(ATTACKER, Endpoint(self._addresses.attacker, {}))
+            except BaseException:  # also on cancellation, so that the next call tries again
+                self._is_flooding = False
+                raise
+            self._scheduler.spawn(partial(self._flood, [agent.member for agent in members]))
+
+    async def _flood(self, members: Sequence[str]) -> None:
+        host = self._host_of[ATTACKER]
+        try:
+            await flood(host.address, members, lambda: self._victims, partial(self._hosts.open_socket, host))
+        finally:
+            self._is_flooding = False

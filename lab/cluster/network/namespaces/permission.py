@@ -1,0 +1,32 @@
+"""Gains the right to create namespaces as an ordinary user, or says why that is impossible."""
+
+import os
+from pathlib import Path
+
+from moot.gossip.errors import ConfigError
+from moot.lab.cluster.processes import linux
+from moot.lab.cluster.processes.linux import Namespace
+
+
+def enter_user_namespace() -> None:
+    """Call this before starting any thread. Raises ConfigError, with the remedy.
+
+    The process keeps its user id, and stays in the machine's network. Programs that it starts have no special rights.
+    """
+    user = os.geteuid()
+    group = os.getegid()
+    try:
+        linux.unshare(Namespace.USER)
+        Path("/proc/self/setgroups").write_text("deny")
+        Path("/proc/self/uid_map").write_text(f"{user} {user} 1")
+        Path("/proc/self/gid_map").write_text(f"{group} {group} 1")
+        linux.unshare(Namespace.HOST_NAME)  # AppArmor grants a user namespace, but then denies its use
+        linux.withhold_capabilities_from_programs()
+    except OSError as error:
+        raise ConfigError(
+            f"this cluster needs user namespaces, which this machine forbids ({error.strerror}). Do one of these:\n"
+            "  on Ubuntu 24.04 and GitHub's runners: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0\n"
+            "  in Docker: start the container with --security-opt seccomp=unconfined\n"
+            "  elsewhere: make sure that the sysctl user.max_user_namespaces is not 0\n"
+            "  or use --network loopback, where link faults work only between moot agents"
+        ) from None

@@ -1,0 +1,93 @@
+"""Starts a process in a PID namespace of its own, so that signals reach everything that it starts.
+
+The first process of a PID namespace ignores most signals, so the program is the second one. The first is a small
+*init*, which passes signals on to all the others. When it exits, the kernel kills them. Both are children of the
+caller, which therefore sees the program's real process id, and its exits, pauses and resumes.
+"""
+
+import os
+import signal
+import socket
+import struct
+import traceback
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Final, NoReturn
+
+from moot.lab.cluster.processes import linux
+from moot.lab.cluster.processes.linux import Namespace
+
+ALL_PROCESSES: Final = -1
+"""As the target of `kill` in an init: every other process of its namespace."""
+PIDS: Final = struct.Struct("ii")
+
+
+@dataclass
+class Init:
+    """The first process of a PID namespace. It exits when `channel` closes, and so never outlives the caller."""
+
+    pid: int
+    channel: socket.socket
+
+    def signal_all(self, number: int) -> None:
+        with suppress(OSError):  # it has been killed, and the others with it
+            self.channel.send(bytes([number]))
+
+
+def start_isolated(host_name: str, network: int, run: Callable[[], NoReturn]) -> tuple[int, Init]:
+    """Call `run` in a new process without capabilities, and return its id and its init. Raises OSError.
+
+    `network` is the file descriptor of a network namespace. The caller must have a single thread.
+    """
+    linux.adopt_orphans()
+    ours, theirs = socket.socketpair()
+    with theirs:
+        # A process cannot return to its old namespaces, so a short-lived one creates the new ones.
+        creator = os.fork()
+        if creator == 0:
+            _create(host_name, network, theirs, run)
+    _, status = os.waitpid(creator, 0)
+    if code := os.waitstatus_to_exitcode(status):
+        ours.close()
+        raise OSError(code, os.strerror(code))
+    program, init = PIDS.unpack(ours.recv(PIDS.size))
+    return program, Init(init, ours)
+
+
+def _create(host_name: str, network: int, channel: socket.socket, run: Callable[[], NoReturn]) -> NoReturn:
+    """Start both processes, and send their ids. The exit code is 0, or the number of the error."""
+    code = 1
+    try:
+        signal.set_wakeup_fd(-1)
+        linux.enter(network)
+        linux.unshare(Namespace.PID | Namespace.HOST_NAME)
+        socket.sethostname(host_name)
+        init = os.fork()
+        if init == 0:
+            _be_init(channel)
+        program = os.fork()
+        if program == 0:
+            with suppress(OSError):  # containers forbid this, and only programs that read /proc/PID need it
+                linux.mount_proc()
+            linux.drop_capabilities()
+            run()
+        channel.send(PIDS.pack(program, init))
+        code = 0
+    except OSError as error:
+        code = error.errno or 1
+    except BaseException:  # must not unwind into the parent's code
+        traceback.print_exc()
+    finally:
+        os._exit(code)
+
+
+def _be_init(channel: socket.socket) -> NoReturn:
+    linux.close_descriptors(keep=[channel.fileno()])
+    linux.set_process_name("moot-init")
+    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel then reaps orphans
+    signal.signal(signal.SIGINT, signal.SIG_IGN)
+    while request := channel.recv(1):
+        with suppress(ProcessLookupError):
+            os.kill(ALL_PROCESSES, request[0])
+    os._exit(0)

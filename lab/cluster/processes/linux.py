@@ -1,0 +1,83 @@
+"""The Linux calls behind namespaces. Python has `os.unshare` and `os.setns` only since 3.12. All raise OSError."""
+
+import ctypes
+import enum
+import os
+import struct
+from collections.abc import Collection
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+PR_SET_SECUREBITS: Final = 28
+PR_SET_CHILD_SUBREAPER: Final = 36
+SECBIT_NOROOT_AND_LOCKED: Final = 0x3
+CAPABILITY_VERSION_3: Final = 0x20080522
+MS_NOSUID_NODEV_NOEXEC: Final = 0xE
+
+_libc = ctypes.CDLL(None, use_errno=True)
+
+
+class Namespace(enum.IntFlag):
+    MOUNT = 0x20000
+    HOST_NAME = 0x4000000
+    USER = 0x10000000
+    PID = 0x20000000
+    NETWORK = 0x40000000
+
+
+def unshare(kinds: Namespace) -> None:
+    """Move the calling thread into new namespaces. A new PID namespace applies only to the thread's children."""
+    _check(_libc.unshare(int(kinds)))
+
+
+def enter(namespace: int) -> None:
+    """Move the calling thread into the namespace that a file descriptor refers to."""
+    _check(_libc.setns(namespace, 0))
+
+
+def mount_proc() -> None:
+    """Give this process a /proc that matches its PID namespace."""
+    unshare(Namespace.MOUNT)
+    _check(_libc.mount(b"proc", b"/proc", b"proc", ctypes.c_ulong(MS_NOSUID_NODEV_NOEXEC), None))
+
+
+def withhold_capabilities_from_programs() -> None:
+    """Let the programs that this process executes start without capabilities, even if the user is root."""
+    _prctl(PR_SET_SECUREBITS, SECBIT_NOROOT_AND_LOCKED)
+
+
+def drop_capabilities() -> None:
+    header = ctypes.create_string_buffer(struct.pack("Ii", CAPABILITY_VERSION_3, 0))
+    empty_sets = ctypes.create_string_buffer(struct.calcsize("6I"))
+    _check(_libc.capset(header, empty_sets))
+
+
+def adopt_orphans() -> None:
+    """Become the parent of every descendant whose own parent exits."""
+    _prctl(PR_SET_CHILD_SUBREAPER, 1)
+
+
+def set_process_name(name: str) -> None:
+    """Set the name that `ps` and `top` show."""
+    Path("/proc/self/comm").write_text(name)
+
+
+def close_descriptors(keep: Collection[int]) -> None:
+    """Close what a forked process has inherited, except for `keep` and the standard streams."""
+    for entry in list(Path("/proc/self/fd").iterdir()):
+        descriptor = int(entry.name)
+        if descriptor > 2 and descriptor not in keep:
+            with suppress(OSError):  # the list includes the descriptor that it was read from
+                os.close(descriptor)
+
+
+def _prctl(option: int, value: int) -> None:
+    unused = ctypes.c_ulong(0)
+    _check(_libc.prctl(option, ctypes.c_ulong(value), unused, unused, unused))
+
+
+def _check(result: int) -> None:
+    if result < 0:
+        code = ctypes.get_errno()
+        raise OSError(code, os.strerror(code))
