@@ -16,6 +16,7 @@ from moot.gossip.serf.members import MemberStatus
 from moot.gossip.serf.membership import Membership, PrunedMembers
 from moot.gossip.serf.user_events import UserEvents
 from moot.gossip.swim import member_state
+from moot.gossip.swim.address_changes import AddressChanges
 from moot.gossip.swim.member_state import Decision, MemberStates, Suspicion
 from moot.gossip.swim.probe import Prober
 from moot.gossip.swim.push_pull import PushPullSync
@@ -121,6 +122,7 @@ ENGINE_BUGS: dict[str, tuple[Plant, str, Sequence[str]]] = {
     "older join intent accepted": (older_join_intent_accepted, "late-join-intent", ("convergence",)),
     "event delivered twice": (event_delivered_twice, "udp-cut", ("delivery",)),
     "event lost": (event_lost, "tcp-cut", ("delivery",)),
+    "new address never accepted": (skip(AddressChanges, "on_claim"), "replaced-pod", ("reached",)),
 }
 
 
@@ -134,6 +136,19 @@ def test_checkers_notice_a_planted_bug(bug: str, monkeypatch: pytest.MonkeyPatch
         return {expect.check for expect, verdict in verdicts if verdict.outcome is Outcome.VIOLATED}
 
     assert any(violated(seed).issuperset(checkers) for seed in SEEDS)
+
+
+@pytest.mark.parametrize(
+    ("name", "setting", "checker"),
+    [
+        ("firewall-reload", {"crash_evidence_intervals": 0}, "reached"),
+        ("mtu-black-hole", {"packet_size_max": 1400}, "delivery"),
+    ],
+)
+def test_a_scenario_notices_an_unsafe_setting(name: str, setting: dict[str, int], checker: str) -> None:
+    scenario = library.scenario(name)
+    verdicts = run(replace(scenario, cluster=replace(scenario.cluster, settings=setting)), 1).verdicts
+    assert checker in {expect.check for expect, verdict in verdicts if verdict.outcome is Outcome.VIOLATED}
 
 
 def test_convergence_notices_a_push_pull_that_ignores_the_dead(monkeypatch: pytest.MonkeyPatch) -> None:
