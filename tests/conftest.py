@@ -5,6 +5,7 @@ import os
 import re
 import shutil
 import signal
+import subprocess
 import sys
 from collections.abc import AsyncIterator, Generator, Iterator
 from pathlib import Path
@@ -71,6 +72,14 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 def serf_binary() -> str:
     """The path of the real serf agent."""
     return require_tool("serf", "Debian's package serf")
+
+
+@pytest.fixture(scope="session")
+def user_namespaces() -> None:
+    """For tests of clusters with `network = "namespaces"`."""
+    probe = subprocess.run(["unshare", "--map-current-user", "--net", "true"], capture_output=True, check=False)
+    if probe.returncode:
+        skip_or_fail(f"user namespaces are forbidden ({probe.stderr.decode().strip()})")
 
 
 @pytest.fixture

@@ -181,6 +181,30 @@ def run(timeout: float | None, command: tuple[str, ...], **options: Any) -> int:
         return exit_code_of(command, _variables(cluster, status.agents[0]))
 
 
+@cluster.command("exec")
+@click.argument("member", shell_complete=complete_agent)
+@click.argument("command", metavar="-- COMMAND...", nargs=-1, required=True)
+@name_option
+def exec_command(member: str, command: tuple[str, ...], name: str | None) -> int:
+    """Run COMMAND at the address of MEMBER, behind its faults, and exit with its code.
+
+    MEMBER is a name or a number. The cluster must use `--network namespaces`. COMMAND reaches only the cluster's
+    agents, and the variables of `moot cluster env` point to MEMBER. Signals and exit codes are as for
+    `moot cluster run`.
+    """
+    from moot.lab.cluster.network.namespaces.entry import enter_host  # slow to import
+
+    cluster = find(name)
+    agents = {agent.name: agent for agent in cluster.status().agents}
+    with usage_errors():
+        chosen = select(parse_selector(member), list(agents))
+    if len(chosen) != 1:
+        raise click.UsageError(f"{member} selects {text.count(len(chosen), 'agent')}; choose one")
+    variables = _variables(cluster, agents[chosen[0]])
+    enter_host(cluster.host_of(chosen[0]))
+    return exit_code_of(command, variables)
+
+
 def exit_code_of(command: tuple[str, ...], variables: Mapping[str, str]) -> int:
     """Run a command, forward signals to it, and return its exit code as a shell would.
 

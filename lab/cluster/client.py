@@ -85,6 +85,10 @@ class Cluster:
         """The token for a running agent's HTTP or RPC address (`ip:port`). Empty without encryption."""
         return self._ask(control.GetToken(address), str)
 
+    def host_of(self, agent: str) -> control.HostLocation:
+        """Where an agent runs, for `enter_host`. Raises ClusterError on the loopback network."""
+        return self._ask(control.GetHost(agent), control.HostLocation)
+
     def do(self, operation: Operation) -> OperationResult:
         """Run an operation, and return once it has finished. Raises Refused if nothing changed, or ClusterError."""
         return self._ask(control.Do(operation), OperationResult)

@@ -38,6 +38,10 @@ class GetToken(_Request):
     address: str
 
 
+class GetHost(_Request):
+    agent: str
+
+
 class Do(_Request):
     operation: Operation
 
@@ -72,6 +76,7 @@ Request: TypeAlias = (
     StartAgents
     | GetStatus
     | GetToken
+    | GetHost
     | Do
     | Begin
     | WaitFor
@@ -94,6 +99,14 @@ class HistoryLocation(Struct):
     size: int
     names: list[str]
     began: float
+
+
+class HostLocation(Struct):
+    """The response to GetHost: an agent's name, and the paths of its namespaces in /proc."""
+
+    name: str
+    user_namespace: str
+    network_namespace: str
 
 
 class Failure(Struct):

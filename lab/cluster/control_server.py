@@ -62,6 +62,8 @@ class ControlServer:
                 return supervisor.status()
             case control.GetToken(address):
                 return supervisor.token_for(address)
+            case control.GetHost(agent):
+                return supervisor.host_of(agent)
             case control.Do(operation):
                 return await supervisor.do(operation)
             case control.Begin(operation):

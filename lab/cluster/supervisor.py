@@ -15,6 +15,7 @@ import trio
 from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
+from moot.lab.cluster.control import HostLocation
 from moot.lab.cluster.model import ClusterAgent, ClusterStatus, OperationResult
 from moot.lab.cluster.network import Endpoint, Network
 from moot.lab.cluster.processes import Processes
@@ -118,6 +119,19 @@ class Supervisor:
         states = (ProcessState.RUNNING, ProcessState.PAUSED)
         listening = [agent for agent in self.agents.values() if agent.state in states]
         return self._token if any(address in (agent.http, agent.rpc) for agent in listening) else ""
+
+    def host_of(self, name: str) -> HostLocation:
+        """Raises ClusterError if there is no such agent, or if it has no network of its own."""
+        if name not in self.agents:
+            raise ClusterError(f"there is no agent {name}")
+        namespace = self._network.namespace(self.agents[name])
+        if namespace is None:
+            raise ClusterError(
+                f"on the loopback network, the faults of {name} cannot apply to a command; "
+                "start the cluster with `--network namespaces`"
+            )
+        supervisor = f"/proc/{os.getpid()}"
+        return HostLocation(name, f"{supervisor}/ns/user", f"{supervisor}/fd/{namespace}")
 
     def log_path(self, agent: ClusterAgent) -> Path:
         return self.directory / f"{agent.name}.log"

@@ -38,6 +38,8 @@ STATES: Final = {os.CLD_STOPPED: ProcessState.PAUSED, os.CLD_CONTINUED: ProcessS
 """The state after each kind of change that `waitid` reports. All other kinds are exits."""
 FORCED_SIGNALS: Final = (signal.SIGKILL, signal.SIGSTOP, signal.SIGCONT)
 """These reach every process of an isolated agent. Other signals go to its process group, as from a terminal."""
+OFTEN_IGNORED: Final = (signal.SIGPIPE, signal.SIGXFSZ, signal.SIGINT, signal.SIGQUIT, signal.SIGHUP)
+"""Python, background jobs and nohup ignore these signals, and programs would inherit that."""
 INHERITED_MAX: Final = 8
 """How many file descriptors a request can pass to a new process."""
 
@@ -115,8 +117,25 @@ class _Child:
     init: Init | None = None
     leads_group: bool = False
     """Whether signals go to its process group. moot's own agents end their event handlers themselves."""
+    is_pausing: bool = False
 
     def send_signal(self, number: int) -> None:
+        """A pause reaches the other processes only in `on_paused`.
+
+        A process that has called vfork cannot stop until its child has gone on, so the child must not stop first.
+        """
+        self.is_pausing = number == signal.SIGSTOP
+        if self.is_pausing:
+            os.kill(self.pid, number)
+        else:
+            self._signal_all(number)
+
+    def on_paused(self) -> None:
+        if self.is_pausing:
+            self.is_pausing = False
+            self._signal_all(signal.SIGSTOP)
+
+    def _signal_all(self, number: int) -> None:
         """The ids stay valid until the process is reaped."""
         if self.init is not None and number in FORCED_SIGNALS:
             self.init.signal_all(number)
@@ -170,6 +189,8 @@ class ForkServer:
             return
         child = self._children[pid]
         change = ProcessChange(child.name, pid, state, by_signal=code in (os.CLD_KILLED, os.CLD_DUMPED))
+        if state is ProcessState.PAUSED:
+            child.on_paused()
         if state is ProcessState.ENDED:
             del self._children[pid]
             if child.init is not None:  # an init cannot finish exiting before the agent has been reaped
@@ -226,7 +247,8 @@ class ForkServer:
             os.close(log)
             if isinstance(request.body, Execute):
                 os.chdir(request.body.folder)
-                signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # Python ignores it, and programs would inherit that
+                for number in OFTEN_IGNORED:
+                    signal.signal(number, signal.SIG_DFL)
                 os.execvpe(request.body.command[0], request.body.command, os.environ | request.body.environment)
             linux.set_process_name(request.name)
             code = pkgutil.resolve_name(request.body.function)(request.body.argument, fds)

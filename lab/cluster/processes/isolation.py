@@ -20,6 +20,8 @@ from moot.lab.cluster.processes.linux import Namespace
 
 ALL_PROCESSES: Final = -1
 """As the target of `kill` in an init: every other process of its namespace."""
+INIT_TIMEOUT: Final = 5.0
+"""How long to wait for an init to pass on a signal, in seconds."""
 PIDS: Final = struct.Struct("ii")
 
 
@@ -31,8 +33,10 @@ class Init:
     channel: socket.socket
 
     def signal_all(self, number: int) -> None:
-        with suppress(OSError):  # it has been killed, and the others with it
+        """Send a signal to every other process in the namespace, and wait until it has been sent."""
+        with suppress(OSError):  # the init has been killed, and the others with it
             self.channel.send(bytes([number]))
+            self.channel.recv(1)
 
 
 def start_isolated(host_name: str, network: int, run: Callable[[], NoReturn]) -> tuple[int, Init]:
@@ -52,6 +56,7 @@ def start_isolated(host_name: str, network: int, run: Callable[[], NoReturn]) ->
         ours.close()
         raise OSError(code, os.strerror(code))
     program, init = PIDS.unpack(ours.recv(PIDS.size))
+    ours.settimeout(INIT_TIMEOUT)
     return program, Init(init, ours)
 
 
@@ -83,11 +88,14 @@ def _create(host_name: str, network: int, channel: socket.socket, run: Callable[
 
 
 def _be_init(channel: socket.socket) -> NoReturn:
-    linux.close_descriptors(keep=[channel.fileno()])
-    linux.set_process_name("moot-init")
-    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel then reaps orphans
-    signal.signal(signal.SIGINT, signal.SIG_IGN)
-    while request := channel.recv(1):
-        with suppress(ProcessLookupError):
-            os.kill(ALL_PROCESSES, request[0])
-    os._exit(0)
+    try:
+        linux.close_descriptors(keep=[channel.fileno()])
+        linux.set_process_name("moot-init")
+        signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel then reaps orphans
+        signal.signal(signal.SIGINT, signal.SIG_IGN)
+        while request := channel.recv(1):
+            with suppress(ProcessLookupError):
+                os.kill(ALL_PROCESSES, request[0])
+            channel.send(request)
+    finally:
+        os._exit(0)

@@ -3,7 +3,6 @@
 import socket
 import struct
 from collections.abc import Awaitable, Callable, Iterable
-from contextlib import suppress
 from functools import partial
 from typing import Final
 
@@ -13,6 +12,8 @@ from moot.lab.model.backend import Scheduler
 
 ACCEPT_PAUSE: Final = 0.1
 """Seconds to wait after a connection could not be accepted."""
+LAST_DATA_TIMEOUT: Final = 1.0
+"""Seconds for which connections can still deliver what an agent sent before it exited."""
 RESET_ON_CLOSE: Final = struct.pack("ii", 1, 0)
 """The value of SO_LINGER that makes `close` reset a connection."""
 
@@ -28,6 +29,7 @@ class ForwardedPorts:
         scheduler: Scheduler,
     ) -> None:
         self._connect = connect
+        self._serving: list[trio.CancelScope] = []
         self._listeners: dict[int, trio.SocketListener] = {}
         try:
             for port in ports:
@@ -37,22 +39,27 @@ class ForwardedPorts:
             self.close()
             raise
         for port in self._listeners:
-            scheduler.spawn(partial(self._serve, port, scheduler))
+            scope = trio.CancelScope()
+            self._serving.append(scope)
+            scheduler.spawn(partial(self._serve, port, scope))
 
     def close(self) -> None:
-        """Free the ports at once. Open connections end when the host's side of them does."""
+        """Stop listening at once, and end the open connections soon."""
         for listener in self._listeners.values():
             listener.socket.close()
+        for scope in self._serving:
+            scope.deadline = trio.current_time() + LAST_DATA_TIMEOUT
 
-    async def _serve(self, port: int, scheduler: Scheduler) -> None:
-        with suppress(trio.ClosedResourceError):
-            while True:
-                try:
-                    client = await self._listeners[port].accept()
-                except OSError:  # too many files are open
-                    await trio.sleep(ACCEPT_PAUSE)
-                else:
-                    scheduler.spawn(partial(self._forward, client, port))
+    async def _serve(self, port: int, scope: trio.CancelScope) -> None:
+        with scope:
+            async with trio.open_nursery() as connections:
+                while True:
+                    try:
+                        connections.start_soon(self._forward, await self._listeners[port].accept(), port)
+                    except trio.ClosedResourceError:
+                        break
+                    except OSError:  # too many files are open
+                        await trio.sleep(ACCEPT_PAUSE)
 
     async def _forward(self, client: trio.SocketStream, port: int) -> None:
         with client.socket:

@@ -1,0 +1,50 @@
+"""Sockets on the hosts of a cluster in namespaces, through which a test sends packets like a member."""
+
+import socket
+import sys
+from subprocess import run
+
+from moot.lab.cluster.client import Cluster
+from tests.support.processes import MOOT, TIMEOUT
+
+SOCKETS_OF_EACH_KIND = 16
+SEND_SOCKETS = f"""
+import socket
+kinds = [socket.SOCK_STREAM, socket.SOCK_DGRAM]
+sockets = [socket.socket(type=kind) for kind in kinds for _ in range({SOCKETS_OF_EACH_KIND})]
+socket.send_fds(socket.socket(fileno=0), [b"."], [each.fileno() for each in sockets])
+"""
+
+
+class HostSockets:
+    """A supply of sockets that `moot cluster exec` has opened on a member's host. Leaving the block closes them."""
+
+    def __init__(self, cluster: Cluster, name: str) -> None:
+        self.agent = next(agent for agent in cluster.status().agents if agent.name == name)
+        ours, theirs = socket.socketpair()
+        with ours, theirs:
+            command = [*MOOT, "cluster", "exec", "--name", cluster.name, name, "--", sys.executable]
+            run([*command, "-c", SEND_SOCKETS], stdin=theirs, check=True, timeout=TIMEOUT)
+            _, descriptors, _, _ = socket.recv_fds(ours, 1, 2 * SOCKETS_OF_EACH_KIND)
+        self._all = [socket.socket(fileno=descriptor) for descriptor in descriptors]
+        self._unused = list(self._all)
+
+    def __enter__(self) -> "HostSockets":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        for each in self._all:
+            each.close()
+
+    def udp(self, port: int = 0) -> socket.socket:
+        return self._take(socket.SOCK_DGRAM, port)
+
+    def tcp(self) -> socket.socket:
+        return self._take(socket.SOCK_STREAM, 0)
+
+    def _take(self, kind: socket.SocketKind, port: int) -> socket.socket:
+        taken = next(each for each in self._unused if each.type == kind)
+        self._unused.remove(taken)
+        taken.settimeout(TIMEOUT)
+        taken.bind((self.agent.host, port))
+        return taken
