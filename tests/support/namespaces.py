@@ -24,7 +24,7 @@ class HostSockets:
         ours, theirs = socket.socketpair()
         with ours, theirs:
             command = [*MOOT, "cluster", "exec", "--name", cluster.name, name, "--", sys.executable]
-            run([*command, "-c", SEND_SOCKETS], stdin=theirs, check=True, timeout=TIMEOUT)
+            run([*command, "-c", SEND_SOCKETS], stdin=theirs.fileno(), check=True, timeout=TIMEOUT)
             _, descriptors, _, _ = socket.recv_fds(ours, 1, 2 * SOCKETS_OF_EACH_KIND)
         self._all = [socket.socket(fileno=descriptor) for descriptor in descriptors]
         self._unused = list(self._all)
