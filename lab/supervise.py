@@ -7,7 +7,6 @@ output has the cluster's name once the control socket is ready, or a failure. Th
 input closes, unless a client has detached it.
 """
 
-import functools
 import os
 import resource
 import secrets
@@ -36,10 +35,16 @@ from moot.lab.cluster.supervisor import Supervisor
 from moot.lab.page.live import LivePage
 from moot.lab.programs.files import ClusterFiles
 from moot.lab.programs.moot import MootProgram
+from moot.lab.programs.recipe.file import load_recipe
+from moot.lab.programs.recipe.model import Recipe
+from moot.lab.programs.recipe.program import RecipeProgram
+from moot.lab.programs.recipe.requirements import check_recipe, check_together
 from moot.lab.programs.serf import SerfProgram
 
 SETTINGS_PREFIX: Final = "MOOT_"
 """Environment variables with this prefix configure an agent. The agents of a cluster do not inherit them."""
+RECIPE_FOLDERS: Final = "agents"
+"""The folder in a cluster's directory that has a folder for each agent of a recipe."""
 
 
 def create_supervisor(
@@ -55,15 +60,27 @@ def create_supervisor(
     network: Network = Loopback(scheduler) if switch is None else Namespaces(switch, scheduler)
     files = ClusterFiles(path, spec.keys)
 
-    @functools.cache
+    loaded: dict[str, Program] = {}
+    recipes: list[Recipe] = []
+
     def programs(name: str) -> Program:
+        if name not in loaded:
+            check_together([name], recipes)
+            loaded[name] = load_program(name)
+        return loaded[name]
+
+    def load_program(name: str) -> Program:
         if name in ("moot", "client"):
             return MootProgram(spec, files, network, token=token, measure_http=request.measure_http)
         if name == "serf":
             return SerfProgram(spec, files, network, scheduler, token=token)
-        raise ConfigError(f"there is no program {name}")
+        recipe = load_recipe(name)
+        check_together(loaded, [recipe])
+        check_recipe(recipe, name, spec)
+        recipes.append(recipe)
+        return RecipeProgram(recipe, spec, path / RECIPE_FOLDERS, network, scheduler, lambda: supervisor)
 
-    return Supervisor(
+    supervisor = Supervisor(
         spec,
         path,
         programs=programs,
@@ -72,6 +89,7 @@ def create_supervisor(
         scheduler=scheduler,
         token=token,
     )
+    return supervisor
 
 
 async def supervise(

@@ -352,6 +352,25 @@ def add(count: int, program: str | None, name: str | None) -> None:
     click.echo(f"cluster {cluster.name}: added {', '.join(names)}")
 
 
+@cluster.command("recipe")
+@click.argument("name", metavar="[NAME]", required=False)
+def recipe(name: str | None) -> None:
+    """Print a recipe to start from, or list the built-in ones.
+
+    A recipe tells moot how to run a program. For your own program, run: moot cluster recipe template > my.toml
+    """
+    from moot.lab.programs.recipe.file import TEMPLATE, built_in_recipes, recipe_path  # slow to import
+
+    paths = {known: recipe_path(known) for known in built_in_recipes()} | {"template": TEMPLATE}
+    if name is None:
+        for known, path in paths.items():
+            click.echo(f"{known:<14}{path.read_text().splitlines()[0].removeprefix('# ')}")
+    elif name in paths:
+        click.echo(paths[name].read_text(), nl=False)
+    else:
+        raise click.UsageError(f"there is no recipe {name!r}; choose from {', '.join(paths)}")
+
+
 @cluster.command("logs")
 @click.argument("members", metavar="[MEMBERS]", default="all", shell_complete=complete_agent)
 @click.option("-f", "--follow", is_flag=True, help="Follow the logs until Ctrl-C.")

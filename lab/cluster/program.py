@@ -30,6 +30,10 @@ class Program(Protocol):
     def applies_faults(self) -> bool:
         """Whether the program's processes apply the faults from `Network.open_channel`."""
 
+    @property
+    def joins_peers(self) -> bool:
+        """Whether a new process joins peers, which then start first. Otherwise all processes start together."""
+
     def member_name(self, agent: AgentSpec) -> str:
         """The name under which the pool lists an agent."""
 
@@ -48,10 +52,16 @@ class Program(Protocol):
         """Wait until the agent is listening. The supervisor cancels this if the process exits."""
 
     async def serving(self, agent: ClusterAgent) -> None:
-        """Wait until a new cluster can be used through this agent, for example because it has elected a leader."""
+        """Wait until a new cluster can be used through this agent, for example because it has elected a leader.
+
+        Raises ClusterError.
+        """
 
     async def observe(self, agent: ClusterAgent, report: Report) -> None:
-        """Report what the agent observes, and return once its process has exited."""
+        """Report what the agent observes, and return once its process has exited.
+
+        Raises ClusterError if the agent can no longer be observed. From then on, waits and the history fail too.
+        """
 
     async def call(self, agent: ClusterAgent, request: Request) -> Reply:
         """Carry out a request. The targets of a join are addresses. Raises GossipError or OSError."""

@@ -5,7 +5,7 @@ It knows its programs and its network only through the interfaces `Program` and 
 
 import os
 import socket
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -42,6 +42,8 @@ POLL_INTERVAL: Final = 0.02
 """Seconds between checks of a goal."""
 LOG_TAIL: Final = 5
 """How many lines of its log to show when an agent exits too early."""
+LOG_TAIL_SIZE: Final = 4096
+"""The maximum size of these lines, in bytes."""
 
 
 class Supervisor:
@@ -75,6 +77,10 @@ class Supervisor:
         self._processes = Processes(fork_server, scheduler, self._on_change)
         self._observed: set[str] = set()
         """The agents whose latest process may still have records to report."""
+        self._unobservable: dict[str, ClusterError] = {}
+        """Why the latest process of an agent can no longer be observed."""
+        self._reason_to_wait: dict[str, str] = {}
+        """Why an agent that is starting is not ready yet, if its program has said so."""
 
     async def run(self) -> None:
         """Follow the processes and write the history, until cancelled. Raises ClusterError if that is impossible."""
@@ -140,10 +146,15 @@ class Supervisor:
         """Start all agents, and wait up to `within` seconds until they are listening. Raises GossipError."""
         with trio.move_on_after(within) as scope:
             await self.interpreter.start_cluster()
-            for first, *_ in self._spec.pools:
-                await self._program_of(first).serving(self.agents[first])
+            for agent in self.members:
+                await self._wait_for(agent, self._program_of(agent.name).serving, watched=self.members)
         if scope.cancelled_caught:
-            raise ClusterError(f"some agents are not listening after {within:g} s")
+            raise await self._not_ready(list(self.agents.values()), within)
+
+    def check_observed(self) -> None:
+        """Raises ClusterError if an agent can no longer be observed, so that its view may be out of date."""
+        for error in self._unobservable.values():
+            raise ClusterError(str(error))
 
     async def do(self, operation: Operation) -> OperationResult:
         """Run an operation, and wait until it has finished. Raises GossipError."""
@@ -165,7 +176,9 @@ class Supervisor:
         if starting and not self.interpreter.has_views:
             return 0.0
         began = trio.current_time()
+        self.check_observed()
         while not self.interpreter.is_reached(goal):
+            self.check_observed()
             if starting:
                 await self._check_running(list(self.agents.values()))
             if trio.current_time() - began >= within:
@@ -205,6 +218,21 @@ class Supervisor:
         if change.state is ProcessState.ENDED:
             self._network.release(self.agents[change.name])
         self.interpreter.on_change(change.name, by_signal=change.by_signal)
+
+    # for programs
+
+    def described_members(self) -> dict[str, tuple[AgentSpec, ClusterAgent]]:
+        """All members that have an address, in order, by name."""
+        return {agent.name: (self.interpreter.roster.agents[agent.name], agent) for agent in self.members}
+
+    async def send_signal(self, agent: ClusterAgent, number: int) -> None:
+        """Send a signal that the agent's program handles itself."""
+        if not agent.has_ended:  # the name may belong to a newer process
+            await self._processes.send(agent, number)
+
+    def waiting_for(self, agent: ClusterAgent, reason: str) -> None:
+        """Note why an agent is not ready yet, for the message after a timeout."""
+        self._reason_to_wait[agent.name] = reason
 
     # the Backend protocol
 
@@ -270,7 +298,8 @@ class Supervisor:
         for startup in startups:
             self.agents[startup.name] = replace(self.agents[startup.name], state=ProcessState.NEW, pid=0)
         await self._scheduler.until(lambda: self._observed.isdisjoint(startup.name for startup in startups))
-        seeds = {peer for startup in startups for peer in startup.peers}
+        joining = [startup for startup in startups if self._program_of(startup.name).joins_peers]
+        seeds = {peer for startup in joining for peer in startup.peers}
         try:
             await self._start_together([startup for startup in startups if startup.name in seeds])
             await self._start_together([startup for startup in startups if startup.name not in seeds])
@@ -317,43 +346,74 @@ class Supervisor:
             self.interpreter.on_starting(agent.name, agent.gossip)
             await self._processes.start(agent, launch, self.log_path(agent), self._network.namespace(agent))
             self._observed.add(agent.name)
+            self._unobservable.pop(agent.name, None)
             self._scheduler.spawn(partial(self._observe, agent))
         await self._scheduler.until(lambda: all(agent.state is not ProcessState.NEW for agent in agents))
         await self.set_faults(self.interpreter.faults)
         with trio.move_on_after(READY_TIMEOUT) as scope:
-            for agent in agents:
-                await self._wait_until_ready(agent)
+            for index, agent in enumerate(agents):
+                await self._wait_for(agent, self._program_of(agent.name).ready, watched=agents[index:])
         if scope.cancelled_caught:
-            raise ClusterError(f"some agents are not listening after {READY_TIMEOUT:g} s")
+            raise await self._not_ready(agents, READY_TIMEOUT)
 
-    async def _wait_until_ready(self, agent: ClusterAgent) -> None:
-        """Raises ClusterError if the agent exits first."""
+    async def _wait_for(
+        self, agent: ClusterAgent, stage: Callable[[ClusterAgent], Awaitable[None]], watched: Sequence[ClusterAgent]
+    ) -> None:
+        """Await `stage(agent)`. Raises ClusterError if a watched agent exits or cannot be observed before that."""
 
-        async def cancel_on_exit(cancel: Callable[[], None]) -> None:
-            await self._scheduler.until(lambda: agent.has_ended and agent.name not in self._observed)
-            cancel()
+        def is_lost(other: ClusterAgent) -> bool:
+            return other.name in self._unobservable or (other.has_ended and other.name not in self._observed)
 
-        is_ready = False
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(cancel_on_exit, nursery.cancel_scope.cancel)
-            await self._program_of(agent.name).ready(agent)
-            is_ready = True
+        async def cancel_on_loss() -> None:
+            await self._scheduler.until(lambda: any(map(is_lost, watched)))
             nursery.cancel_scope.cancel()
-        if not is_ready:
-            await self._check_running([agent])
+
+        is_reached = False
+        failure: ClusterError | None = None
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(cancel_on_loss)
+            try:
+                await stage(agent)
+                is_reached = True
+            except ClusterError as error:  # the nursery would wrap it in a group
+                failure = error
+            nursery.cancel_scope.cancel()
+        self._reason_to_wait.pop(agent.name, None)
+        if failure is not None:
+            raise failure
+        if not is_reached:
+            await self._check_running(watched)
+            self.check_observed()
+
+    async def _not_ready(self, agents: Sequence[ClusterAgent], seconds: float) -> ClusterError:
+        for agent in agents:
+            if reason := self._reason_to_wait.pop(agent.name, None):
+                log = await self._log_tail(agent)
+                lines = [f"{agent.name} is not ready after {seconds:g} s: {reason}", *log]
+                return ClusterError("\n  ".join(lines))
+        return ClusterError(f"some agents are not listening after {seconds:g} s")
 
     async def _check_running(self, agents: Sequence[ClusterAgent]) -> None:
         """Raises ClusterError, with the end of its log, if one of the agents has exited."""
         for agent in agents:
             if agent.has_ended:
-                log = ""
-                with suppress(OSError):  # the process may have had no time to open it
-                    log = await trio.Path(self.log_path(agent)).read_text(errors="replace")
-                raise ClusterError("\n  ".join([f"{agent.name} has ended:", *log.splitlines()[-LOG_TAIL:]]))
+                log = await self._log_tail(agent) or ["(its log is empty; a program must stay in the foreground)"]
+                raise ClusterError("\n  ".join([f"{agent.name} has ended:", *log]))
+
+    async def _log_tail(self, agent: ClusterAgent) -> list[str]:
+        with suppress(OSError):  # the process may have had no time to open it
+            async with await trio.open_file(self.log_path(agent), "rb") as file:
+                size = await file.seek(0, os.SEEK_END)
+                await file.seek(max(0, size - LOG_TAIL_SIZE))
+                lines = (await file.read(LOG_TAIL_SIZE)).decode(errors="replace").splitlines()
+                return [line for line in lines if line.strip()][-LOG_TAIL:]
+        return []
 
     async def _observe(self, agent: ClusterAgent) -> None:
         try:
             await self._program_of(agent.name).observe(agent, self._report)
+        except ClusterError as error:
+            self._unobservable[agent.name] = error
         finally:
             self._observed.remove(agent.name)
             self._scheduler.notify()

@@ -35,12 +35,17 @@ class Startup(Struct, frozen=True):
     """How to start an agent. It retries until it has joined one of `peers`. `fresh` discards its snapshot.
 
     `keys_from` names a member whose keyring a new agent gets, because the pool's keys may have changed.
+
+    The other fields are for programs that keep their own state in place of a snapshot. They discard it only if `wipe`
+    is true, which the operation must ask for. If `peers` is empty because of a snapshot, they join `fallback_peers`.
     """
 
     name: str
     peers: tuple[str, ...] = ()
     fresh: bool = False
     keys_from: str | None = None
+    wipe: bool = False
+    fallback_peers: tuple[str, ...] = ()
 
 
 class Backend(Protocol):

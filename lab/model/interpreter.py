@@ -387,7 +387,10 @@ class Interpreter:
         startups = []
         for name in names:
             needs_peers = operation.via or fresh or self._spec.join_on_restart or not self._remembers_peers(name)
-            startups.append(Startup(name, self._peers(name, names, operation.via) if needs_peers else (), fresh))
+            peers = self._peers(name, names, operation.via)
+            startups.append(
+                Startup(name, peers if needs_peers else (), fresh, wipe=operation.fresh, fallback_peers=peers)
+            )
         await self._backend.start(startups)
 
     def _remembers_peers(self, name: str) -> bool:

@@ -94,6 +94,10 @@ class Processes:
             case _:
                 assert_never(sent)
 
+    async def send(self, agent: ClusterAgent, number: int) -> None:
+        """Send any other signal, without waiting for an effect."""
+        await self._send(SendSignal([agent.name], number))
+
     async def _change(self, agents: Sequence[ClusterAgent], number: int, wanted: ProcessState) -> None:
         await self._send(SendSignal([agent.name for agent in agents], number))
         with trio.move_on_after(SIGNAL_TIMEOUT) as scope:

@@ -45,6 +45,7 @@ class MootProgram:
     coverage = MOOT
     ports: Mapping[str, int] = {"http": 4646, "rpc": 4647, "gossip": 4648}
     applies_faults = True
+    joins_peers = True
 
     def __init__(
         self, spec: ClusterSpec, files: ClusterFiles, network: Network, *, token: str, measure_http: bool

@@ -39,6 +39,7 @@ class SerfProgram:
     coverage = Coverage("serf", (Observable.MEMBERS, Observable.EVENTS, Observable.KEYS), POLL_INTERVAL)
     ports: Mapping[str, int] = {"rpc": 7373, "gossip": 7946}
     applies_faults = False
+    joins_peers = True
 
     def __init__(
         self, spec: ClusterSpec, files: ClusterFiles, network: Network, scheduler: Scheduler, *, token: str

@@ -1,0 +1,266 @@
+"""Loads a recipe, and finds the mistakes in it. Nothing here runs the recipe's commands."""
+
+import re
+import signal
+from collections.abc import Collection, Iterable, Iterator
+from functools import partial
+from pathlib import Path, PurePath
+from typing import Any, Final
+
+import msgspec
+from msgspec import Struct
+
+from moot.gossip.errors import ConfigError
+from moot.lab.model.errors import InvalidField
+from moot.lab.model.spec import is_recipe_file
+from moot.lab.model.tables import Mistake, TomlValue, read_file, suggestion
+from moot.lab.programs.recipe.model import (
+    STANDARD_OPERATIONS,
+    Action,
+    AgentList,
+    Condition,
+    First,
+    MemberList,
+    OperationAction,
+    Recipe,
+    ValueSource,
+    Words,
+    word_groups,
+)
+from moot.lab.programs.recipe.variables import AGENT_VARIABLES, NAME_VARIABLES, OWN_VARIABLES, names_in
+
+BUILT_IN: Final = Path(__file__).parent / "builtin"
+TEMPLATE: Final = Path(__file__).parent / "template.toml"
+"""A commented recipe to start from."""
+INTERVAL_MIN: Final = 0.01
+_TABLES: Final[dict[str, type[Struct]]] = {
+    "first": First,
+    "ready": Condition,
+    "serving": Condition,
+    "members": MemberList,
+}
+_NAMED_TABLES: Final[dict[str, type[Struct]]] = {
+    "lists": AgentList,
+    "values": ValueSource,
+    "operations": OperationAction,
+}
+_VARIABLE_NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
+_NAME: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,39}")
+
+
+def built_in_recipes() -> list[str]:
+    """The names of the recipes that come with moot."""
+    return sorted(path.stem for path in BUILT_IN.glob("*.toml"))
+
+
+def recipe_path(name_or_path: str) -> Path:
+    """The absolute path of a built-in recipe or of a `.toml` file. Raises ConfigError for an unknown name."""
+    if is_recipe_file(name_or_path):
+        return Path(name_or_path).absolute()
+    if name_or_path not in built_in_recipes():
+        known = ", ".join(["moot", "serf", *built_in_recipes()])
+        raise ConfigError(f"there is no program {name_or_path!r}; choose from {known}, or give a recipe's .toml file")
+    return BUILT_IN / f"{name_or_path}.toml"
+
+
+def load_recipe(name_or_path: str) -> Recipe:
+    """Load a built-in recipe or a `.toml` file. Raises ConfigError, with the file, the key and the remedy."""
+    path = recipe_path(name_or_path)
+    try:
+        text = path.read_text(encoding="utf-8", errors="replace")
+    except OSError as error:
+        raise ConfigError(f"cannot read the recipe {path}: {error.strerror}") from None
+    return read_file(text, str(path), partial(_read_recipe, path))
+
+
+def used_variables(recipe: Recipe) -> set[str]:
+    """The variables with which an agent is started, including those in the lists that it uses."""
+    texts = [recipe.member, *_strings([recipe.command, recipe.first.arguments, recipe.environment, recipe.files])]
+    used = {name for text in texts for name in names_in(text)}
+    return used.union(*(names_in(listing.each) for name, listing in recipe.lists.items() if name in used))
+
+
+def variables_in(action: Action) -> set[str]:
+    """The variables that an action uses."""
+    texts = _strings([action.http, action.headers, action.body, action.json, action.run])
+    return {name for text in texts for name in names_in(text)}
+
+
+# types
+
+
+def _read_recipe(path: Path, document: TomlValue) -> Recipe:
+    types = {info.name: info.type for info in msgspec.structs.fields(Recipe) if info.name != "file"}
+    fields: dict[str, Any] = {}
+    for key, value in document.table(types).items():
+        if key in _TABLES:
+            fields[key] = _read_table(value, _TABLES[key])
+        elif key in _NAMED_TABLES:
+            fields[key] = {name: _read_table(table, _NAMED_TABLES[key]) for name, table in value.table().items()}
+        else:
+            fields[key] = value.convert(types[key])
+    if "command" not in fields:
+        raise Mistake((), 'needs the key `command` above the first table, such as: command = ["my-server"]')
+    recipe = Recipe(file=path, **fields)
+    try:
+        _check_names(recipe)
+        _check_actions(recipe)
+        _check_variables(recipe)
+    except InvalidField as error:
+        raise Mistake(tuple(error.key.split(".")), error.problem) from None
+    return recipe
+
+
+def _read_table(table: TomlValue, kind: type[Struct]) -> Struct:
+    if isinstance(table.raw, str) and issubclass(kind, Action):
+        raise Mistake(table.place, 'must be a table, such as { http = "GET /path" } or { run = "COMMAND" }')
+    for key, value in table.table().items():
+        if key not in kind.__struct_fields__ and key in Recipe.__struct_fields__ and key != "file":
+            raise Mistake(value.place, f"unknown here; the recipe's `{key}` belongs above the first table")
+    return table.struct(kind)
+
+
+# meaning
+
+
+def _check_names(recipe: Recipe) -> None:
+    taken = {*OWN_VARIABLES, "argument", *(name for names in STANDARD_OPERATIONS.values() for name in names)}
+    for table, names, reserved in (
+        ("ports", recipe.ports, taken | recipe.all_lists.keys()),
+        ("lists", recipe.lists, taken),
+    ):
+        for name in names:
+            if not _VARIABLE_NAME.fullmatch(name):
+                raise InvalidField(f"{table}.{name}", "becomes a variable, so use only letters, digits and _")
+            if name in reserved:
+                raise InvalidField(f"{table}.{name}", f"${name} already has a meaning; choose another name")
+    for name, number in recipe.ports.items():
+        if not 1 <= number <= 65_535:
+            raise InvalidField(f"ports.{name}", "must be between 1 and 65535")
+    for table, keys in (("values", list(recipe.values)), ("operations", list(recipe.operations))):
+        for name in keys:
+            if not _NAME.fullmatch(name):
+                raise InvalidField(f"{table}.{name}", "use up to 40 letters, digits, dots, - and _ for the name")
+    for name in recipe.files:
+        if PurePath(name).is_absolute() or ".." in PurePath(name).parts or not PurePath(name).name:
+            raise InvalidField(f"files.{name}", "must be a relative path inside the agent's folder")
+    if not _words("command", recipe.command):
+        raise InvalidField("command", "must not be empty")
+    if "name" not in names_in(recipe.member):
+        raise InvalidField("member", "must contain $name, so that each member has its own name")
+    if recipe.interval is not None and recipe.interval < INTERVAL_MIN:
+        raise InvalidField("interval", "must be at least 10ms")
+
+
+def _check_actions(recipe: Recipe) -> None:
+    for key, action in recipe.actions().items():
+        ways = {"http": bool(action.http), "run": bool(_words(f"{key}.run", action.run))}
+        if isinstance(action, OperationAction):
+            ways["signal"] = bool(action.signal)
+        if isinstance(action, Condition):
+            ways["port"] = bool(action.port) and not action.http
+        if sum(ways.values()) != 1:
+            raise InvalidField(key, f"needs exactly one of {', '.join(ways)}")
+        if action.http or action.port:
+            _check_request(recipe, key, action)
+        if not action.http and (action.headers or action.body or action.json is not None):
+            raise InvalidField(key, "headers, body and json need http")
+        if isinstance(action, OperationAction) and action.signal:
+            _check_signal(f"{key}.signal", action.signal)
+        if isinstance(action, Condition | ValueSource | OperationAction):
+            _compile(f"{key}.pattern", action.pattern)
+    if recipe.members is not None:
+        _check_member_list(recipe.members)
+
+
+def _check_request(recipe: Recipe, key: str, action: Action) -> None:
+    method, path = action.request_line
+    if action.http and not (method.isalpha() and path.startswith("/") and len(path.split()) == 1):
+        raise InvalidField(f"{key}.http", 'write a method and a path, such as "GET /members", without the host')
+    if action.body and action.json is not None:
+        raise InvalidField(key, "use either body or json")
+    if not recipe.ports:
+        raise InvalidField(key, "needs a port; add one at the top of the file, such as: ports = { http = 8080 }")
+    if recipe.port_of(action) not in recipe.ports:
+        raise InvalidField(f"{key}.port", f"must name one of the recipe's ports: {', '.join(recipe.ports)}")
+
+
+def _check_signal(key: str, name: str) -> None:
+    if name not in signal.Signals.__members__:
+        raise InvalidField(key, "must be the name of a signal, such as SIGINT or SIGHUP")
+    if name in ("SIGKILL", "SIGSTOP", "SIGCONT"):
+        raise InvalidField(key, "use the operations `kill`, `stop` and `cont`, which work for every program")
+
+
+def _check_member_list(members: MemberList) -> None:
+    fields = {"path": members.path, "name": members.name, "address": members.address, "status": members.status}
+    for key, path in fields.items():
+        if path and members.lines:
+            raise InvalidField(f"members.{key}", "applies only to JSON; with `lines`, use a group in the pattern")
+        if isinstance(path, str) and names_in(path):
+            raise InvalidField(f"members.{key}", 'write the name of one JSON field without $, such as "Addr"')
+    if isinstance(members.lines, str):
+        groups = set(_compile("members.lines", members.lines).groupindex)
+        if not groups & {"name", "address"} or not groups <= {"name", "address", "status"}:
+            problem = r"needs the group (?P<name>\S+) or (?P<address>\S+); the only other group is `status`"
+            raise InvalidField("members.lines", problem)
+
+
+def _compile(key: str, pattern: str) -> re.Pattern[str]:
+    try:
+        return re.compile(pattern)
+    except re.error as error:
+        raise InvalidField(key, f"invalid regular expression: {error}") from None
+
+
+def _words(key: str, words: Words) -> list[str]:
+    try:
+        return [word for group in word_groups(words) for word in group]
+    except ValueError as error:
+        raise InvalidField(key, f"{error}; write the command as a list of words") from None
+
+
+# variables
+
+
+def _check_variables(recipe: Recipe) -> None:
+    known = [*OWN_VARIABLES, *recipe.ports, *recipe.all_lists]
+    repeating = ["config", *(name for name, listing in recipe.all_lists.items() if listing.separator is None)]
+    _check_texts("member", [recipe.member], NAME_VARIABLES)
+    _check_texts("command", _words("command", recipe.command), known)
+    _check_texts("command", _words("command", recipe.command)[:1], known, repeating)
+    _check_texts("first.arguments", _words("first.arguments", recipe.first.arguments), known)
+    for name, text in recipe.files.items():
+        _check_texts(f"files.{name}", [text], known)
+    for name, text in recipe.environment.items():
+        _check_texts(f"environment.{name}", [text], known, repeating)
+    for name, listing in recipe.lists.items():
+        _check_texts(f"lists.{name}.each", [listing.each], [*AGENT_VARIABLES, *recipe.ports])
+    for key, action in recipe.actions().items():
+        available = known
+        if isinstance(action, OperationAction):
+            available = [*STANDARD_OPERATIONS.get(key.removeprefix("operations."), ["argument"]), *known]
+        _check_texts(f"{key}.run", _words(key, action.run), available)
+        _check_texts(key, _strings([action.http, action.headers, action.body, action.json]), available, repeating)
+
+
+def _check_texts(key: str, texts: Iterable[str], known: Collection[str], repeating: Collection[str] = ()) -> None:
+    for name in (name for text in texts for name in names_in(text)):
+        if name not in known:
+            advice = suggestion(f"${name}", [f"${choice}" for choice in known])
+            raise InvalidField(key, f"there is no variable ${name} here (a dollar sign is written as $$){advice}")
+        if name in repeating:
+            problem = f"${name} repeats an argument or a line, so it cannot be used here"
+            raise InvalidField(key, f"{problem}; use a list with a separator, such as $peers")
+
+
+def _strings(document: object) -> Iterator[str]:
+    """Yield all strings in nested lists and tables."""
+    match document:
+        case str():
+            yield document
+        case list():
+            for item in document:
+                yield from _strings(item)
+        case dict():
+            yield from _strings([*document, *document.values()])

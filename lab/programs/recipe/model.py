@@ -1,0 +1,168 @@
+"""The tables of a recipe. Their texts are templates with variables such as `$host`; see `variables`."""
+
+import shlex
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Annotated, Any, Final, Literal, TypeAlias
+
+from msgspec import Meta, Struct, field
+
+from moot.lab.model.amounts import Seconds
+
+Words: TypeAlias = str | list[str | int | list[str | int]]
+"""A command line, as one string or as a list. The words of an inner list are repeated or omitted together."""
+JsonPath: TypeAlias = str | list[str | int]
+"""The keys and indexes that lead into a JSON document: `cluster.peers`, or a list if a key contains a dot."""
+ListedStatus: TypeAlias = Literal["alive", "suspect", "leaving", "left", "failed", "none"]
+STANDARD_OPERATIONS: Final[Mapping[str, tuple[str, ...]]] = {
+    "join": ("target", "target_host"),
+    "leave": (),
+    "force-leave": ("member", "member_host"),
+    "prune": ("member", "member_host"),
+    "event": ("event", "payload"),
+}
+"""The operations of `moot chaos` that a recipe can define, and the additional variables of each."""
+
+
+class Action(Struct, frozen=True, kw_only=True):
+    """An HTTP request such as `GET /members` to one of the agent's ports, or a command that runs beside the agent."""
+
+    http: str = ""
+    port: str = ""
+    headers: dict[str, str] = {}
+    body: str = ""
+    json: Any = None
+    run: Words = ""
+    timeout: Seconds | None = None
+
+    @property
+    def request_line(self) -> tuple[str, str]:
+        """The method and the path. The method defaults to GET, or to POST if there is a body."""
+        if self.http.startswith("/"):
+            return ("POST" if self.body or self.json is not None else "GET"), self.http
+        method, _, path = self.http.partition(" ")
+        return method.upper(), path.strip()
+
+
+class Condition(Action, frozen=True, kw_only=True):
+    """Holds if the action succeeds, and its output contains `pattern`. A `port` alone must be open."""
+
+    pattern: str = ""
+
+
+class OperationAction(Action, frozen=True, kw_only=True):
+    """An action, or the name of a signal for the agent's process."""
+
+    signal: str = ""
+    pattern: str = ""
+    """If the output does not contain this pattern, the operation has failed."""
+
+
+class MemberList(Action, frozen=True, kw_only=True):
+    """An action that lists the members, as JSON or as lines of text."""
+
+    path: JsonPath = ""
+    name: JsonPath = ""
+    address: JsonPath = ""
+    status: JsonPath = ""
+    lines: bool | str = False
+    """True if each line begins with a member, or a pattern with the groups `name`, `address` and `status`."""
+    statuses: dict[str, ListedStatus] = {}
+    missing: Literal["failed", "left", "none"] = "none"
+    """The status of a member that is no longer listed."""
+
+
+class ValueSource(Action, frozen=True, kw_only=True):
+    """An action that reads a value. `default` is the value if `path` or `pattern` finds nothing, or after a 404."""
+
+    path: JsonPath = ""
+    pattern: str = ""
+    default: str | None = None
+
+
+class AgentList(Struct, frozen=True, kw_only=True):
+    """A variable with one item per agent. Without a separator, the argument or line that has it is repeated."""
+
+    each: str
+    of: Literal["all", "others", "peers"] = "all"
+    separator: str | None = None
+
+
+class First(Struct, frozen=True, kw_only=True):
+    """More arguments for the first members, such as the servers among clients."""
+
+    count: Annotated[int, Meta(ge=0)] = 1
+    arguments: Words = ""
+
+
+class Recipe(Struct, frozen=True, kw_only=True):
+    """How to start a program, observe it, and give it commands. All fields but `file` are keys of the TOML file."""
+
+    file: Path
+    command: Words
+    executables: list[str] = []
+    """Other names of the command's executable, in case the first one is not installed."""
+    install: str = ""
+    """Advice for users who lack the executable."""
+    environment: dict[str, str] = {}
+    files: dict[str, str] = {}
+    ports: dict[str, int] = {}
+    member: str = "$name"
+    """The name under which the pool lists an agent."""
+    first: First = field(default_factory=First)
+    lists: dict[str, AgentList] = {}
+    ready: Condition | None = None
+    serving: Condition | None = None
+    members: MemberList | None = None
+    values: dict[str, ValueSource] = {}
+    operations: dict[str, OperationAction] = {}
+    interval: Seconds | None = None
+    """Seconds between polls. By default it depends on the size of the cluster."""
+    pace: Annotated[float, Meta(gt=0, le=1000)] = 1.0
+    """The factor by which the times of built-in scenarios are stretched."""
+    never_with: list[str] = []
+    """Programs that must not run in the same cluster."""
+
+    @property
+    def name(self) -> str:
+        return self.file.stem
+
+    @property
+    def peer_port(self) -> str:
+        """The name of the port that peers join: `gossip`, or else the first one. Empty if there are no ports."""
+        return "gossip" if "gossip" in self.ports else next(iter(self.ports), "")
+
+    @property
+    def all_lists(self) -> dict[str, AgentList]:
+        """The recipe's lists, and the predefined ones."""
+        address = f"$host:${{{self.peer_port}}}" if self.peer_port else "$host"
+        predefined = {
+            "peer": AgentList(each=address, of="peers"),
+            "peers": AgentList(each=address, of="peers", separator=","),
+            "all": AgentList(each=address, separator=","),
+            "others": AgentList(each=address, of="others", separator=","),
+        }
+        return predefined | self.lists
+
+    def actions(self) -> dict[str, Action]:
+        """All actions, by their keys in the file, such as `values.leader`."""
+        single = {"ready": self.ready, "serving": self.serving, "members": self.members}
+        actions: dict[str, Action] = {key: action for key, action in single.items() if action is not None}
+        actions |= {f"values.{name}": action for name, action in self.values.items()}
+        actions |= {f"operations.{name}": action for name, action in self.operations.items()}
+        return actions
+
+    def port_of(self, action: Action) -> str:
+        """The name of the port that an action connects to: its own, `http`, or the only one. Empty if unclear."""
+        if action.port:
+            return action.port
+        if len(self.ports) == 1:
+            return next(iter(self.ports))
+        return "http" if "http" in self.ports else ""
+
+
+def word_groups(words: Words) -> list[list[str]]:
+    """Split a command line into the groups that are repeated together. Raises ValueError for an unclosed quote."""
+    if isinstance(words, str):
+        return [[word] for word in shlex.split(words)]
+    return [[str(word) for word in group] if isinstance(group, list) else [str(group)] for group in words]

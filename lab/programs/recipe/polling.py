@@ -1,0 +1,208 @@
+"""Polls an agent's member list and values, and reports their changes."""
+
+import time
+from collections.abc import Callable, Iterable
+from typing import Final
+
+import trio
+
+from moot.lab.cluster.model import ClusterAgent
+from moot.lab.cluster.program import Report
+from moot.lab.model.errors import ClusterError
+from moot.lab.model.history.records import Seen, Value
+from moot.lab.model.views import Status
+from moot.lab.programs.recipe.actions import ActionFailed, Caller
+from moot.lab.programs.recipe.model import ListedStatus, MemberList, Recipe, ValueSource
+from moot.lab.programs.recipe.output import IP_ADDRESS, Entry, Mismatch, excerpt, parse_members, parse_value
+
+POLL_TIMEOUT: Final = 2.0
+"""How long an agent may take to answer a poll, in seconds."""
+MISMATCH_GRACE: Final = 3.0
+"""For how many seconds the output may differ from the recipe, as it can while a program starts or stops."""
+WRONG_REQUEST: Final = (301, 302, 308, 400, 401, 403, 404, 405)
+"""The HTTP statuses that blame the recipe, and not the state of the program."""
+HTTP_INTERVAL_MIN: Final = 0.2
+HTTP_AGENTS_PER_SECOND: Final = 75
+COMMAND_INTERVAL_MIN: Final = 0.5
+COMMAND_AGENTS_PER_SECOND: Final = 15
+"""These rates limit the polls in large clusters. A command costs far more than a request."""
+
+
+def poll_interval(recipe: Recipe, size: int) -> float:
+    """Seconds between the polls of each agent in a cluster with `size` members."""
+    if recipe.interval is not None:
+        return recipe.interval
+    if any(action is not None and action.run for action in (recipe.members, *recipe.values.values())):
+        return round(max(COMMAND_INTERVAL_MIN, size / COMMAND_AGENTS_PER_SECOND), 2)
+    return round(max(HTTP_INTERVAL_MIN, size / HTTP_AGENTS_PER_SECOND), 2)
+
+
+class KnownAgents:
+    """Recognizes the agents of a cluster in member lists, also at the addresses that they had before a move."""
+
+    def __init__(self, members: Callable[[], Iterable[ClusterAgent]]) -> None:
+        self._members = members
+        self.by_host: dict[str, ClusterAgent] = {}
+        self.by_member: dict[str, ClusterAgent] = {}
+
+    def refresh(self) -> None:
+        agents = list(self._members())
+        self.by_host |= {agent.host: agent for agent in agents}
+        self.by_member = {agent.member: agent for agent in reversed(agents)}  # originals win over their clones
+
+    def identify(self, entry: Entry) -> tuple[str, str]:
+        """An entry's name in the pool, and its address. Members that the cluster did not start stay as listed."""
+        host = IP_ADDRESS.search(entry.address or entry.name)
+        agent = self.by_host.get(host[0]) if host else None
+        if agent is None:
+            return entry.name or entry.address, entry.address
+        return (entry.name if entry.name in self.by_member else agent.member), agent.gossip
+
+
+class Poller:
+    """Repeats one action. Each poller has its own task and connection, so a slow one delays no other."""
+
+    def __init__(self, key: str, agent: ClusterAgent, caller: Caller, report: Report) -> None:
+        self.key = key
+        """The recipe's file and key, for messages."""
+        self.has_polled = False
+        self.problem: str | None = "there was no response yet"
+        """Why the latest poll had no result, or None if it had one."""
+        self.is_mismatch = False
+        self.output: bytes | None = None
+        """The output of the latest poll, if it matched the recipe."""
+        self._agent = agent
+        self._caller = caller
+        self._report = report
+
+    async def run(self, interval: float) -> None:
+        """Poll until cancelled. Raises ClusterError if the output keeps differing from the recipe."""
+        matched_at = trio.current_time()
+        try:
+            while True:
+                if self._agent.is_running:
+                    await self._poll()
+                    self.has_polled = True
+                else:
+                    self._fail(f"{self._agent.name} is not running")
+                now = trio.current_time()
+                if not self.is_mismatch:
+                    matched_at = now
+                elif now - matched_at > MISMATCH_GRACE + interval:
+                    raise ClusterError(f"{self.key}: {self.problem}")
+                # All pollers wake at the same moments, which saves rounds of the event loop.
+                await trio.sleep(interval - now % interval)
+        finally:
+            self._caller.close()
+            self._on_unreadable(time.monotonic())
+
+    async def _poll(self) -> None:
+        try:
+            output = await self._caller.call(POLL_TIMEOUT)
+        except ActionFailed as error:
+            self._on_error(error)
+            return
+        if output == self.output:
+            return
+        try:
+            self._on_output(time.monotonic(), output)
+        except Mismatch as error:
+            response = f"{self._agent.name} answered {self._caller.description} with: {excerpt(output)}"
+            self._fail(f"{error}\n  {response}", is_mismatch=True)
+        else:
+            self._succeed(output)
+
+    def _succeed(self, output: bytes | None) -> None:
+        self.output = output
+        self.problem = None
+        self.is_mismatch = False
+
+    def _fail(self, problem: str, *, is_mismatch: bool = False) -> None:
+        self.output = None
+        self.problem = problem
+        self.is_mismatch = is_mismatch
+        self._on_unreadable(time.monotonic())
+
+    def _on_error(self, error: ActionFailed) -> None:
+        if error.status in WRONG_REQUEST:
+            self._fail(f"correct the request, because on {self._agent.name}, {error}", is_mismatch=True)
+        else:
+            self._fail(str(error))
+
+    def _on_output(self, now: float, output: bytes) -> None:
+        """Report what has changed. Raises Mismatch."""
+        raise NotImplementedError
+
+    def _on_unreadable(self, now: float) -> None:
+        """Report that there is no result."""
+
+
+class MemberPoller(Poller):
+    """While the list cannot be read, the agent keeps its last view."""
+
+    def __init__(
+        self, key: str, agent: ClusterAgent, caller: Caller, report: Report, how: MemberList, known: KnownAgents
+    ) -> None:
+        super().__init__(key, agent, caller, report)
+        self._how = how
+        self._known = known
+        self._view: dict[str, tuple[ListedStatus, str]] = {}
+        self._lists_itself = False
+        self.listed: list[str] = []
+        """The names in the latest list."""
+
+    def _on_output(self, now: float, output: bytes) -> None:
+        entries = parse_members(self._how, output)
+        self._known.refresh()
+        view: dict[str, tuple[ListedStatus, str]] = {}
+        for entry in entries:
+            name, address = self._known.identify(entry)
+            if name not in view or view[name][0] != "alive":  # a member may also be listed at its old address
+                view[name] = entry.status, address
+        self.listed = list(view)
+        self._lists_itself |= self._agent.member in view
+        if not self._lists_itself:  # many programs list only their peers
+            view[self._agent.member] = "alive", self._agent.gossip
+        for name, (_, address) in self._view.items():
+            if name not in view:
+                is_known = name in self._known.by_member
+                view[name] = (self._how.missing if is_known else "none"), address
+        for name, (status, address) in view.items():
+            if self._view.get(name, ("none", address)) != (status, address):
+                is_suspect = status == "suspect"
+                seen_as = Status.ALIVE if is_suspect else Status(status)
+                self._report(Seen(now, self._agent.name, name, seen_as, is_suspect, address=address))
+        self._view = {name: seen for name, seen in view.items() if seen[0] != "none"}
+
+
+class ValuePoller(Poller):
+    """The value is None while it cannot be read."""
+
+    def __init__(
+        self, key: str, agent: ClusterAgent, caller: Caller, report: Report, how: ValueSource, name: str
+    ) -> None:
+        super().__init__(key, agent, caller, report)
+        self._how = how
+        self._name = name
+        self._value: str | None = None
+
+    def _on_output(self, now: float, output: bytes) -> None:
+        self._set(now, parse_value(self._how, output))
+
+    def _on_error(self, error: ActionFailed) -> None:
+        if error.status != 404:
+            super()._on_error(error)
+        elif self._how.default is None:
+            remedy = "correct the request, or set `default` if the value can be absent"
+            self._fail(f"{remedy}; on {self._agent.name}, {error}", is_mismatch=True)
+        else:
+            self._set(time.monotonic(), self._how.default)
+            self._succeed(None)
+
+    def _on_unreadable(self, now: float) -> None:
+        self._set(now, None)
+
+    def _set(self, now: float, value: str | None) -> None:
+        if value != self._value:
+            self._value = value
+            self._report(Value(now, self._agent.name, self._name, value))

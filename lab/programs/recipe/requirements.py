@@ -1,0 +1,72 @@
+"""Checks that a cluster can run its recipes, before any process starts."""
+
+import shutil
+import sys
+from collections.abc import Collection, Iterable
+from pathlib import Path
+
+from moot.gossip.errors import ConfigError
+from moot.lab.model.spec import ClusterSpec, program_name
+from moot.lab.programs.recipe.file import used_variables
+from moot.lab.programs.recipe.model import Recipe, Words, word_groups
+from moot.lab.programs.recipe.variables import fill, names_in
+
+
+def check_recipe(recipe: Recipe, program: str, spec: ClusterSpec) -> None:
+    """Raises ConfigError if a recipe's program is not installed, or cannot honor an option of the cluster.
+
+    `program` is the recipe's name or path, as the cluster's groups have it.
+    """
+    for option, is_set in (("keys", spec.keys), ("labels", spec.label or spec.labels), ("tags", spec.tags)):
+        if is_set:
+            raise ConfigError(
+                f"{recipe.name} does not get the cluster's {option}; set them in a copy of the recipe instead"
+            )
+    used = used_variables(recipe)
+    for group in spec.all_groups:
+        for key, value in (("region", group.region), ("config", group.config)):
+            if group.program == program and value and key not in used:
+                raise ConfigError(
+                    f"the group {group.name} has a {key}, but {recipe.file} does not use ${key}; "
+                    "use the variable in the recipe, or remove the key from the group"
+                )
+    executable_of(recipe)
+    for key, action in recipe.actions().items():
+        if action.run:
+            find_executable(recipe, f"{key}.run", action.run)
+
+
+def check_together(programs: Collection[str], recipes: Iterable[Recipe]) -> None:
+    """Raises ConfigError if one of the recipes must not share a cluster with one of the programs."""
+    names = {"moot" if program == "client" else program_name(program) for program in programs}
+    for recipe in recipes:
+        excluded = set(recipe.never_with)
+        if Path(word_groups(recipe.command)[0][0]).name == "nomad":
+            excluded.add("moot")  # Nomad would take moot agents for servers, and add them to its Raft cluster
+        if conflicts := sorted(excluded & names):
+            raise ConfigError(f"{recipe.name} and {conflicts[0]} agents never share a pool; start two clusters")
+
+
+def executable_of(recipe: Recipe) -> str | None:
+    """The path of the program's executable; see `find_executable`."""
+    return find_executable(recipe, "command", recipe.command, recipe.executables)
+
+
+def find_executable(recipe: Recipe, key: str, command: Words, alternatives: Collection[str] = ()) -> str | None:
+    """The path of a command's first word, or None if that depends on the agent. Raises ConfigError if it is missing.
+
+    A relative path such as `./server` begins at the recipe's folder.
+    """
+    constants = {"here": str(recipe.file.parent), "python": sys.executable}
+    word = word_groups(command)[0][0]
+    if not constants.keys() >= set(names_in(word)):
+        return None
+    word = fill(word, constants)
+    for candidate in (word, *alternatives):
+        if path := shutil.which(recipe.file.parent / candidate if "/" in candidate else candidate):
+            return str(Path(path).absolute())
+    if "/" in word:
+        problem = f"{recipe.file.parent / word} is not an executable file; build it, or run `chmod +x` on it"
+    else:
+        problem = f"`{word}` is not installed; {recipe.install or 'install it, or add its folder to PATH'}"
+    raise ConfigError(f"{recipe.file}: {key}: {problem}")
