@@ -347,7 +347,7 @@ def test_a_trace_shows_messages_between_members() -> None:
     history = run(library.scenario("zombie-after-prune"), 1).history
     partitioned = history.of(FaultBegan)[0].at
     suspected = next(seen.at for seen in history.of(Seen) if seen.suspected and seen.at > partitioned)
-    first = round(suspected - 0.5, 1)
+    first = round(suspected - 1.1, 1)  # includes the probe that failed
     last = round(suspected + 0.5, 1)
     window = ["trace", "zombie-after-prune", "--from", f"{first}s", "--to", f"{last}s"]
     head, *rows = lab_prints(0, *window).splitlines()
