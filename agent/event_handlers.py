@@ -27,6 +27,7 @@ from msgspec import Struct
 from moot.agent.inherited import without_secrets
 from moot.agent.logs import Log
 from moot.gossip.errors import CommandError, ConfigError
+from moot.gossip.net.event_feed import NodeEvent
 from moot.gossip.net.node import Node
 from moot.gossip.serf.events import Coalescer, MemberEvents, QueryReceived, UserEventReceived
 from moot.gossip.serf.members import SerfMember
@@ -143,7 +144,7 @@ class Delivery:
         self._is_open = True
         self._added = trio.Event()
 
-    def publish(self, event: object) -> None:
+    def publish(self, event: NodeEvent) -> None:
         """Deliver an event now, or hold it back for coalescing."""
         now = trio.current_time()
         self._deliver(self._coalescer.flush(now))

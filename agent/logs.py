@@ -20,7 +20,7 @@ import trio
 
 from moot.agent.output import QueuedOutput
 from moot.gossip.counters import Counters
-from moot.gossip.net.event_feed import EventsLost, SnapshotNote, StreamRefused
+from moot.gossip.net.event_feed import EventsLost, NodeEvent, SnapshotNote, StreamRefused
 from moot.gossip.rate_limit import per_subject
 from moot.gossip.record import Address
 from moot.gossip.serf.events import (
@@ -237,7 +237,7 @@ class EventLog:
         self._names: dict[str, str] = {}
         """Maps node ids to the names of live members. Only nomad pools have node ids."""
 
-    def __call__(self, event: object) -> None:
+    def __call__(self, event: NodeEvent) -> None:
         log = self._log
         is_new = self._is_new
         match event:

@@ -21,7 +21,7 @@ from moot.gossip.counters import RpcCounters
 from moot.gossip.errors import CommandError, ConfigError, GossipError, NameTaken
 from moot.gossip.messages.member import Member
 from moot.gossip.net.disk.thread import DiskThread
-from moot.gossip.net.event_feed import PeerUnreadable, StreamRefused
+from moot.gossip.net.event_feed import NodeEvent, PeerUnreadable, StreamRefused
 from moot.gossip.net.machine import Machine
 from moot.gossip.net.node import Node
 from moot.gossip.record import Address
@@ -250,7 +250,7 @@ class EventRecorder:
         self._flaps: dict[str, int] = {}
         node.listen(self._record)
 
-    def _record(self, event: object) -> None:
+    def _record(self, event: NodeEvent) -> None:
         match event:
             case MemberEvent():
                 self._add_change(event)

@@ -152,7 +152,8 @@ class Faults(Struct, omit_defaults=True, forbid_unknown_fields=True):
         """The extra delay in seconds for each delivered copy of a packet, or an empty list if the packet is lost."""
         if self._is_partitioned(source, to):
             return []
-        delay, copies = 0.0, 1
+        delay = 0.0
+        copies = 1
         for fault in self.links.values():
             if fault.affects(source, to, "packet"):
                 if fault.loss and rng.random() < fault.loss:

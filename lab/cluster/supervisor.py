@@ -71,6 +71,8 @@ class Supervisor:
         self._processes = Processes(
             fork_server, scheduler, lambda change: self.interpreter.on_change(change.name, by_signal=change.by_signal)
         )
+        self._launching = trio.Lock()
+        self._is_stopping = False
         self._observed: set[str] = set()
         """The agents whose latest process may still have records to report."""
 
@@ -81,9 +83,12 @@ class Supervisor:
             await self._processes.follow()
 
     async def stop(self) -> None:
-        """End all processes."""
-        started = [agent for agent in self.agents.values() if agent.state is not ProcessState.NEW]
-        await self._processes.signal(started, Signal.TERMINATE)
+        """End all processes, and start no more."""
+        self._is_stopping = True
+        async with self._launching:
+            launched = [agent for agent in self.agents.values() if agent.name in self._observed or agent.pid]
+        await self._scheduler.until(lambda: all(agent.state is not ProcessState.NEW for agent in launched))
+        await self._processes.signal(launched, Signal.TERMINATE)
 
     # for clients and the live page
 
@@ -237,11 +242,7 @@ class Supervisor:
         await self.set_faults(self.interpreter.faults)  # the others must know the new addresses first
         agents = [self.agents[startup.name] for startup in startups]
         for agent, startup in zip(agents, startups, strict=True):
-            launch = await self._programs[agent.program].launch(agent, startup, self._attached(startup.peers))
-            self.interpreter.on_starting(agent.name, agent.gossip)
-            await self._processes.start(agent, launch, self.log_path(agent))
-            self._observed.add(agent.name)
-            self._scheduler.spawn(partial(self._observe, agent))
+            await self._launch(agent, startup)
         await self._scheduler.until(lambda: all(agent.state is not ProcessState.NEW for agent in agents))
         await self.set_faults(self.interpreter.faults)
         with trio.move_on_after(READY_TIMEOUT) as scope:
@@ -249,6 +250,16 @@ class Supervisor:
                 await self._wait_until_ready(agent)
         if scope.cancelled_caught:
             raise ClusterError(f"some agents are not listening after {READY_TIMEOUT:g} s")
+
+    async def _launch(self, agent: ClusterAgent, startup: Startup) -> None:
+        async with self._launching:
+            if self._is_stopping:
+                raise ClusterError("the cluster is shutting down")
+            launch = await self._programs[agent.program].launch(agent, startup, self._attached(startup.peers))
+            self.interpreter.on_starting(agent.name, agent.gossip)
+            await self._processes.start(agent, launch, self.log_path(agent))
+            self._observed.add(agent.name)
+            self._scheduler.spawn(partial(self._observe, agent))
 
     async def _wait_until_ready(self, agent: ClusterAgent) -> None:
         """Raises ClusterError if the agent exits first."""

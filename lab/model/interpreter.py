@@ -4,6 +4,7 @@ Operations on the same member run one after another, in the order in which they 
 only waits its turn to begin, so that `kill` or `stop` can interrupt it.
 """
 
+from collections import Counter
 from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
@@ -84,9 +85,10 @@ class Interpreter:
         """The unfinished operations, oldest first."""
         self._signalled: dict[str, float] = {}
         """The time at which each process was sent a signal that has not taken effect yet."""
+        self._starts: Counter[str] = Counter()
         self._leaving: set[str] = set()
         self._left: set[str] = set()
-        """The members whose last process has left, which empties the snapshot."""
+        """The members whose latest process was asked to leave. That empties the snapshot, even if the leave fails."""
 
     # the state of the cluster
 
@@ -97,6 +99,9 @@ class Interpreter:
 
     def in_state(self, state: ProcessState, names: Sequence[str]) -> list[str]:
         return [name for name in names if self._backend.state(name) is state]
+
+    def _has_ended(self, name: str) -> bool:
+        return self._backend.state(name) is ProcessState.ENDED
 
     def views(self) -> Views:
         """The views of all members that are running and not paused."""
@@ -112,6 +117,7 @@ class Interpreter:
     def on_starting(self, name: str, address: str) -> None:
         """Record that a process is about to start at this gossip address."""
         self._left.discard(name)
+        self._starts[name] += 1
         original = original_of(name) if CLONE in name else ""
         is_client = not self.roster.agents[name].is_member
         self._record(Life(self._scheduler.now, name, LifeEvent.STARTED, original, address, is_client))
@@ -126,13 +132,12 @@ class Interpreter:
                 event = LifeEvent.RESUMED
             case _ if by_signal or signalled_at is not None:
                 event = LifeEvent.KILLED
-            case _ if name in self._leaving:
+            case _ if name in self._left:
                 event = LifeEvent.LEFT
             case _:
                 event = LifeEvent.ENDED
-        if self._backend.state(name) is ProcessState.ENDED and name in self._leaving:
-            self._leaving.remove(name)
-            self._left.add(name)
+        if self._has_ended(name):
+            self._leaving.discard(name)
         # A process may be affected as soon as the signal is sent, but is certain to run only once that is reported.
         at = self._scheduler.now if signalled_at is None or event is LifeEvent.RESUMED else signalled_at
         self._record(Life(at, name, event))
@@ -155,6 +160,8 @@ class Interpreter:
 
     async def start_cluster(self) -> None:
         """Start all agents. Each member joins the first member of its initial pool. Raises GossipError."""
+        if self._starts:
+            raise Refused("the cluster has already started")
         for agent in self.roster.agents.values():
             await self._backend.attach(agent)
         startups = []
@@ -248,12 +255,21 @@ class Interpreter:
             older = self._jobs[: self._jobs.index(job)]
             return all(job.claims.isdisjoint(other.claims) for other in older)
 
-        if isinstance(job.operation, op.Start):  # it needs its members to exit first, so it must not block `kill`
-            claims, job.claims = job.claims, set()
-            await self._scheduler.until(lambda: not self.in_state(ProcessState.RUNNING, list(self._leaving & claims)))
-            job.claims = claims
+        def awaits_exit() -> bool:
+            members = job.operation.members if isinstance(job.operation, op.Start) else ()
+            return any(name in self._leaving for name in self.in_state(ProcessState.RUNNING, members))
+
         try:
             await self._scheduler.until(is_first)
+            while awaits_exit():  # meanwhile `kill` must be able to end the leave, so queue up again afterwards
+                claims = job.claims
+                job.claims = set()
+                self._scheduler.notify()
+                await self._scheduler.until(lambda: not awaits_exit())
+                job.claims = claims
+                self._jobs.remove(job)
+                self._jobs.append(job)
+                await self._scheduler.until(is_first)
             yield
         finally:
             job.claims = set()
@@ -326,7 +342,8 @@ class Interpreter:
 
     async def _set_faults(self, faults: ActiveFaults) -> None:
         """A fault begins when the first member applies it, and ends when the last member has removed it."""
-        before, self.faults = self.faults, faults
+        before = self.faults
+        self.faults = faults
         for fault in faults:
             if fault not in before:
                 self._record(FaultBegan(self._scheduler.now, fault))
@@ -339,9 +356,7 @@ class Interpreter:
 
     async def _restart(self, operation: op.Start | op.Restart | op.Move) -> None:
         names = operation.members
-        await self._signal(
-            [name for name in names if self._backend.state(name) is not ProcessState.ENDED], Signal.TERMINATE
-        )
+        await self._signal([name for name in names if not self._has_ended(name)], Signal.TERMINATE)
         if isinstance(operation, op.Move):
             for name in names:
                 await self._backend.attach(self.roster.agents[name])
@@ -388,6 +403,7 @@ class Interpreter:
                 job.agents = members
                 for name in members:
                     self._leaving.add(name)
+                    self._left.add(name)
                     self._record(Life(self._scheduler.now, name, LifeEvent.LEAVING))
                     calls[name] = op.Leave((name,))
             case op.Join(members, targets):
@@ -405,13 +421,15 @@ class Interpreter:
             self._scheduler.spawn(partial(self._call, job, name, call))
 
     async def _call(self, job: _Job, name: str, request: op.Request) -> None:
+        start = self._starts[name]
         try:
             job.replies.append(await self._backend.call(name, request))
             if isinstance(request, op.Leave):
                 await self._scheduler.until(lambda: name not in self._leaving)
         except GossipError as error:
-            job.error = job.error or ClusterError(str(error))
-            if isinstance(request, op.Leave):
+            has_exited = name in self._signalled or self._starts[name] > start or self._has_ended(name)
+            job.error = job.error or ClusterError(f"{name} exited during the request" if has_exited else str(error))
+            if isinstance(request, op.Leave) and not has_exited:
                 self._leaving.discard(name)
         except BaseException:  # a bug or a shutdown, which must not look like success to the caller
             job.error = ClusterError("the operation was aborted by an internal error")

@@ -74,7 +74,8 @@ class Roster:
             case op.Join(members, targets):
                 return self._resolve_join(self._members(members), targets)
             case op.ForceLeave(member) | op.Prune(member):
-                return replace(operation, member=(select_one(member, self.members),), by=self._members(operation.by))
+                subject = self.agent_name(select_one(member, self.members))
+                return replace(operation, member=(subject,), by=self._members(operation.by))
             case op.PoolRequest():
                 return replace(operation, by=self._members(operation.by))
             case op.Clear() | op.Add():

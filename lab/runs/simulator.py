@@ -2,9 +2,11 @@
 
 from collections import defaultdict
 from collections.abc import Callable, Sequence
+from functools import partial
 from random import Random
 from typing import Final, assert_never
 
+from moot.agent.keyring import ATTEMPTS as KEY_ATTEMPTS
 from moot.gossip.join_policy import UNTIL_JOINED
 from moot.gossip.messages.member import Status as SwimStatus
 from moot.gossip.messages.serf import KeyOperation, QueryParams
@@ -120,8 +122,9 @@ class Simulator:
             raise ClusterError(f"{name} exited during the request")
         match request:
             case op.Leave():
-                await self._finish(host, self.cluster.begin_leave(name))
-                self._end(name)
+                ticket = self.cluster.begin_leave(name)
+                self.scheduler.spawn(partial(self._exit_after_leave, host, ticket))
+                await self._finish(host, ticket)
             case op.Join(targets=targets):
                 return await self._finish(host, self.cluster.join(name, targets))
             case op.ForceLeave(member) | op.Prune(member):
@@ -131,8 +134,7 @@ class Simulator:
             case op.SendQuery(query):
                 return await self._finish(host, host.serf.sent_queries.send(host.now, QueryParams(query))[0])
             case op.KeyRequest(action, word):
-                key = key_of(word) if word else b""
-                await self._finish(host, host.serf.sent_queries.key_operation(host.now, KeyOperation(action), key))
+                await self._change_keys(host, KeyOperation(action), key_of(word) if word else b"")
             case _:
                 assert_never(request)
         return None
@@ -168,7 +170,8 @@ class Simulator:
     # processes
 
     def _start(self, startup: Startup) -> None:
-        name, cluster = startup.name, self.cluster
+        name = startup.name
+        cluster = self.cluster
         if startup.fresh:
             cluster.disks.pop(name, None)
         if startup.keys_from in cluster.keyrings:
@@ -190,29 +193,53 @@ class Simulator:
 
     # requests
 
+    def _has_result(self, host: Host, ticket: Ticket) -> bool:
+        return ticket in host.ends and not (host.alive and host.name in self.cluster.faults.paused)
+
+    async def _exit_after_leave(self, host: Host, ticket: Ticket) -> None:
+        """As an agent does, exit once the leave is announced, even if the caller has stopped waiting."""
+        await self.scheduler.until(lambda: self._has_result(host, ticket) or not host.alive)
+        if host.alive and host.ends[ticket] == CommandDone(ticket, None):
+            self._end(host.name)
+
+    async def _change_keys(self, host: Host, operation: KeyOperation, key: bytes) -> None:
+        """As an agent does, ask again while a live member is silent. A listing excuses members that have failed."""
+        confirmed: set[str] = set()
+        for _ in range(KEY_ATTEMPTS):
+            ticket = host.serf.sent_queries.key_operation(host.now, operation, key)
+            await self._finish(host, ticket)
+            done = host.ends[ticket]
+            assert isinstance(done, KeysDone)
+            confirmed.update(name for name, answer in done.report.answers.items() if answer.result)
+            refusing = [name for name in done.report.answers if name not in confirmed]
+            silent = [name for name in done.report.silent if name not in confirmed]
+            silent_and_alive = [name for name in silent if host.status_of(name) == "alive"]
+            if not silent_and_alive:
+                break
+        if missing := refusing + (silent_and_alive if operation is KeyOperation.LIST else silent):
+            raise ClusterError(f"not confirmed by {', '.join(sorted(missing))}")
+
     async def _finish(self, host: Host, ticket: Ticket) -> op.Reply:
         """Wait for the end of a command. Raises ClusterError if it fails."""
         began = self.cluster.now
 
         def is_over() -> bool:
-            has_result = ticket in host.ends and host.name not in self.cluster.faults.paused
-            return has_result or not host.alive or self.cluster.now >= began + REQUEST_TIMEOUT
+            return self._has_result(host, ticket) or not host.alive or self.cluster.now >= began + REQUEST_TIMEOUT
 
         await self.scheduler.until(is_over)
-        if not host.alive:
-            raise ClusterError(f"{host.name} exited during the request")
-        if ticket not in host.ends:
+        if self._has_result(host, ticket):
+            return self._reply(host.name, host.ends[ticket], began)
+        if host.alive:
             raise ClusterError(f"{host.name} did not finish the request within {REQUEST_TIMEOUT:g} s")
-        return self._reply(host.name, host.ends[ticket], began)
+        raise ClusterError(f"{host.name} exited during the request")
 
     def _reply(self, name: str, end: Done, began: float) -> op.Reply:
         match end:
             case CommandDone(error=error):
                 if error:
                     raise ClusterError(error)
-            case KeysDone(report=report):
-                if report.error:
-                    raise ClusterError(report.error)
+            case KeysDone():
+                return None  # `_change_keys` judges the report
             case JoinDone(results=results):
                 failures = [failure for _, failure in results if failure is not None]
                 if len(failures) == len(results):

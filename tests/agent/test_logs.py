@@ -13,7 +13,7 @@ from moot.gossip.counters import Counters
 from moot.gossip.join_failure import FailureKind
 from moot.gossip.messages.member import Member, Status
 from moot.gossip.messages.serf import Query, UserEvent
-from moot.gossip.net.event_feed import EventsLost, StreamRefused
+from moot.gossip.net.event_feed import EventsLost, NodeEvent, StreamRefused
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.events import (
     CommandDone,
@@ -154,7 +154,7 @@ def member(status: MemberStatus = MemberStatus.ALIVE) -> SerfMember:
 async def test_every_event_that_matters_is_one_line() -> None:
     logs, stream = open_logs("trace")
     event_log = EventLog(logs.logger("serf"), own_name="me")
-    events = [
+    events: list[NodeEvent] = [
         *(MemberEvent(change, member()) for change in MemberChange),
         *(MemberSuspected(WEB, "db"), SuspicionLifted(WEB), ProbeFailed(WEB, 1, 0), CrashProven(WEB), Paused(8.04)),
         *(
@@ -171,7 +171,6 @@ async def test_every_event_that_matters_is_one_line() -> None:
         event_log(event)
         assert stream.getvalue().count("\n") == count, event
     event_log(CommandDone(Ticket(1), None))
-    event_log(object())
     assert stream.getvalue().count("\n") == len(events)
 
 
@@ -188,7 +187,7 @@ async def test_every_event_that_matters_is_one_line() -> None:
         (NameConflict(WEB, WEB), "[ERROR] serf: two members have the same name; the first is kept: name=web"),
     ],
 )
-async def test_the_line_says_what_an_event_means(event: object, line: str) -> None:
+async def test_the_line_says_what_an_event_means(event: NodeEvent, line: str) -> None:
     logs, stream = open_logs("trace")
     EventLog(logs.logger("serf"), own_name="me")(event)
     assert line in stream.getvalue()

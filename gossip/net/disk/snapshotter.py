@@ -159,7 +159,7 @@ class Snapshotter:
         if (lines or sync) and not self._broken:
             with self._writing(APPEND_TIMEOUT):
                 # If the file has been deleted, this fails, and a compaction restores all of it.
-                await self._thread.run(self._disk.append, self._path, lines, sync)
+                await self._thread.run(self._disk.append, self._path, bytes(lines), sync)
                 self._size += len(lines)
 
     async def _compact(self) -> None:

@@ -1,11 +1,12 @@
 """Keeps file operations off the event loop, because any of them can block for as long as a disk stalls."""
 
 from collections.abc import Callable
-from typing import TypeVar
+from typing import TypeVar, TypeVarTuple
 
 import trio
 
 T = TypeVar("T")
+Args = TypeVarTuple("Args")
 
 
 class DiskThread:
@@ -18,5 +19,5 @@ class DiskThread:
     def __init__(self) -> None:
         self._limiter = trio.CapacityLimiter(1)
 
-    async def run(self, work: Callable[..., T], *args: object) -> T:
+    async def run(self, work: Callable[[*Args], T], *args: *Args) -> T:
         return await trio.to_thread.run_sync(work, *args, abandon_on_cancel=True, limiter=self._limiter)

@@ -1,5 +1,6 @@
 """Gossip keys in operations and scenarios, which can name a key instead of containing it."""
 
+import re
 from base64 import b64decode
 from hashlib import blake2b, sha256
 
@@ -7,19 +8,25 @@ from msgspec.structs import replace
 
 from moot.lab.model.operations import KeyRequest, Operation
 
+_LIKE_A_KEY = re.compile(r"\S?[A-Za-z0-9+/=]{20,}\S*")
+
 
 def key_of(name: str) -> bytes:
     """Derive an encryption key from a name, so that a scenario can say `key install my-key` and hold no secrets.
 
     If the name is a base64-encoded key of 16, 24 or 32 bytes, that key is returned instead.
     """
-    return _literal_key(name) or blake2b(name.encode(), digest_size=32, person=b"moot lab key").digest()
+    return (
+        _literal_key(name)
+        or blake2b(name.encode(errors="surrogateescape"), digest_size=32, person=b"moot lab key").digest()
+    )
 
 
 def key_name(word: str) -> str:
-    """A word that is safe to show. A key in base64 is replaced with a name, such as `key-531350a7`."""
-    key = _literal_key(word)
-    return word if key is None else f"key-{sha256(key).hexdigest()[:8]}"  # the id that `moot keys` shows
+    """A word that is safe to show. A key in base64, even a mistyped one, gets a name such as `key-531350a7`."""
+    if not _LIKE_A_KEY.fullmatch(word):
+        return word
+    return f"key-{sha256(key_of(word)).hexdigest()[:8]}"  # the id that `moot keys` shows
 
 
 def without_key(operation: Operation) -> Operation:

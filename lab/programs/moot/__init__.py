@@ -23,13 +23,13 @@ from moot.lab.model.operations.keys import key_of
 from moot.lab.model.selectors import original_of
 from moot.lab.model.spec import ClusterSpec
 from moot.lab.programs.files import ClusterFiles
-from moot.lab.programs.moot.process import LISTENING, AgentArguments, run_agent
+from moot.lab.programs.moot.process import LISTENING, MAY_JOIN, AgentArguments, run_agent
 from moot.lab.programs.moot.requests import probe_http, send_request
 from moot.lab.programs.moot.settings import pool_options
 from moot.lab.programs.threads import in_thread
 
 
-@dataclass
+@dataclass(eq=False)
 class _Connection:
     """The supervisor's end of the socket on which a process reports."""
 
@@ -51,6 +51,8 @@ class MootProgram:
         self._token = token
         self._measure_http = measure_http
         self._connections: dict[str, _Connection] = {}
+        self._waiting: list[_Connection] = []
+        """The processes that have not been allowed to join yet."""
 
     def check(self, operation: Operation) -> None:
         """Every operation works on moot's agents."""
@@ -62,14 +64,27 @@ class MootProgram:
         arguments = encode_line(AgentArguments(agent.name, self._spec, options, to_join)).decode()
         ours, theirs = socket.socketpair()
         stream = trio.SocketStream(trio.socket.from_stdlib_socket(ours))
-        self._connections[agent.name] = _Connection(stream, trio.Event())
+        connection = self._connections[agent.name] = _Connection(stream, trio.Event())
+        self._waiting.append(connection)
         body = Call(f"{run_agent.__module__}:{run_agent.__name__}", arguments)
         return Launch(body, [self._network.open_channel(agent), theirs])
 
     async def ready(self, agent: ClusterAgent) -> None:
-        listening = self._connections[agent.name].listening
-        if not listening.is_set():
-            await listening.wait()
+        """Wait until the agent is listening. Once all that are starting are listening, let them join.
+
+        Otherwise the gossip of the first agents would slow down the start of the others.
+        """
+        await self._connections[agent.name].listening.wait()
+        await self._release_waiting()
+
+    async def _release_waiting(self) -> None:
+        if not all(connection.listening.is_set() for connection in self._waiting):
+            return
+        released = self._waiting
+        self._waiting = []
+        for connection in released:
+            with suppress(trio.BrokenResourceError, trio.ClosedResourceError):  # the process has exited
+                await connection.stream.send_all(MAY_JOIN)
 
     async def observe(self, agent: ClusterAgent, report: Report) -> None:
         connection = self._connections[agent.name]
@@ -84,6 +99,9 @@ class MootProgram:
                         if self._measure_http:
                             nursery.start_soon(probe_http, agent, self._token, report)
             nursery.cancel_scope.cancel()
+        if connection in self._waiting:
+            self._waiting.remove(connection)
+            await self._release_waiting()
 
     async def call(self, agent: ClusterAgent, request: Request) -> Reply:
         return await in_thread(partial(send_request, agent, request, self._token))

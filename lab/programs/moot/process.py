@@ -1,6 +1,7 @@
 """The process of a moot agent in a cluster. It runs an ordinary Agent on a faulty machine, and reports its events.
 
-The report is a stream of history records, one per line. The line LISTENING says that the agent serves its API.
+The report is a stream of history records, one per line. The line LISTENING says that the agent serves its API,
+and the supervisor answers with MAY_JOIN.
 """
 
 import contextlib
@@ -16,7 +17,7 @@ from moot.agent.agent import Agent
 from moot.agent.config.files import load
 from moot.agent.logs import Logs
 from moot.agent.output import run_with_queued_output
-from moot.gossip.errors import CommandError
+from moot.gossip.errors import CommandError, GossipError
 from moot.gossip.join_policy import UNTIL_JOINED
 from moot.gossip.net.event_feed import NodeEvent
 from moot.gossip.net.node import Node
@@ -30,6 +31,9 @@ from moot.lab.model.history.records import SAMPLE_INTERVAL, Record, Sample
 from moot.lab.model.spec import ClusterSpec
 
 LISTENING: Final = b"listening"
+MAY_JOIN: Final = b"\n"
+JOIN_WAIT_MAX: Final = 30.0
+"""How long to wait for MAY_JOIN, in seconds. Another agent may be paused while it starts."""
 BATCH_TIME: Final = 0.005
 """How long to collect records before sending them, in seconds. A pool produces hundreds of records at startup."""
 
@@ -56,7 +60,11 @@ def run_agent(argument: str, descriptors: Sequence[int]) -> int:
         agent = Agent(config, logs, reread=lambda: config, machine=FaultyMachine(injector), protocol=protocol)
         return trio.run(_run, agent, arguments.peers, injector, faults, report)
 
-    return run_with_queued_output(run)
+    try:
+        return run_with_queued_output(run)
+    except GossipError as error:
+        print(f"moot: {error}")  # the supervisor shows the end of the log
+        return 1
 
 
 async def _run(
@@ -69,7 +77,11 @@ async def _run(
             agent.node.listen(reporter.on_event)
             nursery.start_soon(reporter.run, agent.node)
         nursery.start_soon(_join, agent, peers, reporter)
-        code = await agent.run()
+        try:
+            code = await agent.run()
+        except GossipError as error:
+            agent.logs.write(f"moot: {error}")
+            code = 1
         await reporter.send_records()
         nursery.cancel_scope.cancel()
     return code
@@ -80,6 +92,8 @@ async def _join(agent: Agent, peers: Sequence[str], reporter: "Reporter") -> Non
     await agent.wait_until_listening()
     await reporter.send_records()  # so that the supervisor has the agent's first view when `start` returns
     await reporter.send(LISTENING)
+    with trio.move_on_after(JOIN_WAIT_MAX):
+        await reporter.stream.receive_some()
     if peers:
         with contextlib.suppress(CommandError):  # the agent is leaving or stopping
             await agent.pool.joining.retry_join(peers, UNTIL_JOINED)
@@ -90,7 +104,7 @@ class Reporter:
 
     def __init__(self, name: str, stream: trio.SocketStream) -> None:
         self._name = name
-        self._stream = stream
+        self.stream = stream
         self._sending = trio.Lock()
         self._waiting: list[Record] = []
         self._observer = Observer(name, self._waiting.append)
@@ -124,7 +138,7 @@ class Reporter:
 
     async def send(self, line: bytes) -> None:
         async with self._sending:
-            await self._stream.send_all(line + b"\n")
+            await self.stream.send_all(line + b"\n")
 
     def _sample(self, node: Node) -> Sample:
         stats = node.stats()

@@ -85,7 +85,7 @@ def test_calls_run_in_the_order_of_time_and_never_early(times: list[float]) -> N
     queue = EventQueue()
     seen: list[tuple[float, float]] = []
     for when in times:
-        queue.at(when, lambda when=when: seen.append((queue.now, when)))
+        queue.at(when, lambda due: seen.append((queue.now, due)), when)
     queue.run_until(1001.0)
     assert len(seen) == len(times) == queue.event_count
     assert all(when <= now < when + 2 / TICKS_PER_SECOND for now, when in seen)

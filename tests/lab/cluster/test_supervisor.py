@@ -3,16 +3,18 @@
 import os
 import socket
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
 
 from moot.lab.cluster import directory, records
 from moot.lab.cluster.records import HistoryFile, RecentRecords
-from moot.lab.model.errors import ClusterError
+from moot.lab.model.errors import ClusterError, Refused
 from moot.lab.model.history import decode_record
 from moot.lab.model.history.records import Command, Life, Record, Sample
-from moot.lab.model.operations import Kill
+from moot.lab.model.operations import Kill, Leave
 from tests.cli.commands import moot
 from tests.support.agents import do, reach, run_cluster
 from tests.support.processes import Piped, until
@@ -27,6 +29,22 @@ def test_simultaneous_operations_on_one_member_run_one_after_another() -> None:
         reach(cluster, "agreed")
         lives = [life.what for life in cluster.history().of(Life) if life.agent == "moot-3"]
         assert lives == ["started", *["killed", "started"] * 6]
+
+
+@pytest.mark.live
+def test_a_start_that_waited_for_a_leave_takes_its_turn_again() -> None:
+    def attempt(text: str) -> None:
+        with suppress(Refused):
+            do(cluster, text)
+
+    with run_cluster(size=3) as cluster, ThreadPoolExecutor(3) as threads:
+        do(cluster, "kill 3")
+        cluster.begin(Leave(("2",)))
+        list(threads.map(attempt, ["start 2,3", "restart 1,3", "kill 2"]))
+        for name in ("moot-1", "moot-2", "moot-3"):
+            starts = [life.what == "started" for life in cluster.history().of(Life) if life.agent == name]
+            assert (True, True) not in pairwise(starts)
+        assert "new" not in [agent.state for agent in cluster.status().agents]
 
 
 @pytest.mark.live

@@ -30,6 +30,17 @@ def test_start_waits_until_a_leaving_member_has_exited() -> None:
     assert lives(after("leave 2", "start 2"), "moot-2") == ["started", "leaving", "left", "started"]
 
 
+def test_a_member_whose_leave_was_interrupted_joins_its_peers_again() -> None:
+    assert after("leave 2", "restart 2", snapshots=True).is_reached(Agreed())
+
+
+def test_a_paused_member_finishes_its_leave_after_the_request_has_timed_out() -> None:
+    lab = after("leave 2", "stop 2", wait=130.0)
+    lab.do(parse_operation("cont 2"))
+    lab.pass_time(lab.now + 10.0)
+    assert lives(lab, "moot-2")[-1] == "left"
+
+
 def test_kill_interrupts_a_leave() -> None:
     lab = after("leave 2", "kill 2")
     assert lives(lab, "moot-2") == ["started", "leaving", "killed"]
