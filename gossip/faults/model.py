@@ -199,7 +199,8 @@ class Faults(Struct, omit_defaults=True, forbid_unknown_fields=True):
         """
         if self._is_partitioned(source, to):
             return []
-        delay, copies = 0.0, 1
+        delay = 0.0
+        copies = 1
         for fault in self.links.values():
             if fault.affects(source, to, transport, ports):
                 if fault.mtu is not None and size > fault.mtu:

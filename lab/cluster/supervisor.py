@@ -75,6 +75,8 @@ class Supervisor:
         self._token = token
         self.interpreter = Interpreter(spec, self, scheduler, self._record)
         self._processes = Processes(fork_server, scheduler, self._on_change)
+        self._launching = trio.Lock()
+        self._is_stopping = False
         self._observed: set[str] = set()
         """The agents whose latest process may still have records to report."""
         self._unobservable: dict[str, ClusterError] = {}
@@ -90,9 +92,12 @@ class Supervisor:
             await self._processes.follow()
 
     async def stop(self) -> None:
-        """End all processes."""
-        started = [agent for agent in self.agents.values() if agent.state is not ProcessState.NEW]
-        await self._processes.signal(started, Signal.TERMINATE)
+        """End all processes, and start no more."""
+        self._is_stopping = True
+        async with self._launching:
+            launched = [agent for agent in self.agents.values() if agent.name in self._observed or agent.pid]
+        await self._scheduler.until(lambda: all(agent.state is not ProcessState.NEW for agent in launched))
+        await self._processes.signal(launched, Signal.TERMINATE)
         await self._network.stop()
 
     # for clients and the live page
@@ -339,6 +344,19 @@ class Supervisor:
         await self.set_faults(self.interpreter.faults)  # the others must know the new addresses first
         agents = [self.agents[startup.name] for startup in startups]
         for agent, startup in zip(agents, startups, strict=True):
+            await self._launch(agent, startup)
+        await self._scheduler.until(lambda: all(agent.state is not ProcessState.NEW for agent in agents))
+        await self.set_faults(self.interpreter.faults)
+        with trio.move_on_after(READY_TIMEOUT) as scope:
+            for index, agent in enumerate(agents):
+                await self._wait_for(agent, self._program_of(agent.name).ready, watched=agents[index:])
+        if scope.cancelled_caught:
+            raise await self._not_ready(agents, READY_TIMEOUT)
+
+    async def _launch(self, agent: ClusterAgent, startup: Startup) -> None:
+        async with self._launching:
+            if self._is_stopping:
+                raise ClusterError("the cluster is shutting down")
             launch = await self._program_of(agent.name).launch(
                 agent, self.interpreter.roster.agents[agent.name], startup, self._attached(startup.peers)
             )
@@ -348,13 +366,6 @@ class Supervisor:
             self._observed.add(agent.name)
             self._unobservable.pop(agent.name, None)
             self._scheduler.spawn(partial(self._observe, agent))
-        await self._scheduler.until(lambda: all(agent.state is not ProcessState.NEW for agent in agents))
-        await self.set_faults(self.interpreter.faults)
-        with trio.move_on_after(READY_TIMEOUT) as scope:
-            for index, agent in enumerate(agents):
-                await self._wait_for(agent, self._program_of(agent.name).ready, watched=agents[index:])
-        if scope.cancelled_caught:
-            raise await self._not_ready(agents, READY_TIMEOUT)
 
     async def _wait_for(
         self, agent: ClusterAgent, stage: Callable[[ClusterAgent], Awaitable[None]], watched: Sequence[ClusterAgent]
