@@ -1,1 +1,22 @@
-"""Everything that runs experiments: local clusters, faults, scenarios, checkers and the live page."""
+"""Everything that runs experiments: local clusters, faults, scenarios, checkers and the live page.
+
+This module exports what you need to write a checker; see `checker` for an example.
+"""
+
+from importlib import import_module
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from moot.lab.checks.own import checker
+    from moot.lab.checks.run import Run, State
+    from moot.lab.checks.verdicts import Evidence, Outcome, Verdict, holds, unknown, violated
+
+__all__ = ["Evidence", "Outcome", "Run", "State", "Verdict", "checker", "holds", "unknown", "violated"]
+_MODULES = {"checker": "own", "Run": "run", "State": "run"}
+
+
+def __getattr__(name: str) -> object:
+    """Import the exported names lazily, because every command imports this package."""
+    if name not in __all__:
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    return getattr(import_module(f"moot.lab.checks.{_MODULES.get(name, 'verdicts')}"), name)

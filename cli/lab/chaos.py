@@ -57,6 +57,8 @@ def _add_verb(verb: str) -> None:
         with usage_errors():
             operation = locate_recipe(parse_operation(" ".join([verb, *arguments])))
         outcome = find(name).do(operation)
+        for warning in outcome.warnings:
+            echo(f"warning: {warning}", err=True)
         if as_json:
             print_json(msgspec.to_builtins(outcome))
             return

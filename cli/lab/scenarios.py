@@ -2,12 +2,11 @@
 
 from collections.abc import Iterable
 from functools import partial
-from math import inf
+from math import isfinite
 from pathlib import Path
 from typing import Any
 
 import click
-from msgspec.structs import replace
 
 from moot.cli.console import echo, json_option, print_json, print_table, usage_errors
 from moot.cli.lab.search import (
@@ -26,7 +25,7 @@ from moot.cli.lab.trace import trace
 from moot.gossip import text
 from moot.gossip.errors import ConfigError
 from moot.lab.checks.verdicts import Outcome, Verdict
-from moot.lab.model.scenario import Expect, Scenario
+from moot.lab.model.scenario import Scenario
 from moot.lab.model.spec import PROCESSES_MAX
 from moot.lab.page.report import write_report
 from moot.lab.runs import library
@@ -36,7 +35,7 @@ from moot.lab.runs.search import workers
 from moot.lab.runs.simulation import run_trial
 
 EVIDENCE_MAX = 5
-COLOURS = {Outcome.HOLDS: "green", Outcome.VIOLATED: "red", Outcome.UNKNOWN: "yellow"}
+COLOURS = {Outcome.HOLDS: "green", Outcome.VIOLATED: "red", Outcome.UNKNOWN: "yellow", Outcome.ERROR: "red"}
 report_option = click.option(
     "--report", type=click.Path(file_okay=False, path_type=Path), metavar="DIR", help="Write a report to this folder."
 )
@@ -69,9 +68,11 @@ def lab() -> None:
 @report_option
 @click.option("--keep", is_flag=True, help="Leave the agents running after the scenario.")
 @click.option(
-    "--timeout", type=click.FloatRange(min=1.0), default=600.0, show_default=True, metavar="SECONDS",
-    help="Abort a run on real agents after this time.",
-)  # fmt: skip
+    "--timeout",
+    type=click.FloatRange(min=1.0),
+    metavar="SECONDS",
+    help="Abort a run on real agents after this time.  [default: 600, or as the scenario says]",
+)
 @json_option
 def run(
     names: tuple[str, ...],
@@ -84,7 +85,7 @@ def run(
     jobs: int | None,
     report: Path | None,
     keep: bool,
-    timeout: float,
+    timeout: float | None,
     as_json: bool,
 ) -> int:
     """Run scenarios, and judge what happened. Progress goes to stderr, verdicts to stdout.
@@ -97,32 +98,19 @@ def run(
     if keep and len(scenarios) * repeat > 1:
         raise click.UsageError("--keep works only with a single run")
     seeds = range(seed, seed + repeat)
-    trials = [Trial(_adapt(scenario, serf, quick=quick), seed) for scenario in scenarios.values() for seed in seeds]
+    trials = []
+    for scenario in scenarios.values():
+        adapted = library.quick(scenario) if quick else scenario
+        if serf is not None:
+            with usage_errors():
+                adapted = library.with_serf(adapted, serf)
+        trials += [Trial(adapted, seed) for seed in seeds]
     if simulated:
         with workers(min(jobs or CORES, len(trials))) as executor:
             return _report(executor.map(run_trial, trials), report, as_json=as_json)
     progress = partial(echo, err=True)
-    logs = report / "logs" if report else None
-    results = run_on_agents(trials, jobs or 4 * CORES, progress, keep=keep, logs=logs, timeout=timeout)
+    results = run_on_agents(trials, jobs or 4 * CORES, progress, keep=keep, report=report, timeout=timeout)
     return _report(results, report, as_json=as_json)
-
-
-def _adapt(scenario: Scenario, serf: int | None, *, quick: bool) -> Scenario:
-    """Apply `--quick` and `--serf` to a scenario.
-
-    If most agents are real serf agents, only the scenario's expectations for serf apply.
-    """
-    if quick:
-        scenario = library.quick(scenario)
-    if serf is None:
-        return scenario
-    cluster = replace(scenario.cluster, serf=min(serf, scenario.cluster.size))
-    expects = scenario.expects
-    if cluster.mostly_serf:
-        expects = tuple(expect if expect.serf else replace(expect, verdict="any") for expect in expects)
-        if all(expect.check != "reached" for expect in expects):
-            expects += (Expect(check="reached", verdict="any"),)
-    return replace(scenario, cluster=cluster, expects=expects)
 
 
 def _print_result(result: Result) -> None:
@@ -137,17 +125,21 @@ def _print_result(result: Result) -> None:
         headline = "no expectations"
     elif result.as_expected:
         headline = "as expected"
+    elif result.outcome is Outcome.NOT_APPLICABLE:
+        headline = "inconclusive, because no checker is applicable"
     else:
         headline = f"not as expected ({result.outcome})"
     echo(f"{result}, {result.history.source}: {headline}")
     for expect, verdict in result.verdicts:
-        _print_verdict(expect.check, verdict, result.expected(expect))
+        _print_verdict(expect.name, verdict, result.expected(expect))
     if digest := result.digest:
         click.echo(f"     digest  {digest}")
 
 
 def _print_verdict(check: str, verdict: Verdict, expected: Outcome | None) -> None:
-    if expected is None:
+    if verdict.outcome in (Outcome.NOT_APPLICABLE, Outcome.ERROR):
+        note = ""
+    elif expected is None:
         note = "" if verdict.outcome is Outcome.HOLDS else " (nothing is expected)"
     elif verdict.outcome is expected:
         note = "" if verdict.outcome is Outcome.HOLDS else " (as expected)"
@@ -162,7 +154,7 @@ def _print_verdict(check: str, verdict: Verdict, expected: Outcome | None) -> No
 
 
 def _print_line(label: str, outcome: Outcome, detail: str) -> None:
-    click.echo(f"  {click.style(f'{label:>9}', fg=COLOURS[outcome])}  {text.printable(detail)}")
+    click.echo(f"  {click.style(f'{label:>9}', fg=COLOURS.get(outcome))}  {text.printable(detail)}")
 
 
 def _report(results: Iterable[Result], folder: Path | None, *, as_json: bool) -> int:
@@ -194,12 +186,12 @@ def _run_json(result: Result) -> dict[str, Any]:
         "seconds": round(max((record.at for record in result.history.records), default=0.0), 3),
         "properties": [
             {
-                "check": expect.check,
+                "check": expect.name,
                 "bounds": expect.bounds,
                 "expected": result.expected(expect) or "",
                 "outcome": verdict.outcome.value,
                 "summary": verdict.summary,
-                "figures": {key: value if value < inf else None for key, value in verdict.figures.items()},
+                "figures": {key: value if isfinite(value) else None for key, value in verdict.figures.items()},
                 "evidence": [{"at": evidence.at, "text": evidence.text} for evidence in verdict.evidence],
             }
             for expect, verdict in result.verdicts
@@ -213,7 +205,10 @@ def _run_json(result: Result) -> dict[str, Any]:
 @report_option
 @json_option
 def judge(files: tuple[Path, ...], scenario: str | None, report: Path | None, as_json: bool) -> int:
-    """Judge saved histories, such as those in a report. Exit codes are the same as for `moot lab run`."""
+    """Judge saved histories, such as those in a report. Exit codes are the same as for `moot lab run`.
+
+    Your own checkers are code, so they run only if you name the scenario with --scenario.
+    """
     with usage_errors():
         results = [library.judge_file(file, scenario) for file in files]
     return _report(results, report, as_json=as_json)
@@ -244,7 +239,7 @@ def _list_entry(scenario: Scenario) -> dict[str, object]:
 
 
 def _serf_differs(scenario: Scenario) -> bool:
-    return any(expect.serf not in (None, expect.verdict) for expect in scenario.expects)
+    return any(expect.verdict_for("serf") != expect.verdict_for("moot") for expect in scenario.expects)
 
 
 def _headline(scenario: Scenario) -> str:
@@ -263,11 +258,11 @@ def show(name: str) -> None:
 @lab.command("check")
 @click.argument("files", nargs=-1, required=True, metavar="FILE...")
 def check(files: tuple[str, ...]) -> int:
-    """Check scenario files. The exit code is 1 if a file is invalid."""
+    """Check scenario files, and import their own checkers. The exit code is 1 if a file is invalid."""
     exit_code = 0
     for name in files:
         try:
-            scenario = library.scenario(name)
+            scenario = library.scenario(name, import_checkers=True)
         except ConfigError as error:
             echo(f"moot: {error}", err=True)
             exit_code = 1

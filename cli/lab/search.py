@@ -46,11 +46,17 @@ def scenarios_of(names: tuple[str, ...], everything: bool) -> dict[str, Scenario
     """Load the named scenarios, or the whole library. Raises UsageError."""
     if everything == bool(names):
         raise click.UsageError("give a scenario's name or file, or --all; `moot lab list` shows the names")
-    return {name: scenario_of(name) for name in names or library.names()}
+    return {name: runnable_scenario(name) for name in names or library.names()}
+
+
+def runnable_scenario(name: str) -> Scenario:
+    """Load a scenario, and import its own checkers, so that mistakes show before a run. Raises UsageError."""
+    with usage_errors():
+        return library.scenario(name, import_checkers=True)
 
 
 def scenario_of(name: str) -> Scenario:
-    """Load a scenario from the library or a file. Raises UsageError."""
+    """Load a scenario from the library or a file, without running any of its code. Raises UsageError."""
     with usage_errors():
         return library.scenario(name)
 
@@ -146,7 +152,7 @@ def shrink(name: str, seed: int, check: str | None, out: Path | None, jobs: int,
     Removes steps, members and operations, and shortens durations, as long as the same expectation is violated in the
     same way. Each smaller run is written to the file immediately, so that Ctrl-C keeps the smallest one so far.
     """
-    scenario = expand_random_steps(scenario_of(name), seed)
+    scenario = expand_random_steps(runnable_scenario(name), seed)
     found = findings(scenario, seed)
     finding = next((candidate for candidate in found if check in (None, candidate.check)), None)
     if finding is None:
@@ -213,7 +219,7 @@ def sweep(
     \b
     moot lab sweep dark-host --vary suspicion_mult=2..6 --vary loss=0%,10%
     """
-    scenario = scenario_of(name)
+    scenario = runnable_scenario(name)
     axes = dict(vary)
     points = [dict(zip(axes, values, strict=True)) for values in product(*axes.values())]
     with usage_errors():

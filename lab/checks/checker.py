@@ -1,30 +1,61 @@
 """The base class of checkers."""
 
 import re
-from typing import Annotated, Any, TypeAlias
+from typing import Annotated, Any, Final, TypeAlias, get_args
 
 import msgspec
 from msgspec import Meta, Struct
+from msgspec.structs import replace
 
 from moot.lab.checks.timeline import Timeline
-from moot.lab.checks.verdicts import Verdict
+from moot.lab.checks.verdicts import NotApplicable, Outcome, Verdict, too_early, took
+from moot.lab.model.amounts import Seconds
+from moot.lab.model.coverage import Observable
 
 Count: TypeAlias = Annotated[int, Meta(ge=0)]
+_POLLED: Final = frozenset({Observable.MEMBERS, Observable.VALUES})
 
 
 class Checker(Struct, kw_only=True, rename="kebab", forbid_unknown_fields=True):
     """Tests one property of a simulated or real run.
 
-    The fields of a subclass are its bounds: a `Count`, `Seconds` or `bool`, each with a default. None means no limit.
+    The fields of a subclass are its bounds, such as a `Count` or `Seconds`, each with a default. None means no limit.
     Scenario files spell the class and its fields with hyphens, such as `left-stays-left` and `healthy-only`. Reports
     show the first paragraph of the subclass's docstring.
     """
 
+    def needs(self) -> list[Observable]:
+        """What an agent must supply in order to be one of the `observers` that `judge` gets."""
+        return []
+
     def judge(self, run: Timeline) -> Verdict:
+        """Judge a run as if every change had been recorded at once."""
         raise NotImplementedError
 
+    def verdict(self, run: Timeline) -> Verdict:
+        """Judge a run by the agents that supply what this checker needs, and allow for the delay of polling."""
+        try:
+            run = run.observed_by(self.needs())
+        except NotApplicable as reason:
+            return reason.verdict
+        verdict = self.judge(run)
+        if verdict.outcome is not Outcome.VIOLATED or not run.polling or _POLLED.isdisjoint(self.needs()):
+            return verdict
+        longer = {name: seconds + run.polling for name, seconds in self.durations().items()}
+        lenient = replace(self, **longer).judge(run)
+        if lenient.outcome is Outcome.VIOLATED:
+            return verdict
+        summary = f"{verdict.summary}, but polling every {took(run.polling)} may have caused that"
+        return too_early(summary, lenient.decided_at, **verdict.figures)
+
+    def durations(self) -> dict[str, float]:
+        """The bounds that are durations, in seconds, including those that have their default values."""
+        kind: object = Seconds
+        fields = [info for info in msgspec.structs.fields(self) if kind in (info.type, *get_args(info.type))]
+        return {info.name: getattr(self, info.name) for info in fields if getattr(self, info.name) is not None}
+
     @classmethod
-    def name(cls) -> str:
+    def check_name(cls) -> str:
         """The checker's name in scenario files."""
         return re.sub("(?<!^)(?=[A-Z])", "-", cls.__name__).lower()
 

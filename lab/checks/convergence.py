@@ -11,21 +11,65 @@ from typing import NamedTuple
 from moot.gossip.text import count
 from moot.lab.checks.checker import Checker
 from moot.lab.checks.timeline import Timeline
-from moot.lab.checks.verdicts import Evidence, Verdict, holds, took, unknown, violated
+from moot.lab.checks.verdicts import Evidence, Verdict, holds, too_early, took, unknown, violated
 from moot.lab.model.amounts import Seconds
+from moot.lab.model.coverage import Observable
 from moot.lab.model.history.records import RESOLUTION, Command, FaultBegan, FaultEnded, Life, LifeEvent, Record
 from moot.lab.model.operations import ForceLeave, Join, Prune
-from moot.lab.model.views import Status, is_settled
+from moot.lab.model.views import is_settled
 
 
-class _Agreement(NamedTuple):
-    """When the views came to agree for good, or `inf`, and the statuses of the members that are still in dispute."""
+class Agreement(NamedTuple):
+    """When the observers came to agree for good. If they did not, `at` is `inf`, and `dispute` says about what."""
 
     at: float
-    disputed: dict[str, Counter[Status]]
+    dispute: str
 
 
-class Convergence(Checker):
+class AgreementChecker(Checker):
+    """The base of checkers which require that connected agents agree `within` seconds after each disturbance."""
+
+    within: Seconds = 60.0
+
+    def _agreement(self, run: Timeline, connected: Set[str], at: float, until: float) -> Agreement:
+        """Follow the observers among the connected agents from one disturbance to the next."""
+        raise NotImplementedError
+
+    def _judge_agreement(self, run: Timeline, subject: str) -> Verdict:
+        """`subject` is what must agree, as a plural noun."""
+        disturbances = _disturbances(run)
+        late = []
+        settled = []
+        decided_at = None
+        for at, following in pairwise([*sorted(disturbances), inf]):
+            connected = _agents_that_must_agree(run, at)
+            if connected.isdisjoint(run.observers):
+                continue
+            until = min(following, run.end)
+            agreement = self._agreement(run, connected, at, until)
+            if at < until and agreement.at - at <= self.within:
+                settled.append(agreement.at - at)
+            elif until - at >= self.within:
+                text = f"no agreement; {agreement.dispute}"
+                if agreement.at < inf:
+                    text = f"{subject} agreed {took(agreement.at - at)} after the last disturbance"
+                late.append(Evidence(at + self.within, text, disturbances[at]))
+            elif until == run.end:
+                decided_at = at + self.within
+        slowest = max(settled, default=0.0)
+        if late:
+            return violated(f"{subject} did not agree within {took(self.within)}", late, slowest=slowest)
+        if not disturbances:
+            return unknown("there was no disturbance")
+        if decided_at is not None:
+            return too_early("the run ended too early after the last disturbance; increase `settle`", decided_at)
+        if not settled:
+            return unknown("faults and disturbances left no time to agree")
+        summary = f"{subject} agreed at most {took(slowest)} after a disturbance"
+        return holds(summary, slowest=slowest, times=len(settled))
+
+
+class Convergence(AgreementChecker):
     """After a disturbance, views agree on the running members in at most `within` seconds, and stay in agreement.
 
     Disturbances are joins, force-leaves, prunes, faults that begin or end, and agents starting, pausing or exiting.
@@ -37,41 +81,18 @@ class Convergence(Checker):
     the majority must still agree. Any other separation excuses all views, because accusations spread by gossip.
     """
 
-    within: Seconds = 60.0
     listed: bool = False
 
-    def judge(self, run: Timeline) -> Verdict:
-        disturbances = _disturbances(run)
-        late = []
-        settled = []
-        cut_short = False
-        for at, following in pairwise([*sorted(disturbances), inf]):
-            observers = _observers_that_must_agree(run, at)
-            if not observers:
-                continue
-            until = min(following, run.end)
-            agreement = self._agreement(run, observers, at, until)
-            if at < until and agreement.at - at <= self.within:
-                settled.append(agreement.at - at)
-            elif until - at >= self.within:
-                late.append(Evidence(at + self.within, _describe(agreement, at), disturbances[at]))
-            elif until == run.end:
-                cut_short = True
-        slowest = max(settled, default=0.0)
-        if late:
-            return violated(f"views did not agree within {took(self.within)}", late, slowest=slowest)
-        if not disturbances:
-            return unknown("there was no disturbance")
-        if cut_short:
-            return unknown("the run ended too early after the last disturbance; increase `settle`")
-        if not settled:
-            return unknown("faults and disturbances left no time to agree")
-        return holds(f"views agreed at most {took(slowest)} after a disturbance", slowest=slowest, times=len(settled))
+    def needs(self) -> list[Observable]:
+        return [Observable.MEMBERS]
 
-    def _agreement(self, run: Timeline, observers: Set[str], at: float, until: float) -> _Agreement:
-        """Follow the observers' views from one disturbance to the next."""
+    def judge(self, run: Timeline) -> Verdict:
+        return self._judge_agreement(run, "views")
+
+    def _agreement(self, run: Timeline, connected: Set[str], at: float, until: float) -> Agreement:
+        observers = {agent for agent in run.observers if agent in connected}
         member_of = {life.agent: life.member for life in run.lifetimes if life.covers(at)}
-        running = {member_of[agent] for agent in observers}
+        running = {member_of[agent] for agent in connected}
         down = {subject for _, subject in run.views} - set(member_of.values())
         statuses = {
             subject: {observer: run.status(observer, subject, at) for observer in observers}
@@ -96,7 +117,12 @@ class Convergence(Checker):
             else:
                 disputed.discard(seen.subject)
             agreed_at = inf if disputed else min(agreed_at, seen.at)
-        return _Agreement(agreed_at, {subject: Counter(statuses[subject].values()) for subject in sorted(disputed)})
+        if not disputed:
+            return Agreement(agreed_at, "")
+        member = min(disputed)
+        counts = sorted(Counter(statuses[member].values()).items())
+        opinions = ", ".join(f"{status} in {count(views, 'view')}" for status, views in counts)
+        return Agreement(inf, f"{member} is {opinions}")
 
 
 def _disturbances(run: Timeline) -> dict[float, Record]:
@@ -117,7 +143,7 @@ def _disturbances(run: Timeline) -> dict[float, Record]:
     return {at: record for at, record in disturbances.items() if at >= first}
 
 
-def _observers_that_must_agree(run: Timeline, at: float) -> Set[str]:
+def _agents_that_must_agree(run: Timeline, at: float) -> Set[str]:
     """The agents whose views of each other must converge after a disturbance at this time."""
     after = nextafter(at, inf)
     period = next(run.periods(after, after))
@@ -128,11 +154,3 @@ def _observers_that_must_agree(run: Timeline, at: float) -> Set[str]:
     rest = awake - largest
     is_clean_split = all(awake & period.cuts(agent).either_way == rest for agent in largest)
     return largest if is_clean_split and len(rest) < len(largest) else frozenset()
-
-
-def _describe(agreement: _Agreement, disturbed_at: float) -> str:
-    if not agreement.disputed:
-        return f"views agreed {took(agreement.at - disturbed_at)} after the last disturbance"
-    member, statuses = next(iter(agreement.disputed.items()))
-    opinions = ", ".join(f"{status} in {count(views, 'view')}" for status, views in sorted(statuses.items()))
-    return f"no agreement; {member} is {opinions}"

@@ -8,8 +8,9 @@ from typing import NamedTuple
 from moot.gossip.text import count
 from moot.lab.checks.checker import Checker, Count, exceeds
 from moot.lab.checks.timeline import GONE, Lifetime, Timeline
-from moot.lab.checks.verdicts import Evidence, Verdict, describe, holds, took, unknown, violated
+from moot.lab.checks.verdicts import Evidence, Verdict, describe, holds, too_early, took, unknown, violated
 from moot.lab.model.amounts import Seconds
+from moot.lab.model.coverage import Observable
 from moot.lab.model.history.records import Seen
 from moot.lab.model.views import Status
 
@@ -29,7 +30,7 @@ def _observations(run: Timeline, gone: Lifetime, window: float) -> Iterator[_Obs
     """Yield an observation for each agent that listed a member when it exited, and stayed running and connected."""
     deadline = gone.ended + window
     last = min(deadline, run.absent_until(gone.member, gone.ended))
-    for observer in run.lives:
+    for observer in run.observers:
         life = run.life_at(observer, gone.ended)
         if life is None or observer == gone.agent or run.status(observer, gone.member, gone.ended) in GONE:
             continue
@@ -41,6 +42,17 @@ def _observations(run: Timeline, gone: Lifetime, window: float) -> Iterator[_Obs
             yield _Observation(observer, seen_at - gone.ended, is_cut_short=False)
         else:
             yield _Observation(observer, inf, is_cut_short=last < deadline)
+
+
+def _decided_at(run: Timeline, window: float) -> float | None:
+    """Until when the run must continue so that all observers have had `window` seconds to detect each crash."""
+    deadlines = [
+        crash.ended + window
+        for crash in run.crashes()
+        if run.absent_until(crash.member, crash.ended) == run.end
+        and any(observation.is_cut_short for observation in _observations(run, crash, window))
+    ]
+    return max(deadlines, default=None)
 
 
 def _was_isolated(run: Timeline, agent: str, since: float, until: float) -> bool:
@@ -56,6 +68,9 @@ class Completeness(Checker):
     """
 
     within: Seconds = 30.0
+
+    def needs(self) -> list[Observable]:
+        return [Observable.MEMBERS]
 
     def judge(self, run: Timeline) -> Verdict:
         limit = took(self.within)
@@ -76,7 +91,8 @@ class Completeness(Checker):
         if missed:
             return violated(f"{count(len(missed), 'view')} missed a crash", missed, missed=len(missed), judged=judged)
         if undecided:
-            return unknown(f"{count(undecided, 'view')} had less than {limit} to show a crash", judged=judged)
+            summary = f"{count(undecided, 'view')} had less than {limit} to show a crash"
+            return too_early(summary, _decided_at(run, self.within), judged=judged)
         if not judged:
             return unknown("no crash was observed")
         return holds(f"{count(judged, 'view')} showed a crash within {limit}", judged=judged)
@@ -92,6 +108,9 @@ class Detection(Checker):
 
     last: Seconds | None = None
     window: Seconds = 120.0
+
+    def needs(self) -> list[Observable]:
+        return [Observable.MEMBERS]
 
     def judge(self, run: Timeline) -> Verdict:
         figures = {"first": 0.0, "median": 0.0, "p99": 0.0, "last": 0.0}
@@ -112,7 +131,7 @@ class Detection(Checker):
         if late:
             return violated("a crash was detected late", late, **figures)
         if undecided:
-            return unknown("too little time was left to judge a crash", **figures)
+            return too_early("too little time was left to judge a crash", _decided_at(run, self.window), **figures)
         if not judged:
             return unknown("no crash was observed", **figures)
         return holds(f"detected after {took(figures['first'])}, by all after {took(figures['last'])}", **figures)
@@ -130,14 +149,14 @@ class _Accusation(NamedTuple):
     lasted: float
 
 
-def _accusations(changes: Sequence[Seen]) -> Iterator[_Accusation]:
+def _accusations(run: Timeline, changes: Sequence[Seen]) -> Iterator[_Accusation]:
     """Yield the accusations in the changes of one observer's view of one subject, latest first."""
     alive_at = inf
     for index in reversed(range(len(changes))):
         seen = changes[index]
         before = changes[index - 1] if index else None
         was_suspected = before is not None and before.suspected and before.incarnation == seen.incarnation
-        if seen.status is Status.FAILED or (seen.suspected and not was_suspected):
+        if run.is_failure(seen) or (seen.suspected and not was_suspected):
             yield _Accusation(seen, alive_at - seen.at)
         elif seen.status is Status.ALIVE and not seen.suspected:
             alive_at = seen.at
@@ -156,6 +175,9 @@ class Accuracy(Checker):
     healthy_only: bool = False
     grace: Seconds = 30.0
 
+    def needs(self) -> list[Observable]:
+        return [Observable.MEMBERS] if self.suspicions is None else [Observable.MEMBERS, Observable.SUSPICIONS]
+
     def judge(self, run: Timeline) -> Verdict:
         watched = sum(observer != subject for observer, subject in run.views)
         if not watched:
@@ -163,17 +185,19 @@ class Accuracy(Checker):
         false = [
             accusation
             for changes in run.views.values()
-            for accusation in _accusations(changes)
+            for accusation in _accusations(run, changes)
             if not _is_justified(run, accusation.seen, self.grace, healthy_only=self.healthy_only)
         ]
-        failures = [accusation for accusation in false if accusation.seen.status is Status.FAILED]
-        suspicions = [accusation for accusation in false if accusation.seen.status is not Status.FAILED]
+        failures = [accusation for accusation in false if run.is_failure(accusation.seen)]
+        suspicions = [accusation for accusation in false if not run.is_failure(accusation.seen)]
         figures = {
             "false_failures": float(len(failures)),
             "false_suspicions": float(len(suspicions)),
             "longest": max((failure.lasted for failure in failures), default=0.0),
             "watched": float(watched),
         }
+        if not any(Observable.SUSPICIONS in run.coverage[agent].observables for agent in run.observers):
+            del figures["false_suspicions"]
         too_many = []
         if exceeds(len(failures), self.most):
             too_many += failures
@@ -188,7 +212,12 @@ class Accuracy(Checker):
 
 def _evidence(run: Timeline, accusation: _Accusation) -> Evidence:
     seen = accusation.seen
-    claim = f"sees {seen.subject} as failed" if seen.status is Status.FAILED else f"suspects {seen.subject}"
+    if seen.status is Status.FAILED:
+        claim = f"sees {seen.subject} as failed"
+    elif seen.status is Status.NONE:
+        claim = f"no longer lists {seen.subject}"
+    else:
+        claim = f"suspects {seen.subject}"
     parts = [f"{seen.observer} {claim} although {seen.subject} is running"]
     if seen.accuser:
         parts.append(f"accused by {seen.accuser}")
@@ -199,7 +228,10 @@ def _evidence(run: Timeline, accusation: _Accusation) -> Evidence:
         for refuted in run.refutations.get(seen.subject, [])
         if refuted.at >= seen.at and refuted.incarnation > (seen.incarnation or 0)
     ]
-    parts.append(f"refuted after {took(refuted_at[0] - seen.at)}" if refuted_at else "never refuted")
+    if refuted_at:
+        parts.append(f"refuted after {took(refuted_at[0] - seen.at)}")
+    elif seen.subject in run.coverage and Observable.INCARNATIONS in run.coverage[seen.subject].observables:
+        parts.append("never refuted")
     parts.append(f"alive again after {took(accusation.lasted)}" if accusation.lasted < inf else "never alive again")
     return Evidence(seen.at, ", ".join(parts), seen)
 
@@ -214,6 +246,9 @@ class Flaps(Checker):
     most: Count = 0
     total: Count | None = None
     grace: Seconds = 30.0
+
+    def needs(self) -> list[Observable]:
+        return [Observable.MEMBERS]
 
     def judge(self, run: Timeline) -> Verdict:
         if not run.views:
@@ -235,7 +270,7 @@ class Flaps(Checker):
         """Yield the changes of one view that show the member alive again after a false failure."""
         failure = None
         for seen in changes:
-            if seen.status is Status.FAILED:
+            if run.is_failure(seen):
                 failure = seen
             elif seen.status is Status.ALIVE:
                 if failure is not None and not _is_justified(run, failure, self.grace):

@@ -7,8 +7,9 @@ from math import inf
 from moot.gossip.text import count
 from moot.lab.checks.checker import Checker
 from moot.lab.checks.timeline import RUNNING, Timeline
-from moot.lab.checks.verdicts import Evidence, Verdict, describe, holds, took, unknown, violated
+from moot.lab.checks.verdicts import Evidence, Verdict, describe, holds, too_early, took, unknown, violated
 from moot.lab.model.amounts import Seconds
+from moot.lab.model.coverage import Observable
 from moot.lab.model.history.records import RESOLUTION, Command, Sample, Seen
 from moot.lab.model.operations import Prune
 from moot.lab.model.views import Status
@@ -22,14 +23,18 @@ class Zombie(Checker):
 
     within: Seconds = 60.0
 
+    def needs(self) -> list[Observable]:
+        return [Observable.MEMBERS]
+
     def judge(self, run: Timeline) -> Verdict:
         listed = (*RUNNING, Status.FAILED, Status.LEFT)
         evidence = []
         judged = 0
         undecided = 0
+        decided_at = None
         for member, at, until in _prunes_of_dead_members(run):
             deadline = at + self.within
-            for observer in (agent for agent in run.lives if run.runs(agent, at, at)):
+            for observer in (agent for agent in run.observers if run.runs(agent, at, at)):
                 judged += 1
                 removed_at = run.first_seen(observer, member, [Status.NONE], at, until)
                 back_at = run.first_seen(observer, member, listed, removed_at, until)
@@ -39,6 +44,7 @@ class Zombie(Checker):
                 elif removed_at > deadline and run.runs(observer, at, min(until, deadline)):
                     if until < deadline:
                         undecided += 1
+                        decided_at = deadline if until == run.end else decided_at
                         continue
                     seen = run.view(observer, member, deadline)
                     text = f"{observer} still lists {member}, as {describe(seen)}"
@@ -46,7 +52,7 @@ class Zombie(Checker):
         if evidence:
             return violated(f"{count(len(evidence), 'view')} listed a pruned member", evidence, zombies=len(evidence))
         if undecided:
-            return unknown("too little time was left to judge a prune")
+            return too_early("too little time was left to judge a prune", decided_at)
         if not judged:
             return unknown("no member was pruned while it was down")
         return holds(f"{count(judged, 'view')} removed a pruned member for good", judged=judged)
@@ -69,14 +75,17 @@ class Resurrection(Checker):
     A violation means that a stale message overrode newer state.
     """
 
+    def needs(self) -> list[Observable]:
+        return [Observable.MEMBERS]
+
     def judge(self, run: Timeline) -> Verdict:
         evidence = []
         judged = 0
         for gone in (life for life in run.lifetimes if life.exit):
             member = gone.member
             until = run.absent_until(member, gone.ended)
-            for observer in run.lives:
-                gone_at = run.first_seen(observer, member, [Status.FAILED, Status.LEFT], gone.ended, until)
+            for observer in run.observers:
+                gone_at = _first_seen_gone(run, observer, member, gone.ended, until)
                 if gone_at == inf or until == gone.ended:
                     continue
                 judged += 1
@@ -94,6 +103,13 @@ class Resurrection(Checker):
         return holds(f"{count(judged, 'view')} never showed a dead member as running", views=judged)
 
 
+def _first_seen_gone(run: Timeline, observer: str, member: str, since: float, until: float) -> float:
+    """The first time in the interval at which a view shows that a member has failed or left, or `inf`."""
+    changes = run.views.get((observer, member), [])
+    failures = [seen.at for seen in changes if since <= seen.at < until and run.is_failure(seen)]
+    return min([run.first_seen(observer, member, [Status.FAILED, Status.LEFT], since, until), *failures])
+
+
 class LeftStaysLeft(Checker):
     """A member that leaves is marked as left, or removed, in every view in at most `within` seconds.
 
@@ -103,15 +119,19 @@ class LeftStaysLeft(Checker):
 
     within: Seconds = 30.0
 
+    def needs(self) -> list[Observable]:
+        return [Observable.MEMBERS]
+
     def judge(self, run: Timeline) -> Verdict:
         evidence = []
         judged = 0
         undecided = 0
+        decided_at = None
         for gone in (life for life in run.lifetimes if life.has_left):
             until = run.absent_until(gone.member, gone.ended)
             deadline = min(until, gone.ended + self.within)
             periods = list(run.periods(gone.ended - self.within, deadline))
-            for observer in run.lives:
+            for observer in run.observers:
                 if observer == gone.agent or not run.runs(observer, gone.ended, deadline):
                     continue
                 if any(gone.agent in period.cuts(observer).either_way for period in periods):
@@ -119,6 +139,7 @@ class LeftStaysLeft(Checker):
                 wrong_at = run.first_seen(observer, gone.member, [*RUNNING, Status.FAILED], deadline, until)
                 if wrong_at == deadline and deadline < gone.ended + self.within:
                     undecided += 1
+                    decided_at = gone.ended + self.within if until == run.end else decided_at
                     continue
                 judged += 1
                 if wrong_at < inf and run.runs(observer, gone.ended, wrong_at):
@@ -130,7 +151,7 @@ class LeftStaysLeft(Checker):
             summary = f"{count(len(evidence), 'view')} did not show that a member left"
             return violated(summary, evidence, views=len(evidence))
         if undecided:
-            return unknown("too little time was left to judge a leave")
+            return too_early("too little time was left to judge a leave", decided_at)
         if not judged:
             return unknown("no member left")
         return holds(f"{count(judged, 'view')} showed that a member left", judged=judged)
@@ -141,6 +162,9 @@ class NeverFalls(Checker):
 
     Members distinguish new messages from old ones by these numbers.
     """
+
+    def needs(self) -> list[Observable]:
+        return [Observable.INCARNATIONS]
 
     def judge(self, run: Timeline) -> Verdict:
         evidence = []
@@ -189,7 +213,7 @@ def _comparable_samples(run: Timeline) -> Iterator[tuple[Sample, Sample]]:
     """Yield the consecutive samples of each process's Lamport clock."""
     latest: dict[str, Sample] = {}
     for sample in run.history.of(Sample):
-        if sample.ltime is None:
+        if sample.ltime is None or sample.agent not in run.observers:
             continue
         earlier = latest.get(sample.agent)
         latest[sample.agent] = sample

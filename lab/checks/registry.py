@@ -4,7 +4,7 @@ from typing import Final
 
 import msgspec
 
-from moot.lab.checks import convergence, failures, membership, services
+from moot.lab.checks import convergence, failures, membership, services, traffic, values
 from moot.lab.checks.checker import Checker
 from moot.lab.model.amounts import decode_seconds
 from moot.lab.model.scenario import Expect
@@ -19,16 +19,18 @@ _BUILT_IN: Final[tuple[type[Checker], ...]] = (
     membership.Resurrection,
     membership.LeftStaysLeft,
     membership.NeverFalls,
+    values.SameValue,
+    traffic.Quiet,
     services.Delivery,
     services.KeyCoverage,
     services.Answered,
     services.Commands,
     services.Reached,
 )
-CHECKERS: Final[dict[str, type[Checker]]] = {checker.name(): checker for checker in _BUILT_IN}
+CHECKERS: Final[dict[str, type[Checker]]] = {checker.check_name(): checker for checker in _BUILT_IN}
 """The checkers by their names in scenario files."""
 
 
 def checker_for(expect: Expect) -> Checker:
-    """The checker that an expectation names, with the expectation's bounds."""
+    """The built-in checker that an expectation names, with the expectation's bounds."""
     return msgspec.convert(expect.bounds, CHECKERS[expect.check], dec_hook=decode_seconds)

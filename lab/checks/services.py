@@ -8,8 +8,9 @@ from math import inf
 from moot.gossip.text import count
 from moot.lab.checks.checker import Checker, Count, exceeds
 from moot.lab.checks.timeline import Timeline
-from moot.lab.checks.verdicts import Evidence, Verdict, holds, took, unknown, violated
+from moot.lab.checks.verdicts import Evidence, Verdict, holds, too_early, took, unknown, violated
 from moot.lab.model.amounts import Seconds
+from moot.lab.model.coverage import Observable
 from moot.lab.model.goals import format_goal
 from moot.lab.model.history.records import Command, EventDelivered, EventSent, HttpProbe, KeyState, Waited
 from moot.lab.model.operations.syntax import format_operation
@@ -23,10 +24,13 @@ class Delivery(Checker):
 
     within: Seconds = 30.0
 
+    def needs(self) -> list[Observable]:
+        return [Observable.EVENTS]
+
     def judge(self, run: Timeline) -> Verdict:
         wrong: list[Evidence] = []
         judged = 0
-        undecided = 0
+        open_deadlines = []
         for agent, sends, deliveries in _events_by_agent(run):
             wrong += _repeats(run, agent, sends, deliveries)
             expected = [sent for sent in sends if run.runs(agent, sent.at, min(sent.at + self.within, run.end))]
@@ -35,7 +39,7 @@ class Delivery(Checker):
                 deadline = sent.at + self.within
                 missing = f"{agent} did not get {sent.name}"
                 if delivery is None and deadline > run.end:
-                    undecided += 1
+                    open_deadlines.append(deadline)
                 elif delivery is None:
                     wrong.append(Evidence(deadline, f"{missing} within {took(self.within)}", sent))
                 elif delivery.at > deadline:
@@ -44,8 +48,8 @@ class Delivery(Checker):
         if wrong:
             summary = f"events were missing, late or repeated {count(len(wrong), 'time')}"
             return violated(summary, wrong, judged=judged)
-        if undecided:
-            return unknown("the run ended too early after an event")
+        if open_deadlines:
+            return too_early("the run ended too early after an event", max(open_deadlines))
         if not judged:
             return unknown("no event was sent")
         return holds(f"every event was delivered within {took(self.within)}", judged=judged)
@@ -74,7 +78,7 @@ def _events_by_agent(run: Timeline) -> Iterator[tuple[str, list[EventSent], list
     for delivery in run.history.of(EventDelivered):
         deliveries.setdefault((delivery.name, delivery.payload, delivery.agent), []).append(delivery)
     for name, payload in sends:
-        for agent in run.lives:
+        for agent in run.observers:
             yield agent, sends[name, payload], deliveries.get((name, payload, agent), [])
 
 
@@ -97,9 +101,12 @@ class KeyCoverage(Checker):
     An agent cannot read messages that are encrypted with a key that it lacks.
     """
 
+    def needs(self) -> list[Observable]:
+        return [Observable.KEYS]
+
     def judge(self, run: Timeline) -> Verdict:
         last = {state.agent: state for state in run.history.of(KeyState)}
-        states = [last[agent] for agent in run.lives if agent in last and run.life_at(agent, run.end)]
+        states = [last[agent] for agent in run.observers if agent in last and run.life_at(agent, run.end)]
         if not states:
             return unknown("no agent reported its keys")
         common, same = Counter(_keyring(state) for state in states).most_common(1)[0]
@@ -131,8 +138,15 @@ class Answered(Checker):
 
     within: Seconds = 1.0
 
+    def needs(self) -> list[Observable]:
+        return [Observable.HTTP]
+
     def judge(self, run: Timeline) -> Verdict:
-        probes = [probe for probe in run.history.of(HttpProbe) if run.runs(probe.agent, probe.at, probe.at)]
+        probes = [
+            probe
+            for probe in run.history.of(HttpProbe)
+            if probe.agent in run.observers and run.runs(probe.agent, probe.at, probe.at)
+        ]
         if not probes:
             return unknown("no HTTP response times were measured")
         late = []

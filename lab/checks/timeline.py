@@ -2,15 +2,28 @@
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Collection, Iterator, Sequence
+from copy import copy
 from dataclasses import dataclass
 from itertools import pairwise
 from math import inf
 from operator import attrgetter
 from typing import Final, NamedTuple
 
+from moot.lab.checks.verdicts import NotApplicable
+from moot.lab.model.coverage import Coverage, Observable
 from moot.lab.model.history import History
-from moot.lab.model.history.records import EXITS, FaultBegan, FaultEnded, Life, LifeEvent, Refuted, Seen
-from moot.lab.model.operations import Fault
+from moot.lab.model.history.records import (
+    EXITS,
+    Command,
+    FaultBegan,
+    FaultEnded,
+    Life,
+    LifeEvent,
+    Refuted,
+    Seen,
+    Value,
+)
+from moot.lab.model.operations import Fault, ForceLeave, Prune
 from moot.lab.model.operations.faults import effects
 from moot.lab.model.views import Status
 
@@ -97,7 +110,7 @@ class Period:
 
 
 class Timeline:
-    """An index of a history. The records must be in chronological order."""
+    """An index of a history. The records must be in chronological order. Clients are left out."""
 
     def __init__(self, history: History) -> None:
         self.history = history
@@ -113,7 +126,18 @@ class Timeline:
         self.accusations: dict[tuple[str, str], list[float]] = {}
         """When members were suspected or seen as failed, keyed by (observer, member) and by (accuser, member)."""
         self._subjects: dict[str, set[str]] = {}
+        self.coverage: dict[str, Coverage] = {}
+        self._clients = {life.agent for life in history.of(Life) if life.is_client}
+        self._dropped: set[Seen] = set()
+        self._removals = [
+            (command.operation.member, command.began)
+            for command in history.of(Command)
+            if isinstance(command.operation, ForceLeave | Prune)
+        ]
         self._read(history)
+        self.observers = list(self.lives)
+        """The agents whose observations count; see `observed_by`."""
+        self.value_names = sorted({value.name for value in history.of(Value)})
         self.lifetimes = [life for lives in self.lives.values() for life in lives]
         self.lives_by_member: dict[str, list[Lifetime]] = {}
         for life in self.lifetimes:
@@ -128,7 +152,7 @@ class Timeline:
             match record:
                 case Seen():
                     self._read_seen(record)
-                case Life():
+                case Life(agent=agent) if agent not in self._clients:
                     self._read_life(record)
                 case Refuted(agent=agent):
                     self.refutations.setdefault(agent, []).append(record)
@@ -140,11 +164,21 @@ class Timeline:
         self.faults.sort(key=lambda entry: entry[0].began)
 
     def _read_seen(self, seen: Seen) -> None:
-        self.views.setdefault((seen.observer, seen.subject), []).append(seen)
+        changes = self.views.setdefault((seen.observer, seen.subject), [])
+        if changes and changes[-1].status is Status.ALIVE and self._is_unexplained_removal(seen):
+            self._dropped.add(seen)
+        changes.append(seen)
         self._subjects.setdefault(seen.observer, set()).add(seen.subject)
-        if seen.suspected or seen.status is Status.FAILED:
+        if seen.suspected or self.is_failure(seen):
             for agent in {seen.observer, seen.accuser}:
                 self.accusations.setdefault((agent, seen.subject), []).append(seen.at)
+
+    def _is_unexplained_removal(self, seen: Seen) -> bool:
+        """Whether a polled view no longer lists a member, although no operation has removed the member."""
+        coverage = self.coverage.get(seen.observer)
+        if seen.status is not Status.NONE or coverage is None or not coverage.interval:
+            return False
+        return not any(seen.subject in members and at <= seen.at for members, at in self._removals)
 
     def _read_life(self, record: Life) -> None:
         lives = self.lives.setdefault(record.agent, [])
@@ -153,6 +187,7 @@ class Timeline:
             for subject in self._subjects.get(record.agent, ()):
                 self.views[record.agent, subject].append(Seen(record.at, record.agent, subject, Status.NONE))
             lives.append(Lifetime(record.agent, record.member or record.agent, record.at))
+            self.coverage[record.agent] = record.coverage
         elif record.what is LifeEvent.PAUSED:
             pauses.append(Span(record.at, inf))
         elif record.what is not LifeEvent.LEAVING and pauses and pauses[-1].ended == inf:
@@ -163,6 +198,35 @@ class Timeline:
             elif record.what in EXITS:
                 lives[-1].ended = record.at
                 lives[-1].exit = record
+
+    # observers
+
+    def supplying(self, needs: Collection[Observable]) -> list[str]:
+        """The observers that supply all of `needs`. Raises NotApplicable if there are observers, but none does."""
+        found = [
+            agent
+            for agent in self.observers
+            if agent in self.coverage and set(needs).issubset(self.coverage[agent].observables)
+        ]
+        coverages = [self.coverage[agent] for agent in self.observers if agent in self.coverage]
+        if coverages and not found:
+            programs = " or ".join(dict.fromkeys(coverage.program for coverage in coverages))
+            missing = [need for need in needs if any(need not in coverage.observables for coverage in coverages)]
+            raise NotApplicable(f"the lab cannot observe {' and '.join(need.noun for need in missing)} of {programs}")
+        return found
+
+    def observed_by(self, needs: Collection[Observable]) -> "Timeline":
+        """A copy whose observers are those that supply all of `needs`. Raises NotApplicable."""
+        narrowed = copy(self)
+        narrowed.observers = self.supplying(needs)
+        ignored = set(self.observers).difference(narrowed.observers) | self._clients
+        narrowed.views = {pair: changes for pair, changes in self.views.items() if pair[0] not in ignored}
+        return narrowed
+
+    @property
+    def polling(self) -> float:
+        """The longest time between two polls of an observer, in seconds. It is 0 if no observer is polled."""
+        return max((self.coverage[agent].interval for agent in self.observers if agent in self.coverage), default=0.0)
 
     # agents
 
@@ -201,6 +265,10 @@ class Timeline:
 
     def status(self, observer: str, subject: str, at: float) -> Status:
         return self.view(observer, subject, at).status
+
+    def is_failure(self, seen: Seen) -> bool:
+        """Whether a view declares a member failed. Some programs, such as Alertmanager, just stop listing it."""
+        return seen.status is Status.FAILED or (seen.status is Status.NONE and seen in self._dropped)
 
     def first_seen(
         self, observer: str, subject: str, statuses: Collection[Status], since: float, until: float = inf

@@ -1,10 +1,12 @@
 """The verdicts that checkers return."""
 
 import enum
+import inspect
 from collections.abc import Sequence
 from math import isfinite
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from moot.gossip.durations import format_duration
 from moot.lab.model.history.records import Record, Seen
@@ -19,6 +21,10 @@ class Outcome(enum.StrEnum):
     HOLDS = "holds"
     VIOLATED = "violated"
     UNKNOWN = "unknown"
+    NOT_APPLICABLE = "not applicable"
+    """No member supplies what the checker needs. This neither passes nor fails a run."""
+    ERROR = "error"
+    """A user's checker raised an exception."""
 
 
 class Evidence(Struct, frozen=True):
@@ -30,7 +36,10 @@ class Evidence(Struct, frozen=True):
 
 
 class Verdict(Struct, frozen=True):
-    """A checker's result: a summary, the earliest evidence, and named measurements in seconds or counts."""
+    """A checker's result: a summary, the earliest evidence, and named measurements in seconds or counts.
+
+    A verdict is true only if it holds, so that a test can assert it.
+    """
 
     outcome: Outcome
     summary: str
@@ -38,9 +47,29 @@ class Verdict(Struct, frozen=True):
     figures: dict[str, float] = {}
     evidence_count: int = 0
     """The total number of observations, including those omitted from `evidence`."""
+    decided_at: float | None = None
+    """If the run ended too early: the time until which it would have to continue, at most."""
+    description: str = ""
+    """What the checker tests."""
+
+    def __bool__(self) -> bool:
+        return self.outcome is Outcome.HOLDS
+
+    def described_by(self, checker: object) -> "Verdict":
+        """A copy whose description is the first paragraph of a checker's docstring."""
+        return replace(self, description=(inspect.getdoc(checker) or "").partition("\n\n")[0])
+
+
+class NotApplicable(Exception):
+    """Ends a checker that needs something that no member supplies."""
+
+    @property
+    def verdict(self) -> Verdict:
+        return Verdict(Outcome.NOT_APPLICABLE, str(self))
 
 
 def holds(summary: str, **figures: float) -> Verdict:
+    """The verdict for a property that was tested and held. `figures` are measurements for `--json` and `sweep`."""
     return Verdict(Outcome.HOLDS, summary, figures=figures)
 
 
@@ -49,7 +78,12 @@ def unknown(summary: str, **figures: float) -> Verdict:
     return Verdict(Outcome.UNKNOWN, summary, figures=figures)
 
 
-def violated(summary: str, evidence: Sequence[Evidence], **figures: float) -> Verdict:
+def too_early(summary: str, decided_at: float | None, **figures: float) -> Verdict:
+    """An unknown verdict that asks a real run to continue until `decided_at`. None means that this would not help."""
+    return Verdict(Outcome.UNKNOWN, summary, figures=figures, decided_at=decided_at)
+
+
+def violated(summary: str, evidence: Sequence[Evidence] = (), **figures: float) -> Verdict:
     """Build a VIOLATED verdict that keeps the earliest `EVIDENCE_MAX` pieces of evidence."""
     first = tuple(sorted(evidence, key=lambda piece: piece.at)[:EVIDENCE_MAX])
     return Verdict(Outcome.VIOLATED, summary, first, figures, len(evidence))

@@ -3,6 +3,7 @@
 import socket
 import subprocess
 import sys
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, Self, TypeVar
@@ -93,9 +94,16 @@ class Cluster:
         """Run an operation, and return once it has finished. Raises Refused if nothing changed, or ClusterError."""
         return self._ask(control.Do(operation), OperationResult)
 
-    def begin(self, operation: Operation) -> None:
-        """Like `do`, but a request such as `leave` continues in the background, while the status is `busy`."""
-        self._send(control.Begin(operation), type(None))
+    def begin(self, operation: Operation) -> list[str]:
+        """Like `do`, but a request such as `leave` continues in the background, while the status is `busy`.
+
+        Returns the operation's warnings.
+        """
+        return self._ask(control.Begin(operation), list[str])
+
+    def check_steps(self, operations: Sequence[Operation], goals: Sequence[Goal]) -> None:
+        """Raises Refused if the programs or the network do not support an operation or a goal. Changes nothing."""
+        self._send(control.CheckSteps(list(operations), list(goals)), type(None))
 
     def wait(self, goal: Goal, within: float, *, starting: bool = False) -> float | None:
         """Wait until a goal is reached, and return the elapsed seconds.

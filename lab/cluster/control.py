@@ -50,6 +50,11 @@ class Begin(_Request):
     operation: Operation
 
 
+class CheckSteps(_Request):
+    operations: list[Operation]
+    goals: list[Goal]
+
+
 class WaitFor(_Request):
     goal: Goal
     within: float
@@ -79,6 +84,7 @@ Request: TypeAlias = (
     | GetHost
     | Do
     | Begin
+    | CheckSteps
     | WaitFor
     | GetHistory
     | GetCommands

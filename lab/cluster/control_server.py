@@ -68,6 +68,9 @@ class ControlServer:
                 return await supervisor.do(operation)
             case control.Begin(operation):
                 await supervisor.interpreter.begin(operation)
+                return supervisor.warnings(operation)
+            case control.CheckSteps(operations, goals):
+                supervisor.check_steps(operations, goals)
             case control.WaitFor(goal, within, starting):
                 return await supervisor.wait(goal, within, starting=starting)
             case control.GetHistory():

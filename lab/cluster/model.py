@@ -115,3 +115,4 @@ class OperationResult(Struct, kw_only=True):
     result: str = ""
     undo: str = ""
     """The operation that reverts this one, if any."""
+    warnings: list[str] = []

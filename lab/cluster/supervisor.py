@@ -26,7 +26,7 @@ from moot.lab.cluster.scheduler import TrioScheduler
 from moot.lab.model import operations as op
 from moot.lab.model.backend import REQUEST_TIMEOUT, ProcessState, Signal, Startup
 from moot.lab.model.coverage import Coverage, Observable
-from moot.lab.model.errors import ClusterError, Unsupported
+from moot.lab.model.errors import ClusterError, Refused, Unsupported
 from moot.lab.model.goals import Goal
 from moot.lab.model.history.records import Command, Record, Sample
 from moot.lab.model.interpreter import Interpreter
@@ -34,12 +34,16 @@ from moot.lab.model.operations import Operation, Reply, Request
 from moot.lab.model.operations.faults import ActiveFaults
 from moot.lab.model.operations.keys import key_name, without_key
 from moot.lab.model.operations.syntax import format_operation
+from moot.lab.model.roster import Roster
 from moot.lab.model.spec import PROCESSES_MAX, AgentSpec, ClusterSpec, program_name
+from moot.lab.model.views import alive_in
 
 READY_TIMEOUT: Final = 60.0
 """How long to wait for a new process to listen, in seconds."""
 POLL_INTERVAL: Final = 0.02
 """Seconds between checks of a goal."""
+EXTERNAL_MAX: Final = 3
+"""How many external members a warning names."""
 LOG_TAIL: Final = 5
 """How many lines of its log to show when an agent exits too early."""
 LOG_TAIL_SIZE: Final = 4096
@@ -166,7 +170,53 @@ class Supervisor:
             faults=self._fault_texts(),
             result="" if outcome.reply is None else str(outcome.reply),
             undo="" if undo is None else format_operation(undo),
+            warnings=self.warnings(operation),
         )
+
+    def warnings(self, operation: Operation) -> list[str]:
+        """Why an operation may have less effect than expected."""
+        if not isinstance(operation, op.LinkOperation | op.Partition):
+            return []
+        alive = {name for view in self.interpreter.views().values() for name in alive_in(view)}
+        external = sorted(alive.difference(self.interpreter.roster.names))
+        if not external:
+            return []
+        names = ", ".join(external[:EXTERNAL_MAX]) + (" and others" if len(external) > EXTERNAL_MAX else "")
+        return [f"the pool has members that this cluster did not start ({names}); gossip can pass through them"]
+
+    def check_steps(self, operations: Sequence[Operation], goals: Sequence[Goal]) -> None:
+        """Raises Unsupported if one of a scenario's operations or goals cannot work here. Changes nothing."""
+        roster = self.interpreter.roster
+        agents = self.agents
+        # `check` reads these two, so it gets copies that include the members which earlier steps add
+        scratch = self.interpreter.roster = Roster(self._spec, self.member_name)
+        self.agents = {}
+        try:
+            self._pretend_to_attach(list(scratch.agents.values()))
+            for operation in operations:
+                self._check_step(operation)
+            for goal in goals:
+                self.interpreter.is_reached(goal)
+        finally:
+            self.interpreter.roster = roster
+            self.agents = agents
+
+    def _check_step(self, operation: Operation) -> None:
+        roster = self.interpreter.roster
+        try:
+            resolved = self.interpreter.supported(roster.resolve(operation))
+        except Unsupported as error:
+            raise Unsupported(f"the step `{format_operation(without_key(operation))}` cannot run: {error}") from None
+        except Refused:
+            return  # the run records this as a failed command
+        if isinstance(resolved, op.Add | op.Clone):
+            newcomers = roster.new_agents(resolved)
+            roster.add(newcomers)
+            self._pretend_to_attach(newcomers)
+
+    def _pretend_to_attach(self, agents: Sequence[AgentSpec]) -> None:
+        for agent in agents:
+            self.agents[agent.name] = self._describe(agent, Endpoint("", dict(self._programs(agent.program).ports)))
 
     async def wait(self, goal: Goal, within: float, *, starting: bool) -> float | None:
         """Wait until a goal is reached. Returns the elapsed seconds, or None if `within` seconds pass first.

@@ -20,6 +20,11 @@ class Observable(enum.StrEnum):
     VALUES = "values"
     """The values that the program's recipe names."""
 
+    @property
+    def noun(self) -> str:
+        """The observable's name in a sentence."""
+        return {"members": "member lists", "events": "user events", "http": "response times"}.get(self, self.value)
+
 
 class Coverage(Struct, frozen=True, forbid_unknown_fields=True):
     """`program` is a short name such as `nomad`. `interval` is the time between polls in seconds, or 0 if the agent

@@ -209,13 +209,13 @@ class Interpreter:
             resolved = self.roster.resolve(operation)
         except ConfigError as error:
             raise Refused(str(error)) from None
-        resolved = self._supported(resolved)
+        resolved = self.supported(resolved)
         job = _Job(resolved, self._claims(resolved))
         self._jobs.append(job)
         self._scheduler.spawn(partial(self._run_job, job))
         return job
 
-    def _supported(self, operation: Operation) -> Operation:
+    def supported(self, operation: Operation) -> Operation:
         """Raises Unsupported if an operation cannot take effect. Narrows `by` to the members that support it."""
         if not isinstance(operation, op.PoolRequest):
             self._backend.check(operation)

@@ -26,7 +26,7 @@ The simulator and real agents run the same files. `moot.lab.runs.scenario_file` 
 """
 
 from collections.abc import Mapping
-from typing import Literal, Self, TypeAlias
+from typing import Final, Literal, Self, TypeAlias
 
 from msgspec import Struct, field
 from msgspec.structs import replace
@@ -97,23 +97,46 @@ Expected: TypeAlias = Literal["holds", "violated", "any"]
 class Expect(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """An `[[expect]]` table: a checker and its bounds. `on` restricts the check to simulated or real runs.
 
-    `verdict` is the expected outcome. `serf` overrides it if most members are real serf agents.
+    `check` is the name of a built-in checker, or `FILE.py:FUNCTION` with an absolute path. `verdict` is the expected
+    outcome. An entry of `programs` overrides it if most members run that program.
     """
 
     check: str
-    bounds: Mapping[str, int | float | bool] = field(default_factory=dict)
+    bounds: Mapping[str, object] = field(default_factory=dict)
     on: Literal["simulator", "processes"] | None = None
     verdict: Expected = "holds"
-    serf: Expected | None = None
+    programs: Mapping[str, Expected] = field(default_factory=dict)
+
+    @property
+    def is_own(self) -> bool:
+        """Whether the checker is a user's function."""
+        return ":" in self.check
+
+    @property
+    def name(self) -> str:
+        """The checker's name without its file."""
+        return self.check.rpartition(":")[2]
+
+    def verdict_for(self, program: str) -> Expected:
+        return self.programs.get(program, self.verdict)
+
+
+EXPECT_KEYS: Final = ("check", "on", "verdict", "programs", "serf")
+"""The keys of an `[[expect]]` table that are not bounds. `serf = ...` is short for `programs = { serf = ... }`."""
 
 
 class Scenario(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The contents of a scenario file. The run continues for `settle` seconds after the last step."""
+    """The contents of a scenario file. The run continues for `settle` seconds after the last step.
+
+    The members have `start_within` seconds to start and agree. A real run is aborted after `timeout` seconds.
+    """
 
     name: str
     story: str = ""
     source: tuple[str, ...] = ()
     settle: Seconds = 0.0
+    start_within: Seconds = 120.0
+    timeout: Seconds = 600.0
     cluster: ClusterSpec = ClusterSpec()
     steps: tuple[AnyStep, ...] = field(default=(), name="step")
     expects: tuple[Expect, ...] = field(default=(), name="expect")

@@ -169,11 +169,6 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
         """The goal that is reached once each initial pool has formed."""
         return Groups(len(self.pools)) if len(self.pools) > 1 else Agreed()
 
-    @property
-    def mostly_serf(self) -> bool:
-        """Whether more than half of the members are real serf agents."""
-        return 2 * self.serf > self.size
-
     def agents(self) -> list[AgentSpec]:
         """The initial agents: the members in order, and then the clients."""
         labels = {

@@ -1,6 +1,5 @@
 """Lab reports: a page for each run, an index, and JUnit XML for CI."""
 
-import inspect
 import re
 import shlex
 from collections.abc import Iterator, Sequence
@@ -11,13 +10,12 @@ from xml.etree import ElementTree as Xml
 
 from moot.gossip.errors import ConfigError
 from moot.gossip.text import printable
-from moot.lab.checks.registry import CHECKERS
 from moot.lab.checks.verdicts import Outcome, Verdict, took
 from moot.lab.model.scenario import Expect
 from moot.lab.page.bundle import one_file
 from moot.lab.page.recorded import log_lines
 from moot.lab.runs.library import run_names
-from moot.lab.runs.results import Result
+from moot.lab.runs.results import INCONCLUSIVE, Result
 from moot.lab.runs.scenario_file import dump
 
 EVIDENCE_MAX: Final = 5
@@ -84,10 +82,11 @@ def _verdicts(result: Result, replay: str) -> str:
 
 def _verdict(result: Result, expect: Expect, verdict: Verdict) -> str:
     bounds = ", ".join(f"{name} {value}" for name, value in expect.bounds.items())
-    description = (inspect.getdoc(CHECKERS[expect.check]) or "").partition("\n\n")[0]
     summary = _text(verdict.summary)
     expected = result.expected(expect)
-    note = "" if expected == "holds" else f" Expected: {expected or 'anything'}."
+    note = f" Expected: {expected or 'anything'}."
+    if expected is Outcome.HOLDS or verdict.outcome is Outcome.NOT_APPLICABLE:
+        note = ""
     mark = "" if result.is_expected(expect, verdict) else ' class="wrong"'
     evidence = [
         f'<li><a href="#t={piece.at:.3f}">{took(piece.at)}</a> {_text(piece.text)}</li>'
@@ -96,10 +95,11 @@ def _verdict(result: Result, expect: Expect, verdict: Verdict) -> str:
     more = max(verdict.evidence_count, len(verdict.evidence)) - len(evidence)
     if more > 0:
         evidence.append(f"<li>and {more} more</li>")
-    sentence = f"{summary[:1].upper()}{summary[1:]}."
+    # the summary of a user's checker may begin with a name
+    sentence = f"{summary}." if expect.is_own else f"{summary[:1].upper()}{summary[1:]}."
     return (
-        f'<li title="{_text(description)}"><b{mark}>{expect.check}: {verdict.outcome.value}</b> '
-        f"<small>{bounds}</small><p>{sentence}{note}</p><ul>{''.join(evidence)}</ul></li>"
+        f'<li title="{_text(verdict.description)}"><b{mark}>{_text(expect.name)}: {verdict.outcome.value}</b> '
+        f"<small>{_text(bounds)}</small><p>{sentence}{note}</p><ul>{''.join(evidence)}</ul></li>"
     )
 
 
@@ -110,7 +110,7 @@ def _table(runs: Sequence[Result], names: Sequence[str]) -> str:
             rows.append(f"<tr><td>{_text(str(result))}<td>could not be run<td>{_text(result.error)}")
             continue
         wrong = [
-            f"{expect.check}: {verdict.outcome.value}"
+            f"{_text(expect.name)}: {verdict.outcome.value}"
             for expect, verdict in result.verdicts
             if not result.is_expected(expect, verdict)
         ]
@@ -149,16 +149,20 @@ def _cases(result: Result, replay: str) -> Iterator[Xml.Element]:
         return
     names: list[str] = []
     for expect, verdict in result.verdicts:
-        name = " ".join([expect.check, *(f"{key}={value}" for key, value in expect.bounds.items())])
+        name = " ".join([expect.name, *(f"{key}={value}" for key, value in expect.bounds.items())])
         names.append(name)
         if names.count(name) > 1:  # a scenario may repeat an expectation
             name += f" #{names.count(name)}"
-        if result.is_expected(expect, verdict):
+        if verdict.outcome is Outcome.NOT_APPLICABLE:
+            yield _case(name, "skipped", f"not applicable: {verdict.summary}", [])
+        elif result.is_expected(expect, verdict):
             yield _case(name, "system-out", "", [verdict.summary, *_evidence(verdict)])
         else:
-            kind = "error" if verdict.outcome is Outcome.UNKNOWN else "failure"
+            kind = "error" if verdict.outcome in INCONCLUSIVE else "failure"
             lines = [f"expected: {result.expected(expect)}", *_evidence(verdict), f"replay: {replay}"]
             yield _case(name, kind, verdict.summary, lines)
+    if result.outcome is Outcome.NOT_APPLICABLE:
+        yield _case("run", "error", "no checker is applicable", [replay])
 
 
 def _case(name: str, kind: str, message: str, lines: Sequence[str]) -> Xml.Element:
@@ -177,8 +181,8 @@ def _evidence(verdict: Verdict) -> list[str]:
 
 
 def _count(element: Xml.Element) -> None:
-    """Set the element's `tests`, `failures` and `errors` counts."""
-    for name, tag in {"tests": "testcase", "failures": "failure", "errors": "error"}.items():
+    """Set the element's `tests`, `failures`, `errors` and `skipped` counts."""
+    for name, tag in {"tests": "testcase", "failures": "failure", "errors": "error", "skipped": "skipped"}.items():
         element.set(name, str(len(list(element.iter(tag)))))
 
 

@@ -15,10 +15,12 @@ from typing import Final
 from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
+from moot.lab.checks.registry import checker_for
 from moot.lab.model import history
 from moot.lab.model.history import History
-from moot.lab.model.scenario import RandomFaults, Scenario
+from moot.lab.model.scenario import AnyStep, Expect, RandomFaults, Scenario, Wait
 from moot.lab.runs.results import Result, judge
+from moot.lab.runs.runner import TIME_DIGITS
 from moot.lab.runs.scenario_file import load
 
 SCENARIOS: Final = files("moot.lab.runs") / "scenarios"
@@ -47,9 +49,45 @@ def text(name: str) -> str:
     return (SCENARIOS / f"{name}{SUFFIX}").read_text()
 
 
-def scenario(name: str) -> Scenario:
-    """Load a scenario file or a built-in scenario. Raises ConfigError."""
-    return load(text(name), name)
+def scenario(name: str, *, import_checkers: bool = False) -> Scenario:
+    """Load a scenario file or a built-in scenario. `import_checkers` runs the user's code. Raises ConfigError."""
+    return load(text(name), name, import_checkers=import_checkers)
+
+
+def with_serf(scenario: Scenario, count: int) -> Scenario:
+    """A copy in which up to `count` members are real serf agents. Raises ConfigError."""
+    return replace(scenario, cluster=replace(scenario.cluster, serf=min(count, scenario.cluster.size)))
+
+
+def stretched(scenario: Scenario, pace: float) -> Scenario:
+    """A copy in which the steps' times, the time limits and the built-in checkers' durations are `pace` times longer.
+
+    Durations inside operations, such as that of `delay 40ms`, stay as they are.
+    """
+
+    def stretch(seconds: float) -> float:
+        return round(seconds * pace, TIME_DIGITS)
+
+    def stretch_step(step: AnyStep) -> AnyStep:
+        step = step.with_delay(stretch(step.delay))
+        if isinstance(step, Wait):
+            return replace(step, within=stretch(step.within))
+        if isinstance(step, RandomFaults):
+            return replace(step, lasts=stretch(step.lasts), every=stretch(step.every))
+        return step if step.lasts is None else replace(step, lasts=stretch(step.lasts))
+
+    def stretch_expect(expect: Expect) -> Expect:
+        durations = {} if expect.is_own else checker_for(expect).durations()
+        return replace(expect, bounds={**expect.bounds, **{key: stretch(value) for key, value in durations.items()}})
+
+    return replace(
+        scenario,
+        settle=stretch(scenario.settle),
+        start_within=stretch(scenario.start_within),
+        timeout=stretch(scenario.timeout),
+        steps=tuple(stretch_step(step) for step in scenario.steps),
+        expects=tuple(stretch_expect(expect) for expect in scenario.expects),
+    )
 
 
 def quick(scenario: Scenario) -> Scenario:
@@ -99,7 +137,7 @@ def judge_file(file: Path, by: str | None = None) -> Result:
     """Load a history file and judge the run. Raises ConfigError.
 
     `by` names the scenario whose expectations apply. The default is a scenario file next to the history file, or
-    else the scenario named in the history's header.
+    else the scenario named in the history's header. Own checkers run only if `by` is given.
     """
     recorded = history_of(file)
     beside = [file.with_suffix(SUFFIX), file.with_name(f"{file_name(recorded.scenario)}{SUFFIX}")]
@@ -109,6 +147,6 @@ def judge_file(file: Path, by: str | None = None) -> Result:
     except ConfigError as error:
         raise ConfigError(f"{error}. Specify the scenario for {file} with --scenario") from None
     try:
-        return Result(judge_by, recorded, judge(judge_by, recorded), logs=logs_beside(file))
+        return Result(judge_by, recorded, judge(judge_by, recorded, trusted=bool(by)), logs=logs_beside(file))
     except ConfigError as error:
         raise ConfigError(f"{file}: {error}") from None

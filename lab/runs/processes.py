@@ -5,29 +5,44 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from math import ceil
 from pathlib import Path
 from typing import Final
 
-from moot.gossip.errors import GossipError
+from msgspec.structs import replace
+
+from moot.gossip.durations import format_duration
+from moot.gossip.errors import ConfigError, GossipError
 from moot.lab.cluster.client import Cluster
 from moot.lab.model.errors import ClusterError
 from moot.lab.model.goals import Goal
 from moot.lab.model.history import History
 from moot.lab.model.history.records import Ended
 from moot.lab.model.operations import Operation
-from moot.lab.model.scenario import Scenario
+from moot.lab.model.scenario import Scenario, Step, Wait
 from moot.lab.runs.library import run_names
 from moot.lab.runs.results import Result, Trial, judge
 from moot.lab.runs.runner import ScenarioRunner
+from moot.lab.runs.variations import expand_random_steps
 
 DRAIN_TIME: Final = 0.5
 """How long to wait for the agents' final records, in seconds."""
+JUDGE_INTERVAL: Final = 1.5
+"""Seconds between attempts to judge a run that continues for an undecided checker."""
 
 
 def _copy_logs(cluster: Cluster, folder: Path) -> dict[str, Path]:
     folder.mkdir(parents=True, exist_ok=True)
     logs = sorted(Path(cluster.status().directory).glob("*.log"))
     return {log.stem: Path(shutil.copy(log, folder)) for log in logs if log.stat().st_size}
+
+
+def _capture_path(report: Path, name: str) -> Path:
+    try:
+        report.mkdir(parents=True, exist_ok=True)
+    except OSError as error:
+        raise ConfigError(f"cannot write the report: {error.filename}: {error.strerror}") from None
+    return report.absolute() / f"{name}.pcap"
 
 
 class ProcessDriver:
@@ -66,27 +81,55 @@ class ProcessDriver:
         if time.monotonic() >= self._deadline:
             raise ClusterError("the run took longer than --timeout")
 
-    def do(self, operation: Operation) -> None:
-        self._cluster.begin(operation)
+    def do(self, operation: Operation) -> Sequence[str]:
+        return self._cluster.begin(operation)
 
     def is_reached(self, goal: Goal) -> bool:
         return self._cluster.wait(goal, 0.0) is not None
 
     def run(self, scenario: Scenario, progress: Callable[[str], None]) -> None:
-        """Start the agents, run a scenario, and add the agents' records to the history. Raises GossipError."""
+        """Start the agents, run a scenario, and replace `history` with the complete one. Raises GossipError."""
+        self._check_steps(scenario)
         progress(f"starting {scenario.cluster.size} agents; `moot ui --name {self._cluster.name}` shows them")
-        self._cluster.start_agents()
+        self._cluster.start_agents(scenario.start_within)
         runner = ScenarioRunner(scenario, self.history.seed, self, progress)
-        if not runner.await_ready():
+        has_views = bool(self._cluster.status().views)
+        if has_views and not runner.await_ready():
             raise ClusterError(f"the agents of {scenario.name} did not find each other")
         runner.play()
+        self.history = self._observe_until_decided(scenario, progress)
+
+    def _check_steps(self, scenario: Scenario) -> None:
+        steps = expand_random_steps(scenario, self.history.seed).steps
+        operations = [operation for step in steps if isinstance(step, Step) for operation in step.do]
+        self._cluster.check_steps(operations, [step.until for step in steps if isinstance(step, Wait)])
+
+    def _observe_until_decided(self, scenario: Scenario, progress: Callable[[str], None]) -> History:
+        """Return the history once no checker needs more time, or shortly before the run would time out."""
+        announced: set[str] = set()
+        while True:
+            history = self._history_so_far()
+            end = history.records[-1].at
+            waiting = {
+                expect.name: verdict.decided_at
+                for expect, verdict in judge(scenario, history)
+                if verdict.decided_at is not None and verdict.decided_at > end
+            }
+            if not waiting or time.monotonic() + 2 * JUDGE_INTERVAL > self._deadline:
+                return history
+            for name in waiting.keys() - announced:
+                progress(f"observing until {name} is decided, {format_duration(ceil(waiting[name] - end))} at most")
+            announced.update(waiting)
+            self.pass_time(self.now + JUDGE_INTERVAL)
+
+    def _history_so_far(self) -> History:
+        """The runner's records and those of the agents, as if the run ended now."""
         end = self.now
         time.sleep(DRAIN_TIME)
         observed = self._cluster.history()
         records = [record for record in (*self.history.records, *observed.records, Ended(end)) if record.at <= end]
-        self.history.records = sorted(records, key=lambda record: record.at)
-        self.history.names = observed.names
-        self.history.began = observed.began
+        records.sort(key=lambda record: record.at)
+        return replace(self.history, names=observed.names, began=observed.began, records=records)
 
 
 def run_on_agents(
@@ -95,14 +138,17 @@ def run_on_agents(
     progress: Callable[[str], None],
     *,
     keep: bool = False,
-    logs: Path | None = None,
-    timeout: float = 600.0,
+    report: Path | None = None,
+    capture: bool = False,
+    timeout: float | None = None,
 ) -> Iterator[Result]:
     """Run trials on real agents, with up to `jobs` running in parallel. `progress` receives a line for each step.
 
-    If `keep` is true, the clusters are left running. The agents' logs are copied to one folder per run below `logs`.
-    A run fails after `timeout` seconds.
+    If `keep` is true, the clusters are left running. The folder `report` receives the agents' logs, and with
+    `capture` also each run's packets as `NAME.pcap`. `timeout` overrides the scenarios' own, in seconds.
     """
+    if capture and report is None:
+        raise ConfigError("packets are saved in the report; add --report DIR")
     stop = threading.Event()
 
     def run(trial: Trial, name: str) -> Result:
@@ -110,14 +156,15 @@ def run_on_agents(
         history = History(scenario.cluster.names, scenario.name, seed, "processes")
         prefix = f"{scenario.name} (seed {seed}): " if len(trials) > 1 else ""
         try:
-            with Cluster.start(scenario.cluster, "lab", numbered=True, measure_http=True) as cluster:
-                driver = ProcessDriver(cluster, history, timeout, stop)
+            pcap = _capture_path(report, name) if report and capture else None
+            with Cluster.start(scenario.cluster, "lab", numbered=True, measure_http=True, capture=pcap) as cluster:
+                driver = ProcessDriver(cluster, history, timeout or scenario.timeout, stop)
                 driver.run(scenario, lambda line: progress(f"{prefix}{driver.now:6.1f}s  {line}"))
-                copied = _copy_logs(cluster, logs / name) if logs else {}
+                copied = _copy_logs(cluster, report / "logs" / name) if report else {}
                 if keep:
                     cluster.detach()
                     progress(f"the cluster keeps running; `moot cluster down --name {cluster.name}` ends it")
-            return Result(scenario, history, judge(scenario, history), logs=copied)
+            return Result(scenario, driver.history, judge(scenario, driver.history), logs=copied)
         except GossipError as error:
             return Result(scenario, history, error=str(error))
 

@@ -1,17 +1,22 @@
 """Checks a run's history against the scenario's expectations."""
 
+from collections import Counter
 from collections.abc import Mapping
 from pathlib import Path
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from msgspec import Struct, field
 
+from moot.lab.checks.own import run_checker
 from moot.lab.checks.registry import checker_for
 from moot.lab.checks.timeline import Timeline
-from moot.lab.checks.verdicts import Outcome, Verdict
+from moot.lab.checks.verdicts import Outcome, Verdict, unknown
 from moot.lab.model.history import History
-from moot.lab.model.history.records import Waited
+from moot.lab.model.history.records import Life, LifeEvent, Waited
 from moot.lab.model.scenario import Expect, Scenario, Wait
+
+_WORST_FIRST: Final = (Outcome.VIOLATED, Outcome.ERROR, Outcome.UNKNOWN, Outcome.HOLDS, Outcome.NOT_APPLICABLE)
+INCONCLUSIVE: Final = frozenset({Outcome.UNKNOWN, Outcome.ERROR})
 
 
 class Trial(NamedTuple):
@@ -54,34 +59,48 @@ class Result(Struct, frozen=True):
     def outcome(self) -> Outcome:
         """The worst outcome of all verdicts."""
         outcomes = {verdict.outcome for _, verdict in self.verdicts}
-        if Outcome.VIOLATED in outcomes:
-            return Outcome.VIOLATED
-        return Outcome.UNKNOWN if Outcome.UNKNOWN in outcomes else Outcome.HOLDS
+        return next((outcome for outcome in _WORST_FIRST if outcome in outcomes), Outcome.HOLDS)
 
     @property
     def as_expected(self) -> bool:
-        return not self.error and all(self.is_expected(expect, verdict) for expect, verdict in self.verdicts)
+        """Whether the run finished, all verdicts are acceptable, and not all of them are `not applicable`."""
+        if self.error or self.outcome is Outcome.NOT_APPLICABLE:
+            return False
+        return all(self.is_expected(expect, verdict) for expect, verdict in self.verdicts)
 
     @property
     def exit_code(self) -> int:
         """The exit code of `moot lab run`: 0 if the result is as expected, 1 if not, 2 if it is inconclusive."""
         unexpected = {verdict.outcome for expect, verdict in self.verdicts if not self.is_expected(expect, verdict)}
-        if self.crash or unexpected - {Outcome.UNKNOWN}:
+        if self.crash or unexpected - INCONCLUSIVE:
             return 1
-        return 2 if unexpected or not self.verdicts else 0
+        return 0 if self.verdicts and self.as_expected else 2
 
     def is_expected(self, expect: Expect, verdict: Verdict) -> bool:
-        return self.expected(expect) in (None, verdict.outcome)
+        """Whether a verdict is acceptable. `not applicable` always is, and an error never."""
+        if verdict.outcome is Outcome.ERROR:
+            return False
+        return verdict.outcome is Outcome.NOT_APPLICABLE or self.expected(expect) in (None, verdict.outcome)
 
     def expected(self, expect: Expect) -> Outcome | None:
-        """The expected outcome, which may differ for real serf agents. None if any outcome is acceptable."""
-        mostly_serf = self.history.source == "processes" and self.scenario.cluster.mostly_serf
-        outcome = expect.serf if mostly_serf and expect.serf else expect.verdict
+        """The expected outcome for the program that most members ran. None if any outcome is acceptable."""
+        outcome = expect.verdict_for(_main_program(self.history))
         return None if outcome == "any" else Outcome(outcome)
 
 
-def judge(scenario: Scenario, history: History) -> tuple[tuple[Expect, Verdict], ...]:
-    """Run the scenario's checkers, plus the `reached` checker if a step waited or the cluster never formed."""
+def _main_program(history: History) -> str:
+    """The program that more than half of the members ran, or an empty string."""
+    starts = [life for life in history.of(Life) if life.what is LifeEvent.STARTED and not life.is_client]
+    programs = {life.agent: life.coverage.program for life in starts}
+    counts = Counter(programs.values())
+    return next((program for program, members in counts.items() if 2 * members > len(programs)), "")
+
+
+def judge(scenario: Scenario, history: History, *, trusted: bool = True) -> tuple[tuple[Expect, Verdict], ...]:
+    """Run the scenario's checkers, plus the `reached` checker if a step waited or the cluster never formed.
+
+    Pass `trusted=False` for a scenario that the user has not named. Its own checkers are then not imported.
+    """
     timeline = Timeline(history)
     expects = [expect for expect in scenario.expects if expect.on in (None, history.source)]
     recorded = history.of(Waited)  # a cluster that was operated by hand records no waits
@@ -89,4 +108,13 @@ def judge(scenario: Scenario, history: History) -> tuple[tuple[Expect, Verdict],
     failed = any(not waited.reached for waited in recorded)
     if (waits or failed) and all(expect.check != "reached" for expect in expects):
         expects.append(Expect(check="reached"))
-    return tuple((expect, checker_for(expect).judge(timeline)) for expect in expects)
+    return tuple((expect, _verdict(expect, timeline, trusted=trusted)) for expect in expects)
+
+
+def _verdict(expect: Expect, timeline: Timeline, *, trusted: bool) -> Verdict:
+    if not expect.is_own:
+        checker = checker_for(expect)
+        return checker.verdict(timeline).described_by(checker)
+    if not trusted:
+        return unknown(f"{expect.check} was not run, because it is code; name the scenario with --scenario")
+    return run_checker(expect.check, expect.bounds, timeline.history)

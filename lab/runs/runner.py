@@ -24,7 +24,6 @@ from moot.lab.runs.variations import expand_random_steps
 
 POLL_INTERVAL: Final = 0.1
 """Seconds between checks of a goal."""
-READY_WITHIN: Final = 120.0
 TIME_DIGITS: Final = 6
 """Times are rounded to this many decimal places, so that a sum of delays does not depend on their order."""
 
@@ -48,8 +47,8 @@ class Driver(Protocol):
     def pass_time(self, until: float) -> None:
         """Wait until the given time."""
 
-    def do(self, operation: Operation) -> None:
-        """Begin an operation; see `Interpreter.begin`. Raises Refused or another GossipError."""
+    def do(self, operation: Operation) -> Sequence[str]:
+        """Begin an operation, and return any warnings. Raises Refused or another GossipError."""
 
     def is_reached(self, goal: Goal) -> bool:
         """Whether the goal holds in the view of every running member."""
@@ -71,7 +70,7 @@ class ScenarioRunner:
 
     def await_ready(self) -> bool:
         """Wait until each initial pool has formed. Returns False on timeout."""
-        return self._wait(self._scenario.cluster.formed, READY_WITHIN, is_startup=True)
+        return self._wait(self._scenario.cluster.formed, self._scenario.start_within, is_startup=True)
 
     def play(self) -> None:
         """Run all steps, and wait for their operations to finish."""
@@ -118,7 +117,8 @@ class ScenarioRunner:
         text = format_operation(without_key(operation))
         self._progress(text)
         try:
-            self._driver.do(operation)
+            for warning in self._driver.do(operation):
+                self._progress(f"warning: {warning}")
         except Refused as error:
             self._progress(f"{text}: {error}")
             if strict:

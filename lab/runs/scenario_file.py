@@ -1,19 +1,20 @@
 """Reads and writes scenario files. `moot.lab.model.scenario` describes the format."""
 
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeAlias
 
 import msgspec
 import tomli_w
 
 from moot.gossip.errors import ConfigError
+from moot.lab.checks.own import load_checker
 from moot.lab.checks.registry import CHECKERS
 from moot.lab.model.errors import Refused
 from moot.lab.model.goals import format_goal, parse_goal
 from moot.lab.model.operations import Add, Clone, Operation
 from moot.lab.model.operations.syntax import format_operation, parse_operation
 from moot.lab.model.roster import Roster
-from moot.lab.model.scenario import AnyStep, Expect, RandomFaults, Scenario, Step, Wait
+from moot.lab.model.scenario import EXPECT_KEYS, AnyStep, Expect, Expected, RandomFaults, Scenario, Step, Wait
 from moot.lab.model.selectors import format_selector, parse_selector, select
 from moot.lab.model.spec import SIZE_MAX, ClusterSpec
 from moot.lab.model.spec_file import cluster_table, locate_recipe, read_cluster
@@ -32,16 +33,18 @@ from moot.lab.model.tables import (
 from moot.lab.runs.nemesis import check_kinds
 
 STEPS_MAX: Final = 1000
-_EXPECT_KEYS: Final = ("check", "on", "verdict", "serf")
-"""The keys of an `[[expect]]` table that are not bounds of its checker."""
+_Scalar: TypeAlias = bool | int | float | str
 
 
-def load(text: str, path: str = "scenario") -> Scenario:
+def load(text: str, path: str = "scenario", *, import_checkers: bool = False) -> Scenario:
     """Parse a scenario file. Raises ConfigError naming the file, the line and the key.
 
-    Paths in the file are relative to the folder of `path`.
+    Paths in the file are relative to the folder of `path`. With `import_checkers`, the scenario's own checkers and
+    their parameters are checked, too. That runs their code.
     """
-    return read_file(text, path, lambda file: _read_scenario(file, Path(path).parent))
+    return read_file(
+        text, path, lambda file: _read_scenario(file, Path(path).parent, import_checkers=import_checkers)
+    )
 
 
 def check(scenario: Scenario) -> None:
@@ -52,19 +55,25 @@ def check(scenario: Scenario) -> None:
 # reading
 
 
-def _read_scenario(file: TomlValue, folder: Path) -> Scenario:
+def _read_scenario(file: TomlValue, folder: Path, *, import_checkers: bool) -> Scenario:
     scenario = file.struct(
         Scenario,
         source=read_strings,
         cluster=lambda table: read_cluster(table, folder),
         step=each(lambda step: _read_step(step, folder)),
-        expect=each(_read_expect),
+        expect=each(lambda expect: _read_expect(expect, folder)),
     )
     if len(scenario.steps) > STEPS_MAX:
         raise Mistake(("step",), f"a scenario can have at most {STEPS_MAX} steps")
     roster = Roster(scenario.cluster)
     for index, step in enumerate(scenario.steps):
         _check_members(step, scenario.cluster, roster, ("step", index))
+    for index, expect in enumerate(scenario.expects):
+        if expect.is_own and import_checkers:
+            with errors_at(("expect", index, "check")):
+                checker = load_checker(expect.check)
+            with errors_at(("expect", index)):
+                checker.arguments(expect.bounds)
     return scenario
 
 
@@ -86,17 +95,38 @@ def _read_kinds(value: TomlValue) -> tuple[str, ...]:
     return kinds
 
 
-def _read_expect(expect: TomlValue) -> Expect:
+def _read_expect(expect: TomlValue, folder: Path) -> Expect:
     table = expect.table()
     if "check" not in table:
         raise Mistake(expect.place, "needs the key `check`")
-    name = table["check"].parse(str)
-    if name not in CHECKERS:
-        raise Mistake(table["check"].place, f"there is no checker {name!r}{suggestion(name, list(CHECKERS))}")
-    own = {key: value.raw for key, value in table.items() if key in _EXPECT_KEYS}
-    bounds = {key: value.raw for key, value in table.items() if key not in _EXPECT_KEYS}
-    typed_bounds = TomlValue(bounds, expect.place).typed_table(CHECKERS[name].bound_types())
-    return msgspec.structs.replace(TomlValue(own, expect.place).struct(Expect), bounds=typed_bounds)
+    check = table["check"].parse(lambda text: _locate_checker(text, folder))
+    given = TomlValue({key: value.raw for key, value in table.items() if key not in EXPECT_KEYS}, expect.place)
+    if check in CHECKERS:
+        bounds = given.typed_table(CHECKERS[check].bound_types())
+    else:
+        bounds = {key: value.convert(_Scalar | list[_Scalar]) for key, value in given.table().items()}
+    programs = table["programs"].table() if "programs" in table else {}
+    if "serf" in table:
+        programs["serf"] = table["serf"]
+    plain = {key: value.raw for key, value in table.items() if key in ("check", "on", "verdict")}
+    return msgspec.structs.replace(
+        TomlValue(plain, expect.place).struct(Expect),
+        check=check,
+        bounds=bounds,
+        programs={program: verdict.convert(Expected) for program, verdict in programs.items()},
+    )
+
+
+def _locate_checker(text: str, folder: Path) -> str:
+    """The name of a built-in checker, or `FILE.py:FUNCTION` with an absolute path. Raises ConfigError."""
+    if text in CHECKERS:
+        return text
+    file, _, function = text.rpartition(":")
+    if file.endswith(".py") and function.isidentifier():
+        return f"{(folder / file).absolute()}:{function}"
+    if ":" in text or ".py" in text:
+        raise ConfigError("name your own checker as FILE.py:FUNCTION, such as checks.py:one_leader")
+    raise ConfigError(f"there is no checker {text!r}{suggestion(text, list(CHECKERS))}")
 
 
 def _check_members(step: AnyStep, cluster: ClusterSpec, roster: Roster, place: Place) -> None:
@@ -139,7 +169,7 @@ def dump(scenario: Scenario) -> str:
     # write the headers by hand, because tomli-w would put short steps into one inline array
     parts = [tomli_w.dumps(heading), tomli_w.dumps({"cluster": cluster})]
     parts += [f"[[step]]\n{tomli_w.dumps(_step_table(step))}" for step in scenario.steps]
-    parts += [f"[[expect]]\n{tomli_w.dumps(_expect_table(expect))}" for expect in scenario.expects]
+    parts += [f"[[expect]]\n{_expect_text(expect)}" for expect in scenario.expects]
     return "\n".join(parts)
 
 
@@ -156,7 +186,10 @@ def _step_table(step: AnyStep) -> dict[str, object]:
     return table
 
 
-def _expect_table(expect: Expect) -> dict[str, object]:
+def _expect_text(expect: Expect) -> str:
     table = table_of(expect)
     table.pop("bounds", None)
-    return {**table, **expect.bounds}
+    table.pop("programs", None)
+    # dotted keys, because tomli-w would give the table a header that is not below `[[expect]]`
+    programs = [f"programs.{tomli_w.dumps({program: verdict})}" for program, verdict in expect.programs.items()]
+    return "".join([tomli_w.dumps({**table, **expect.bounds}), *programs])

@@ -161,7 +161,7 @@ def measure(trial: Trial) -> Measurement:
     """Simulate a trial and return only its measurements, because histories are costly to send between processes."""
     result = run(trial.scenario, trial.seed)
     figures = {
-        f"{expect.check}.{name}": value
+        f"{expect.name}.{name}": value
         for expect, verdict in result.verdicts
         for name, value in verdict.figures.items()
     }

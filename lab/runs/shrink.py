@@ -54,11 +54,15 @@ def findings(scenario: Scenario, seed: int) -> tuple[Finding, ...]:
         return (Finding(CRASH, result.crash.where, result.crash.message),)
     found = []
     for expect, verdict in result.verdicts:
-        if verdict.outcome is Outcome.VIOLATED and expect.verdict == "holds":
+        is_violation = verdict.outcome is Outcome.VIOLATED and result.expected(expect) is Outcome.HOLDS
+        if verdict.outcome is Outcome.ERROR:
+            summary = "the checker could not judge the run"
+            found.append(Finding(expect.name, summary, verdict.summary, expect, cause=(Outcome.ERROR,)))
+        elif is_violation:
             first = verdict.evidence[0] if verdict.evidence else Evidence(0.0, "")
             faults = _active_faults(Timeline(result.history), first.at)
             cause = _cause(result.history, first.record, faults) if isinstance(first.record, Waited) else ()
-            found.append(Finding(expect.check, verdict.summary, first.text, expect, faults, cause))
+            found.append(Finding(expect.name, verdict.summary, first.text, expect, faults, cause))
     return tuple(found)
 
 

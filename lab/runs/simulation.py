@@ -104,8 +104,9 @@ class Simulation:
             if self.now >= until:
                 return
 
-    def do(self, operation: Operation) -> None:
+    def do(self, operation: Operation) -> Sequence[str]:
         self._complete(partial(self.interpreter.begin, operation))
+        return ()
 
     def _complete(self, task: Callable[[], Awaitable[None]]) -> None:
         """Let time pass until a task has finished. Raises the task's GossipError."""

@@ -3,9 +3,12 @@
 from collections.abc import Iterable, Sequence
 from typing import Any
 
+from msgspec.structs import replace
+
 from moot.lab.checks.registry import CHECKERS
 from moot.lab.checks.timeline import Timeline
 from moot.lab.checks.verdicts import Outcome, Verdict
+from moot.lab.model.coverage import Coverage, Observable
 from moot.lab.model.history import History
 from moot.lab.model.history.records import Command, Ended, FaultBegan, FaultEnded, Life, LifeEvent, Record, Seen
 from moot.lab.model.operations import Fault, Prune
@@ -13,6 +16,7 @@ from moot.lab.model.operations.syntax import parse_operation
 from moot.lab.model.views import Status
 
 NAMES = ("a", "b", "c")
+POLLED = Coverage("polled", (Observable.MEMBERS, Observable.VALUES), 0.5)
 
 
 def pool(names: Sequence[str] = NAMES) -> list[Record]:
@@ -58,9 +62,18 @@ def history(*parts: Record | Iterable[Record], end: float = 100.0, names: Sequen
     return History(list(names), "by hand", records=[*records, Ended(end)])
 
 
-def outcome(run: History, checker: str, **bounds: float) -> Outcome:
+def outcome(run: History, checker: str, **bounds: float | str) -> Outcome:
     return verdict(run, checker, **bounds).outcome
 
 
-def verdict(run: History, checker: str, **bounds: float) -> Verdict:
-    return CHECKERS[checker](**bounds).judge(Timeline(run))
+def verdict(run: History, checker: str, **bounds: float | str) -> Verdict:
+    return CHECKERS[checker](**bounds).verdict(Timeline(run))
+
+
+def covered(run: History, coverage: Coverage, names: Sequence[str] = NAMES) -> History:
+    """A copy of a history in which the named members run another program."""
+    records = [
+        replace(record, coverage=coverage) if isinstance(record, Life) and record.agent in names else record
+        for record in run.records
+    ]
+    return replace(run, records=records)

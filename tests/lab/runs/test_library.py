@@ -22,7 +22,7 @@ def test_a_scenario_has_its_verdicts_and_its_digest(name: str, seed: int) -> Non
     """The digest is the same in every process and Python, and whether messages travel as objects or as bytes."""
     result = run(library.scenario(name), seed, wire=seed == 3)
     unexpected = {
-        expect.check: verdict for expect, verdict in result.verdicts if verdict.outcome.value != expect.verdict
+        expect.check: verdict for expect, verdict in result.verdicts if verdict.outcome is not result.expected(expect)
     }
     assert unexpected == {}
     assert result.verdicts

@@ -3,13 +3,13 @@
 import pytest
 
 from moot.lab.checks.verdicts import Outcome
+from moot.lab.model.coverage import Coverage
 from moot.lab.model.goals import Goal
 from moot.lab.model.history import History, load
-from moot.lab.model.history.records import Command, FaultBegan, FaultEnded, Life, Waited
+from moot.lab.model.history.records import Command, FaultBegan, FaultEnded, Life, LifeEvent, Waited
 from moot.lab.model.operations import Operation
 from moot.lab.model.operations.syntax import format_operation, parse_operation
 from moot.lab.model.scenario import Expect, RandomFaults, Scenario, Step, Wait
-from moot.lab.model.spec import ClusterSpec
 from moot.lab.runs.nemesis import FAULT_GENERATORS, draw
 from moot.lab.runs.results import Result, judge
 from moot.lab.runs.runner import ScenarioRunner
@@ -113,16 +113,21 @@ def test_only_the_effects_of_an_operation_are_undone(steps: list[Step], expected
     assert {name: " ".join(lives(history, name)[1:]) for name in expected} == expected
 
 
-def test_a_pool_of_mostly_serf_agents_has_expectations_of_its_own() -> None:
+def test_the_program_that_most_members_run_has_expectations_of_its_own() -> None:
     expects = (
         Expect(check="accuracy"),
-        Expect(check="flaps", serf="violated"),
-        Expect(check="detection", verdict="any"),
+        Expect(check="flaps", programs={"serf": "violated"}),
+        Expect(check="detection", verdict="any", programs={"moot": "holds"}),
     )
-    for serf, flaps in ((2, "holds"), (3, "violated")):
-        scenario = Scenario(name="mixed", cluster=ClusterSpec(size=5, serf=serf), expects=expects)
-        result = Result(scenario, History(source="processes"), ())
-        assert [result.expected(expect) for expect in expects] == ["holds", flaps, None]
+    for serf, expected in (
+        (1, ["holds", "holds", "holds"]),
+        (2, ["holds", "holds", None]),
+        (3, ["holds", "violated", None]),
+    ):
+        coverages = [Coverage("serf" if number < serf else "moot", ()) for number in range(4)]
+        starts = [Life(0.0, f"m{number}", LifeEvent.STARTED, coverage=each) for number, each in enumerate(coverages)]
+        result = Result(Scenario(name="mixed", expects=expects), History(source="processes", records=[*starts]))
+        assert [result.expected(expect) for expect in expects] == expected
 
 
 def test_expectations_of_the_other_driver_are_not_checked() -> None:
@@ -159,8 +164,9 @@ class SlowDriver:
     def pass_time(self, until: float) -> None:
         self.now = until + 0.001
 
-    def do(self, operation: Operation) -> None:
+    def do(self, operation: Operation) -> list[str]:
         self.now += 0.02
+        return []
 
     def is_reached(self, goal: Goal) -> bool:
         return True

@@ -1,0 +1,218 @@
+"""A run as a sequence of states. This is the interface for checkers that users write."""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import groupby
+from math import inf, nextafter
+from operator import attrgetter
+
+from moot.gossip.errors import ConfigError
+from moot.gossip.text import count
+from moot.lab.checks.timeline import Period, Timeline
+from moot.lab.checks.verdicts import Evidence, Verdict, holds, too_early, took, unknown, violated
+from moot.lab.model.coverage import Observable
+from moot.lab.model.history import History
+from moot.lab.model.history.records import (
+    EXITS,
+    RESOLUTION,
+    Command,
+    FaultBegan,
+    FaultEnded,
+    Life,
+    LifeEvent,
+    Record,
+    Seen,
+    Value,
+    Waited,
+)
+from moot.lab.model.operations.syntax import format_operation
+from moot.lab.model.views import Status, Views
+
+
+@dataclass(frozen=True)
+class State:
+    """The cluster during an interval in which nothing changed. Times are seconds since the run began."""
+
+    began: float
+    ended: float
+    running: list[str]
+    """The members that are running and not paused."""
+    paused: list[str]
+    _views: Views = field(repr=False)
+    _values: Mapping[str, Mapping[str, str]] = field(repr=False)
+    _timeline: Timeline = field(repr=False)
+
+    @property
+    def faults(self) -> list[str]:
+        """The active faults, written as operations, such as `cut moot-3`."""
+        return [format_operation(fault) for fault in self._timeline.faults_at(self.began)]
+
+    @property
+    def views(self) -> Views:
+        """The running members' views. `views[observer][member]` is `alive`, `leaving`, `left` or `failed`."""
+        return {name: self._views.get(name, {}) for name in self._reporting(Observable.MEMBERS)}
+
+    def values(self, name: str) -> dict[str, str]:
+        """Each running member's value with this name, such as `leader`. Values that cannot be read are omitted.
+
+        Raises ConfigError if no member ever reports a value with this name.
+        """
+        reporting = self._reporting(Observable.VALUES)
+        if name not in self._timeline.value_names:
+            known = ", ".join(self._timeline.value_names) or "none"
+            raise ConfigError(f"no member reported a value `{name}`; the values are: {known}")
+        return {agent: self._values[agent][name] for agent in reporting if name in self._values.get(agent, {})}
+
+    def connected(self, one: str, other: str) -> bool:
+        """Whether the faults let UDP or TCP through between two members, in both directions."""
+        return other not in self._period().cuts(one).either_way
+
+    def _period(self) -> Period:
+        after = nextafter(self.began, inf)
+        return next(self._timeline.periods(after, after))
+
+    def _reporting(self, needed: Observable) -> list[str]:
+        observers = self._timeline.supplying([needed])
+        return [name for name in self.running if name in observers]
+
+
+@dataclass(frozen=True)
+class Span:
+    """An interval during which a condition was true. `state` is the state at its beginning."""
+
+    began: float
+    ended: float
+    state: State
+
+    @property
+    def seconds(self) -> float:
+        return self.ended - self.began
+
+
+class Run:
+    """What happened in a cluster. Times are seconds since the run began.
+
+    `history` has all records. The states last from `ready`, when the cluster had formed, to `end`. `members` are
+    those that supply what the checker needs. `polling` is the time between polls, so a change can be
+    recorded that much too late.
+    """
+
+    def __init__(self, history: History, needs: Sequence[Observable] = ()) -> None:
+        self._timeline = Timeline(history).observed_by(needs)
+        self.history = history
+        self.ready = _ready_at(history)
+        self.end = self._timeline.end
+        self.members = self._timeline.observers
+        self.polling = self._timeline.polling
+
+    def states(self) -> Iterator[State]:
+        """Yield all states in order. A new one begins whenever a process, view, value or fault changes."""
+        tracker = _Tracker(self._timeline)
+        kinds = (Life, Seen, Value, FaultBegan, FaultEnded)
+        changes = (record for record in self.history.records if isinstance(record, kinds))
+        began = self.ready
+        for at, records in groupby(changes, key=attrgetter("at")):
+            if at > began:
+                yield tracker.state(began, at)
+                began = at
+            for record in records:
+                tracker.apply(record)
+        yield tracker.state(began, self.end)
+
+    def at(self, time: float) -> State:
+        """The state at a time, such as `run.end`. Before `ready`, this is the first state."""
+        states = self.states()
+        found = next(states)
+        for state in states:
+            if state.began > time:
+                break
+            found = state
+        return found
+
+    def spans(self, condition: Callable[[State], object]) -> list[Span]:
+        """The uninterrupted intervals during which `condition(state)` was true."""
+        spans: list[Span] = []
+        was_true = False
+        for state in self.states():
+            is_true = bool(condition(state))
+            if is_true and was_true:
+                spans[-1] = Span(spans[-1].began, state.ended, spans[-1].state)
+            elif is_true:
+                spans.append(Span(state.began, state.ended, state))
+            was_true = is_true
+        return spans
+
+    def never(self, problem: Callable[[State], str | None], *, longer_than: float = 0.0) -> Verdict:
+        """Judge that a problem never lasts longer than `longer_than` seconds.
+
+        `problem(state)` describes what is wrong with a state, or returns None. The verdict is unknown if polling
+        is too coarse to decide, or if the run ends during a problem that has not yet lasted too long.
+        """
+        if not self.members:
+            return unknown("no member was started")
+        spans = self.spans(problem)
+        longest = max((span.seconds for span in spans), default=0.0)
+        evidence = [
+            Evidence(span.began, f"{problem(span.state)}, for {took(span.seconds)}")
+            for span in spans
+            if span.seconds - self.polling > longer_than
+        ]
+        if evidence:
+            return violated(evidence[0].text, evidence, longest=longest)
+        if not spans:
+            return holds("the problem never occurred", longest=longest)
+        if spans[-1].ended == self.end and problem(self.at(self.end)):
+            decided_at = spans[-1].began + longer_than + self.polling
+            return too_early(f"the run ended while {problem(spans[-1].state)}", decided_at, longest=longest)
+        if longest + self.polling > longer_than:
+            summary = f"the problem lasted {took(longest)}, give or take the polling interval of {took(self.polling)}"
+            return unknown(summary, longest=longest)
+        return holds(
+            f"the problem occurred {count(len(spans), 'time')}, for at most {took(longest)}", longest=longest
+        )
+
+
+def _ready_at(history: History) -> float:
+    """When the cluster had formed. Only scenarios record that, so other runs count from their first operation."""
+    formed = [wait.at for wait in history.of(Waited) if wait.is_startup]
+    operations = [command.began - RESOLUTION for command in history.of(Command)]
+    return min([*formed, *operations], default=0.0)
+
+
+class _Tracker:
+    """Follows records. It replaces an agent's view or values when they change, so that states can share them."""
+
+    def __init__(self, timeline: Timeline) -> None:
+        self._timeline = timeline
+        self._up: set[str] = set()
+        self._paused: set[str] = set()
+        self._views: dict[str, dict[str, Status]] = {}
+        self._values: dict[str, dict[str, str]] = {}
+
+    def state(self, began: float, ended: float) -> State:
+        up = [name for name in self._timeline.lives if name in self._up]
+        running = [name for name in up if name not in self._paused]
+        paused = [name for name in up if name in self._paused]
+        return State(began, ended, running, paused, dict(self._views), dict(self._values), self._timeline)
+
+    def apply(self, record: Record) -> None:
+        match record:
+            case Seen(observer=observer):
+                self._views[observer] = {**self._views.get(observer, {}), record.subject: record.status}
+                if record.status is Status.NONE:
+                    del self._views[observer][record.subject]
+            case Value(agent=agent):
+                self._values[agent] = {**self._values.get(agent, {}), record.name: record.value or ""}
+                if record.value is None:
+                    del self._values[agent][record.name]
+            case Life(agent=agent, what=LifeEvent.STARTED):
+                self._up.add(agent)
+                self._views.pop(agent, None)
+                self._values.pop(agent, None)
+            case Life(agent=agent, what=LifeEvent.PAUSED):
+                self._paused.add(agent)
+            case Life(agent=agent, what=LifeEvent.RESUMED):
+                self._paused.discard(agent)
+            case Life(agent=agent, what=what) if what in EXITS:
+                self._up.discard(agent)
+                self._paused.discard(agent)

@@ -1,0 +1,108 @@
+"""Checkers on programs that reveal less than moot does, and the checkers for values and traffic."""
+
+import pytest
+from msgspec.structs import replace
+
+from moot.lab.checks.registry import CHECKERS
+from moot.lab.checks.verdicts import Outcome
+from moot.lab.model.coverage import Coverage, Observable
+from moot.lab.model.history import History
+from moot.lab.model.history.records import Life, LifeEvent, Record, Sample, Value
+from moot.lab.model.scenario import Expect, Scenario
+from moot.lab.runs.results import Result, judge
+from tests.support.runs import NAMES, POLLED, covered, crash, fault, history, outcome, prune, saw, verdict
+
+HIDDEN = Coverage("hidden", ())
+
+
+def detected(after: float, end: float = 100.0) -> History:
+    return history(crash(10, "c"), saw(11, "a", "c", "failed"), saw(10 + after, "b", "c", "failed"), end=end)
+
+
+@pytest.mark.parametrize("checker", sorted(CHECKERS.keys() - {"commands", "reached"}))
+def test_a_checker_is_not_applicable_to_a_program_that_reveals_nothing(checker: str) -> None:
+    assert outcome(covered(detected(1), HIDDEN), checker) is Outcome.NOT_APPLICABLE
+
+
+def test_a_limit_on_suspicions_needs_a_program_that_reveals_them() -> None:
+    run = covered(history(), POLLED)
+    assert "false_suspicions" not in verdict(run, "accuracy").figures
+    assert verdict(run, "accuracy", suspicions=0).summary == "the lab cannot observe suspicions of polled"
+
+
+@pytest.mark.parametrize(("checks", "exit_code"), [(["never-falls"], 2), (["never-falls", "accuracy"], 0)])
+def test_a_run_needs_one_checker_that_is_applicable(checks: list[str], exit_code: int) -> None:
+    scenario = Scenario(name="polled", expects=tuple(Expect(check=check) for check in checks))
+    run = covered(history(), POLLED)
+    assert Result(scenario, run, judge(scenario, run)).exit_code == exit_code
+
+
+@pytest.mark.parametrize("checker", ["completeness", "convergence"])
+def test_members_without_a_view_and_clients_are_not_observers(checker: str) -> None:
+    client = Life(0.0, "client", LifeEvent.STARTED, is_client=True)
+    run = history(client, crash(10, "c"), saw(11, "a", "c", "failed"))
+    assert outcome(run, checker) is Outcome.VIOLATED
+    assert outcome(covered(run, HIDDEN, ["b"]), checker) is Outcome.HOLDS
+
+
+@pytest.mark.parametrize(
+    ("checker", "bound"), [("completeness", "within"), ("detection", "last"), ("convergence", "within")]
+)
+@pytest.mark.parametrize(("after", "expected"), [(4.9, "holds"), (5.3, "unknown"), (5.6, "violated")])
+def test_a_bound_within_the_polling_interval_is_undecided(
+    checker: str, bound: str, after: float, expected: str
+) -> None:
+    assert outcome(covered(detected(after), POLLED), checker, **{bound: 5.0}) == expected
+
+
+@pytest.mark.parametrize("checker", ["completeness", "convergence"])
+def test_a_run_that_ends_too_early_learns_how_long_to_continue(checker: str) -> None:
+    def decided_at(end: float) -> float | None:
+        run = history(crash(10, "c"), saw(11, "a", "c", "failed"), end=end)
+        return verdict(covered(run, POLLED), checker, within=5.0).decided_at
+
+    assert [decided_at(12), decided_at(15.2), decided_at(16)] == [15.0, 15.5, None]
+
+
+def test_a_program_that_lists_only_live_peers_declares_a_failure_by_dropping_one() -> None:
+    dropped = [saw(50, "a", "c", "none"), saw(55, "a", "c", "alive")]
+    assert outcome(covered(history(dropped), POLLED), "accuracy") is Outcome.VIOLATED
+    assert outcome(covered(history(dropped), POLLED), "flaps") is Outcome.VIOLATED
+    assert outcome(covered(history(crash(45, "c"), dropped), POLLED), "resurrection") is Outcome.VIOLATED
+    assert outcome(covered(history(prune(49, "c"), dropped), POLLED), "accuracy") is Outcome.HOLDS
+    assert outcome(covered(history(fault(45, 54, "cut c"), dropped), POLLED), "accuracy") is Outcome.HOLDS
+
+
+def leader(at: float, value: str | None, agents: str = "abc") -> list[Record]:
+    return [Value(at, agent, "leader", value) for agent in agents]
+
+
+@pytest.mark.parametrize(
+    ("records", "expected"),
+    [
+        ([crash(10, "c"), *leader(12, "a", "ab")], "holds"),
+        ([crash(10, "c"), *leader(12, "a", "a")], "violated"),
+        ([crash(10, "c"), *leader(12, None, "ab")], "violated"),
+        ([*fault(10, 50, "partition c"), *leader(12, "a", "ab"), *leader(52, "a", "c")], "holds"),
+        ([*fault(10, 50, "partition c"), *leader(12, "a", "ab")], "violated"),
+        ([crash(98, "c"), *leader(99, "a", "a")], "unknown"),
+    ],
+)
+def test_connected_members_must_report_the_same_value(records: list[Record], expected: str) -> None:
+    run = covered(history(leader(1, "c"), records), POLLED)
+    assert outcome(run, "same-value", within=5.0) == expected
+    assert "the values are: leader" in verdict(run, "same-value", name="laeder").summary
+
+
+@pytest.mark.parametrize(
+    ("loud_until", "end", "expected"),
+    [(30, 100, "holds"), (70, 100, "violated"), (100, 100, "violated"), (30, 30, "unknown")],
+)
+def test_traffic_must_return_to_the_idle_rate(loud_until: int, end: int, expected: str) -> None:
+    samples: list[Record] = []
+    sent = 0
+    for second in range(1, end):
+        sent += 17 if 10 < second <= loud_until else 2
+        samples += [Sample(second, name, messages=sent) for name in NAMES]
+    run = history(samples, prune(10, "c"), end=end)
+    assert outcome(covered(run, replace(POLLED, observables=(Observable.TRAFFIC,))), "quiet") == expected
