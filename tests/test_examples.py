@@ -4,7 +4,9 @@ The pages about HTTP, Serf, SWIM, testing and the Python library have tests of t
 """
 
 import re
+import shutil
 import subprocess
+import sys
 import time
 from contextlib import ExitStack
 from pathlib import Path
@@ -16,8 +18,9 @@ from tests.support.processes import TIMEOUT, Net
 
 pytestmark = [pytest.mark.live, pytest.mark.usefixtures("own_runtime_dir")]
 DOCS = Path(__file__).parents[1] / "docs"
+EXAMPLE_SERVICE = DOCS.parent / "examples" / "leader"
 EXAMPLE = re.compile(r"^\$ ((?:.*\\\n)*.*)\n((?:(?!\$ |```).*\n)*)", re.MULTILINE)
-FILE = re.compile(r"^```\w+\n# (\w+\.\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+FILE = re.compile(r"^```\w+\n# ([\w-]+\.\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 VARIABLE = re.compile(r"\b[0-9a-f]{8}\b|\d[\d.]*|…")
 OMITTED = (". .venv/bin/activate", "moot lab trace", "moot lab sweep")
 """The environment is already active, and tests/cli/lab/test_swim_page.py checks the output of traces and sweeps."""
@@ -42,6 +45,21 @@ def run(script: str, documented: str) -> str:
     "name", ["../README", "cluster", "configuration", "events", "lab", "members", "monitoring", "page", "security"]
 )
 def test_the_examples_of_a_page_work(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    follow_page(name, tmp_path, monkeypatch)
+
+
+@pytest.mark.usefixtures("user_namespaces")
+def test_the_example_service_has_a_split_brain_and_the_corrected_one_has_none(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    shutil.copytree(EXAMPLE_SERVICE, tmp_path, dirs_exist_ok=True)
+    for file, content in FILE.findall((DOCS / "your-service.md").read_text()):
+        assert file == "test_leader.py" or (EXAMPLE_SERVICE / file).read_text() == content
+    follow_page("your-service", tmp_path, monkeypatch)
+    subprocess.run([sys.executable, "-m", "pytest", "-q", "test_leader.py"], check=True)
+
+
+def follow_page(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     require_tool("curl", "Debian's package curl")
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("BROWSER", "true")
