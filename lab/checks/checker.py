@@ -29,16 +29,16 @@ class Checker(Struct, kw_only=True, rename="kebab", forbid_unknown_fields=True):
         return []
 
     def judge(self, run: Timeline) -> Verdict:
-        """Judge a run as if every change had been recorded at once."""
+        """Judge a run as if every change had been recorded at once. May raise NotApplicable."""
         raise NotImplementedError
 
     def verdict(self, run: Timeline) -> Verdict:
         """Judge a run by the agents that supply what this checker needs, and allow for the delay of polling."""
         try:
             run = run.observed_by(self.needs())
+            verdict = self.judge(run)
         except NotApplicable as reason:
             return reason.verdict
-        verdict = self.judge(run)
         if verdict.outcome is not Outcome.VIOLATED or not run.polling or _POLLED.isdisjoint(self.needs()):
             return verdict
         longer = {name: seconds + run.polling for name, seconds in self.durations().items()}

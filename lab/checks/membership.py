@@ -7,9 +7,19 @@ from math import inf
 from moot.gossip.text import count
 from moot.lab.checks.checker import Checker
 from moot.lab.checks.timeline import RUNNING, Timeline
-from moot.lab.checks.verdicts import Evidence, Verdict, describe, holds, too_early, took, unknown, violated
+from moot.lab.checks.verdicts import (
+    Evidence,
+    NotApplicable,
+    Verdict,
+    describe,
+    holds,
+    too_early,
+    took,
+    unknown,
+    violated,
+)
 from moot.lab.model.amounts import Seconds
-from moot.lab.model.coverage import Observable
+from moot.lab.model.coverage import Coverage, Observable
 from moot.lab.model.history.records import RESOLUTION, Command, Sample, Seen
 from moot.lab.model.operations import Prune
 from moot.lab.model.views import Status
@@ -123,6 +133,9 @@ class LeftStaysLeft(Checker):
         return [Observable.MEMBERS]
 
     def judge(self, run: Timeline) -> Verdict:
+        observers = [agent for agent in run.observers if _can_show_leave(run.coverage[agent])]
+        if run.observers and not observers:
+            raise NotApplicable("the member lists show a member that has left as failed")
         evidence = []
         judged = 0
         undecided = 0
@@ -131,7 +144,7 @@ class LeftStaysLeft(Checker):
             until = run.absent_until(gone.member, gone.ended)
             deadline = min(until, gone.ended + self.within)
             periods = list(run.periods(gone.ended - self.within, deadline))
-            for observer in run.observers:
+            for observer in observers:
                 if observer == gone.agent or not run.runs(observer, gone.ended, deadline):
                     continue
                 if any(gone.agent in period.cuts(observer).either_way for period in periods):
@@ -155,6 +168,11 @@ class LeftStaysLeft(Checker):
         if not judged:
             return unknown("no member left")
         return holds(f"{count(judged, 'view')} showed that a member left", judged=judged)
+
+
+def _can_show_leave(coverage: Coverage) -> bool:
+    """Whether a view can show a member that has left as left, or at least not as failed."""
+    return Status.LEFT in coverage.statuses or Status.FAILED not in coverage.statuses
 
 
 class NeverFalls(Checker):

@@ -174,9 +174,9 @@ class Timeline:
                 self.accusations.setdefault((agent, seen.subject), []).append(seen.at)
 
     def _is_unexplained_removal(self, seen: Seen) -> bool:
-        """Whether a polled view no longer lists a member, although no operation has removed the member."""
+        """Whether a view that cannot show failures has dropped a member that no operation has removed."""
         coverage = self.coverage.get(seen.observer)
-        if seen.status is not Status.NONE or coverage is None or not coverage.interval:
+        if seen.status is not Status.NONE or coverage is None or Status.FAILED in coverage.statuses:
             return False
         return not any(seen.subject in members and at <= seen.at for members, at in self._removals)
 
@@ -267,7 +267,7 @@ class Timeline:
         return self.view(observer, subject, at).status
 
     def is_failure(self, seen: Seen) -> bool:
-        """Whether a view declares a member failed. Some programs, such as Alertmanager, just stop listing it."""
+        """Whether a view declares a member failed. Some programs just stop listing it."""
         return seen.status is Status.FAILED or (seen.status is Status.NONE and seen in self._dropped)
 
     def first_seen(

@@ -27,7 +27,7 @@ from moot.lab.model import operations as op
 from moot.lab.model.backend import REQUEST_TIMEOUT, ProcessState, Signal, Startup
 from moot.lab.model.coverage import Coverage, Observable
 from moot.lab.model.errors import ClusterError, Refused, Unsupported
-from moot.lab.model.goals import Goal
+from moot.lab.model.goals import Goal, HasStatus, format_goal
 from moot.lab.model.history.records import Command, Record, Sample
 from moot.lab.model.interpreter import Interpreter
 from moot.lab.model.operations import Operation, Reply, Request
@@ -201,7 +201,7 @@ class Supervisor:
             for operation in operations:
                 self._check_step(operation)
             for goal in goals:
-                self.interpreter.is_reached(goal)
+                self._check_goal(goal)
         finally:
             self.interpreter.roster = roster
             self.agents = agents
@@ -218,6 +218,17 @@ class Supervisor:
             newcomers = roster.new_agents(resolved)
             roster.add(newcomers)
             self._pretend_to_attach(newcomers)
+
+    def _check_goal(self, goal: Goal) -> None:
+        self.interpreter.is_reached(goal)  # raises Unsupported if no member has a view
+        for name in self.interpreter.roster.members:
+            coverage = self.coverage(name)
+            has_view = Observable.MEMBERS in coverage.observables
+            if isinstance(goal, HasStatus) and has_view and goal.status not in coverage.statuses:
+                raise Unsupported(
+                    f"the goal `{format_goal(goal)}` cannot be reached, "
+                    f"because the member list of {coverage.program} never shows that"
+                )
 
     def _pretend_to_attach(self, agents: Sequence[AgentSpec]) -> None:
         for agent in agents:

@@ -5,6 +5,8 @@ from typing import Annotated, Final
 
 from msgspec import Meta, Struct
 
+from moot.lab.model.views import Status
+
 
 class Observable(enum.StrEnum):
     MEMBERS = "members"
@@ -28,12 +30,13 @@ class Observable(enum.StrEnum):
 
 class Coverage(Struct, frozen=True, forbid_unknown_fields=True):
     """`program` is a short name such as `nomad`. `interval` is the time between polls in seconds, or 0 if the agent
-    reports each change when it happens.
+    reports each change when it happens. `statuses` are those that its view can show.
     """
 
     program: str
     observables: tuple[Observable, ...]
     interval: Annotated[float, Meta(ge=0.0, le=1e6)] = 0.0
+    statuses: tuple[Status, ...] = tuple(Status)
 
 
 MOOT: Final = Coverage("moot", tuple(kind for kind in Observable if kind is not Observable.VALUES))

@@ -19,6 +19,7 @@ from moot.lab.checks.registry import checker_for
 from moot.lab.model import history
 from moot.lab.model.history import History
 from moot.lab.model.scenario import AnyStep, Expect, RandomFaults, Scenario, Wait
+from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.runs.results import Result, judge
 from moot.lab.runs.runner import TIME_DIGITS
 from moot.lab.runs.scenario_file import load
@@ -32,6 +33,11 @@ FILE_NAME_MAX: Final = 80
 
 def names() -> list[str]:
     return sorted(file.name.removesuffix(SUFFIX) for file in SCENARIOS.iterdir() if file.name.endswith(SUFFIX))
+
+
+def is_built_in(name: str) -> bool:
+    """Whether `scenario(name)` loads a built-in scenario. A file with that name takes precedence."""
+    return name in names() and not os.path.isfile(name)
 
 
 def text(name: str) -> str:
@@ -54,12 +60,26 @@ def scenario(name: str, *, import_checkers: bool = False) -> Scenario:
     return load(text(name), name, import_checkers=import_checkers)
 
 
+def for_program(scenario: Scenario, program: str, *, built_in: bool) -> Scenario:
+    """A copy in which all members run `program`, which is a name or the absolute path of a recipe.
+
+    Built-in scenarios are timed for moot, so the recipe's `pace` stretches them. Raises ConfigError.
+    """
+    if scenario.cluster.groups:
+        raise ConfigError(f"{scenario.name} has groups; set their programs in the file")
+    changed = replace(scenario, cluster=replace(scenario.cluster, program=program))
+    if program in ("moot", "serf"):
+        return changed
+    pace = load_recipe(program).pace
+    return _stretched(changed, pace) if built_in and pace != 1.0 else changed
+
+
 def with_serf(scenario: Scenario, count: int) -> Scenario:
     """A copy in which up to `count` members are real serf agents. Raises ConfigError."""
     return replace(scenario, cluster=replace(scenario.cluster, serf=min(count, scenario.cluster.size)))
 
 
-def stretched(scenario: Scenario, pace: float) -> Scenario:
+def _stretched(scenario: Scenario, pace: float) -> Scenario:
     """A copy in which the steps' times, the time limits and the built-in checkers' durations are `pace` times longer.
 
     Durations inside operations, such as that of `delay 40ms`, stay as they are.

@@ -1,5 +1,6 @@
 """The tables of a recipe. Their texts are templates with variables such as `$host`; see `variables`."""
 
+import re
 import shlex
 from collections.abc import Mapping
 from pathlib import Path
@@ -8,6 +9,7 @@ from typing import Annotated, Any, Final, Literal, TypeAlias
 from msgspec import Meta, Struct, field
 
 from moot.lab.model.amounts import Seconds
+from moot.lab.model.views import Status
 
 Words: TypeAlias = str | list[str | int | list[str | int]]
 """A command line, as one string or as a list. The words of an inner list are repeated or omitted together."""
@@ -70,6 +72,13 @@ class MemberList(Action, frozen=True, kw_only=True):
     statuses: dict[str, ListedStatus] = {}
     missing: Literal["failed", "left", "none"] = "none"
     """The status of a member that is no longer listed."""
+
+    @property
+    def possible_statuses(self) -> tuple[Status, ...]:
+        """The statuses that a view can show. Without a status field, all listed members are alive."""
+        if self.status or (isinstance(self.lines, str) and "status" in re.compile(self.lines).groupindex):
+            return tuple(Status)
+        return (Status.ALIVE, Status(self.missing))
 
 
 class ValueSource(Action, frozen=True, kw_only=True):

@@ -113,7 +113,8 @@ class RecipeProgram:
             observables.append(Observable.MEMBERS)
         if self._recipe.values:
             observables.append(Observable.VALUES)
-        return Coverage(self._recipe.name, tuple(observables), self._interval)
+        statuses = () if self._recipe.members is None else self._recipe.members.possible_statuses
+        return Coverage(self._recipe.name, tuple(observables), self._interval, statuses)
 
     def member_name(self, agent: AgentSpec) -> str:
         return fill(self._recipe.member, name_variables(agent))

@@ -9,10 +9,12 @@ from moot.lab.model.coverage import Coverage, Observable
 from moot.lab.model.history import History
 from moot.lab.model.history.records import Life, LifeEvent, Record, Sample, Value
 from moot.lab.model.scenario import Expect, Scenario
+from moot.lab.model.views import Status
 from moot.lab.runs.results import Result, judge
-from tests.support.runs import NAMES, POLLED, covered, crash, fault, history, outcome, prune, saw, verdict
+from tests.support.runs import NAMES, POLLED, covered, crash, fault, history, life, outcome, prune, saw, verdict
 
 HIDDEN = Coverage("hidden", ())
+LIVE_ONLY = replace(POLLED, statuses=(Status.ALIVE, Status.NONE))
 
 
 def detected(after: float, end: float = 100.0) -> History:
@@ -66,11 +68,17 @@ def test_a_run_that_ends_too_early_learns_how_long_to_continue(checker: str) -> 
 
 def test_a_program_that_lists_only_live_peers_declares_a_failure_by_dropping_one() -> None:
     dropped = [saw(50, "a", "c", "none"), saw(55, "a", "c", "alive")]
-    assert outcome(covered(history(dropped), POLLED), "accuracy") is Outcome.VIOLATED
-    assert outcome(covered(history(dropped), POLLED), "flaps") is Outcome.VIOLATED
-    assert outcome(covered(history(crash(45, "c"), dropped), POLLED), "resurrection") is Outcome.VIOLATED
-    assert outcome(covered(history(prune(49, "c"), dropped), POLLED), "accuracy") is Outcome.HOLDS
-    assert outcome(covered(history(fault(45, 54, "cut c"), dropped), POLLED), "accuracy") is Outcome.HOLDS
+    assert outcome(covered(history(dropped), LIVE_ONLY), "accuracy") is Outcome.VIOLATED
+    assert outcome(covered(history(dropped), LIVE_ONLY), "flaps") is Outcome.VIOLATED
+    assert outcome(covered(history(crash(45, "c"), dropped), LIVE_ONLY), "resurrection") is Outcome.VIOLATED
+    assert outcome(covered(history(prune(49, "c"), dropped), LIVE_ONLY), "accuracy") is Outcome.HOLDS
+    assert outcome(covered(history(fault(45, 54, "cut c"), dropped), LIVE_ONLY), "accuracy") is Outcome.HOLDS
+
+
+def test_a_list_that_shows_every_missing_member_as_failed_cannot_show_a_leave() -> None:
+    run = history(life(9, "c", "leaving"), life(10, "c", "left"), saw(11, "a", "c", "failed"))
+    coverage = replace(POLLED, statuses=(Status.ALIVE, Status.FAILED))
+    assert outcome(covered(run, coverage), "left-stays-left") is Outcome.NOT_APPLICABLE
 
 
 def leader(at: float, value: str | None, agents: str = "abc") -> list[Record]:

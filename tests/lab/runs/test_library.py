@@ -46,3 +46,13 @@ def test_the_page_about_scenarios_names_all_checkers_and_keys() -> None:
         row = next(line for line in page.splitlines() if line.startswith(f"| `{name}` |"))
         assert all(f"`{bound}` (" in row for bound in checker.bound_types()), name
     assert all(f"`{key}`" in page for key in ClusterSpec.__struct_fields__)
+
+
+def test_a_recipes_pace_stretches_only_a_built_in_scenario() -> None:
+    original = library.scenario("dark-host")
+    slow = library.for_program(original, "nomad", built_in=True)
+    assert (slow.cluster.program, slow.settle, slow.start_within, slow.timeout) == ("nomad", 50.0, 600.0, 3000.0)
+    assert [step.delay for step in slow.steps] == [10.0, 0.0]
+    assert [expect.bounds for expect in slow.expects[1:3]] == [{"last": 75.0, "window": 150.0}, {"grace": 150.0}]
+    assert load(dump(slow)) == slow
+    assert library.for_program(original, "nomad", built_in=False).steps == original.steps
