@@ -1,9 +1,12 @@
-"""`moot lab trace`: draws the messages and events of a simulated run as a sequence diagram."""
+"""`moot lab trace`: draws the messages and events of a simulated or captured run as a sequence diagram."""
 
+import re
 import shutil
 import sys
+from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from math import inf
+from pathlib import Path
 from typing import Final, TypeAlias
 
 import click
@@ -12,13 +15,27 @@ from msgspec import Struct
 from moot.cli.console import DURATION, echo, usage_errors
 from moot.cli.lab.search import scenario_argument, scenario_of, seed_option
 from moot.gossip.durations import format_duration
+from moot.gossip.errors import ConfigError
 from moot.gossip.sim.trace import Sent
+from moot.gossip.text import count
 from moot.lab.checks.verdicts import describe
 from moot.lab.model.goals import format_goal
-from moot.lab.model.history.records import FaultBegan, FaultEnded, Life, LifeEvent, Record, Refuted, Seen, Waited
+from moot.lab.model.history.records import (
+    FaultBegan,
+    FaultEnded,
+    Life,
+    LifeEvent,
+    Record,
+    Refuted,
+    Seen,
+    Value,
+    Waited,
+)
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.selectors import parse_selector, select
 from moot.lab.model.views import Status
+from moot.lab.runs import library
+from moot.lab.runs.capture import Capture, Captured, OtherTraffic
 from moot.lab.runs.simulation import Simulation
 
 ROWS_MAX: Final = 400
@@ -30,6 +47,8 @@ LANE_MIN: Final = 3
 LANE_MAX: Final = 16
 STRANGERS: Final = "?"
 """The lane that all unknown addresses share."""
+KINDS_MAX: Final = 5
+"""How many kinds of other traffic to list."""
 
 
 class Event(Struct, frozen=True):
@@ -40,7 +59,61 @@ class Event(Struct, frozen=True):
     text: str
 
 
-Row: TypeAlias = Sent | Event
+class Arrow(Struct, frozen=True):
+    """A row for a message."""
+
+    at: float
+    source: str
+    to: str
+    text: str
+    arrives: bool
+
+
+Row: TypeAlias = Arrow | Event
+
+
+class _Selection:
+    """Collects the rows from `first` to `last` seconds. Messages must be added in chronological order."""
+
+    def __init__(self, first: float, last: float, selector: str | None) -> None:
+        self.total = 0
+        """The number of selected rows, including those beyond ROWS_MAX."""
+        self.other_traffic: Counter[str] = Counter()
+        self._first = first
+        self._last = last
+        self._selector = selector
+        self._members: set[str] = set()
+        self._messages: list[Sent | Captured] = []
+        self._events: list[Event] = []
+
+    def choose_members(self, names: Sequence[str]) -> None:
+        """Raises ConfigError if the selector does not match these names."""
+        if self._selector:
+            self._members = set(select(parse_selector(self._selector), names))
+
+    def add_message(self, message: Sent | Captured | OtherTraffic) -> None:
+        if not self._is_selected(message.at, [message.source, message.to]):
+            return
+        if isinstance(message, OtherTraffic):
+            self.other_traffic[message.kind] += 1
+            return
+        self.total += 1
+        if len(self._messages) < ROWS_MAX:
+            self._messages.append(message)
+
+    def add_records(self, records: Iterable[Record]) -> None:
+        events = [event for event in _merged(_events(records)) if self._is_selected(event.at, _involved(event))]
+        self.total += len(events)
+        self._events += events
+
+    def rows(self) -> list[Row]:
+        """The first ROWS_MAX rows."""
+        rows: list[Row] = [*map(_arrow, self._messages), *self._events]
+        return sorted(rows, key=lambda row: row.at)[:ROWS_MAX]
+
+    def _is_selected(self, at: float, involved: Sequence[str]) -> bool:
+        concerns_members = not self._members or not involved or not self._members.isdisjoint(involved)
+        return self._first <= at <= self._last and concerns_members
 
 
 @click.command("trace")
@@ -49,44 +122,103 @@ Row: TypeAlias = Sent | Event
 @click.option("--from", "since", type=DURATION, metavar="TIME", help="[default: the beginning]")
 @click.option("--to", "until", type=DURATION, metavar="TIME", help="[default: the end]")
 @click.option("--member", "selector", metavar="MEMBERS", help="Trace only these members, such as 3 or 1-2.")
-def trace(name: str, seed: int, since: float | None, until: float | None, selector: str | None) -> None:
-    """Show the messages of a simulated run.
+@click.option(
+    "--capture",
+    type=click.Path(exists=True, dir_okay=False, path_type=Path),
+    metavar="FILE",
+    help="The packets of the run in RUN.jsonl.  [default: RUN.pcap]",
+)
+def trace(
+    name: str, seed: int, since: float | None, until: float | None, selector: str | None, capture: Path | None
+) -> None:
+    """Show the messages of a simulated or captured run.
+
+    A scenario is simulated. For real programs, name a history (RUN.jsonl) that `moot lab run --capture --report DIR`
+    has written, or only a capture (RUN.pcap).
 
     Each column is a member, and time runs downwards. The text on the right shows each message and whether it
     arrived. As in verdicts, times are seconds since the run began, such as 12.5s.
     """
-    scenario = scenario_of(name)
-    with usage_errors():
-        members = set(select(parse_selector(selector), scenario.cluster.names) if selector else ())
     first = since or 0.0
     last = inf if until is None else until
     if last <= first:
         raise click.BadParameter("must be later than --from", param_hint="'--to'")
-    rows: list[Row] = []
+    file = Path(name)
+    if capture is not None and file.suffix != ".jsonl":
+        raise click.UsageError("--capture needs the history of the run: moot lab trace RUN.jsonl --capture FILE")
+    selection = _Selection(first, last, selector)
+    with usage_errors():
+        if file.suffix == ".jsonl":
+            agents = _read_run(file, capture or file.with_suffix(".pcap"), selection)
+        elif file.suffix == ".pcap":
+            agents = _read_capture(file, selection)
+        else:
+            agents = _simulate(name, seed, selection)
+    _print(selection, agents)
 
-    def keep(row: Row) -> None:
-        involved = _involved(row)
-        concerns_members = not members or not involved or not members.isdisjoint(involved)
-        if first <= row.at <= last and concerns_members:
-            rows.append(row)
 
+def _simulate(name: str, seed: int, selection: _Selection) -> list[str]:
+    """Add the rows of a simulated run to `selection`, and return the names of its agents."""
+    scenario = scenario_of(name)
+    selection.choose_members(scenario.cluster.names)
     simulation = Simulation(scenario, seed)
-    simulation.cluster.network.trace = keep
-    for event in _merged(_events(simulation.play().records)):
-        keep(event)
-    if not rows:
-        click.echo("nothing happened in that period", err=True)
-        return
-    rows.sort(key=lambda row: row.at)
-    for line in _diagram(rows[:ROWS_MAX], list(simulation.cluster.addresses)):
-        echo(line)
-    if len(rows) > ROWS_MAX:
-        click.echo(f"{len(rows) - ROWS_MAX} more lines; narrow the trace with --from, --to or --member", err=True)
+    simulation.cluster.network.trace = selection.add_message
+    selection.add_records(simulation.play().records)
+    return list(simulation.cluster.addresses)
+
+
+def _read_run(file: Path, packets: Path, selection: _Selection) -> list[str]:
+    """Like `_simulate`, for a history and its capture."""
+    history = library.history_of(file)
+    if history.source == "simulator":
+        raise ConfigError(f"{file} is a simulated run; trace its scenario instead, with --seed {history.seed}")
+    if not packets.is_file():
+        raise ConfigError(f"there is no capture {packets}; record one with `moot lab run --capture --report DIR`")
+    capture = Capture.of_run(packets, history, file)
+    agents = list(dict.fromkeys([*history.names, *capture.agents]))
+    selection.choose_members(agents)
+    for message in capture.read():
+        selection.add_message(message)
+    selection.add_records(history.records)
+    return agents
+
+
+def _read_capture(file: Path, selection: _Selection) -> list[str]:
+    """Like `_simulate`, for a capture without a history."""
+    capture = Capture.alone(file)
+    if not capture.agents:
+        raise ConfigError(f"{file} has no datagrams of memberlist's protocol; name the run's history instead")
+    selection.choose_members(capture.agents)
+    for message in capture.read():
+        selection.add_message(message)
+    return capture.agents
+
+
+def _print(selection: _Selection, agents: Sequence[str]) -> None:
+    if selection.total:
+        for line in _diagram(selection.rows(), agents):
+            echo(line)
+    else:
+        echo("no gossip in that period" if selection.other_traffic else "nothing happened in that period", err=True)
+    if selection.total > ROWS_MAX:
+        echo(f"{selection.total - ROWS_MAX} more lines; narrow the trace with --from, --to or --member", err=True)
+    if other := selection.other_traffic:
+        kinds = [f"{kind}: {number}" for kind, number in other.most_common(KINDS_MAX)]
+        if len(other) > KINDS_MAX:
+            kinds.append("…")
+        echo(f"not drawn: {count(other.total(), 'other packet')} ({', '.join(kinds)})", err=True)
+
+
+def _arrow(message: Sent | Captured) -> Arrow:
+    if isinstance(message, Sent):
+        return Arrow(message.at, message.source, message.to, str(message), arrives=bool(message.delays))
+    text, arrives = message.details()
+    return Arrow(message.at, message.source, message.to, text, arrives)
 
 
 def _involved(row: Row) -> list[str]:
     """The agents that a row is about. The list is empty for an event that concerns all of them."""
-    if isinstance(row, Sent):
+    if isinstance(row, Arrow):
         return [row.source, row.to]
     return [row.member] if row.member else []
 
@@ -107,6 +239,8 @@ def _events(records: Iterable[Record]) -> Iterator[Event]:
                 view[subject] = describe(record)
                 if view[subject] != before:
                     yield Event(at, observer, f"{subject} {before} → {view[subject]}")
+            case Value(at, agent, name, value):
+                yield Event(at, agent, f"{name} cannot be read" if value is None else f'{name} = "{value}"')
             case FaultBegan(at, fault):
                 yield Event(at, "", f"fault begins: {format_operation(fault)}")
             case FaultEnded(at, fault):
@@ -136,8 +270,8 @@ def _diagram(rows: Sequence[Row], agents: Sequence[str]) -> Iterator[str]:
     lanes = _Lanes(names, width - TIME_WIDTH - TEXT_WIDTH)
     yield " " * TIME_WIDTH + lanes.header()
     for row in rows:
-        if isinstance(row, Sent):
-            drawing = f"{lanes.arrow(row)}  {row}"
+        if isinstance(row, Arrow):
+            drawing = f"{lanes.arrow(row)}  {row.text}"
         elif row.member:
             drawing = f"{lanes.diamonds([row.member])}  {row.member}: {row.text}"
         else:
@@ -164,13 +298,13 @@ class _Lanes:
             cells[self._column(name)] = "◆"
         return "".join(cells)
 
-    def arrow(self, message: Sent) -> str:
+    def arrow(self, message: Arrow) -> str:
         cells = self._empty_row()
         start = self._column(message.source)
         end = self._column(message.to)
         for column in range(min(start, end), max(start, end)):
             cells[column] = "─"
-        if message.delays:
+        if message.arrives:
             cells[end] = "▶" if end > start else "◀"
         else:
             cells[end] = "✗"
@@ -178,8 +312,8 @@ class _Lanes:
         return "".join(cells)
 
     def _title(self, name: str) -> str:
-        """In a narrow lane, `moot-12` is shortened to `12`."""
-        return name if len(name) < self._width else name.rpartition("-")[2][: self._width - 1]
+        """In a narrow lane, `moot-12` and `10.0.0.12` are shortened to `12`."""
+        return name if len(name) < self._width else re.split("[-.]", name)[-1][: self._width - 1]
 
     def _column(self, name: str) -> int:
         return self._columns[name if name in self._columns else STRANGERS]

@@ -153,6 +153,12 @@ def logs_beside(file: Path) -> dict[str, Path]:
     return {path.stem: path for path in sorted((file.parent / "logs" / file.stem).glob("*.log")) if path.is_file()}
 
 
+def scenario_beside(file: Path, recorded: History) -> Path | None:
+    """The scenario file next to a history file, if there is one."""
+    candidates = [file.with_suffix(SUFFIX), file.with_name(f"{file_name(recorded.scenario)}{SUFFIX}")]
+    return next((path for path in candidates if path.is_file()), None)
+
+
 def judge_file(file: Path, by: str | None = None) -> Result:
     """Load a history file and judge the run. Raises ConfigError.
 
@@ -160,8 +166,7 @@ def judge_file(file: Path, by: str | None = None) -> Result:
     else the scenario named in the history's header. Own checkers run only if `by` is given.
     """
     recorded = history_of(file)
-    beside = [file.with_suffix(SUFFIX), file.with_name(f"{file_name(recorded.scenario)}{SUFFIX}")]
-    name = by or next((str(path) for path in beside if path.is_file()), recorded.scenario)
+    name = by or str(scenario_beside(file, recorded) or recorded.scenario)
     try:
         judge_by = scenario(name)
     except ConfigError as error:

@@ -168,15 +168,15 @@ export class PoolView {
   }
 }
 
-// The links to draw as cut. Cuts of one protocol, and those of all links of a member or of the pool, are not drawn.
+// The links to draw as cut. Cuts of one protocol or port, and of all links of a member or the pool, are not drawn.
 function cutLinks(model, state) {
   const isAll = (end) => end[0] === "all";
   const agentsAt = (end) => (isAll(end) ? model.agents : model.named(end));
   const links = [];
   for (const { operation } of state.faults) {
     if (operation.verb !== "cut") continue;
-    const { source, to: target, both_ways: bothWays, protocol } = operation.links;
-    if (protocol || (isAll(target) && (bothWays || isAll(source)))) continue;
+    const { source, to: target, both_ways: bothWays, protocol, port } = operation.links;
+    if (protocol || port || (isAll(target) && (bothWays || isAll(source)))) continue;
     for (const from of agentsAt(source)) {
       for (const to of agentsAt(target)) if (from !== to) links.push({ from, to, bothWays });
     }

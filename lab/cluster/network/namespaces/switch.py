@@ -188,11 +188,15 @@ class Switch:
             self._record(packet, is_lost=True)
             if not header.is_later_fragment:
                 error = port_unreachable(packet, header)
-                self._record(error, is_lost=not self._deliver(error, source, faults.slow.get(source.name, 0.0)))
+                self._send(error, source, faults.rejection(source.name, to.name, self._rng), faults)
             return
         delays = faults.packet(
             source.name, to.name, self._rng, size=len(packet), transport=header.transport, ports=ports
         )
+        self._send(packet, to, delays, faults)
+
+    def _send(self, packet: bytes, to: _Link, delays: list[float], faults: Faults) -> None:
+        """Deliver one copy of a packet for each delay, and record it."""
         slowness = faults.slow.get(to.name, 0.0)
         delivered = [self._deliver(packet, to, delay + slowness) for delay in delays]
         self._record(packet, is_lost=not any(delivered))
