@@ -19,6 +19,7 @@ from moot.lab.checks.registry import checker_for
 from moot.lab.model import history
 from moot.lab.model.history import History
 from moot.lab.model.scenario import AnyStep, Expect, RandomFaults, Scenario, Wait
+from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.runs.results import Result, judge
 from moot.lab.runs.runner import TIME_DIGITS
 from moot.lab.runs.scenario_file import load
@@ -32,6 +33,11 @@ FILE_NAME_MAX: Final = 80
 
 def names() -> list[str]:
     return sorted(file.name.removesuffix(SUFFIX) for file in SCENARIOS.iterdir() if file.name.endswith(SUFFIX))
+
+
+def is_built_in(name: str) -> bool:
+    """Whether `scenario(name)` loads a built-in scenario. A file with that name takes precedence."""
+    return name in names() and not os.path.isfile(name)
 
 
 def text(name: str) -> str:
@@ -54,12 +60,26 @@ def scenario(name: str, *, import_checkers: bool = False) -> Scenario:
     return load(text(name), name, import_checkers=import_checkers)
 
 
+def for_program(scenario: Scenario, program: str, *, built_in: bool) -> Scenario:
+    """A copy in which all members run `program`, which is a name or the absolute path of a recipe.
+
+    Built-in scenarios are timed for moot, so the recipe's `pace` stretches them. Raises ConfigError.
+    """
+    if scenario.cluster.groups:
+        raise ConfigError(f"{scenario.name} has groups; set their programs in the file")
+    changed = replace(scenario, cluster=replace(scenario.cluster, program=program))
+    if program in ("moot", "serf"):
+        return changed
+    pace = load_recipe(program).pace
+    return _stretched(changed, pace) if built_in and pace != 1.0 else changed
+
+
 def with_serf(scenario: Scenario, count: int) -> Scenario:
     """A copy in which up to `count` members are real serf agents. Raises ConfigError."""
     return replace(scenario, cluster=replace(scenario.cluster, serf=min(count, scenario.cluster.size)))
 
 
-def stretched(scenario: Scenario, pace: float) -> Scenario:
+def _stretched(scenario: Scenario, pace: float) -> Scenario:
     """A copy in which the steps' times, the time limits and the built-in checkers' durations are `pace` times longer.
 
     Durations inside operations, such as that of `delay 40ms`, stay as they are.
@@ -133,6 +153,12 @@ def logs_beside(file: Path) -> dict[str, Path]:
     return {path.stem: path for path in sorted((file.parent / "logs" / file.stem).glob("*.log")) if path.is_file()}
 
 
+def scenario_beside(file: Path, recorded: History) -> Path | None:
+    """The scenario file next to a history file, if there is one."""
+    candidates = [file.with_suffix(SUFFIX), file.with_name(f"{file_name(recorded.scenario)}{SUFFIX}")]
+    return next((path for path in candidates if path.is_file()), None)
+
+
 def judge_file(file: Path, by: str | None = None) -> Result:
     """Load a history file and judge the run. Raises ConfigError.
 
@@ -140,8 +166,7 @@ def judge_file(file: Path, by: str | None = None) -> Result:
     else the scenario named in the history's header. Own checkers run only if `by` is given.
     """
     recorded = history_of(file)
-    beside = [file.with_suffix(SUFFIX), file.with_name(f"{file_name(recorded.scenario)}{SUFFIX}")]
-    name = by or next((str(path) for path in beside if path.is_file()), recorded.scenario)
+    name = by or str(scenario_beside(file, recorded) or recorded.scenario)
     try:
         judge_by = scenario(name)
     except ConfigError as error:
