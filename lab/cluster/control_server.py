@@ -74,7 +74,6 @@ class ControlServer:
             case control.WaitFor(goal, within, starting):
                 return await supervisor.wait(goal, within, starting=starting)
             case control.GetHistory():
-                supervisor.check_observed()
                 size = await supervisor.history.flush()
                 names = supervisor.interpreter.roster.members
                 return control.HistoryLocation(str(supervisor.history.path), size, names, supervisor.recent.began_at)

@@ -160,7 +160,7 @@ class Supervisor:
         if scope.cancelled_caught:
             raise await self._not_ready(list(self.agents.values()), within)
 
-    def check_observed(self) -> None:
+    def _check_observed(self) -> None:
         """Raises ClusterError if an agent can no longer be observed, so that its view may be out of date."""
         for error in self._unobservable.values():
             raise ClusterError(str(error))
@@ -242,9 +242,9 @@ class Supervisor:
         if starting and not self.interpreter.has_views:
             return 0.0
         began = trio.current_time()
-        self.check_observed()
+        self._check_observed()
         while not self.interpreter.is_reached(goal):
-            self.check_observed()
+            self._check_observed()
             if starting:
                 await self._check_running(list(self.agents.values()))
             if trio.current_time() - began >= within:
@@ -455,7 +455,7 @@ class Supervisor:
             raise failure
         if not is_reached:
             await self._check_running(watched)
-            self.check_observed()
+            self._check_observed()
 
     async def _not_ready(self, agents: Sequence[ClusterAgent], seconds: float) -> ClusterError:
         for agent in agents:
@@ -486,6 +486,7 @@ class Supervisor:
             await self._program_of(agent.name).observe(agent, self._report)
         except ClusterError as error:
             self._unobservable[agent.name] = error
+            self.history.mark_incomplete(f"{agent.name} could not be observed: {error}")
         finally:
             self._observed.remove(agent.name)
             self._scheduler.notify()

@@ -19,6 +19,8 @@ POLL_TIMEOUT: Final = 2.0
 """How long an agent may take to answer a poll, in seconds."""
 MISMATCH_GRACE: Final = 3.0
 """For how many seconds the output may differ from the recipe, as it can while a program starts or stops."""
+STALE_VIEW_MAX: Final = 30.0
+"""For how many seconds a running agent may fail to list its members, at the pace 1."""
 WRONG_REQUEST: Final = (301, 302, 308, 400, 401, 403, 404, 405)
 """The HTTP statuses that blame the recipe, and not the state of the program."""
 HTTP_INTERVAL_MIN: Final = 0.2
@@ -75,9 +77,10 @@ class Poller:
         self._caller = caller
         self._report = report
 
-    async def run(self, interval: float) -> None:
+    async def run(self, interval: float, pace: float) -> None:
         """Poll until cancelled. Raises ClusterError if the output keeps differing from the recipe."""
         matched_at = trio.current_time()
+        current_at = matched_at
         try:
             while True:
                 if self._agent.is_running:
@@ -90,6 +93,13 @@ class Poller:
                     matched_at = now
                 elif now - matched_at > MISMATCH_GRACE + interval:
                     raise ClusterError(f"{self.key}: {self.problem}")
+                if not self._is_stale():
+                    current_at = now
+                elif now - current_at > STALE_VIEW_MAX * pace + interval:
+                    raise ClusterError(
+                        f"{self.key}: {self._agent.name} is running, but has not listed its members for "
+                        f"{now - current_at:.0f} s: {self.problem}; the list must be readable even without a quorum"
+                    )
                 # All pollers wake at the same moments, which saves rounds of the event loop.
                 await trio.sleep(interval - now % interval)
         finally:
@@ -136,9 +146,13 @@ class Poller:
     def _on_unreadable(self, now: float) -> None:
         """Report that there is no result."""
 
+    def _is_stale(self) -> bool:
+        """Whether the history shows an old result as if it were current."""
+        return False
+
 
 class MemberPoller(Poller):
-    """While the list cannot be read, the agent keeps its last view."""
+    """While the list cannot be read, the agent keeps its last view. If that lasts, `run` raises ClusterError."""
 
     def __init__(
         self, key: str, agent: ClusterAgent, caller: Caller, report: Report, how: MemberList, known: KnownAgents
@@ -150,6 +164,9 @@ class MemberPoller(Poller):
         self._lists_itself = False
         self.listed: list[str] = []
         """The names in the latest list."""
+
+    def _is_stale(self) -> bool:
+        return bool(self._view) and self.problem is not None and self._agent.is_running
 
     def _on_output(self, now: float, output: bytes) -> None:
         entries = parse_members(self._how, output)

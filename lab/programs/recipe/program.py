@@ -194,7 +194,7 @@ class RecipeProgram:
 
         async def poll(poller: Poller) -> None:
             try:
-                await poller.run(process.interval)
+                await poller.run(process.interval, recipe.pace)
             except ClusterError as error:
                 errors.append(error)
                 nursery.cancel_scope.cancel()

@@ -1,0 +1,50 @@
+"""A tiny service for the tests of recipes: `service.py NAME HOST PORT [PEER...]`.
+
+It writes a heartbeat file into a shared folder, and lists the members whose files are recent.
+"""
+
+import json
+import os
+import sys
+import threading
+import time
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+SHARED = Path(os.environ["SHARED"])
+STORED = Path("stored")
+FAILED_AFTER = 1.0
+
+
+class Handler(BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+
+    def do_GET(self) -> None:
+        if self.path == "/members":
+            ages = {path.stem: time.time() - path.stat().st_mtime for path in sorted(SHARED.glob("*.beat"))}
+            members = [{"id": name, "up": age < FAILED_AFTER} for name, age in ages.items()]
+            self.respond(200, json.dumps({"members": members}))
+        elif self.path == "/peers":
+            self.respond(200, json.dumps({"peers": sys.argv[4:]}))
+        elif self.path == "/stored" and STORED.exists():
+            self.respond(200, STORED.read_text())
+        else:
+            self.respond(404, "no such thing")
+
+    def do_PUT(self) -> None:
+        STORED.write_bytes(self.rfile.read(int(self.headers["Content-Length"])))
+        self.respond(200, "")
+
+    def respond(self, status: int, body: str) -> None:
+        self.send_response(status)
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body.encode())
+
+
+if __name__ == "__main__":
+    server = ThreadingHTTPServer((sys.argv[2], int(sys.argv[3])), Handler)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    while True:
+        (SHARED / f"{sys.argv[1]}.beat").touch()
+        time.sleep(0.05)

@@ -1,0 +1,157 @@
+"""Clusters of programs that run from recipes."""
+
+import re
+import shutil
+from pathlib import Path
+from urllib.request import urlopen
+
+import pytest
+
+from moot.lab.model.errors import ClusterError, Refused
+from moot.lab.model.history.records import Value
+from moot.testing import BlockingCluster
+from tests.conftest import require_tool
+
+pytestmark = [pytest.mark.live, pytest.mark.usefixtures("own_runtime_dir")]
+SERVICE = """
+command = "$python -S $here/service.py $name $host $http $peer"
+ports = { http = 8080 }
+environment = { SHARED = "$here" }
+
+[members]
+http = "GET /members"
+path = "members"
+name = "id"
+status = "up"
+
+[values]
+stored = { http = "GET /stored", default = "nothing" }
+peers = { http = "GET /peers", path = "peers" }
+
+[operations]
+leave = { signal = "SIGINT" }
+write = { http = "PUT /stored", body = "$argument" }
+copy = { run = ["sh", "-c", "cp stored $$SHARED/$argument"] }
+"""
+
+
+def cluster_of(folder: Path, recipe: str, size: int = 1, timeout: float = 60.0) -> BlockingCluster:
+    shutil.copy(Path(__file__).with_name("service.py"), folder)
+    (folder / "my.toml").write_text(recipe)
+    return BlockingCluster(size, program=folder / "my.toml", network="loopback", timeout=timeout)
+
+
+def values(cluster: BlockingCluster, name: str) -> dict[str, str | None]:
+    """Each agent's latest value."""
+    records = cluster.history().records
+    return {record.agent: record.value for record in records if isinstance(record, Value) and record.name == name}
+
+
+def until_value(cluster: BlockingCluster, agent: str, name: str, value: str | None) -> None:
+    cluster.until(lambda _: values(cluster, name).get(agent) == value)
+
+
+def test_a_service_is_observed_and_takes_operations(tmp_path: Path) -> None:
+    with cluster_of(tmp_path, SERVICE, size=2) as cluster:
+        cluster.do("call write hello by 2")
+        until_value(cluster, "moot-2", "stored", "hello")
+        assert values(cluster, "stored")["moot-1"] == "nothing"
+        cluster.do("call copy out by 2")
+        assert (tmp_path / "out").read_text() == "hello"
+        with pytest.raises(ClusterError, match=r"exited with code 1: cp: .*stored"):
+            cluster.do("call copy out by 1")
+
+        cluster.do("stop 2")
+        cluster.until("2 failed")
+        until_value(cluster, "moot-2", "stored", None)
+        cluster.do("cont 2")
+        cluster.do("leave 2")
+        cluster.do("start 2")
+        until_value(cluster, "moot-2", "stored", "hello")
+        until_value(cluster, "moot-2", "peers", f'["{cluster.agent(1).http}"]')
+        cluster.do("restart 2 fresh")
+        until_value(cluster, "moot-2", "stored", "nothing")
+
+        for operation in ("prune 2", "call read", "clock 1 +5s", "key list"):
+            with pytest.raises(Refused):
+                cluster.do(operation)
+
+
+@pytest.mark.parametrize(
+    ("recipe", "timeout", "message"),
+    [
+        ("command = \"sh -c 'echo no licence; exit 3'\"", 60, "moot-1 has ended:\n  no licence"),
+        ('command = "sleep 60"\nports = { http = 8080 }', 1, "moot-1 is not ready after 1 s: .* listen on .host"),
+        (SERVICE.replace("py $name", "py n$number"), 60, "members: moot-1 lists 'n1', which is not the name"),
+    ],
+    ids=["exits", "never listens", "other names"],
+)
+def test_a_failed_start_says_why(tmp_path: Path, recipe: str, timeout: float, message: str) -> None:
+    with pytest.raises(ClusterError, match=message), cluster_of(tmp_path, recipe, timeout=timeout):
+        pass
+
+
+@pytest.mark.slow
+def test_a_list_that_does_not_match_ends_the_start(tmp_path: Path) -> None:
+    message = "my.toml: members: there is no field 'name' (the fields are id, up); correct `name`\n  moot-1 answered"
+    recipe = SERVICE.replace('"id"', '"name"')
+    with pytest.raises(ClusterError, match=re.escape(message)), cluster_of(tmp_path, recipe):
+        pass
+
+
+@pytest.mark.slow
+def test_a_later_mismatch_ends_waits_and_spoils_the_history(tmp_path: Path) -> None:
+    recipe = 'command = "sleep 600"\n[members]\nrun = "cat $here/list"'
+    (tmp_path / "list").write_text('{"moot-1": "up"}')
+    with cluster_of(tmp_path, recipe) as cluster:
+        (tmp_path / "list").write_text('{"moot-1": "dozing"}')
+        with pytest.raises(ClusterError, match="the status 'dozing' is unknown"):
+            cluster.until("1 failed")
+        with pytest.raises(ClusterError, match="the history is incomplete"):
+            cluster.history()
+
+
+def until_one_leader(cluster: BlockingCluster) -> None:
+    """Wait until all running agents name the same running agent as their leader."""
+
+    def has_leader(_: object) -> bool:
+        running = [agent for agent in cluster.agents if agent.is_running]
+        leaders = {values(cluster, "leader").get(agent.name) for agent in running}
+        return len(leaders) == 1 and leaders <= {agent.rpc for agent in running}
+
+    cluster.until(has_leader)
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("user_namespaces")
+@pytest.mark.parametrize("program", ["nomad", "consul"])
+def test_nomad_and_consul_elect_a_leader_and_take_writes(program: str) -> None:
+    require_tool(program, f"HashiCorp's {program}")
+    with BlockingCluster(4, program=program) as cluster:
+        until_one_leader(cluster)
+        cluster.do("call write hello by 2")
+        assert cluster.do("join 1 2").result == "joined 1 of 1"
+        cluster.do("leave 4")
+        cluster.until("4 left")
+        cluster.do("prune 4")
+        cluster.until("4 gone")
+        cluster.do("restart 1")
+        cluster.until("agreed")
+        until_one_leader(cluster)
+        if program == "nomad":
+            with pytest.raises(Refused, match="never share a pool"):
+                cluster.do("add moot")
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("user_namespaces")
+def test_alertmanager_notices_a_crash_and_gossips_silences() -> None:
+    if not shutil.which("alertmanager"):
+        require_tool("prometheus-alertmanager", "Debian's package prometheus-alertmanager")
+    with BlockingCluster(3, program="alertmanager") as cluster:
+        cluster.do("call silence disk by 1")
+        cluster.until(lambda _: b"disk" in urlopen(f"{cluster.agent(2).url}/api/v2/silences").read())
+        cluster.do("kill 3")
+        cluster.until("3 failed")
+        cluster.do("start 3")
+        cluster.until("agreed")

@@ -1,0 +1,176 @@
+"""Recipes without processes: their mistakes, their variables, and the outputs that they can read."""
+
+import re
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from moot.cli import main
+from moot.gossip.errors import ConfigError
+from moot.lab.cluster.model import ClusterAgent
+from moot.lab.model.spec import ClusterSpec, Group
+from moot.lab.programs.recipe.file import built_in_recipes, load_recipe
+from moot.lab.programs.recipe.model import MemberList, Recipe, ValueSource
+from moot.lab.programs.recipe.output import TEXT_MAX, Entry, Mismatch, parse_members, parse_value
+from moot.lab.programs.recipe.polling import KnownAgents, poll_interval
+from moot.lab.programs.recipe.requirements import check_recipe, check_together
+from moot.lab.programs.recipe.variables import fill_lines, fill_words, initial_pool, variables_of
+
+COMMAND = 'command = "true"\nports = { http = 80 }\n'
+
+
+def recipe_of(folder: Path, text: str) -> Recipe:
+    (folder / "my.toml").write_text(text)
+    return load_recipe(str(folder / "my.toml"))
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ("pace = 2", "my.toml:1: needs the key `command`"),
+        ('comand = "x"', "my.toml:1: comand: unknown; did you mean command?"),
+        ('command = "x $hots"', "command: there is no variable $hots here"),
+        ('command = "x \'y"', "command: No closing quotation"),
+        ('command = "x"\nports = { peer = 1 }', "ports.peer: $peer already has a meaning"),
+        ('command = "x"\nready = { http = "GET /" }', "ready: needs a port"),
+        (COMMAND + 'ready = "GET /"', "my.toml:3: ready: must be a table"),
+        (COMMAND + 'ready = { http = "http://$host/" }', "ready.http: write a method and a path"),
+        (COMMAND + 'ready = { http = "/", port = "rpc" }', "ready.port: must name one of the recipe's ports: http"),
+        (COMMAND + 'environment = { A = "$peer" }', "environment.A: $peer repeats an argument"),
+        (COMMAND + 'files = { "../x" = "" }', "must be a relative path"),
+        (COMMAND + '[members]\nhttp = "/"\npace = 2', "my.toml:5: members.pace: unknown here; the recipe's `pace`"),
+        (COMMAND + '[members]\nname = "id"', "members: needs exactly one of http, run"),
+        (COMMAND + '[members]\nhttp = "/"\naddress = "$Addr"', "members.address: write the name of one JSON field"),
+        (COMMAND + '[members]\nhttp = "/"\nlines = "(.*)"', "members.lines: needs the group"),
+        (COMMAND + '[values]\nv = { http = "/", pattern = "(" }', "values.v.pattern: invalid regular expression"),
+        (COMMAND + '[operations]\nleave = { signal = "INT" }', "operations.leave.signal: must be the name of"),
+        (COMMAND + '[operations]\nleave = { http = "/$target" }', "operations.leave: there is no variable $target"),
+    ],
+)
+def test_a_mistake_names_the_file_and_the_key(tmp_path: Path, text: str, message: str) -> None:
+    with pytest.raises(ConfigError, match=re.escape(message)) as caught:
+        recipe_of(tmp_path, text)
+    assert str(caught.value).startswith(str(tmp_path / "my.toml"))
+
+
+@pytest.mark.parametrize("name", [*built_in_recipes(), "template"])
+def test_a_printed_recipe_loads(name: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    main.run(["cluster", "recipe"])
+    assert name in capsys.readouterr().out
+    main.run(["cluster", "recipe", name])
+    assert recipe_of(tmp_path, capsys.readouterr().out).members is not None
+
+
+@pytest.mark.parametrize(
+    ("text", "options", "message"),
+    [
+        ('command = "no-such-program"\ninstall = "ask Ann"', {}, "`no-such-program` is not installed; ask Ann"),
+        ('command = "./my.toml"', {}, "my.toml is not an executable file"),
+        (COMMAND + 'ready = { run = "no-such-client" }', {}, "ready.run: `no-such-client` is not installed"),
+        (COMMAND, {"keys": ("a",)}, "does not get the cluster's keys"),
+        (COMMAND, {"groups": (Group(name="eu", program="my", region="eu"),)}, "does not use $region"),
+    ],
+)
+def test_a_cluster_that_cannot_work_is_refused(
+    tmp_path: Path, text: str, options: dict[str, Any], message: str
+) -> None:
+    with pytest.raises(ConfigError, match=re.escape(message)):
+        check_recipe(recipe_of(tmp_path, text), "my", ClusterSpec(**options))
+
+
+def test_real_nomad_never_runs_with_moot_agents(tmp_path: Path) -> None:
+    for recipe in (load_recipe("nomad"), recipe_of(tmp_path, 'command = "/opt/nomad agent"')):
+        check_together(["serf", "consul"], [recipe])
+        with pytest.raises(ConfigError, match="never share a pool"):
+            check_together(["moot"], [recipe])
+
+
+def test_variables_describe_the_agent_its_peers_and_the_initial_members(tmp_path: Path) -> None:
+    recipe = recipe_of(tmp_path, COMMAND + '[lists]\nserver = { each = "$number=$name@$host:$http" }')
+    spec = ClusterSpec(size=3, program="my")
+    members = {
+        agent.name: (agent, ClusterAgent(agent.name, agent.name, "my", f"10.0.0.{agent.number}", {"http": 80}))
+        for agent in spec.agents()
+    }
+    second = spec.agents()[1]
+    pool = initial_pool(spec, second)
+    variables = variables_of(recipe, second, folder=tmp_path, pool=pool, peers=["moot-1", "moot-3"], members=members)
+    assert fill_words(["x", ["-j", "$peer"], "-c=$config", "$others", "$$${size}"], variables) == [
+        *("x", "-j", "10.0.0.1:80", "-j", "10.0.0.3:80"),
+        *("10.0.0.1:80,10.0.0.3:80", "$3"),
+    ]
+    assert fill_lines("id $number\ns.$server\n", variables) == (
+        "id 2\ns.1=moot-1@10.0.0.1:80\ns.2=moot-2@10.0.0.2:80\ns.3=moot-3@10.0.0.3:80\n"
+    )
+
+
+@pytest.mark.parametrize(
+    ("keys", "output", "entries"),
+    [
+        ({}, '["a", "b"]', [("a", "", "alive"), ("b", "", "alive")]),
+        ({}, "null", []),
+        ({"name": "id", "status": "s"}, '[{"id": "a", "s": "Dead"}]', [("a", "", "failed")]),
+        ({"path": "c.p", "address": "u[0]"}, '{"c": {"p": [{"u": ["h"]}]}}', [("", "h", "alive")]),
+        ({}, '{"a": "suspect", "b": false}', [("a", "", "suspect"), ("b", "", "failed")]),
+        ({}, '{"a": "10.0.0.1:80", "b": 1.5}', [("a", "10.0.0.1:80", "alive"), ("b", "", "alive")]),
+        ({"status": "s", "statuses": {"3": "left"}}, '{"a": {"s": 3}}', [("a", "", "left")]),
+        ({"lines": True}, "a x\n\nb\n", [("a", "", "alive"), ("b", "", "alive")]),
+        ({"lines": r"(?P<name>\w+): (?P<status>\w+)"}, "heading\na: down", [("a", "", "failed")]),
+    ],
+)
+def test_member_lists_have_many_shapes(keys: dict[str, Any], output: str, entries: list[Entry]) -> None:
+    assert parse_members(MemberList(**keys), output.encode()) == entries
+
+
+@pytest.mark.parametrize(
+    ("keys", "output", "message"),
+    [
+        ({}, "a\nb", "not JSON; set `lines`"),
+        ({}, "[" * 100_000, "not JSON"),
+        ({}, '{"members": []}', "add it to `path`"),
+        ({}, '[{"id": 1}]', "set `name` or `address` to the field that identifies a member (the fields are id)"),
+        ({"name": "name"}, '[{"id": 1}]', "there is no field 'name' (the fields are id); correct `name`"),
+        ({}, '{"a": "dozing"}', "the status 'dozing' is unknown"),
+    ],
+    ids=range(6),
+)
+def test_a_list_that_does_not_match_has_a_remedy(keys: dict[str, Any], output: str, message: str) -> None:
+    with pytest.raises(Mismatch, match=re.escape(message)):
+        parse_members(MemberList(**keys), output.encode())
+
+
+@pytest.mark.parametrize(
+    ("keys", "output", "value"),
+    [
+        ({}, '"10.0.0.1:80"\n', "10.0.0.1:80"),
+        ({}, "plain text\n", "plain text"),
+        ({"path": "a"}, '{"a": null}', ""),
+        ({"path": "a"}, '{"a": {"y": true, "x": 1}}', '{"x":1,"y":true}'),
+        ({"path": "a", "default": "none"}, "{}", "none"),
+        ({"pattern": r"^Mode: (\w+)"}, "Zxid: 1\nMode: leader\n", "leader"),
+    ],
+)
+def test_values_are_text(keys: dict[str, Any], output: str, value: str) -> None:
+    assert parse_value(ValueSource(**keys), output.encode()) == value
+
+
+def test_long_values_are_shortened_but_stay_different() -> None:
+    values = {parse_value(ValueSource(), b"x" * 1000 + end) for end in (b"1", b"2")}
+    assert [len(value) for value in values] == [TEXT_MAX, TEXT_MAX]
+
+
+def test_members_are_recognized_by_name_or_by_any_address_that_they_had() -> None:
+    agents = [ClusterAgent("moot-1", "moot-1.eu", "my", "10.0.0.1", {"gossip": 7})]
+    known = KnownAgents(lambda: agents)
+    known.refresh()
+    agents[0] = ClusterAgent("moot-1", "moot-1.eu", "my", "10.0.0.2", {"gossip": 7})
+    known.refresh()
+    assert known.identify(Entry("moot-1.eu", "", "alive")) == ("moot-1.eu", "")
+    assert known.identify(Entry("01HX", "http://10.0.0.1:80", "alive")) == ("moot-1.eu", "10.0.0.1:7")
+    assert known.identify(Entry("ring@10.0.0.2", "", "alive")) == ("moot-1.eu", "10.0.0.2:7")
+    assert known.identify(Entry("", "10.0.0.21:7", "alive")) == ("10.0.0.21:7", "10.0.0.21:7")
+
+
+def test_large_clusters_are_polled_less_often() -> None:
+    assert [poll_interval(load_recipe("consul"), size) for size in (5, 30, 150)] == [0.2, 0.4, 2.0]
