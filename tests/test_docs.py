@@ -22,6 +22,7 @@ from moot.http.handlers.agent_api import LEADER_TIMEOUT
 from moot.http.routes import build_app
 from moot.http.server import Limits
 from moot.lab.model.spec import PROCESSES_MAX
+from moot.lab.model.spec_file import load_cluster
 from moot.lab.runs import scenario_file
 from tests.http.fakes import FakeApiAgent, identity
 
@@ -148,6 +149,10 @@ def test_every_sample_file_loads(tmp_path: Path) -> None:
     for page, language, content in samples:
         if page == LAB:
             assert scenario_file.load(content).name
+        elif page == CLUSTER:
+            assert load_cluster(content, page.name).groups
+        elif page.name == "your-service.md":
+            continue  # tests/test_examples.py runs these
         else:
             file = tmp_path / f"{page.stem}.{language}"
             file.write_text(re.sub(r'"(/etc/moot/[^"]+|gossip\.key)"', f'"{secret}"', content))

@@ -10,7 +10,7 @@ import click
 import msgspec
 
 from moot.cli.console import DURATION, echo, exit_on_signal, json_option, parsed_by, print_json, usage_errors
-from moot.cli.lab.cluster import complete_agent, name_option
+from moot.cli.lab.options import complete_agent, name_option
 from moot.lab.cluster.client import Cluster, find
 from moot.lab.model import operations as op
 from moot.lab.model.operations.syntax import VERBS, parse_operation

@@ -1,6 +1,5 @@
 """`moot cluster`: start a local cluster, inspect it, and shut it down."""
 
-import contextlib
 import os
 import signal
 import sys
@@ -13,7 +12,6 @@ from typing import Any, NoReturn
 
 import click
 from click.core import ParameterSource
-from click.shell_completion import CompletionItem
 from msgspec.structs import replace
 
 from moot.cli.console import (
@@ -29,6 +27,7 @@ from moot.cli.console import (
     usage_errors,
 )
 from moot.cli.lab.cluster_tables import majority, matrix, status_json, table
+from moot.cli.lab.options import complete_agent, name_option, network_option, program_option
 from moot.cli.pool.keys import new_key
 from moot.gossip import text
 from moot.gossip.errors import ConfigError
@@ -41,44 +40,12 @@ from moot.lab.model.goals import Agreed
 from moot.lab.model.operations import Add
 from moot.lab.model.selectors import parse_selector, select
 from moot.lab.model.spec import CLIENTS_MAX, PROCESSES_MAX, ClusterSpec, NetworkKind
-from moot.lab.model.spec_file import load_cluster, locate_program
+from moot.lab.model.spec_file import load_cluster
 from moot.lab.model.views import alive_in
 
 IGNORED_BY_PYTHON = (signal.SIGPIPE, signal.SIGXFSZ)
 POLL_INTERVAL = 1.0
 """Seconds between status requests while a command watches a cluster."""
-
-
-def _complete_cluster(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
-    return [name for name in running_clusters() if name.startswith(incomplete)]
-
-
-name_option = click.option(
-    "--name",
-    metavar="NAME",
-    type=parsed_by(check_name),
-    shell_complete=_complete_cluster,
-    help="The cluster to use, if several are running.",
-)
-
-
-def _complete_program(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[CompletionItem]:
-    names = [name for name in ("moot", "serf", "nomad", "consul", "alertmanager") if name.startswith(incomplete)]
-    return [CompletionItem(name) for name in names] or [CompletionItem(incomplete, type="file")]
-
-
-program_option = click.option(
-    "--program",
-    metavar="NAME|FILE",
-    type=parsed_by(locate_program),
-    shell_complete=_complete_program,
-    help="What the members run: moot, serf, nomad, consul, alertmanager, or your own recipe (FILE.toml).",
-)
-network_option = click.option(
-    "--network",
-    type=click.Choice(["loopback", "namespaces"]),
-    help="Where the members run.  [default: loopback if all are moot agents, else namespaces]",
-)
 
 
 def _size_or_file(text: str) -> int | Path:
@@ -91,17 +58,6 @@ def _size_or_file(text: str) -> int | Path:
     return int(text)
 
 
-def complete_agent(ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[CompletionItem]:
-    with contextlib.suppress(ConfigError, ClusterError):
-        agents = find(ctx.params.get("name")).status().agents
-        return [
-            CompletionItem(agent.name, help=agent.state.value)
-            for agent in agents
-            if agent.name.startswith(incomplete)
-        ]
-    return []
-
-
 @click.group("cluster")
 def cluster() -> None:
     """Run N real agents on this machine, each with its own address: moot, Nomad, Consul, or your own service."""
@@ -111,6 +67,12 @@ def cluster() -> None:
 @click.argument("members", metavar="N|FILE.toml", type=parsed_by(_size_or_file))
 @program_option
 @network_option
+@click.option(
+    "--capture",
+    type=click.Path(dir_okay=False, path_type=Path),
+    metavar="FILE.pcap",
+    help="Save all packets; needs namespaces.",
+)
 @click.option("--name", default="moot", metavar="NAME", type=parsed_by(check_name), help="The cluster's name.")
 @click.option("--profile", type=click.Choice(["lan", "wan", "local"]), default="local", help="Protocol timing.")
 @click.option(
@@ -231,7 +193,9 @@ def exit_code_of(command: tuple[str, ...], variables: Mapping[str, str]) -> int:
             os.kill(pid, received.si_signo)
 
 
-def _start(members: int | Path, name: str, network: NetworkKind | None, **options: Any) -> Cluster:
+def _start(
+    members: int | Path, name: str, network: NetworkKind | None, capture: Path | None, **options: Any
+) -> Cluster:
     """Start the supervisor of the cluster that a file or the options describe. Raises UsageError or GossipError."""
     if isinstance(members, Path):
         _refuse_options(options)
@@ -240,7 +204,8 @@ def _start(members: int | Path, name: str, network: NetworkKind | None, **option
         with usage_errors():
             spec = _spec_of(members, name, **options)
             spec.check_for_processes()
-    return Cluster.start(replace(spec, network=network or spec.network).for_interactive_use(), name)
+    spec = replace(spec, network=network or spec.network).for_interactive_use()
+    return Cluster.start(spec, name, capture=capture.absolute() if capture else None)
 
 
 def _refuse_options(names: Collection[str]) -> None:

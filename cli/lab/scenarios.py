@@ -7,8 +7,10 @@ from pathlib import Path
 from typing import Any
 
 import click
+from msgspec.structs import replace
 
 from moot.cli.console import echo, json_option, print_json, print_table, usage_errors
+from moot.cli.lab.options import network_option, program_option
 from moot.cli.lab.search import (
     CORES,
     all_option,
@@ -26,7 +28,7 @@ from moot.gossip import text
 from moot.gossip.errors import ConfigError
 from moot.lab.checks.verdicts import Outcome, Verdict
 from moot.lab.model.scenario import Scenario
-from moot.lab.model.spec import PROCESSES_MAX
+from moot.lab.model.spec import PROCESSES_MAX, NetworkKind
 from moot.lab.page.report import write_report
 from moot.lab.runs import library
 from moot.lab.runs.processes import run_on_agents
@@ -58,6 +60,9 @@ def lab() -> None:
 @click.option(
     "--serf", type=click.IntRange(0, PROCESSES_MAX), metavar="K", help="Replace K agents with real serf ones."
 )
+@program_option
+@network_option
+@click.option("--capture", is_flag=True, help="Save all packets in the report, for `moot lab trace` and Wireshark.")
 @click.option("--quick", is_flag=True, help="Limit random faults to 24 s and the final wait to 5 s.")
 @click.option(
     "--jobs",
@@ -81,6 +86,9 @@ def run(
     repeat: int,
     simulated: bool,
     serf: int | None,
+    program: str | None,
+    network: NetworkKind | None,
+    capture: bool,
     quick: bool,
     jobs: int | None,
     report: Path | None,
@@ -93,24 +101,40 @@ def run(
     Each run has its own agents and addresses. The agents exit when the run ends, even after Ctrl-C (exit code 130).
     """
     scenarios = scenarios_of(names, everything)
-    if simulated and (serf or keep):
-        raise click.UsageError("--serf and --keep need real agents; leave out --sim")
+    if simulated and (serf or program or network or capture or keep):
+        raise click.UsageError("--serf, --program, --network, --capture and --keep need real agents; leave out --sim")
+    if capture and report is None:
+        raise click.UsageError("--capture saves the packets in the report; add --report DIR")
     if keep and len(scenarios) * repeat > 1:
         raise click.UsageError("--keep works only with a single run")
     seeds = range(seed, seed + repeat)
-    trials = []
-    for scenario in scenarios.values():
-        adapted = library.quick(scenario) if quick else scenario
-        if serf is not None:
-            with usage_errors():
-                adapted = library.with_serf(adapted, serf)
-        trials += [Trial(adapted, seed) for seed in seeds]
+    with usage_errors():
+        adapted = [
+            _adapt(library.quick(scenario) if quick else scenario, name in library.names(), program, serf, network)
+            for name, scenario in scenarios.items()
+        ]
+    trials = [Trial(scenario, seed) for scenario in adapted for seed in seeds]
     if simulated:
         with workers(min(jobs or CORES, len(trials))) as executor:
             return _report(executor.map(run_trial, trials), report, as_json=as_json)
     progress = partial(echo, err=True)
-    results = run_on_agents(trials, jobs or 4 * CORES, progress, keep=keep, report=report, timeout=timeout)
+    results = run_on_agents(
+        trials, jobs or 4 * CORES, progress, keep=keep, report=report, capture=capture, timeout=timeout
+    )
     return _report(results, report, as_json=as_json)
+
+
+def _adapt(
+    scenario: Scenario, is_built_in: bool, program: str | None, serf: int | None, network: NetworkKind | None
+) -> Scenario:
+    """Apply the options that change a scenario's cluster. Raises ConfigError."""
+    if program is not None:
+        scenario = library.for_program(scenario, program, built_in=is_built_in)
+    if serf is not None:
+        scenario = library.with_serf(scenario, serf)
+    if network is not None:
+        scenario = replace(scenario, cluster=replace(scenario.cluster, network=network))
+    return scenario
 
 
 def _print_result(result: Result) -> None:

@@ -74,7 +74,9 @@ def test_a_name_is_taken_while_a_supervisor_listens_and_free_after_that() -> Non
 
 def agent(name: str, program: str = "moot", state: str = "running") -> ClusterAgent:
     is_member = program != "client"
-    return ClusterAgent(name, name, program, "127.1.1.1", 2, 3, 1, "", is_member, pid=7, state=ProcessState(state))
+    return ClusterAgent(
+        name, name, program, "127.1.1.1", {"gossip": 1, "http": 2}, "", is_member, pid=7, state=ProcessState(state)
+    )
 
 
 def cluster(views: dict[str, dict[str, str]], *agents: ClusterAgent, suspects: tuple[str, ...] = ()) -> ClusterStatus:
@@ -230,6 +232,23 @@ def test_commands_work_where_no_cluster_can_run(monkeypatch: pytest.MonkeyPatch)
         monkeypatch.setattr("moot.cli.console.DEFAULT_URL", agent.url)
         assert "sees 1 alive" in moot("members", XDG_RUNTIME_DIR="/proc/none").stdout
     assert "set XDG_RUNTIME_DIR" in moot("cluster", "up", "1", XDG_RUNTIME_DIR="/proc/none").stderr
+
+
+@pytest.mark.live
+@pytest.mark.usefixtures("serf_binary", "user_namespaces")
+def test_a_cluster_file_mixes_programs_and_configures_each_group(tmp_path: Path) -> None:
+    (tmp_path / "eu.hcl").write_text('datacenter = "paris"')
+    file = tmp_path / "mixed.toml"
+    groups = '[{name = "eu", region = "eu", config = "eu.hcl"}, {name = "old", program = "serf"}]'
+    file.write_text(f"cluster.group = {groups}")
+    assert "--tag cannot be combined with a cluster file" in moot("cluster", "up", str(file), "--tag", "a=b").stderr
+    started = detached(str(file))
+    assert started["network"] == "namespaces"
+    assert [agent["view"] for agent in started["agents"]] == [{"eu-1": "alive", "old-1": "alive"}] * 2
+    config = ApiClient(started["agents"][0]["http"]).self_()["config"]
+    assert (config["Region"], config["Datacenter"]) == ("eu", "paris")
+    assert moot("cluster", "add", "--program", "old").stdout == "cluster moot: added old-2\n"
+    reach(find(), "agreed")
 
 
 @pytest.fixture

@@ -1,0 +1,56 @@
+"""Options and completions that the commands for clusters and scenarios share."""
+
+import contextlib
+
+import click
+from click.shell_completion import CompletionItem
+
+from moot.cli.console import parsed_by
+from moot.gossip.errors import ConfigError
+from moot.lab.cluster.client import find
+from moot.lab.cluster.directory import check_name, running_clusters
+from moot.lab.model.errors import ClusterError
+from moot.lab.model.spec_file import locate_program
+
+
+def _complete_cluster(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
+    return [name for name in running_clusters() if name.startswith(incomplete)]
+
+
+name_option = click.option(
+    "--name",
+    metavar="NAME",
+    type=parsed_by(check_name),
+    shell_complete=_complete_cluster,
+    help="The cluster to use, if several are running.",
+)
+
+
+def _complete_program(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[CompletionItem]:
+    names = [name for name in ("moot", "serf", "nomad", "consul", "alertmanager") if name.startswith(incomplete)]
+    return [CompletionItem(name) for name in names] or [CompletionItem(incomplete, type="file")]
+
+
+program_option = click.option(
+    "--program",
+    metavar="NAME|FILE",
+    type=parsed_by(locate_program),
+    shell_complete=_complete_program,
+    help="What the members run: moot, serf, nomad, consul, alertmanager, or your own recipe (FILE.toml).",
+)
+network_option = click.option(
+    "--network",
+    type=click.Choice(["loopback", "namespaces"]),
+    help="Where the members run.  [default: loopback if all are moot agents, else namespaces]",
+)
+
+
+def complete_agent(ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[CompletionItem]:
+    with contextlib.suppress(ConfigError, ClusterError):
+        agents = find(ctx.params.get("name")).status().agents
+        return [
+            CompletionItem(agent.name, help=agent.state.value)
+            for agent in agents
+            if agent.name.startswith(incomplete)
+        ]
+    return []

@@ -1,0 +1,69 @@
+"""The `[cluster]` table: groups, their short forms, and the members that they describe."""
+
+import pytest
+import tomli_w
+
+from moot.gossip.errors import ConfigError
+from moot.lab.model.operations import Add
+from moot.lab.model.roster import Roster
+from moot.lab.model.spec import ClusterSpec
+from moot.lab.model.spec_file import cluster_table, load_cluster
+
+MIXED = """
+[cluster]
+pool = "nomad"
+[[cluster.group]]
+name = "eu"
+size = 2
+region = "eu"
+config = "eu.hcl"
+[[cluster.group]]
+name = "ring"
+program = "ring.toml"
+"""
+SPEC = load_cluster(MIXED, "/clusters/mixed.toml")
+
+
+def test_groups_name_their_members_and_their_paths_are_relative_to_the_file() -> None:
+    assert (SPEC.size, SPEC.names) == (3, ["eu-1", "eu-2", "ring-1"])
+    assert (SPEC.groups[0].config, SPEC.groups[1].program) == ("/clusters/eu.hcl", "/clusters/ring.toml")
+    assert Roster(SPEC).member_name("eu-2") == "eu-2.eu"
+    assert load_cluster(tomli_w.dumps({"cluster": cluster_table(SPEC)}), "elsewhere.toml") == SPEC
+
+
+def test_only_clusters_of_moot_agents_default_to_the_loopback_network() -> None:
+    kinds = [spec.network_kind for spec in (ClusterSpec(), ClusterSpec(serf=1), ClusterSpec(program="nomad"), SPEC)]
+    assert kinds == ["loopback", "namespaces", "namespaces", "namespaces"]
+    assert ClusterSpec(serf=1, network="loopback").network_kind == "loopback"
+
+
+@pytest.mark.parametrize(
+    ("spec", "added", "expected"),
+    [
+        (SPEC, None, ("eu-3", "moot")),
+        (SPEC, "ring", ("ring-2", "/clusters/ring.toml")),
+        (SPEC, "serf", ("eu-3", "serf")),
+        (ClusterSpec(size=3, serf=1), None, ("moot-4", "moot")),
+        (ClusterSpec(size=3, program="consul"), None, ("moot-4", "consul")),
+    ],
+)
+def test_a_new_member_continues_its_group(spec: ClusterSpec, added: str | None, expected: tuple[str, str]) -> None:
+    (agent,) = Roster(spec).new_agents(Add(program=added))
+    assert (agent.name, agent.program) == expected
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ("size = 3", r"c.toml:1: needs a \[cluster\] table"),
+        (MIXED.replace('pool = "nomad"', "size = 3"), "c.toml:3: cluster.size: cannot be combined with groups"),
+        (
+            MIXED.replace("program =", "porgram ="),
+            "c.toml:11: cluster.group.2.porgram: unknown; did you mean program",
+        ),
+        ("[[cluster.group]]\nsize = 2", "needs the key `name`"),
+    ],
+)
+def test_a_mistake_names_its_line_and_key(text: str, message: str) -> None:
+    with pytest.raises(ConfigError, match=message):
+        load_cluster(text, "c.toml")
