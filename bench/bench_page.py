@@ -13,7 +13,7 @@ from pathlib import Path
 import trio
 
 from bench.peer.machine import cpu_seconds, pss_mib
-from bench.peer.table import number
+from bench.peer.table import report
 from moot.lab.cluster.client import Cluster
 from moot.lab.model.goals import Agreed
 from moot.lab.model.operations.syntax import parse_operation
@@ -40,10 +40,6 @@ for (let count = 0; count < 20; count++) {
 }
 return delays;
 """
-
-
-def report(title: str, value: float, goal: float) -> None:
-    print(f"| {title} | {number(value)} | ≤ {goal:g}: {'met' if value <= goal else '**missed**'} |", flush=True)
 
 
 async def metric(browser: Chromium, name: str) -> float:

@@ -57,3 +57,8 @@ def summary(values: Sequence[float]) -> str:
     """The median, followed by the range if the values differ."""
     low, high = number(min(values)), number(max(values))
     return low if low == high else f"{number(median(values))} ({low} to {high})"
+
+
+def report(title: str, value: float, goal: float) -> None:
+    """Print a row of a table with the columns `measured` and `goal`. The goal is an upper limit."""
+    print(f"| {title} | {number(value)} | ≤ {goal:g}: {'met' if value <= goal else '**missed**'} |", flush=True)

@@ -1,7 +1,9 @@
-"""Sockets on the hosts of a cluster in namespaces, through which a test sends packets like a member."""
+"""Looks into a cluster in namespaces: sockets on its hosts, which send packets like a member, and its processes."""
 
 import socket
 import sys
+from contextlib import suppress
+from pathlib import Path
 from subprocess import run
 
 from moot.lab.cluster.client import Cluster
@@ -48,3 +50,14 @@ class HostSockets:
         taken.settimeout(TIMEOUT)
         taken.bind((self.agent.host, port))
         return taken
+
+
+def children_of(pid: int) -> list[int]:
+    children = []
+    for entry in Path("/proc").iterdir():
+        if entry.name.isdecimal():
+            with suppress(OSError):  # the process has exited
+                _state, parent, *_ = (entry / "stat").read_bytes().rpartition(b")")[2].split()
+                if int(parent) == pid:
+                    children.append(int(entry.name))
+    return children

@@ -1,0 +1,97 @@
+"""Measure what it costs to run other programs in namespaces. Prints a table in Markdown.
+
+    python -m bench.bench_programs
+
+It needs `nomad` and `consul`, and unprivileged user namespaces.
+"""
+
+import socket
+import statistics
+import time
+from pathlib import Path
+
+from bench.peer.machine import cpu_seconds
+from bench.peer.table import report
+from moot.lab.cluster.client import Cluster
+from moot.lab.model.errors import ClusterError
+from moot.lab.model.goals import Agreed
+from moot.lab.model.history.records import Life
+from moot.lab.model.spec import ClusterSpec
+from tests.support.namespaces import HostSockets, children_of
+
+NAME = "bench-programs"
+ROUND_TRIPS = 2000
+PAUSE = 0.002
+"""Seconds between round trips. The switch falls asleep in between, as it does between real gossip packets."""
+STARTS = 3
+IDLE_SECONDS = 20
+READY_TIMEOUT = 120.0
+
+
+def start_agents(cluster: Cluster) -> None:
+    cluster.start_agents(READY_TIMEOUT)
+    if cluster.wait(Agreed(), READY_TIMEOUT, starting=True) is None:
+        raise ClusterError(f"the agents do not agree after {READY_TIMEOUT:g} s")
+
+
+def round_trip_ms(client: socket.socket, server: socket.socket) -> float:
+    """The median time for a datagram of 100 bytes and its echo."""
+    client.connect(server.getsockname())
+    server.connect(client.getsockname())
+    times = []
+    for _ in range(ROUND_TRIPS):
+        time.sleep(PAUSE)
+        began = time.perf_counter()
+        client.send(bytes(100))
+        server.send(server.recv(100))
+        client.recv(100)
+        times.append(time.perf_counter() - began)
+    return 1000 * statistics.median(times)
+
+
+def measure_switch() -> None:
+    """Compare a round trip between two hosts with one that stays on a host."""
+    with Cluster.start(ClusterSpec(size=2, network="namespaces"), NAME) as cluster:
+        start_agents(cluster)
+        with HostSockets(cluster, "moot-1") as one, HostSockets(cluster, "moot-2") as two:
+            added = round_trip_ms(one.udp(), two.udp()) - round_trip_ms(one.udp(), one.udp())
+    report("the switch adds to a round trip, median, ms", added, 0.5)
+
+
+def measure_start() -> None:
+    """Nomad is ready when it has a leader, and all servers see each other."""
+    times = []
+    for _ in range(STARTS):
+        began = time.monotonic()
+        with Cluster.start(ClusterSpec(size=5, program="nomad"), NAME) as cluster:
+            start_agents(cluster)
+            times.append(time.monotonic() - began)
+    report(f"five Nomad servers are ready, slowest of {STARTS} starts, s", max(times), 6)
+
+
+def measure_polling() -> None:
+    with Cluster.start(ClusterSpec(size=30, program="consul"), NAME) as cluster:
+        start_agents(cluster)
+        supervisor = cluster.status().pid
+        (switch,) = [pid for pid in children_of(supervisor) if name_of(pid) == "moot-switch"]
+        before = cpu_seconds(supervisor) + cpu_seconds(switch)
+        time.sleep(IDLE_SECONDS)
+        used = cpu_seconds(supervisor) + cpu_seconds(switch) - before
+        interval = max(life.coverage.interval for life in cluster.history().of(Life) if life.coverage is not None)
+    report("30 Consul agents: time between the polls of each, s", interval, 0.5)
+    report("30 Consul agents: supervisor and switch, % of a core", 100 * used / IDLE_SECONDS, 15)
+
+
+def name_of(pid: int) -> str:
+    return Path(f"/proc/{pid}/comm").read_text().strip()
+
+
+def main() -> None:
+    print("|  | measured | goal |\n| --- | ---: | --- |")
+    measure_switch()
+    measure_start()
+    measure_polling()
+
+
+if __name__ == "__main__":
+    main()
