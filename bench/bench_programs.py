@@ -77,7 +77,7 @@ def measure_polling() -> None:
         before = cpu_seconds(supervisor) + cpu_seconds(switch)
         time.sleep(IDLE_SECONDS)
         used = cpu_seconds(supervisor) + cpu_seconds(switch) - before
-        interval = max(life.coverage.interval for life in cluster.history().of(Life) if life.coverage is not None)
+        interval = max(life.coverage.interval for life in cluster.history().of(Life))
     report("30 Consul agents: time between the polls of each, s", interval, 0.5)
     report("30 Consul agents: supervisor and switch, % of a core", 100 * used / IDLE_SECONDS, 15)
 

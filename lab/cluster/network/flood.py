@@ -19,6 +19,8 @@ from moot.gossip.sim.flood import FLOOD_INTERVAL, forged_message
 from moot.gossip.wire.limits import PACKET_MAX
 from moot.gossip.wire.packet import PacketCodec, compressed, label_header
 from moot.lab.cluster.model import ClusterAgent
+from moot.lab.model import operations as op
+from moot.lab.model.errors import Unsupported
 
 PACKETS_PER_CONNECTION: Final = 10
 CONNECTIONS_MAX: Final = 16
@@ -33,6 +35,14 @@ BOGUS_LENGTHS: Final = (
     b"\x09\x82\xa4Algo\x00\xa3Buf\xc6\xff\xff\xff\xff",
     b"\x91" * 20_000,
 )
+
+
+def check_flood(fault: op.Fault, members: Sequence[ClusterAgent]) -> None:
+    """Raise Unsupported if a resolved fault is a flood that has no port to go to."""
+    if isinstance(fault, op.Flood) and fault.on:
+        for agent in members:
+            if agent.name in fault.members and not agent.gossip_port:
+                raise Unsupported(f"a flood goes to the port named gossip; add it to the recipe of {agent.program}")
 
 
 async def flood(

@@ -16,7 +16,7 @@ from moot.lab.cluster.network import Endpoint
 from moot.lab.cluster.network.addresses import AddressAllocator
 from moot.lab.cluster.network.commands import finish_command, start_command
 from moot.lab.cluster.network.feed import FaultFeed
-from moot.lab.cluster.network.flood import flood
+from moot.lab.cluster.network.flood import check_flood, flood
 from moot.lab.model import operations as op
 from moot.lab.model.backend import Scheduler
 from moot.lab.model.errors import Unsupported
@@ -47,6 +47,7 @@ class Loopback:
 
     def check(self, fault: Fault, members: Sequence[ClusterAgent]) -> None:
         check_without_ip_packets(fault)
+        check_flood(fault, members)
         for agent in members:
             if not agent.applies_faults and _affects_messages_of(fault, agent.name):
                 raise Unsupported(

@@ -81,6 +81,8 @@ def test_mtu_drops_large_packets_silently(pair: Pair) -> None:
         sender.send(bytes(size - UDP_HEADERS))
     assert len(receiver.recv(5000)) == 1280 - UDP_HEADERS
     assert sender.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR) == 0
+    with pytest.raises(Refused, match="choose a smaller MTU"):
+        do(pair.cluster, "mtu 1500")
 
 
 def test_a_fault_on_one_port_leaves_the_others_alone(pair: Pair) -> None:

@@ -12,6 +12,7 @@ import pytest
 
 from moot.lab.cluster.client import Cluster
 from moot.lab.model.coverage import Observable
+from moot.lab.model.errors import Refused
 from moot.lab.model.history.records import Life, Sample
 from moot.lab.model.spec import ClusterSpec, NetworkKind
 from tests.support.agents import do
@@ -91,7 +92,7 @@ def test_signals_reach_every_process_and_are_recorded_once(
         until(lambda: cluster.status().agents[0].has_ended, "the exit")
         until(lambda: not any(map(is_running, processes)), "the children have exited")
         lives = [life.what for life in cluster.history().of(Life)]
-        assert lives == ["started", "paused", "resumed", "killed", "started", "killed"]
+        assert lives == ["started", "stopped", "continued", "killed", "started", "killed"]
 
 
 @pytest.mark.usefixtures("user_namespaces")
@@ -116,6 +117,8 @@ def test_the_switch_counts_traffic_and_slows_down_a_program_without_capabilities
     with run_wrapper(tmp_path, "namespaces", size=2) as cluster, HostSockets(cluster, "moot-1") as one:
         other = cluster.status().agents[1]
         assert int(field_of(other.pid, "CapEff"), 16) == 0
+        with pytest.raises(Refused, match="the port named gossip"):
+            do(cluster, "flood 2")
         do(cluster, "slow 2 1m")
         sender = one.udp()
         sender.connect((other.host, 9))
@@ -127,5 +130,4 @@ def test_the_switch_counts_traffic_and_slows_down_a_program_without_capabilities
         # Without the delay, the second member's kernel would have answered that the port is closed.
         until(lambda: last_samples() == {"moot-1": (1, 100), "moot-2": (0, 0)}, "the samples")
         for life in cluster.history().of(Life):
-            assert life.coverage is not None
             assert Observable.TRAFFIC in life.coverage.observables

@@ -26,6 +26,8 @@ T = TypeVar("T")
 MAC: Final = bytes.fromhex("020000000001")
 ETH_P_IP: Final = 0x0800
 ETHERNET_HEADER: Final = MAC + MAC + ETH_P_IP.to_bytes(2)
+LINK_MTU: Final = 1500
+"""The kernel's default for Ethernet, in bytes. Larger datagrams travel in fragments."""
 WIRE_BUFFER: Final = 4 * 1024 * 1024
 INIT: Final = "import signal, sys; signal.signal(signal.SIGCHLD, signal.SIG_IGN); sys.stdin.read()"
 """The first process of a PID namespace. It lets the kernel reap orphans, and exits when its input closes."""

@@ -11,15 +11,15 @@ from typing import Final
 import trio
 from msgspec.structs import replace
 
-from moot.gossip.faults.model import Faults
+from moot.gossip.faults.model import Faults, LinkFault
 from moot.lab.cluster.model import ClusterAgent
 from moot.lab.cluster.network import Endpoint
 from moot.lab.cluster.network.addresses import AddressAllocator
 from moot.lab.cluster.network.commands import finish_command
 from moot.lab.cluster.network.feed import FaultFeed
-from moot.lab.cluster.network.flood import flood
+from moot.lab.cluster.network.flood import check_flood, flood
 from moot.lab.cluster.network.namespaces.forwarding import ForwardedPorts
-from moot.lab.cluster.network.namespaces.hosts import Host, Hosts
+from moot.lab.cluster.network.namespaces.hosts import LINK_MTU, Host, Hosts
 from moot.lab.cluster.network.namespaces.switch import GetTraffic, Plug, ResetTraffic, SetFaults
 from moot.lab.cluster.network.namespaces.switch_process import SwitchProcess
 from moot.lab.model.backend import Scheduler
@@ -68,17 +68,12 @@ class Namespaces:
         await self._switch.stop()
 
     def check(self, fault: Fault, members: Sequence[ClusterAgent]) -> None:
+        check_flood(fault, members)
         for link in effects([fault]).links.values():
-            if link.port is None:
-                continue
-            affected = members
-            if link.source is not None and link.to is not None:
-                affected = [agent for agent in members if agent.name in link.source | link.to]
-            names = sorted({name for agent in affected for name in agent.ports})
-            if link.port not in names:
-                raise Unsupported(
-                    f"none of these members has a port named {link.port}; they have: {', '.join(names) or 'none'}"
-                )
+            if link.mtu is not None and link.mtu >= LINK_MTU:
+                raise Unsupported(f"no packet is larger than {LINK_MTU} bytes in namespaces; choose a smaller MTU")
+            if link.port is not None:
+                _check_port(link, members)
 
     async def attach(self, name: str, ports: Mapping[str, int]) -> Endpoint:
         endpoint = self._addresses.next(ports)
@@ -156,3 +151,13 @@ class Namespaces:
             await flood(host.address, members, lambda: self._victims, partial(self._hosts.open_socket, host))
         finally:
             self._is_flooding = False
+
+
+def _check_port(link: LinkFault, members: Sequence[ClusterAgent]) -> None:
+    """Raise Unsupported unless a member at one end of the links has the fault's port."""
+    if link.source is not None and link.to is not None:
+        members = [agent for agent in members if agent.name in link.source | link.to]
+    names = sorted({name for agent in members for name in agent.ports})
+    if link.port not in names:
+        known = ", ".join(names) or "none"
+        raise Unsupported(f"none of these members has a port named {link.port}; they have: {known}")
