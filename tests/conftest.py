@@ -77,7 +77,8 @@ def serf_binary() -> str:
 @pytest.fixture(scope="session")
 def user_namespaces() -> None:
     """For tests of clusters with `network = "namespaces"`."""
-    probe = subprocess.run(["unshare", "--map-current-user", "--net", "true"], capture_output=True, check=False)
+    unshare = require_tool("unshare", "Debian's package util-linux")
+    probe = subprocess.run([unshare, "--map-current-user", "--net", "true"], capture_output=True, check=False)
     if probe.returncode:
         skip_or_fail(f"user namespaces are forbidden ({probe.stderr.decode().strip()})")
 

@@ -18,7 +18,7 @@ pytestmark = pytest.mark.live
 
 
 @pytest.fixture(scope="module")
-def mixed(serf_binary: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+def mixed(serf_binary: str, user_namespaces: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """Two moot agents and two real serf agents. Each test leaves all running and without faults."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("XDG_RUNTIME_DIR", str(tmp_path_factory.mktemp("chaos")))

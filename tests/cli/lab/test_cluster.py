@@ -38,7 +38,7 @@ pytestmark = pytest.mark.usefixtures("own_runtime_dir")
 
 
 @pytest.fixture
-def hanging_serf(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def hanging_serf(user_namespaces: None, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Replace `serf` with a program that hangs, so that a cluster with a serf agent never becomes ready."""
     program = tmp_path / "serf"
     program.write_text("#!/bin/sh\nexec sleep 600\n")
@@ -192,6 +192,7 @@ def test_a_detached_cluster_serves_the_documented_endpoints_at_every_address() -
 
 
 @pytest.mark.live
+@pytest.mark.usefixtures("user_namespaces")
 def test_with_two_clusters_a_command_needs_a_name(serf_binary: str) -> None:
     first = detached("2", "--with-serf", "1", "--profile", "lan", "--encrypt", "--tag", "a=b=c", "--name", "x")
     assert (first["pool"], first["profile"], first["encrypted"]) == ("serf", "lan", True)
@@ -208,6 +209,7 @@ def test_with_two_clusters_a_command_needs_a_name(serf_binary: str) -> None:
 
 
 @pytest.mark.live
+@pytest.mark.usefixtures("user_namespaces")
 def test_only_its_owner_can_use_an_encrypted_cluster(serf_binary: str) -> None:
     with run_cluster(size=3, serf=1, pool="serf", keys=(KEY,)) as cluster:
         first, second, serf = cluster.status().agents
@@ -322,6 +324,7 @@ def test_no_process_and_no_port_remains_after_kill_9(victim: str, serf_binary: s
 
 
 @pytest.mark.live
+@pytest.mark.usefixtures("user_namespaces")
 def test_a_real_serf_agent_restarts_at_the_same_address(serf_binary: str) -> None:
     with run_cluster(size=2, serf=2, pool="serf") as cluster:
         do(cluster, "restart 2")

@@ -159,7 +159,7 @@ def test_a_saved_history_is_judged_again() -> None:
         ("run prune-live-gost", "there is no scenario prune-live-gost; did you mean prune-live-ghost?"),
         ("run nowhere.toml", "nowhere.toml: No such file"),
         ("run tcp-cut --keep --repeat 2", "only with a single run"),
-        ("run tcp-cut --sim --serf 2", "--serf and --keep need real agents"),
+        ("run tcp-cut --sim --serf 2", "need real agents; leave out --sim"),
         ("run tcp-cut --all", "a scenario's name or file, or --all"),
         ("trace dead-seed --from soon", "soon"),
         ("trace dead-seed --from 3s --to 2s", "--to"),

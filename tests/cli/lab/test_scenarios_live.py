@@ -118,6 +118,7 @@ def test_all_operations_are_applied_to_real_agents_and_recorded(tmp_path: Path) 
     assert running_clusters() == []
 
 
+@pytest.mark.usefixtures("user_namespaces")
 def test_real_serf_agents_are_observers_and_subjects_too(serf_binary: str, tmp_path: Path) -> None:
     history = play(MIXED, tmp_path)
     seen = {(record.observer, record.subject, record.status) for record in history.of(Seen)}
