@@ -11,9 +11,9 @@ from moot.lab.model.operations import Fault
 from moot.lab.model.operations.syntax import parse_operation
 
 MEMBERS = [
-    ClusterAgent("a", "a", "moot", "", {}, applies_faults=True),
-    ClusterAgent("b", "b", "moot", "", {}, applies_faults=True),
-    ClusterAgent("c", "c", "serf", "", {}),
+    ClusterAgent("a", "a", "moot", "", {"gossip": 7946}, applies_faults=True),
+    ClusterAgent("b", "b", "moot", "", {"gossip": 7946}, applies_faults=True),
+    ClusterAgent("c", "c", "serf", "", {"gossip": 7946}),
 ]
 
 

@@ -1,4 +1,4 @@
-"""What the switch needs to know about IPv4 packets."""
+"""Reads IPv4 headers for the switch, and writes its ICMP errors."""
 
 import socket
 import struct

@@ -65,7 +65,7 @@ class Envelope(Struct):
 
 
 class Traffic(Struct, array_like=True):
-    """What a host has sent, including IP headers and packets that were dropped later."""
+    """Counts everything that a host has sent, including IP headers and packets that were dropped later."""
 
     packets: int = 0
     bytes: int = 0
