@@ -23,6 +23,7 @@ from moot.http.routes import build_app
 from moot.http.server import Limits
 from moot.lab.model.spec import PROCESSES_MAX
 from moot.lab.model.spec_file import load_cluster
+from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.runs import scenario_file
 from tests.http.fakes import FakeApiAgent, identity
 
@@ -149,6 +150,9 @@ def test_every_sample_file_loads(tmp_path: Path) -> None:
     for page, language, content in samples:
         if page == LAB:
             assert scenario_file.load(content).name
+        elif page.name == "recipes.md":
+            (tmp_path / "recipe.toml").write_text(content)
+            load_recipe(str(tmp_path / "recipe.toml"))
         elif page == CLUSTER:
             assert load_cluster(content, page.name).groups
         elif page.name == "your-service.md":

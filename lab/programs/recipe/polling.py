@@ -202,6 +202,8 @@ class ValuePoller(Poller):
         self._how = how
         self._name = name
         self._value: str | None = None
+        self.is_optional = how.default is not None
+        """Whether a new cluster may start before the value can be read."""
 
     def _on_output(self, now: float, output: bytes) -> None:
         self._set(now, parse_value(self._how, output))

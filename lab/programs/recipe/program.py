@@ -55,7 +55,7 @@ EXIT_TIMEOUT: Final = 5.0
 
 
 class Supervision(Protocol):
-    """What a recipe needs from the supervisor."""
+    """The part of the supervisor that recipes use."""
 
     def described_members(self) -> Mapping[str, tuple[AgentSpec, ClusterAgent]]:
         """All members that have an address, in order, by name."""
@@ -247,8 +247,12 @@ class RecipeProgram:
 
     def _unobserved(self, agent: ClusterAgent, poller: Poller) -> str | None:
         """Why a poller of a new cluster has no usable result yet, or None if it has one."""
-        if not isinstance(poller, MemberPoller):  # a value may be unreadable for a good reason
-            return poller.problem if poller.is_mismatch or not poller.has_polled else None
+        if isinstance(poller, ValuePoller) and poller.problem is not None:
+            if poller.is_mismatch or not poller.has_polled:
+                return poller.problem
+            return None if poller.is_optional else f"{poller.problem}; set `default` if a new cluster lacks the value"
+        if not isinstance(poller, MemberPoller):
+            return None
         if poller.output is None:
             return poller.problem
         if unknown := [name for name in poller.listed if name not in self._known.by_member]:

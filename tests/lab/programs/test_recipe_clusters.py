@@ -81,10 +81,11 @@ def test_a_service_is_observed_and_takes_operations(tmp_path: Path) -> None:
     ("recipe", "timeout", "message"),
     [
         ("command = \"sh -c 'echo no licence; exit 3'\"", 60, "moot-1 has ended:\n  no licence"),
-        ('command = "sleep 60"\nports = { http = 8080 }', 1, "moot-1 is not ready after 1 s: .* listen on .host"),
+        ('command = "sleep 60"\nports = { http = 8080 }', 2, "moot-1 is not ready after 2 s: .* listen on .host"),
+        pytest.param('command = "sleep 60"\nvalues.v.run = "false"', 5, "v: `false` exited", marks=pytest.mark.slow),
         (SERVICE.replace("py $name", "py n$number"), 60, "members: moot-1 lists 'n1', which is not the name"),
     ],
-    ids=["exits", "never listens", "other names"],
+    ids=["exits", "never listens", "no value", "other names"],
 )
 def test_a_failed_start_says_why(tmp_path: Path, recipe: str, timeout: float, message: str) -> None:
     with pytest.raises(ClusterError, match=message), cluster_of(tmp_path, recipe, timeout=timeout):
