@@ -39,7 +39,7 @@ class LinkFault(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_un
     is retransmitted after a delay. Every message is delayed by `delay` plus a random time of up to `jitter`. If
     `transport` is None, the fault affects both packets and streams.
 
-    If `rejects` is true, the sender of a lost message is told that the port is unreachable. Packets that are larger
+    If `rejects` is true, the sender of a lost message gets the error "port unreachable". Packets that are larger
     than `mtu` bytes, including their IP header, are dropped silently. `port` limits the fault to one port, by name.
     """
 

@@ -9,6 +9,7 @@ from moot.lab.cluster.network.loopback import Loopback
 from moot.lab.model.errors import Unsupported
 from moot.lab.model.operations import Fault
 from moot.lab.model.operations.syntax import parse_operation
+from tests.support.agents import do, run_cluster
 
 MEMBERS = [
     ClusterAgent("a", "a", "moot", "", {"gossip": 7946}, applies_faults=True),
@@ -33,3 +34,16 @@ def test_a_fault_that_involves_another_program_is_refused(text: str) -> None:
 @pytest.mark.parametrize("text", ["cut a<>b", "mtu 1280 a>b", "slow a 1s", "slow c off", "flood c"])
 def test_other_faults_are_accepted(text: str) -> None:
     check(text)
+
+
+@pytest.mark.live
+@pytest.mark.usefixtures("own_runtime_dir", "serf_binary")
+def test_another_program_is_added_only_if_no_active_fault_involves_it() -> None:
+    with run_cluster(size=2, pool="serf") as cluster:
+        do(cluster, "delay 1ms 1>2")
+        do(cluster, "loss 1% 1")
+        with pytest.raises(Unsupported, match="end the active fault first: `loss 1% moot-1` involves moot-3"):
+            do(cluster, "add serf")
+        assert len(cluster.status().agents) == 2
+        do(cluster, "heal loss")
+        do(cluster, "add serf")

@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from moot.gossip.config import WireConfig
-from moot.gossip.messages.swim import Ack, Ping, PushPull, Suspect
+from moot.gossip.messages.swim import Ack, PacketMessage, Ping, PushPull, Suspect
 from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.packet import PacketCodec
 from moot.gossip.wire.stream import frame
@@ -28,7 +28,7 @@ GOSSIP = 7946
 CLIENT = 40_000
 WIRE = WireConfig(compress=True, label=b"east")
 KEYRING = Keyring([key_of("first")], lambda: bytes(12))
-SUSPICION = [Ping(7, "n-2"), Suspect(1, "n-2", "n-1")]
+SUSPICION: list[PacketMessage] = [Ping(7, "n-2"), Suspect(1, "n-2", "n-1")]
 
 
 def ip(source: int, to: int, protocol: int, payload: bytes, fragment: int = 0) -> bytes:
