@@ -6,7 +6,7 @@ import pytest
 
 from moot.lab.cluster.model import ClusterAgent
 from moot.lab.cluster.network.loopback import Loopback
-from moot.lab.model.errors import Unsupported
+from moot.lab.model.errors import Refused, Unsupported
 from moot.lab.model.operations import Fault
 from moot.lab.model.operations.syntax import parse_operation
 from tests.support.agents import do, run_cluster
@@ -42,7 +42,7 @@ def test_another_program_is_added_only_if_no_active_fault_involves_it() -> None:
     with run_cluster(size=2, pool="serf") as cluster:
         do(cluster, "delay 1ms 1>2")
         do(cluster, "loss 1% 1")
-        with pytest.raises(Unsupported, match="end the active fault first: `loss 1% moot-1` involves moot-3"):
+        with pytest.raises(Refused, match="end the active fault first: `loss 1% moot-1` involves moot-3"):
             do(cluster, "add serf")
         assert len(cluster.status().agents) == 2
         do(cluster, "heal loss")
