@@ -110,7 +110,7 @@ def run(
     seeds = range(seed, seed + repeat)
     with usage_errors():
         adapted = [
-            _adapt(library.quick(scenario) if quick else scenario, name in library.names(), program, serf, network)
+            _adapt(library.quick(scenario) if quick else scenario, library.is_built_in(name), program, serf, network)
             for name, scenario in scenarios.items()
         ]
     trials = [Trial(scenario, seed) for scenario in adapted for seed in seeds]

@@ -1,20 +1,21 @@
 """The checker for traffic that never dies down."""
 
-from bisect import bisect_left, bisect_right
 from itertools import pairwise
 from math import inf
-from operator import attrgetter
 from statistics import mean
-from typing import Annotated
+from typing import Annotated, Final, Literal
 
 from msgspec import Meta
 
 from moot.lab.checks.checker import Checker
 from moot.lab.checks.timeline import Timeline
-from moot.lab.checks.verdicts import Evidence, Verdict, holds, too_early, took, unknown, violated
+from moot.lab.checks.verdicts import Evidence, Outcome, Verdict, holds, too_early, took, unknown, violated
 from moot.lab.model.amounts import Seconds
 from moot.lab.model.coverage import Observable
 from moot.lab.model.history.records import Command, FaultBegan, FaultEnded, Life, LifeEvent, Sample, Waited
+
+IDLE_MIN: Final = 1.0
+"""A lower idle rate counts as this one, so that a single message is not a storm."""
 
 
 class Quiet(Checker):
@@ -22,7 +23,8 @@ class Quiet(Checker):
 
     A rate is the number of messages that an average member sends per second, measured over `window` seconds. The idle
     rate is that of the window before the first operation. Every operation is a disturbance. Traffic is not judged
-    while a fault is active or a member is paused.
+    while a fault is active or a member is paused. Where the network counts packets, UDP is also judged by itself,
+    because a busy TCP protocol such as Raft would hide a storm of gossip.
     """
 
     within: Seconds = 30.0
@@ -36,7 +38,14 @@ class Quiet(Checker):
         disturbances = _disturbances(run)
         if not disturbances:
             return unknown("there was no disturbance")
-        traffic = _Traffic(run)
+        verdicts = [self._judge_traffic(run, _Traffic(run, "messages"), disturbances)]
+        if any(sample.datagrams for sample in run.history.of(Sample)):
+            verdicts.append(self._judge_traffic(run, _Traffic(run, "datagrams"), disturbances))
+        violations = [verdict for verdict in verdicts if verdict.outcome is Outcome.VIOLATED]
+        undecided = [verdict for verdict in verdicts if verdict.outcome is Outcome.UNKNOWN]
+        return [*violations, *undecided, *verdicts][0]
+
+    def _judge_traffic(self, run: Timeline, traffic: "_Traffic", disturbances: list[float]) -> Verdict:
         ready_at = next((wait.at for wait in run.history.of(Waited) if wait.is_startup), 0.0)
         idle = traffic.rate(disturbances[0] - self.window, disturbances[0])
         if idle is None or disturbances[0] - self.window < ready_at:
@@ -51,23 +60,24 @@ class Quiet(Checker):
             deadline = at + self.within + self.window
             for end in sorted({min(deadline, until), until}):
                 rate = traffic.rate(end - self.window, end) if end - self.window >= at else None
-                if rate is not None and rate <= self.factor * idle:
+                if rate is not None and rate <= self.factor * max(idle, IDLE_MIN):
                     rates.append(rate)
                 elif rate is not None and end >= deadline:
                     rates.append(rate)
-                    text = f"members send {rate:.1f} messages/s, {took(end - self.window - at)} after a disturbance"
-                    loud.append(Evidence(end - self.window, f"{text}; the idle rate is {idle:.1f}"))
+                    since = end - self.window
+                    text = f"{rate:.1f} {traffic.counter}/s per member, {took(since - at)} after a disturbance"
+                    loud.append(Evidence(since, text))
                 elif following == inf and end < deadline:
                     decided_at = deadline
         highest = max(rates, default=0.0)
         if loud:
-            summary = f"traffic stayed at {highest:.1f} messages/s per member; the idle rate is {idle:.1f}"
+            summary = f"traffic stayed at {highest:.1f} {traffic.counter}/s per member; the idle rate is {idle:.1f}"
             return violated(summary, loud, idle=idle, rate=highest)
         if decided_at is not None:
             return too_early("the run ended too early after the last disturbance; increase `settle`", decided_at)
         if not rates:
             return unknown("faults and disturbances left no time to calm down")
-        summary = f"traffic returned to {highest:.1f} messages/s per member; the idle rate is {idle:.1f}"
+        summary = f"traffic returned to {highest:.1f} {traffic.counter}/s per member; the idle rate is {idle:.1f}"
         return holds(summary, idle=idle, rate=highest)
 
 
@@ -86,22 +96,26 @@ def _disturbances(run: Timeline) -> list[float]:
 
 
 class _Traffic:
-    """The observers' message counters over time."""
+    """One of the observers' counters over time."""
 
-    def __init__(self, run: Timeline) -> None:
+    def __init__(self, run: Timeline, counter: Literal["messages", "datagrams"]) -> None:
+        self.counter = counter
         self._run = run
-        self._samples: dict[str, list[Sample]] = {agent: [] for agent in run.observers}
+        self._readings: dict[str, list[tuple[float, int]]] = {agent: [] for agent in run.observers}
         for sample in run.history.of(Sample):
-            if sample.messages is not None and sample.agent in self._samples:
-                self._samples[sample.agent].append(sample)
+            sent = getattr(sample, counter)
+            if sent is not None and sample.agent in self._readings:
+                self._readings[sample.agent].append((sample.at, sent))
 
     def rate(self, since: float, until: float) -> float | None:
-        """The mean messages per second of the members that ran throughout an interval, or None without samples."""
+        """The mean rate per second of the members that ran throughout an interval, or None without samples."""
         rates = []
-        for agent, samples in self._samples.items():
-            start = bisect_left(samples, since, key=attrgetter("at"))
-            inside = samples[start : bisect_right(samples, until, key=attrgetter("at"))]
-            if inside and inside[0].at < inside[-1].at and self._run.runs(agent, since, until):
-                sent = (inside[-1].messages or 0) - (inside[0].messages or 0)
-                rates.append(sent / (inside[-1].at - inside[0].at))
+        for agent, readings in self._readings.items():
+            inside = [(at, sent) for at, sent in readings if since <= at <= until]
+            if not inside or not self._run.runs(agent, since, until):
+                continue
+            first_at, first = inside[0]
+            last_at, last = inside[-1]
+            if first_at < last_at:
+                rates.append((last - first) / (last_at - first_at))
         return mean(rates) if rates else None

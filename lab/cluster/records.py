@@ -9,7 +9,7 @@ import trio
 
 from moot.lab.model.errors import ClusterError
 from moot.lab.model.history import History, encode_record
-from moot.lab.model.history.records import FaultBegan, FaultEnded, Life, LifeEvent, Record, Seen
+from moot.lab.model.history.records import FaultBegan, FaultEnded, Life, LifeEvent, Record, Seen, Value
 
 RECENT_MAX: Final = 200_000
 """When there are more records than this in memory, the older half is compacted."""
@@ -110,7 +110,7 @@ class RecentRecords:
 
 
 def _compact(records: Sequence[Record]) -> list[Record]:
-    """Keep only the records needed for the final state: the latest views, process states and active faults."""
+    """Keep only the records of the final state: the latest views, values, process states and active faults."""
     latest: dict[Hashable, Record] = {}
     for record in records:
         match record:
@@ -118,6 +118,8 @@ def _compact(records: Sequence[Record]) -> list[Record]:
                 latest[record.observer, record.subject] = record
             case Life():
                 latest[record.agent, record.what is LifeEvent.STARTED] = record
+            case Value():
+                latest["value", record.agent, record.name] = record
             case FaultBegan():
                 latest[record.operation] = record
             case FaultEnded():

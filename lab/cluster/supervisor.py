@@ -7,9 +7,10 @@ import os
 import socket
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
+from copy import copy
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Final, Self
 
 import trio
 from msgspec.structs import replace
@@ -26,15 +27,14 @@ from moot.lab.cluster.scheduler import TrioScheduler
 from moot.lab.model import operations as op
 from moot.lab.model.backend import REQUEST_TIMEOUT, ProcessState, Signal, Startup
 from moot.lab.model.coverage import Coverage, Observable
-from moot.lab.model.errors import ClusterError, Refused, Unsupported
-from moot.lab.model.goals import Goal, HasStatus, format_goal
+from moot.lab.model.errors import ClusterError, Unsupported
+from moot.lab.model.goals import Goal
 from moot.lab.model.history.records import Command, Record, Sample
 from moot.lab.model.interpreter import Interpreter
 from moot.lab.model.operations import Operation, Reply, Request
 from moot.lab.model.operations.faults import ActiveFaults
 from moot.lab.model.operations.keys import key_name, without_key
 from moot.lab.model.operations.syntax import format_operation
-from moot.lab.model.roster import Roster
 from moot.lab.model.spec import PROCESSES_MAX, AgentSpec, ClusterSpec, program_name
 from moot.lab.model.views import alive_in
 
@@ -189,50 +189,16 @@ class Supervisor:
         names = ", ".join(external[:EXTERNAL_MAX]) + (" and others" if len(external) > EXTERNAL_MAX else "")
         return [f"the pool has members that this cluster did not start ({names}); gossip can pass through them"]
 
-    def check_steps(self, operations: Sequence[Operation], goals: Sequence[Goal]) -> None:
-        """Raises Unsupported if one of a scenario's operations or goals cannot work here. Changes nothing."""
-        roster = self.interpreter.roster
-        agents = self.agents
-        # `check` reads these two, so it gets copies that include the members which earlier steps add
-        scratch = self.interpreter.roster = Roster(self._spec, self.member_name)
-        self.agents = {}
-        try:
-            self._pretend_to_attach(list(scratch.agents.values()))
-            for operation in operations:
-                self._check_step(operation)
-            for goal in goals:
-                self._check_goal(goal)
-        finally:
-            self.interpreter.roster = roster
-            self.agents = agents
+    def scratch_copy(self) -> Self:
+        """A copy with a roster of its own and agents without addresses. It can check operations, but not run them."""
+        scratch = copy(self)
+        scratch.interpreter = Interpreter(self._spec, scratch, self._scheduler, lambda _: None)
+        scratch.agents = {agent.name: self.without_address(agent) for agent in self._spec.agents()}
+        return scratch
 
-    def _check_step(self, operation: Operation) -> None:
-        roster = self.interpreter.roster
-        try:
-            resolved = self.interpreter.supported(roster.resolve(operation))
-        except Unsupported as error:
-            raise Unsupported(f"the step `{format_operation(without_key(operation))}` cannot run: {error}") from None
-        except Refused:
-            return  # the run records this as a failed command
-        if isinstance(resolved, op.Add | op.Clone):
-            newcomers = roster.new_agents(resolved)
-            roster.add(newcomers)
-            self._pretend_to_attach(newcomers)
-
-    def _check_goal(self, goal: Goal) -> None:
-        self.interpreter.is_reached(goal)  # raises Unsupported if no member has a view
-        for name in self.interpreter.roster.members:
-            coverage = self.coverage(name)
-            has_view = Observable.MEMBERS in coverage.observables
-            if isinstance(goal, HasStatus) and has_view and goal.status not in coverage.statuses:
-                raise Unsupported(
-                    f"the goal `{format_goal(goal)}` cannot be reached, "
-                    f"because the member list of {coverage.program} never shows that"
-                )
-
-    def _pretend_to_attach(self, agents: Sequence[AgentSpec]) -> None:
-        for agent in agents:
-            self.agents[agent.name] = self._describe(agent, Endpoint("", dict(self._programs(agent.program).ports)))
+    def without_address(self, agent: AgentSpec) -> ClusterAgent:
+        """Describe an agent that has not been attached to the network."""
+        return self._describe(agent, Endpoint("", dict(self._programs(agent.program).ports)))
 
     async def wait(self, goal: Goal, within: float, *, starting: bool) -> float | None:
         """Wait until a goal is reached. Returns the elapsed seconds, or None if `within` seconds pass first.
@@ -334,9 +300,7 @@ class Supervisor:
 
     def _check_active_faults(self, newcomers: Sequence[AgentSpec]) -> None:
         """Raises Unsupported if an active fault could not take effect on new members."""
-        members = self.members
-        for agent in newcomers:
-            members.append(self._describe(agent, Endpoint("", dict(self._programs(agent.program).ports))))
+        members = [*self.members, *map(self.without_address, newcomers)]
         for fault in self.interpreter.faults:
             try:
                 self._network.check(fault, members)

@@ -21,6 +21,16 @@ from moot.lab.runs.replay import scenario_of
 from moot.lab.runs.scenario_file import dump
 
 CAPABILITIES: Final = ("process", "faults", "agents", "logs")
+BUTTONS: Final = (
+    "partition {}",
+    "loss 30% {}",
+    "slow {} 1s",
+    "leave {}",
+    "force-leave {}",
+    "prune {}",
+    "join {} 127.0.0.1:1",
+)
+"""The operations on the page's buttons that not every program and network supports."""
 OPERATION_MAX: Final = 4096
 OBSERVERS_MAX: Final = 8
 """Maximum number of agents to ask for their view of the member selected on the page."""
@@ -81,9 +91,10 @@ class LivePage:
             return Response(encode_line({"error": str(error)}), JSON)
 
     async def member(self, request: Request) -> Response:
-        """The tags of a member, and how some of the other agents see it."""
+        """The tags of a member, how some of the moot agents see it, and why it does not support some operations."""
         subject = self._agent(request.query)
-        others = [agent for agent in self._supervisor.members if agent.is_running and agent is not subject]
+        running = [agent for agent in self._supervisor.members if agent.is_running and agent is not subject]
+        others = [agent for agent in running if agent.program == "moot"]
         views: dict[str, Any] = {}
         tags: dict[str, str] = {}
 
@@ -99,9 +110,21 @@ class LivePage:
                             tags.update(member["Tags"])
 
         async with trio.open_nursery() as nursery:
-            for number, observer in enumerate([agent for agent in others if agent.url][:OBSERVERS_MAX]):
+            for number, observer in enumerate(others[:OBSERVERS_MAX]):
                 nursery.start_soon(partial(ask, observer, with_tags=not number))
-        return Response(encode_line({"views": views, "tags": tags}), JSON)
+        return Response(encode_line({"views": views, "tags": tags, "unsupported": self._unsupported(subject)}), JSON)
+
+    def _unsupported(self, agent: ClusterAgent) -> dict[str, str]:
+        """The reason for each verb of the page's buttons that cannot take effect on an agent."""
+        interpreter = self._supervisor.interpreter
+        reasons = {}
+        for form in BUTTONS:
+            operation = parse_operation(form.format(agent.name))
+            try:
+                interpreter.supported(interpreter.roster.resolve(operation))
+            except GossipError as error:
+                reasons[operation.verb] = str(error)
+        return reasons
 
     async def log(self, request: Request) -> Response:
         """The tail of an agent's log, starting no earlier than the byte offset in the `after` parameter."""

@@ -146,7 +146,7 @@ class Sample(_Record, frozen=True, tag="sample"):
     """Measurements of an agent. None means not measured.
 
     `bytes` and `messages` count what the agent has sent so far. `health` is its health score, and `ltime` is its
-    Lamport time.
+    Lamport time. If the network does the counting, `messages` are IP packets, and `datagrams` are those with UDP.
     """
 
     agent: str
@@ -154,6 +154,7 @@ class Sample(_Record, frozen=True, tag="sample"):
     messages: int | None = None
     health: int | None = None
     ltime: int | None = None
+    datagrams: int | None = None
 
 
 class HttpProbe(_Record, frozen=True, tag="http"):

@@ -210,7 +210,7 @@ class Page {
   async run(operation, { canUndo = true } = {}) {
     this.toEnd();
     const response = await this.source.post("do", { operation }).catch((error) => ({ error: error.message }));
-    this.error = response.error || "";
+    this.error = response.error || (response.warnings?.length ? `Warning: ${response.warnings.join("; ")}` : "");
     if (response.undo && canUndo) this.undo.push(response.undo);
     this.change();
     return !response.error;

@@ -11,12 +11,13 @@ export function underlined(label, key) {
 
 // A button that runs an operation. Alt-click copies the operation to the input line instead.
 export function operationButton(page, { label, operation, key = "", enabled = true, main = false }) {
-  const title = `moot chaos ${operation}${key && `   (${key})`}`;
+  const unsupported = page.details[page.selected.at(-1)]?.unsupported?.[operation.split(" ")[0]];
+  const title = unsupported ?? `moot chaos ${operation}${key && `   (${key})`}`;
   const click = (event) => (event.altKey ? page.edit(operation) : page.run(operation));
   return html`<button
     class="button ${main ? "main" : ""}"
     title=${title}
-    ?disabled=${!enabled}
+    ?disabled=${!enabled || Boolean(unsupported)}
     @click=${click}
     @contextmenu=${(event) => (event.preventDefault(), page.edit(operation))}
   >

@@ -24,11 +24,20 @@ export function explainMember(model, state, member, now) {
       sentences: [`${counts[ALIVE]} of ${others} agents see it alive. Its own view is unknown.`],
       offers: [],
     };
+  else if (!model.observers.length) found = explainProcess(about, process);
   else if (process === DOWN) found = explainEnded(about);
   else if (process === STOPPED) found = explainStopped(about);
   else if (counts[FAILED] || counts[SUSPECT]) found = explainAccused(about, faults);
   else found = explainRunning(about);
   return { ...found, faults };
+}
+
+// Without any views, only the state of the process is known.
+function explainProcess({ name, now, life }, process) {
+  if (process === RUNNING) return { sentences: ["It is running."], offers: [] };
+  const [change, label, verb] = process === DOWN ? ["ended", "Start again", "start"] : ["stopped", "Resume", "cont"];
+  const offers = [{ label, operation: `${verb} ${name}` }];
+  return { sentences: [`Its process ${change} ${ago(now - life.at)}.`], offers };
 }
 
 function explainEnded({ model, member, name, now, counts, life }) {

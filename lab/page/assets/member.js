@@ -3,6 +3,7 @@ import { QUESTIONS } from "moot/actions.js";
 import { badge, operationButton } from "moot/controls.js";
 import { explainMember } from "moot/explain.js";
 import { html, nothing } from "moot/lit.js";
+import { DOWN, reveals } from "moot/state.js";
 import { count, duration, printable } from "moot/format.js";
 
 // Nomad's internal tags, which the panel hides.
@@ -64,13 +65,27 @@ function facts({ model, state, now, details }, member) {
       html`<dt>${name}</dt>
         <dd>${printable(value)}</dd>`,
     );
+  const coverage = model.coverages[member];
+  if (model.lives[member].length && !model.isRemote) add("Program", coverage?.program ?? "moot");
   add("Address", model.addresses[member]);
-  const incarnation = state.incarnations[member] || "unknown"; // a polled member list has no incarnations
-  add("Incarnation", `${incarnation}${flaps ? `, flapped ${flaps === 1 ? "once" : `${flaps} times`}` : ""}`);
+  if (state.viewless[member]) add("View", "not reported");
+  if (state.processes[member] !== DOWN) {
+    for (const [name, value] of model.values.of(member, now)) add(printable(name), describeValue(model, value));
+  }
+  if (state.incarnations[member] || reveals(coverage, "incarnations")) {
+    const incarnation = state.incarnations[member] || "unknown"; // a remote member list has no incarnations
+    add("Incarnation", `${incarnation}${flaps ? `, flapped ${flaps === 1 ? "once" : `${flaps} times`}` : ""}`);
+  }
   add("Round trip", trips.length && `${durations(trips)}, measured by ${count(trips.length, "member")}`);
   add("Health score", health >= 0 && `${health}${health ? ": the agent itself is slow" : ", healthy"}`);
   add("Tags", visibleTags.map(([key, value]) => `${key}=${value}`).join("  "));
   return html`<dl>${rows}</dl>`;
+}
+
+function describeValue(model, value) {
+  if (value === undefined) return "cannot be read";
+  const member = model.values.memberAt(value);
+  return member ? `${value} (${member})` : value || "empty";
 }
 
 function durations(seconds) {

@@ -1,6 +1,7 @@
 // Model: reads a history, and provides the pool's state at any time and the timeline's data.
 import { News } from "moot/news.js";
-import { PoolState, RUNNING, codeOf, isAlive, lastBefore } from "moot/state.js";
+import { DOWN, PoolState, RUNNING, codeOf, isAlive, lastBefore } from "moot/state.js";
+import { Values } from "moot/values.js";
 import { printable, ranges } from "moot/format.js";
 
 const COPY_EVERY = 400; // minimum records between two copies of the state
@@ -28,6 +29,8 @@ export class Model {
     this.viewCounts = [{ at: 0, count: 0 }]; // the number of groups, over time
     this.viewers = new Map(); // by view: how many running agents have it
     this.addresses = []; // by agent
+    this.coverages = []; // by agent: its program, and what that reveals; undefined for moot
+    this.values = new Values(this);
     this.samples = []; // by agent: its metrics over time
     for (const name of names) this.number(name);
   }
@@ -66,7 +69,7 @@ export class Model {
 
   // Agents whose views are known.
   get observers() {
-    return this.agents.filter((agent) => this.lives[agent].length);
+    return this.agents.filter((agent) => this.lives[agent].length && !this.now.viewless[agent]);
   }
 
   add(lines) {
@@ -88,6 +91,7 @@ export class Model {
       else if (record.t === "life") this.noteLife(record);
       else if (record.t === "fault-began") this.faults.push({ ...record.fault, began: record.at, ended: Infinity });
       else if (record.t === "fault-ended") this.endFault(record);
+      else if (record.t === "value") this.values.add(record);
       else if (record.t === "command") this.commands.push(record);
       if (this.records.length % Math.max(COPY_EVERY, (this.names.length ** 2) >> 3) === 0) {
         this.copies.push(this.now.copy());
@@ -141,7 +145,9 @@ export class Model {
     this.noteViewCount(at);
   }
 
-  noteLife({ at, agent, what, address }) {
+  noteLife({ at, agent, what, address, coverage }) {
+    if (what === "started") this.coverages[agent] = coverage;
+    if (this.now.processes[agent] === DOWN) this.values.forget(agent, at);
     if (address) this.addresses[agent] = address;
     this.lives[agent].push({ at, what, process: this.now.processes[agent] });
     this.viewers = new Map(this.now.groups().map((group) => [this.now.views[group[0]], group.length]));
@@ -199,7 +205,8 @@ export class Model {
   // If that holds for the only group, the pool has `agreed` as defined in lab/model/views.py.
   isPool(state, group) {
     const members = new Set(group.map((agent) => this.memberOf[agent]));
-    return this.agents.every((member) => isAlive(state.status(group[0], member)) === members.has(member));
+    const known = this.agents.filter((member) => !state.viewless[member]); // the others may be outside the pool
+    return known.every((member) => isAlive(state.status(group[0], member)) === members.has(member));
   }
 
   // The sides of the active partition, or all agents as the only side.

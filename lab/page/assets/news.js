@@ -1,5 +1,5 @@
 // News: changes in time order. Each change is one item, with a receipt for every member that learns of it.
-import { ALIVE, NONE, RUNNING, lastBefore } from "moot/state.js";
+import { ALIVE, NONE, lastBefore } from "moot/state.js";
 
 export const FRESH = 4; // seconds during which news may still be spreading
 const OLD_NEWS = 30; // seconds after which the same news is a new item
@@ -43,7 +43,7 @@ export class News {
     const joined = before === NONE;
     if (observer === subject || code === before) return;
     if (joined && !(code === ALIVE && this.isNew(subject, observer))) return; // a new observer is catching up
-    const others = this.running() - (this.model.now.processes[subject] === RUNNING);
+    const others = this.running() - this.model.now.observes(subject);
     const news = { kind: "status", subject, code, accuser, joined };
     this.receive(`${subject} ${code} ${incarnation} ${joined}`, news, at, observer, others);
   }
@@ -76,7 +76,7 @@ export class News {
   }
 
   running() {
-    return this.model.agents.filter((agent) => this.model.now.processes[agent] === RUNNING).length;
+    return this.model.agents.filter((agent) => this.model.now.observes(agent)).length;
   }
 
   // The last receipt of each member between two times.

@@ -12,7 +12,9 @@ const MARKS = { good: "✓", bad: "✗", open: "…" };
 export function statusLine(page) {
   const { header, model, state, now } = page;
   const { mark, summary, details, offer } = explainPool(model, state, now);
-  const title = header.scenario === "moot" ? "" : printable(header.scenario); // omit the default cluster name
+  const scenario = header.scenario === "moot" ? "" : printable(header.scenario); // omit the default cluster name
+  const programs = [...new Set(model.coverages.filter(Boolean).map(({ program }) => printable(program)))];
+  const title = programs.length ? `${scenario} with ${programs.join(", ")}` : scenario;
   const name = header.runs?.length > 1 ? runChoice(page) : html`<span>${title}</span>`;
   const clearAll = operationButton(page, { label: "Clear all", operation: "clear", key: "c" });
   const ended = html`<span class="fault error">The cluster has ended. This is its last state.</span>`;
@@ -64,6 +66,7 @@ export function viewsBar(page) {
 }
 
 export function cellSentence({ model, state, cell }) {
+  if (!model.observers.length && model.coverages.length) return "No agent reports a member list.";
   if (!cell) return "Each row shows what one agent sees.";
   const observer = model.label(cell.observer);
   const code = state.status(cell.observer, cell.subject);

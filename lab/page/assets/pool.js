@@ -3,7 +3,7 @@ import { drawCross, drawMember } from "moot/disc.js";
 import { CIRCLE_MAX, NAME_HEIGHT, arrange } from "moot/layout.js";
 import { isPartition } from "moot/model.js";
 import { circle, clear, colours, drawText, fillPath, fitText, polyline, strokePath } from "moot/paint.js";
-import { ALIVE, RUNNING, SUSPECT } from "moot/state.js";
+import { ALIVE, SUSPECT } from "moot/state.js";
 
 const RING_SECONDS = 0.9;
 const DRIFT = 7; // higher values move members faster
@@ -94,7 +94,7 @@ export class PoolView {
     const to = this.spots.get(agent);
     if (!to) return;
     for (const [observer, from] of this.spots) {
-      if (observer === agent || state.processes[observer] !== RUNNING) continue;
+      if (observer === agent || !state.observes(observer)) continue;
       const code = state.status(observer, model.memberOf[agent]);
       polyline(c, [from.x, from.y], [to.x, to.y]);
       if (code === ALIVE) strokePath(c, line[code], 1.5);

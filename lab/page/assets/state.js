@@ -38,6 +38,7 @@ export class PoolState {
     this.cells = new Uint8Array(this.capacity ** 2); // status codes, by observer and subject
     this.views = new Uint32Array(this.capacity); // by observer: a hash of the members that it sees as alive
     this.processes = new Uint8Array(this.capacity);
+    this.viewless = new Uint8Array(this.capacity); // by agent: 1 if its program reveals no view
     this.incarnations = new Float64Array(this.capacity);
     this.counts = new Uint16Array(this.capacity * 6); // by subject and status: number of running observers
     this.faults = []; // active faults; see `faultOf` in model.js
@@ -45,12 +46,19 @@ export class PoolState {
 
   copy() {
     const other = Object.assign(new PoolState(), this);
-    for (const key of ["cells", "views", "processes", "incarnations", "counts"]) other[key] = this[key].slice();
+    for (const key of ["cells", "views", "processes", "viewless", "incarnations", "counts"]) {
+      other[key] = this[key].slice();
+    }
     return other;
   }
 
   status(observer, subject) {
     return this.cells[observer * this.capacity + subject];
+  }
+
+  // Whether an agent is running, and has a view that counts.
+  observes(agent) {
+    return this.processes[agent] === RUNNING && !this.viewless[agent];
   }
 
   countsOf(subject) {
@@ -77,7 +85,7 @@ export class PoolState {
     for (let row = 0; row < before.capacity; row += 1) {
       this.cells.set(before.cells.subarray(row * before.capacity, (row + 1) * before.capacity), row * capacity);
     }
-    for (const [key, width] of Object.entries({ views: 1, processes: 1, incarnations: 1, counts: 6 })) {
+    for (const [key, width] of Object.entries({ views: 1, processes: 1, viewless: 1, incarnations: 1, counts: 6 })) {
       this[key] = new before[key].constructor(capacity * width);
       this[key].set(before[key]);
     }
@@ -105,12 +113,13 @@ export class PoolState {
     }
   }
 
-  applyLife({ agent, what }) {
+  applyLife({ agent, what, coverage }) {
     const before = this.processes[agent];
     if (what === "started") {
       this.processes[agent] = RUNNING;
       this.cells.fill(NONE, agent * this.capacity, (agent + 1) * this.capacity); // a new agent knows no members yet
       this.views[agent] = 0;
+      this.viewless[agent] = Number(!reveals(coverage, "members"));
     } else if (what === "stopped" && before === RUNNING) this.processes[agent] = STOPPED;
     else if (what === "continued" && before === STOPPED) this.processes[agent] = RUNNING;
     else if (["left", "killed", "ended"].includes(what) && before) this.processes[agent] = DOWN;
@@ -120,7 +129,7 @@ export class PoolState {
   recount() {
     this.counts.fill(0);
     for (let observer = 0; observer < this.size; observer += 1) {
-      if (this.processes[observer] !== RUNNING) continue;
+      if (!this.observes(observer)) continue;
       for (let subject = 0; subject < this.size; subject += 1) {
         if (subject !== observer) this.counts[subject * 6 + this.status(observer, subject)] += 1;
       }
@@ -132,13 +141,18 @@ export class PoolState {
   groups() {
     const byView = new Map();
     for (let observer = 0; observer < this.size; observer += 1) {
-      if (this.processes[observer] !== RUNNING) continue;
+      if (!this.observes(observer)) continue;
       const view = this.views[observer];
       if (!byView.has(view)) byView.set(view, []);
       byView.get(view).push(observer);
     }
     return [...byView.values()].sort((a, b) => b.length - a.length);
   }
+}
+
+// Whether a program reveals something; see lab/model/coverage.py. The records of moot's agents omit `coverage`.
+export function reveals(coverage, observable) {
+  return coverage?.observables.includes(observable) ?? true;
 }
 
 export function sum(numbers) {

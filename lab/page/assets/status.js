@@ -1,7 +1,7 @@
 // The status line: whether the pool has agreed at a given time. Pure functions of the model.
 import { FRESH } from "moot/news.js";
 import { DOWN, FAILED, LEAVING, LEFT, RUNNING, STATUSES, STOPPED, SUSPECT, isAlive } from "moot/state.js";
-import { ago, allNames, describeChange, ranges } from "moot/format.js";
+import { ago, allNames, count, describeChange, ranges } from "moot/format.js";
 
 const GROUPS_MAX = 3; // groups to list
 const CHANGES = { stopped: "was stopped", killed: "was killed", left: "left" };
@@ -10,6 +10,11 @@ const CHANGES = { stopped: "was stopped", killed: "was killed", left: "left" };
 // The summary says that agents agree only if the goal `agreed` is reached.
 export function explainPool(model, state, now) {
   const groups = state.groups();
+  const running = model.agents.filter((agent) => state.processes[agent] === RUNNING);
+  if (!groups.length && running.length) {
+    const summary = `${running.length} of ${count(model.agents.length, "agent")} running`;
+    return { mark: "open", summary, details: "none of them reports a member list" };
+  }
   if (!groups.length) {
     const offer = { label: "Start all", operation: "start all" };
     return { mark: "bad", summary: "No agent is running", details: "", offer };
@@ -64,7 +69,7 @@ function describeView(model, state, running) {
 
 // Whether each group consists of the running agents on one side of a partition.
 function areSides(model, state, groups) {
-  const sides = model.sides(state).map((side) => side.filter((agent) => state.processes[agent] === RUNNING));
+  const sides = model.sides(state).map((side) => side.filter((agent) => state.observes(agent)));
   const isSide = (group) =>
     sides.some((side) => side.length === group.length && side.every((agent) => group.includes(agent)));
   return groups.every(isSide);

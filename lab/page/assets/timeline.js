@@ -2,6 +2,7 @@
 import { drawFigures } from "moot/figures.js";
 import { circle, clear, colours, drawText, fillPath, fitText, polyline, strokePath } from "moot/paint.js";
 import { DOWN, DRAW_ORDER, STOPPED, lastBefore, sum } from "moot/state.js";
+import { drawValues } from "moot/values.js";
 import { clock, shortText } from "moot/format.js";
 
 const STEPS = [
@@ -76,9 +77,12 @@ export class TimelineView {
     this.drawLabel(c, "Actions", top + 8);
     this.drawActions(c, model, top + 8);
     top += 22;
-    this.drawLabel(c, "Views", top + 8);
-    this.drawViews(c, model, end, top + 16);
-    top += 26;
+    if (model.observers.length) {
+      this.drawLabel(c, "Views", top + 8);
+      this.drawViews(c, model, end, top + 16);
+      top += 26;
+    }
+    top = drawValues(c, this, model, end, top);
     if (showsFigures) top = drawFigures(c, this, model, top);
     const agents = model.agents;
     const row = Math.max(1, Math.min(44, (height - top - 2) / Math.max(1, agents.length)));

@@ -16,6 +16,7 @@ from moot.lab.runs.library import history_of
 from moot.lab.runs.results import Trial
 from moot.lab.runs.scenario_file import load
 from tests.cli.commands import moot
+from tests.support.agents import do, run_cluster
 from tests.support.processes import MOOT, Piped, is_running, until
 
 pytestmark = [pytest.mark.live, pytest.mark.usefixtures("own_runtime_dir")]
@@ -93,9 +94,9 @@ until = "3 left"
 """
 
 
-def play(text: str, logs: Path) -> History:
+def play(text: str, report: Path) -> History:
     """Play a scenario on real agents. Its verdicts must be as expected, and each agent must have a log."""
-    (run,) = lab.run_on_agents([Trial(load(text), 3)], 1, print, logs=logs)
+    (run,) = lab.run_on_agents([Trial(load(text), 3)], 1, print, report=report)
     assert run.error == ""
     assert run.exit_code == 0, run.verdicts
     assert [name for name, path in run.logs.items() if path.read_text()] == run.history.names
@@ -161,3 +162,24 @@ def test_no_agent_outlives_a_run(number: signal.Signals, tmp_path: Path) -> None
         assert child.finish(number)[0] == (130 if number == signal.SIGINT else -number)
     until(lambda: not any(map(is_running, pids)), "the end of all agents")
     until(lambda: not running_clusters(), "the end of the supervisor")
+
+
+def test_an_unsupported_step_is_found_before_any_agent_starts() -> None:
+    scenario = load('name = "late"\n[[step]]\ndo = "add 1"\n[[step]]\nafter = "1h"\ndo = "call write by 6"')
+    lines: list[str] = []
+    (run,) = lab.run_on_agents([Trial(scenario, 1)], 1, lines.append)
+    assert run.error.startswith("the step `call write by 6` cannot run: ")
+    assert lines == []
+
+
+def test_a_run_continues_until_its_checkers_are_decided(tmp_path: Path) -> None:
+    steps = '[[step]]\ndo = "kill 2"\n[[expect]]\ncheck = "completeness"\nwithin = "60s"'
+    assert play(f'name = "short"\ncluster = {{ size = 2 }}\n{steps}', tmp_path).of(Seen)[-1].status == "failed"
+
+
+def test_a_link_fault_warns_of_members_that_the_cluster_did_not_start() -> None:
+    with run_cluster(size=2, name="ours") as ours, run_cluster(size=1, name="other") as other:
+        assert do(ours, "loss 1% 1").warnings == []
+        do(ours, f"join 1 {other.status().agents[0].gossip}")
+        until(lambda: "other-1" in str(ours.status().views), "the pools have merged")
+        assert "warning: the pool has members" in moot("chaos", "cut", "1", "--name", "ours").stderr

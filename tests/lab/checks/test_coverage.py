@@ -114,3 +114,8 @@ def test_traffic_must_return_to_the_idle_rate(loud_until: int, end: int, expecte
         samples += [Sample(second, name, messages=sent) for name in NAMES]
     run = history(samples, prune(10, "c"), end=end)
     assert outcome(covered(run, replace(POLLED, observables=(Observable.TRAFFIC,))), "quiet") == expected
+
+
+def test_busy_tcp_does_not_hide_a_storm_of_gossip() -> None:
+    samples = [Sample(at, "a", messages=100 * at, datagrams=2 * at + 15 * max(0, at - 10)) for at in range(1, 100)]
+    assert "17.0 datagrams/s" in verdict(history(samples, prune(10, "c")), "quiet").summary

@@ -1,6 +1,7 @@
 """Checkers that users write: the states of a run, and which commands may run the code."""
 
 import json
+import sys
 from pathlib import Path
 
 import pytest
@@ -83,6 +84,12 @@ def silent(run):
 
 def plain(run): ...
 """
+
+
+@pytest.fixture(autouse=True)
+def restore_import_path(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Importing a checker adds its folder to the path."""
+    monkeypatch.setattr(sys, "path", list(sys.path))
 
 
 def write_scenario(folder: Path, *expects: str) -> str:

@@ -8,7 +8,9 @@ import pytest
 from moot.cli.pool.diagnoses import PORT_ANSWERS, Facts, find_problems
 from moot.http.client.nomad import Member
 from moot.http.situations import DESCRIPTIONS, Situation
-from moot.lab.model.history.records import Command, FaultBegan, Life, LifeEvent, Record, Refuted, Seen
+from moot.lab.model.coverage import Coverage
+from moot.lab.model.history import History
+from moot.lab.model.history.records import Command, FaultBegan, Life, LifeEvent, Record, Refuted, Seen, Value
 from moot.lab.model.operations import Fault, Responded
 from moot.lab.model.operations.syntax import parse_operation
 from moot.lab.model.views import Status
@@ -18,7 +20,7 @@ from moot.lab.runs import library, simulation
 from tests.cli.responses import event
 from tests.lab.page.pages import ERROR_EVENTS, recorded, shows, text, until
 from tests.support.chromium import Chromium
-from tests.support.runs import crash, fault, history, life, saw
+from tests.support.runs import POLLED, covered, crash, fault, history, life, saw
 
 NAMES = ("a", "b", "c", "d")
 HOSTILE = ("</script><script>alert(1)</script>", '"><img src=x onerror=alert(1)>', "\x1b[31m\u202ered", "x" * 128)
@@ -225,3 +227,21 @@ async def test_members_jump_to_their_places_with_reduced_motion(browser: Chromiu
             "Emulation.setEmulatedMedia", features=[{"name": "prefers-reduced-motion", "value": "reduce"}]
         )
         assert not await browser.run(seek.format(15))
+
+
+async def test_programs_values_and_members_without_a_view(browser: Chromium, tmp_path: Path) -> None:
+    hidden = Coverage("hidden", ())
+    values = [Value(2, "a", "leader", "<b>"), Value(2, "b", "leader", ""), Value(50, "b", "leader")]
+    run = history(values)
+    run.records = [record for record in run.records if not (isinstance(record, Seen) and record.observer == "c")]
+    mixed = covered(covered(run, POLLED), hidden, ["c"])
+    async with recorded(
+        browser, tmp_path, mixed=mixed, viewless=covered(History(["a"], records=[life(0, "a", "started")]), hidden)
+    ):
+        assert await text(browser, ".verdict b") == "Both agents agree"
+        for key, facts in (("1", "Program polled leader <b>"), ("2", "leader cannot be read"), ("3", "not reported")):
+            await browser.key(key)
+            await until(browser, f"page.selected[0] === {int(key) - 1} && !page.isChanged")
+            assert facts in await text(browser, "#member")
+        await browser.run("await page.open('viewless')")
+        await shows(browser, ".verdict", "1 of 1 agent running")

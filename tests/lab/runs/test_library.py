@@ -45,7 +45,7 @@ def test_the_page_about_scenarios_names_all_checkers_and_keys() -> None:
     for name, checker in CHECKERS.items():
         row = next(line for line in page.splitlines() if line.startswith(f"| `{name}` |"))
         assert all(f"`{bound}` (" in row for bound in checker.bound_types()), name
-    assert all(f"`{key}`" in page for key in ClusterSpec.__struct_fields__)
+    assert all(f"`{key}`" in page for key in ClusterSpec.__struct_encode_fields__)
 
 
 def test_a_recipes_pace_stretches_only_a_built_in_scenario() -> None:

@@ -61,7 +61,7 @@ class Namespaces:
                 now = time.monotonic()
                 for name, sent in traffic.items():
                     if name != ATTACKER:
-                        report(Sample(now, name, bytes=sent.bytes, messages=sent.packets))
+                        report(Sample(now, name, sent.bytes, sent.packets, datagrams=sent.datagrams))
 
     async def stop(self) -> None:
         self._sampling.cancel()

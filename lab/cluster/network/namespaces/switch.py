@@ -69,6 +69,7 @@ class Traffic(Struct, array_like=True):
 
     packets: int = 0
     bytes: int = 0
+    datagrams: int = 0
 
 
 @dataclass
@@ -173,6 +174,8 @@ class Switch:
             except (OSError, struct.error):  # there are no more frames, or this one is not from the kernel
                 return
             source.sent.packets += 1
+            if header.transport == "packet":
+                source.sent.datagrams += 1
             source.sent.bytes += len(packet)
             self._forward(packet, header, source)
 
