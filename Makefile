@@ -4,6 +4,8 @@
 #   make test-slow  run the slow tests: real networks, and clusters of real Nomad, Consul and Alertmanager (PYTEST_ARGS)
 #   make lab        run all scenarios on real agents (LAB_ARGS)
 #   make lab-quick  run their quick versions, with two seeds each
+#   make lab-programs  run one short scenario on each of moot, Serf, Nomad, Consul and Alertmanager (PROGRAMS)
+#   make findings   run eight scenarios three times on each of them, and write docs/findings.md (FINDINGS_ARGS)
 #   make explore    search for violations and crashes for 40 minutes (EXPLORE_SEEDS, EXPLORE_EXAMPLES, FUZZ_SECONDS)
 #   make fuzz       run only the fuzzers, for 10 minutes (FUZZ_SECONDS for each of the FUZZ_TARGETS)
 #   make bench      compare moot with serf and write docs/benchmarks.md (BENCH_ARGS)
@@ -15,8 +17,9 @@ TEST_JOBS ?= 6
 EXPLORE_SEEDS ?= 450
 EXPLORE_EXAMPLES ?= 10000
 FUZZ_SECONDS ?= 60
+PROGRAMS ?= nomad consul alertmanager serf moot
 
-.PHONY: demo test test-slow lab lab-quick bench explore fuzz lint env lock clean docs
+.PHONY: demo test test-slow lab lab-quick lab-programs findings bench explore fuzz lint env lock clean docs
 
 # the stamp is written last, so that an interrupted install restarts from scratch
 env: $(VENV)/.stamp
@@ -55,6 +58,14 @@ lab: env
 # fails unless every scenario gets the verdicts that its file expects
 lab-quick: env
 	$(BIN)/moot lab run --all --quick --repeat 2 $(LAB_ARGS)
+
+# about two minutes; the programs run in parallel
+lab-programs: env
+	printf '%s\n' $(PROGRAMS) | xargs -t -P 0 -n 1 $(BIN)/moot lab run dark-host --network namespaces --program
+
+# about 30 minutes on two idle cores; after an interruption, it resumes with the runs that are missing
+findings: env
+	PATH="$(abspath $(BIN)):$$PATH" $(BIN)/python -m bench.findings $(FINDINGS_ARGS)
 
 # about 50 minutes on two idle cores; BENCH_ARGS=--quick takes 5 minutes, and BENCH_ARGS="--only networks" 10
 bench: env

@@ -201,7 +201,7 @@ def _report(results: Iterable[Result], folder: Path | None, *, as_json: bool) ->
 def _run_json(result: Result) -> dict[str, Any]:
     head = {"scenario": result.scenario.name, "seed": result.history.seed}
     if result.error:
-        return head | {"error": result.error}
+        return head | {"error": result.error, "unsupported": result.is_unsupported}
     return head | {
         "driver": result.history.source,
         "digest": result.digest,

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from moot.gossip.durations import format_duration
 from moot.gossip.errors import ConfigError, GossipError
 from moot.lab.cluster.client import Cluster
-from moot.lab.model.errors import ClusterError
+from moot.lab.model.errors import ClusterError, Refused
 from moot.lab.model.goals import Goal
 from moot.lab.model.history import History
 from moot.lab.model.history.records import Ended
@@ -166,7 +166,7 @@ def run_on_agents(
                     progress(f"the cluster keeps running; `moot cluster down --name {cluster.name}` ends it")
             return Result(scenario, driver.history, judge(scenario, driver.history), logs=copied)
         except GossipError as error:
-            return Result(scenario, history, error=str(error))
+            return Result(scenario, history, error=str(error), is_unsupported=isinstance(error, Refused))
 
     names = run_names((scenario.name, "processes", seed) for scenario, seed in trials)
     with ThreadPoolExecutor(jobs) as threads:

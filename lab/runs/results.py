@@ -42,6 +42,8 @@ class Result(Struct, frozen=True):
     verdicts: tuple[tuple[Expect, Verdict], ...] = ()
     error: str = ""
     """Why the run did not finish. The first line is a summary."""
+    is_unsupported: bool = False
+    """Set, along with `error`, if the programs or the network cannot carry out a step."""
     crash: Crash | None = None
     """Set, along with `error`, if the engine raised an exception. This counts as a violation."""
     logs: Mapping[str, Path] = field(default_factory=dict)

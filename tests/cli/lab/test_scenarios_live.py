@@ -169,6 +169,7 @@ def test_an_unsupported_step_is_found_before_any_agent_starts() -> None:
     lines: list[str] = []
     (run,) = lab.run_on_agents([Trial(scenario, 1)], 1, lines.append)
     assert run.error.startswith("the step `call write by 6` cannot run: ")
+    assert run.is_unsupported
     assert lines == []
 
 

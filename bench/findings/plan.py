@@ -1,0 +1,140 @@
+"""The scenarios and the programs to run, and what each run costs."""
+
+import hashlib
+import re
+import shutil
+import subprocess
+import tomllib
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from msgspec.structs import replace
+
+from moot.gossip.errors import ConfigError
+from moot.lab.model.scenario import Scenario, Wait
+from moot.lab.programs.recipe.file import load_recipe
+from moot.lab.runs import library
+from moot.lab.runs.scenario_file import dump
+
+ROOT: Final = Path(__file__).parents[2]
+SCENARIOS: Final = (
+    "dark-host",
+    "servers-return",
+    "snapshot-in-outage",
+    "replaced-pod",
+    "reused-address",
+    "leave-twice",
+    "prune-live-ghost",
+    "zombie-after-prune",
+)
+
+
+@dataclass(frozen=True)
+class Program:
+    """A program under test. `name` is the value for `--program`. One of the `version_commands` must be installed.
+
+    `cores_per_member` is the measured CPU use of a member, with its share of the supervisor and the switch.
+    """
+
+    name: str
+    title: str
+    cores_per_member: float
+    version_commands: tuple[str, ...]
+
+    @property
+    def recipe_file(self) -> Path | None:
+        return None if self.name in ("moot", "serf") else load_recipe(self.name).file
+
+
+PROGRAMS: Final = (
+    Program("moot", "moot", 0.015, ("moot --version",)),
+    Program("serf", "Serf", 0.009, ("serf version",)),
+    Program("nomad", "Nomad", 0.021, ("nomad version",)),
+    Program("consul", "Consul", 0.016, ("consul version",)),
+    Program("alertmanager", "Alertmanager", 0.009, ("alertmanager --version", "prometheus-alertmanager --version")),
+)
+
+
+@dataclass(frozen=True)
+class Job:
+    """One run of a scenario on a program. `scenario` has the program's pace, and `number` counts from 1."""
+
+    scenario: Scenario
+    program: Program
+    version: str
+    number: int
+    folder: Path
+    """The folder for the run's report. Its name changes with the scenario, the recipe and the program's version."""
+
+    def __str__(self) -> str:
+        return f"{self.scenario.name} on {self.program.title}, run {self.number}"
+
+    @property
+    def arguments(self) -> list[str]:
+        """The arguments of the `moot` command that performs this run."""
+        # All other programs run in namespaces by default.
+        options = ["--network", "namespaces"] if self.program.name == "moot" else ["--program", self.program.name]
+        return ["lab", "run", self.scenario.name, *options]
+
+    @property
+    def cores(self) -> float:
+        return self.scenario.cluster.size * self.program.cores_per_member
+
+    @property
+    def seconds(self) -> float:
+        """How long the steps take if all waits time out."""
+        steps = self.scenario.steps
+        waits = sum(step.within for step in steps if isinstance(step, Wait))
+        return sum(step.delay for step in steps) + waits + self.scenario.settle
+
+
+def plan(scenario: Scenario, program: Program, version: str, runs: int, results: Path) -> list[Job]:
+    """The runs of a built-in scenario on a program. Their folders are below `results`."""
+    adapted = library.for_program(scenario, program.name, built_in=True)
+    key = hashlib.sha256()
+    for text in (dump(_without_remarks(adapted)), version, *_definition(program)):
+        key.update(text.encode())
+    folder = results / f"{scenario.name}-{program.name}-{key.hexdigest()[:10]}"
+    return [Job(adapted, program, version, number, folder / str(number)) for number in range(1, runs + 1)]
+
+
+def _without_remarks(scenario: Scenario) -> Scenario:
+    """A copy without the parts that cannot change a verdict."""
+    expects = tuple(replace(expect, verdict="holds", programs={}) for expect in scenario.expects)
+    return replace(scenario, story="", source=(), expects=expects)
+
+
+def _definition(program: Program) -> list[str]:
+    """The texts in this repository that define a program's behaviour."""
+    if program.name == "moot":  # its version number stays the same between releases
+        files = sorted(file for package in ("agent", "gossip") for file in (ROOT / package).rglob("*.py"))
+        return [file.read_text() for file in files]
+    if program.recipe_file is None:
+        return []
+    return [repr(tomllib.loads(program.recipe_file.read_text()))]  # without the comments
+
+
+def version_of(program: Program) -> str:
+    """The installed version, such as `1.7.3`. Raises ConfigError if the program is missing."""
+    for command in program.version_commands:
+        name, *arguments = command.split()
+        if executable := shutil.which(name):
+            # Debian's serf 0.9.4 calls itself 0.8.2-dev, so the package's version takes precedence.
+            text = _debian_version(executable) or _output(executable, *arguments)
+            if found := re.search(r"\d+\.\d+\.\d+", text):
+                return found[0]
+            raise ConfigError(f"`{command}` printed no version: {text[:200]!r}")
+    raise ConfigError(f"{program.name} is not on PATH; .ci/run shows how to install it")
+
+
+def _debian_version(executable: str) -> str:
+    """The version of the Debian package that owns a file, or an empty string."""
+    if not shutil.which("dpkg-query"):
+        return ""
+    package = _output("dpkg-query", "--search", str(Path(executable).resolve())).partition(":")[0]
+    return _output("dpkg-query", "--show", "--showformat=${Version}", package) if package else ""
+
+
+def _output(*command: str) -> str:
+    return subprocess.run(command, capture_output=True, text=True, timeout=60, check=False).stdout

@@ -1,0 +1,115 @@
+"""What the violations mean. The page mentions a symptom only with the number of runs whose history shows it."""
+
+from collections.abc import Callable
+from typing import Final, NamedTuple
+
+from moot.lab.checks.run import Run
+from moot.lab.checks.verdicts import Outcome
+from moot.lab.model.history.records import Life, LifeEvent
+from moot.lab.model.selectors import original_of
+from moot.lab.model.views import Status, agreed, alive_in
+from moot.lab.runs.results import Result
+
+
+class Symptom(NamedTuple):
+    """A way in which a scenario violates a checker. `matches` tells it from other violations of that checker.
+
+    `report` is the URL of a published report that describes this symptom in the `reported_for` programs.
+    """
+
+    scenario: str
+    check: str
+    text: str
+    matches: Callable[[Run], bool]
+    report: str = ""
+    reported_for: tuple[str, ...] = ()
+
+    def is_shown_by(self, result: Result) -> bool:
+        violated = {expect.name for expect, verdict in result.verdicts if verdict.outcome is Outcome.VIOLATED}
+        return result.scenario.name == self.scenario and self.check in violated and self.matches(Run(result.history))
+
+
+def _ends_with_running_member_leaving(run: Run) -> bool:
+    end = run.at(run.end)
+    return any(view.get(name) is Status.LEAVING for view in end.views.values() for name in end.running)
+
+
+def _ends_with_all_alone(run: Run) -> bool:
+    return all(alive_in(view) == {observer} for observer, view in run.at(run.end).views.items())
+
+
+def _ends_as_one_pool(run: Run) -> bool:
+    return agreed(run.at(run.end).views)
+
+
+def _ends_with_clone_rejected(run: Run) -> bool:
+    end = run.at(run.end)
+    replaced = {original_of(name) for name in end.running if name != original_of(name)}
+    return any(replaced - alive_in(view) for view in end.views.values())
+
+
+def _ends_with_running_member_unlisted(run: Run) -> bool:
+    end = run.at(run.end)
+    return any(name not in view for view in end.views.values() for name in end.running)
+
+
+def _only_cut_off_member_keeps_pruned_one(run: Run) -> bool:
+    restart = max(life.at for life in run.history.of(Life) if life.what is LifeEvent.STARTED)
+    views = run.at(restart - 1.0).views
+    return [observer for observer, view in views.items() if "moot-8" in view] == ["moot-7"]
+
+
+SYMPTOMS: Final = (
+    Symptom(
+        "servers-return",
+        "convergence",
+        "After a partition, a healthy member stays `leaving` in some views",
+        _ends_with_running_member_leaving,
+        "https://github.com/hashicorp/consul/issues/13379",
+        ("consul",),
+    ),
+    Symptom(
+        "snapshot-in-outage",
+        "convergence",
+        "Members that restart during an outage stay alone afterwards",
+        _ends_with_all_alone,
+        "https://github.com/hashicorp/serf/issues/333",
+        ("serf", "consul", "nomad"),
+    ),
+    Symptom(
+        "replaced-pod",
+        "convergence",
+        "A member that is replaced at a new address is not accepted in time",
+        _ends_with_clone_rejected,
+        "https://github.com/hashicorp/consul/issues/733",
+        ("consul",),
+    ),
+    Symptom(
+        "reused-address",
+        "reached",
+        "Two clusters merge when one of them reuses an address of the other",
+        _ends_as_one_pool,
+        "https://github.com/prometheus/alertmanager/issues/1835",
+        ("alertmanager",),
+    ),
+    Symptom(
+        "leave-twice",
+        "quiet",
+        "Gossip does not die down after a leave and a force-leave of the same member",
+        lambda run: True,  # the checker tests exactly this
+        "https://github.com/hashicorp/serf/pull/606",
+        ("serf", "consul"),
+    ),
+    Symptom(
+        "prune-live-ghost",
+        "convergence",
+        "A member that is pruned while it runs stays unlisted",
+        _ends_with_running_member_unlisted,
+    ),
+    Symptom(
+        "zombie-after-prune",
+        "zombie",
+        "The member that was cut off during a prune keeps the pruned member, and no other view does",
+        _only_cut_off_member_keeps_pruned_one,
+    ),
+)

@@ -1,0 +1,131 @@
+"""The runner behind `make findings`, and the wording of its page. No real program runs here."""
+
+import json
+import sys
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from bench.findings import runner
+from bench.findings.page import Cell, load_cell, render
+from bench.findings.plan import PROGRAMS, SCENARIOS, Job, plan
+from bench.findings.symptoms import SYMPTOMS
+from moot.lab.checks.verdicts import Evidence, holds, unknown, violated
+from moot.lab.model.history import History
+from moot.lab.model.history.records import Ended, Life, LifeEvent, Record, Seen
+from moot.lab.model.scenario import Expect
+from moot.lab.model.views import Status
+from moot.lab.runs import library
+from moot.lab.runs.results import Result
+
+PROGRAM = {program.name: program for program in PROGRAMS}
+SCENARIO = library.scenario("servers-return")
+FAKE_MOOT = """
+import pathlib, sys
+pathlib.Path(sys.argv[-1], "run.jsonl").touch()
+print('{"runs": [{"outcome": "violated"}]}')
+"""
+
+
+def jobs_of(program: str, folder: Path, runs: int = 1) -> list[Job]:
+    return plan(SCENARIO, PROGRAM[program], "1.2.3", runs, folder)
+
+
+def store(job: Job, output: str) -> None:
+    job.folder.mkdir(parents=True)
+    (job.folder / runner.OUTPUT).write_text(output)
+
+
+def test_only_runs_without_a_result_are_performed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(runner, "MOOT", (sys.executable, "-c", FAKE_MOOT))
+    monkeypatch.setattr(runner, "START_INTERVAL", 0.0)
+    finished, unsupported, interrupted, failed, without_report, _ = jobs = jobs_of("consul", tmp_path, 6)
+    store(finished, '{"runs": [{"outcome": "holds"}]}')
+    (finished.folder / "run.jsonl").touch()
+    store(unsupported, '{"runs": [{"error": "no prune", "unsupported": true}]}')
+    store(interrupted, "")
+    store(failed, '{"runs": [{"error": "the agents did not start"}]}')
+    store(without_report, '{"runs": [{"outcome": "holds"}]}')
+    lines: list[str] = []
+    runner.run_missing(jobs, 1.0, 60.0, lines.append)
+    assert lines[0] == "2 of 6 runs have a result already"
+    outcomes = [summary.outcome for summary in map(runner.summary_of, jobs) if summary]
+    assert outcomes == ["holds", "", "violated", "violated", "violated", "violated"]
+
+
+def test_the_time_limit_aborts_runs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(runner, "MOOT", (sys.executable, "-c", "import time; time.sleep(30)"))
+    (job,) = jobs_of("consul", tmp_path)
+    lines: list[str] = []
+    runner.run_missing([job], 1.0, 0.2, lines.append)
+    assert (lines[-1], runner.summary_of(job)) == ("the time limit has passed", None)
+
+
+def test_a_new_version_or_changed_steps_need_new_runs_but_a_new_story_does_not(tmp_path: Path) -> None:
+    def folder(version: str = "1", **changes: object) -> Path:
+        return plan(msgspec.structs.replace(SCENARIO, **changes), PROGRAM["consul"], version, 1, tmp_path)[0].folder
+
+    assert folder(story="Another story.") == folder()
+    assert len({folder(), folder("2"), folder(steps=SCENARIO.steps[1:])}) == 3
+
+
+def test_the_longest_run_that_fits_starts_first(tmp_path: Path) -> None:
+    waiting = [*jobs_of("serf", tmp_path), *jobs_of("nomad", tmp_path)]
+    serf, nomad = waiting
+    assert runner.next_job(waiting, [], 0.0) == nomad
+    assert runner.next_job(waiting, [nomad], nomad.cores + 1.1 * serf.cores) == serf
+    assert runner.next_job(waiting, [nomad], nomad.cores) is None
+
+
+def result_ending_with(status: Status) -> Result:
+    """A run that ends with one member listing the other with this status."""
+    records: list[Record] = [
+        Life(0.0, "a", LifeEvent.STARTED),
+        Life(0.0, "b", LifeEvent.STARTED),
+        Seen(1.0, "a", "b", status),
+        Ended(9.0),
+    ]
+    verdicts = {Status.ALIVE: holds("views agreed"), Status.NONE: unknown("too early")}
+    verdict = verdicts.get(status, violated("views did not agree", [Evidence(8.0, f"b is {status}")]))
+    return Result(SCENARIO, History(["a", "b"], records=records), ((Expect(check="convergence"), verdict),))
+
+
+def page_of(program: str, *statuses: Status) -> str:
+    return render([Cell(jobs_of(program, Path())[0], [result_ending_with(status) for status in statuses])])
+
+
+def test_a_report_is_linked_with_the_number_of_runs_that_show_its_symptom() -> None:
+    page = page_of("consul", Status.LEAVING, Status.FAILED, Status.ALIVE)
+    assert "| [**violated**](#servers-return-on-consul) 2 of 3, holds 1 of 3 |" in page
+    assert "| [Consul 1.2.3](#servers-return-on-consul) | 1 of 3 | [hashicorp/consul#13379](" in page
+    assert "- `convergence`, 2 of 3 runs: views did not agree. At 8 s: b is leaving.\n" in page
+    assert "\nmoot lab run servers-return --program consul\n" in page
+
+
+def test_a_report_is_not_linked_for_another_symptom_or_another_program() -> None:
+    assert "13379" not in page_of("consul", Status.FAILED)
+    page = page_of("nomad", Status.LEAVING)
+    assert "stays `leaving` in some views: 1 of 1 runs." in page
+    assert "13379" not in page
+
+
+def test_an_unknown_run_neither_holds_nor_is_a_violation() -> None:
+    page = page_of("consul", Status.ALIVE, Status.NONE)
+    assert "| holds 1 of 2, unknown 1 of 2 |" in page
+    assert "## Violations" not in page
+    assert "## Published bugs" not in page
+
+
+def test_an_unsupported_scenario_is_shown_with_the_reason_and_without_a_path(tmp_path: Path) -> None:
+    (job,) = jobs_of("alertmanager", tmp_path)
+    store(job, json.dumps({"runs": [{"error": f"{job.program.recipe_file} lacks `prune`", "unsupported": True}]}))
+    page = render([load_cell([job])])
+    assert "| cannot run |" in page
+    assert "- servers-return on Alertmanager: its recipe lacks `prune`.\n" in page
+
+
+def test_each_symptom_belongs_to_a_checker_of_a_scenario_that_is_run() -> None:
+    for symptom in SYMPTOMS:
+        assert symptom.scenario in SCENARIOS
+        assert symptom.check in {expect.name for expect in library.scenario(symptom.scenario).expects}
