@@ -25,7 +25,7 @@ class Checker(Struct, kw_only=True, rename="kebab", forbid_unknown_fields=True):
     """
 
     def needs(self) -> list[Observable]:
-        """What an agent must supply in order to be one of the `observers` that `judge` gets."""
+        """The observables that an agent must supply in order to be one of the `observers` that `judge` gets."""
         return []
 
     def judge(self, run: Timeline) -> Verdict:

@@ -90,7 +90,7 @@ class Span:
 
 
 class Run:
-    """What happened in a cluster. Times are seconds since the run began.
+    """The course of a run in a cluster. Times are seconds since the run began.
 
     `history` has all records. The states last from `ready`, when the cluster had formed, to `end`. `members` are
     those that supply what the checker needs. `polling` is the time between polls, so a change can be

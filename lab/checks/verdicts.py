@@ -50,7 +50,7 @@ class Verdict(Struct, frozen=True):
     decided_at: float | None = None
     """If the run ended too early: the time until which it would have to continue, at most."""
     description: str = ""
-    """What the checker tests."""
+    """The first paragraph of the checker's docstring."""
 
     def __bool__(self) -> bool:
         return self.outcome is Outcome.HOLDS

@@ -19,7 +19,7 @@ from moot.lab.model.operations.syntax import parse_operation
 from moot.lab.model.scenario import AnyStep, Expect, Scenario, Step, Wait
 from moot.lab.model.spec import ClusterSpec
 from moot.lab.runs.results import judge
-from moot.lab.runs.runner import READY_WITHIN, ScenarioRunner
+from moot.lab.runs.runner import ScenarioRunner
 from moot.lab.runs.scenario_file import dump
 from moot.lab.runs.simulation import Simulation
 
@@ -161,7 +161,7 @@ class PoolMachine(RuleBasedStateMachine):
         self.runner.await_ready()
         self.lab.pass_time(self.lab.now + SETTLE)
         verdicts = judge(self.scenario, self.lab.end())
-        self.steps.append(Wait(until=Agreed(), within=READY_WITHIN))
+        self.steps.append(Wait(until=Agreed(), within=self.scenario.start_within))
         note(dump(replace(self.scenario, steps=tuple(self.steps), settle=SETTLE)))
         note(f"save this as found.toml, then: moot lab run found.toml --sim --seed {self.seed}")
         assert not {expect.check: verdict for expect, verdict in verdicts if verdict.outcome is Outcome.VIOLATED}
