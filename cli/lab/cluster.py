@@ -280,7 +280,9 @@ def status(name: str | None, as_json: bool) -> None:
         facts = [agents, " and ".join(programs)] if programs not in ([], ["moot"]) else [agents]
         if {"moot", "serf"} & set(programs):
             facts += [f"{status.spec.pool} pool", f"{status.spec.profile} profile", encryption]
-        echo(f"cluster {status.name}: {', '.join(facts)}, {status.spec.network_kind} network")
+        echo(f"cluster {status.name}: {', '.join(facts)}")
+        if status.spec.network_kind == "namespaces":
+            click.echo("each agent has its own network namespace")
         print_table(*table(status))
         _print_faults(status)
 
