@@ -1,4 +1,4 @@
-"""Performs runs in parallel, and stores their results so that an interrupted session can be resumed."""
+"""Performs runs in parallel, and stores their results so that they can be resumed after an interruption."""
 
 import shutil
 import signal

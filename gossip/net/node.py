@@ -196,7 +196,7 @@ class Node:
         return self.serf.coordinate(name)
 
     def inspect(self, name: str) -> MemberDetails:
-        """What the node knows about a member, besides its entry in `members`."""
+        """The node's knowledge of a member, besides its entry in `members`."""
         return self.serf.inspect(name)
 
     def subscribe(self, buffer: int = BUFFER) -> AbstractContextManager[trio.MemoryReceiveChannel[NodeEvent]]:

@@ -246,7 +246,7 @@ class Serf(Delegate):
         return sorted(self.table, key=lambda member: member.name)
 
     def inspect(self, name: str) -> MemberDetails:
-        """What this member knows about another one. The name need not be listed."""
+        """This member's knowledge of another one. The name need not be listed."""
         contacts = self.swim.contacts
         return MemberDetails(
             record=self.swim.members.get(name),

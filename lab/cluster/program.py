@@ -1,4 +1,4 @@
-"""What the supervisor needs from a program in order to run it in a cluster. See `moot.lab.programs`."""
+"""The interface through which the supervisor runs a program. See `moot.lab.programs`."""
 
 from collections.abc import Callable, Mapping, Sequence
 from typing import Protocol, TypeAlias

@@ -1,4 +1,4 @@
-"""What the interpreter needs in order to run operations. The supervisor and the simulator implement this."""
+"""The interfaces through which the interpreter runs operations. The supervisor and the simulator implement them."""
 
 import enum
 from collections.abc import Awaitable, Callable, Sequence
@@ -61,7 +61,7 @@ class Backend(Protocol):
         """The name under which the pool lists an agent."""
 
     def coverage(self, name: str) -> Coverage:
-        """What the backend can observe of an agent."""
+        """The kinds of observations that the backend can make of an agent."""
 
     def check(self, operation: Operation) -> None:
         """Raise Unsupported if a resolved operation cannot take effect here. `by` has only one member."""

@@ -1,4 +1,7 @@
-"""What the lab can observe of an agent. Checkers use this to tell "nothing happened" from "nothing was seen"."""
+"""The kinds of observations that an agent allows.
+
+Checkers use them to tell "nothing happened" from "nothing was seen".
+"""
 
 import enum
 from typing import Annotated, Final

@@ -80,7 +80,7 @@ class History(Struct, tag_field="moot-history", tag=FORMAT):
 
 
 class Display(Struct, omit_defaults=True):
-    """What the live page shows of an operation or goal.
+    """An operation or goal as the live page shows it.
 
     `parts` is `text` in pieces, in which each long list of names is a tuple, so that the page can abbreviate it. It
     is empty if there is no such list. `names` are the agents that an operation mentions, `undo` is the text of its

@@ -47,7 +47,7 @@ class Seen(_Record, frozen=True, tag="seen"):
 
 
 class LifeEvent(enum.StrEnum):
-    """What can happen to an agent's process."""
+    """The changes of an agent's process."""
 
     STARTED = "started"
     PAUSED = "stopped"

@@ -1,4 +1,4 @@
-"""What can be done to a cluster: faults, changes to processes, and requests to members.
+"""The operations on a cluster: faults, changes to processes, and requests to members.
 
 `syntax` converts between these types and text such as `loss 10% 1>2 udp`. An operation is *resolved* once its
 selectors contain only names; see `Roster.resolve`. Backends and records get resolved operations. In JSON, the key
@@ -53,7 +53,7 @@ class LinkOperation(_Operation, frozen=True, kw_only=True):
 
     @property
     def effect(self) -> LinkFault:
-        """What happens to the messages on the links."""
+        """The effect on the messages that use the links."""
         raise NotImplementedError
 
 

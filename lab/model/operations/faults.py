@@ -43,7 +43,7 @@ def apply(active: ActiveFaults, operation: Fault | op.Heal | op.Clear) -> Active
 
 
 def effects(active: Iterable[Fault]) -> Faults:
-    """What the faults do to messages, clocks and disks. Floods are missing, because they come from an attacker."""
+    """The effects on messages, clocks and disks. Floods are missing, because they come from an attacker."""
     faults = Faults()
     for fault in active:
         match fault:

@@ -23,7 +23,7 @@ def key_of(name: str) -> bytes:
 
 
 def key_name(word: str) -> str:
-    """A word that is safe to show. A key in base64, even a mistyped one, gets a name such as `key-531350a7`."""
+    """A name that is safe to show. A key in base64, even a mistyped one, gets a name such as `key-531350a7`."""
     if not _LIKE_A_KEY.fullmatch(word):
         return word
     return f"key-{sha256(key_of(word)).hexdigest()[:8]}"  # the id that `moot keys` shows
