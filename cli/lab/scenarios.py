@@ -282,11 +282,15 @@ def show(name: str) -> None:
 @lab.command("check")
 @click.argument("files", nargs=-1, required=True, metavar="FILE...")
 def check(files: tuple[str, ...]) -> int:
-    """Check scenario files, and import their own checkers. The exit code is 1 if a file is invalid."""
+    """Check scenario files. The exit code is 1 if a file is invalid.
+
+    This runs the Python files of a scenario's own checkers, so check only files that you trust.
+    """
     exit_code = 0
     for name in files:
         try:
             scenario = library.scenario(name, import_checkers=True)
+            library.check_value_names(scenario)
         except ConfigError as error:
             echo(f"moot: {error}", err=True)
             exit_code = 1

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from moot.cli.console import echo, json_option, parsed_by, print_json, print_table, usage_errors
 from moot.gossip import text
 from moot.lab.model.scenario import Scenario, Step
-from moot.lab.model.spec import Setting
+from moot.lab.model.spec import Setting, program_name
 from moot.lab.runs import library
 from moot.lab.runs.results import Trial
 from moot.lab.runs.scenario_file import dump
@@ -55,6 +55,22 @@ def runnable_scenario(name: str) -> Scenario:
         return library.scenario(name, import_checkers=True)
 
 
+def _check_simulated(scenario: Scenario) -> Scenario:
+    """Return the scenario. Raises UsageError if it needs real agents."""
+    if recipes := library.recipes_of(scenario):
+        obstacle = f"run {program_name(recipes[0])}"
+    elif scenario.cluster.clients:
+        obstacle = "run client agents"
+    elif any(group.config for group in scenario.cluster.groups):
+        obstacle = "read configuration files"
+    else:
+        return scenario
+    raise click.UsageError(
+        f"{scenario.name}: this command uses the simulator, which cannot {obstacle}; "
+        "`moot lab run --repeat N` tries several seeds on real agents"
+    )
+
+
 def scenario_of(name: str) -> Scenario:
     """Load a scenario from the library or a file, without running any of its code. Raises UsageError."""
     with usage_errors():
@@ -93,6 +109,8 @@ def explore(
     The exit code is 1 if any run fails.
     """
     scenarios = scenarios_of(names, everything)
+    for scenario in scenarios.values():
+        _check_simulated(scenario)
     out.mkdir(parents=True, exist_ok=True)
     tried = range(first, first + seeds)
     exit_code = 0
@@ -152,7 +170,7 @@ def shrink(name: str, seed: int, check: str | None, out: Path | None, jobs: int,
     Removes steps, members and operations, and shortens durations, as long as the same expectation is violated in the
     same way. Each smaller run is written to the file immediately, so that Ctrl-C keeps the smallest one so far.
     """
-    scenario = expand_random_steps(runnable_scenario(name), seed)
+    scenario = expand_random_steps(_check_simulated(runnable_scenario(name)), seed)
     found = findings(scenario, seed)
     finding = next((candidate for candidate in found if check in (None, candidate.check)), None)
     if finding is None:
@@ -219,7 +237,7 @@ def sweep(
     \b
     moot lab sweep dark-host --vary suspicion_mult=2..6 --vary loss=0%,10%
     """
-    scenario = runnable_scenario(name)
+    scenario = _check_simulated(runnable_scenario(name))
     axes = dict(vary)
     points = [dict(zip(axes, values, strict=True)) for values in product(*axes.values())]
     with usage_errors():

@@ -1,5 +1,6 @@
 """`moot lab trace`: draws the messages and events of a simulated or captured run as a sequence diagram."""
 
+import os
 import re
 import shutil
 import sys
@@ -34,6 +35,7 @@ from moot.lab.model.history.records import (
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.selectors import parse_selector, select
 from moot.lab.model.views import Status
+from moot.lab.page.recorded import find_histories
 from moot.lab.runs import library
 from moot.lab.runs.capture import Capture, Captured, OtherTraffic
 from moot.lab.runs.simulation import Simulation
@@ -134,7 +136,7 @@ def trace(
     """Show the messages of a simulated or captured run.
 
     A scenario is simulated. For real programs, name a history (RUN.jsonl) that `moot lab run --capture --report DIR`
-    has written, or only a capture (RUN.pcap).
+    has written, its folder, or only a capture (RUN.pcap).
 
     Each column is a member, and time runs downwards. The text on the right shows each message and whether it
     arrived. As in verdicts, times are seconds since the run began, such as 12.5s.
@@ -144,6 +146,8 @@ def trace(
     if last <= first:
         raise click.BadParameter("must be later than --from", param_hint="'--to'")
     file = Path(name)
+    if os.path.isdir(name) and not library.is_built_in(name):
+        file = _history_in(file)
     if capture is not None and file.suffix != ".jsonl":
         raise click.UsageError("--capture needs the history of the run: moot lab trace RUN.jsonl --capture FILE")
     selection = _Selection(first, last, selector)
@@ -155,6 +159,15 @@ def trace(
         else:
             agents = _simulate(name, seed, selection)
     _print(selection, agents)
+
+
+def _history_in(folder: Path) -> Path:
+    """The only history in a report's folder. Raises UsageError."""
+    with usage_errors():
+        histories = find_histories(folder)
+    if len(histories) > 1:
+        raise click.UsageError(f"{folder} has {len(histories)} histories; name one, such as {histories[0]}")
+    return histories[0]
 
 
 def _simulate(name: str, seed: int, selection: _Selection) -> list[str]:

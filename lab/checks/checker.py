@@ -7,6 +7,7 @@ import msgspec
 from msgspec import Meta, Struct
 from msgspec.structs import replace
 
+from moot.lab.checks.gaps import unreadable_list
 from moot.lab.checks.timeline import Timeline
 from moot.lab.checks.verdicts import NotApplicable, Outcome, Verdict, too_early, took
 from moot.lab.model.amounts import Seconds
@@ -33,12 +34,15 @@ class Checker(Struct, kw_only=True, rename="kebab", forbid_unknown_fields=True):
         raise NotImplementedError
 
     def verdict(self, run: Timeline) -> Verdict:
-        """Judge a run by the agents that supply what this checker needs, and allow for the delay of polling."""
+        """Judge a run by the agents that supply what this checker needs, and allow for delays and gaps in polling."""
         try:
             run = run.observed_by(self.needs())
             verdict = self.judge(run)
         except NotApplicable as reason:
             return reason.verdict
+        if verdict.outcome is Outcome.HOLDS and Observable.MEMBERS in self.needs():
+            doubt = unreadable_list(run)
+            return verdict if doubt is None else doubt
         if verdict.outcome is not Outcome.VIOLATED or not run.polling or _POLLED.isdisjoint(self.needs()):
             return verdict
         longer = {name: seconds + run.polling for name, seconds in self.durations().items()}

@@ -40,11 +40,12 @@ class OwnChecker(Generic[P]):
     def __call__(self, run: Run | History, /, *args: P.args, **kwargs: P.kwargs) -> Verdict:
         history = run.history if isinstance(run, Run) else run
         try:
-            verdict = self.function(Run(history, self.needs), *args, **kwargs)
+            observed = Run(history, self.needs)
+            verdict = self.function(observed, *args, **kwargs)
         except NotApplicable as reason:
             return reason.verdict
         _check_verdict(verdict)
-        return verdict
+        return observed.qualify(verdict)
 
     def arguments(self, bounds: Mapping[str, object]) -> dict[str, object]:
         """Convert the keys of an `[[expect]]` table to the function's keyword arguments. Raises ConfigError."""

@@ -25,6 +25,7 @@ _BUILT_IN: Final[tuple[type[Checker], ...]] = (
     services.KeyCoverage,
     services.Answered,
     services.Commands,
+    services.Exits,
     services.Reached,
 )
 CHECKERS: Final[dict[str, type[Checker]]] = {checker.check_name(): checker for checker in _BUILT_IN}

@@ -8,6 +8,7 @@ from operator import attrgetter
 
 from moot.gossip.errors import ConfigError
 from moot.gossip.text import count
+from moot.lab.checks.gaps import only_default, unreadable_list, unreadable_value
 from moot.lab.checks.timeline import Period, Timeline
 from moot.lab.checks.verdicts import Evidence, Verdict, holds, too_early, took, unknown, violated
 from moot.lab.model.coverage import Observable
@@ -29,6 +30,14 @@ from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.views import Status, Views
 
 
+@dataclass
+class _Usage:
+    """What a checker has read from the states of a run."""
+
+    views: bool = False
+    values: set[str] = field(default_factory=set)
+
+
 @dataclass(frozen=True)
 class State:
     """The cluster during an interval in which nothing changed. Times are seconds since the run began."""
@@ -41,6 +50,7 @@ class State:
     _views: Views = field(repr=False)
     _values: Mapping[str, Mapping[str, str]] = field(repr=False)
     _timeline: Timeline = field(repr=False)
+    _usage: _Usage = field(repr=False, compare=False)
 
     @property
     def faults(self) -> list[str]:
@@ -50,6 +60,7 @@ class State:
     @property
     def views(self) -> Views:
         """The running members' views. `views[observer][member]` is `alive`, `leaving`, `left` or `failed`."""
+        self._usage.views = True
         return {name: self._views.get(name, {}) for name in self._reporting(Observable.MEMBERS)}
 
     def values(self, name: str) -> dict[str, str]:
@@ -61,6 +72,7 @@ class State:
         if name not in self._timeline.value_names:
             known = ", ".join(self._timeline.value_names) or "none"
             raise ConfigError(f"no member reported a value `{name}`; the values are: {known}")
+        self._usage.values.add(name)
         return {agent: self._values[agent][name] for agent in reporting if name in self._values.get(agent, {})}
 
     def connected(self, one: str, other: str) -> bool:
@@ -99,6 +111,7 @@ class Run:
 
     def __init__(self, history: History, needs: Sequence[Observable] = ()) -> None:
         self._timeline = Timeline(history).observed_by(needs)
+        self._usage = _Usage(views=Observable.MEMBERS in needs)
         self.history = history
         self.ready = _ready_at(history)
         self.end = self._timeline.end
@@ -107,7 +120,7 @@ class Run:
 
     def states(self) -> Iterator[State]:
         """Yield all states in order. A new one begins whenever a process, view, value or fault changes."""
-        tracker = _Tracker(self._timeline)
+        tracker = _Tracker(self._timeline, self._usage)
         kinds = (Life, Seen, Value, FaultBegan, FaultEnded)
         changes = (record for record in self.history.records if isinstance(record, kinds))
         began = self.ready
@@ -146,7 +159,8 @@ class Run:
         """Judge that a problem never lasts longer than `longer_than` seconds.
 
         `problem(state)` describes what is wrong with a state, or returns None. The verdict is unknown if polling
-        is too coarse to decide, or if the run ends during a problem that has not yet lasted too long.
+        is too coarse to decide, or if the run ends during a problem that has not yet lasted too long. It is also
+        unknown if the problem could have hidden while a running member's value or view was unreadable.
         """
         if not self.members:
             return unknown("no member was started")
@@ -159,17 +173,31 @@ class Run:
         ]
         if evidence:
             return violated(evidence[0].text, evidence, longest=longest)
+        for name in sorted(self._usage.values):
+            if (doubt := unreadable_value(self._timeline, name, longer_than)) is not None:
+                return doubt
         if not spans:
-            return holds("the problem never occurred", longest=longest)
+            return self.qualify(holds("the problem never occurred", longest=longest))
         if spans[-1].ended == self.end and problem(self.at(self.end)):
             decided_at = spans[-1].began + longer_than + self.polling
             return too_early(f"the run ended while {problem(spans[-1].state)}", decided_at, longest=longest)
         if longest + self.polling > longer_than:
             summary = f"the problem lasted {took(longest)}, give or take the polling interval of {took(self.polling)}"
             return unknown(summary, longest=longest)
-        return holds(
-            f"the problem occurred {count(len(spans), 'time')}, for at most {took(longest)}", longest=longest
-        )
+        summary = f"the problem occurred {count(len(spans), 'time')}, for at most {took(longest)}"
+        return self.qualify(holds(f"{summary}; {took(longer_than)} is allowed", longest=longest))
+
+    def qualify(self, verdict: Verdict) -> Verdict:
+        """Turn `holds` into `unknown` if the checker has read outdated views, or a value that was never found.
+
+        `never` and the decorator `checker` call this.
+        """
+        if not verdict:
+            return verdict
+        doubts = [only_default(self._timeline, name) for name in sorted(self._usage.values)]
+        if self._usage.views:
+            doubts.append(unreadable_list(self._timeline))
+        return next((doubt for doubt in doubts if doubt is not None), verdict)
 
 
 def _ready_at(history: History) -> float:
@@ -182,8 +210,9 @@ def _ready_at(history: History) -> float:
 class _Tracker:
     """Follows records. It replaces an agent's view or values when they change, so that states can share them."""
 
-    def __init__(self, timeline: Timeline) -> None:
+    def __init__(self, timeline: Timeline, usage: _Usage) -> None:
         self._timeline = timeline
+        self._usage = usage
         self._up: set[str] = set()
         self._paused: set[str] = set()
         self._views: dict[str, dict[str, Status]] = {}
@@ -193,7 +222,9 @@ class _Tracker:
         up = [name for name in self._timeline.lives if name in self._up]
         running = [name for name in up if name not in self._paused]
         paused = [name for name in up if name in self._paused]
-        return State(began, ended, running, paused, dict(self._views), dict(self._values), self._timeline)
+        return State(
+            began, ended, running, paused, dict(self._views), dict(self._values), self._timeline, self._usage
+        )
 
     def apply(self, record: Record) -> None:
         match record:

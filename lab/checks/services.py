@@ -1,4 +1,4 @@
-"""Checkers for user events, keys, the HTTP API, commands and scenario goals."""
+"""Checkers for user events, keys, the HTTP API, commands, exits and scenario goals."""
 
 from bisect import bisect_right
 from collections import Counter
@@ -7,12 +7,22 @@ from math import inf
 
 from moot.gossip.text import count
 from moot.lab.checks.checker import Checker, Count, exceeds
+from moot.lab.checks.gaps import unreadable_list
 from moot.lab.checks.timeline import Timeline
 from moot.lab.checks.verdicts import Evidence, Verdict, holds, too_early, took, unknown, violated
 from moot.lab.model.amounts import Seconds
 from moot.lab.model.coverage import Observable
 from moot.lab.model.goals import format_goal
-from moot.lab.model.history.records import Command, EventDelivered, EventSent, HttpProbe, KeyState, Waited
+from moot.lab.model.history.records import (
+    Command,
+    EventDelivered,
+    EventSent,
+    HttpProbe,
+    KeyState,
+    Life,
+    LifeEvent,
+    Waited,
+)
 from moot.lab.model.operations.syntax import format_operation
 
 
@@ -162,15 +172,21 @@ class Answered(Checker):
 
 
 class Commands(Checker):
-    """Commands succeed in time. `failed` limits the number of failures, and `within` is the time limit in seconds."""
+    """Commands succeed in time. `failed` limits the number of failures, and `within` is the time limit in seconds.
+
+    `strict-only` ignores the failures of lenient steps, and of requests whose agent exited meanwhile.
+    """
 
     failed: Count = 0
     within: Seconds | None = None
+    strict_only: bool = False
 
     def judge(self, run: Timeline) -> Verdict:
         commands = run.history.of(Command)
         if not commands:
             return unknown("no command was run")
+        if self.strict_only:
+            commands = [command for command in commands if not command.is_excused]
         failures = [command for command in commands if command.error]
         evidence = []
         for command in commands:
@@ -179,12 +195,32 @@ class Commands(Checker):
                 evidence.append(Evidence(command.at, f"{text}: {command.error}", command))
             if exceeds(command.seconds, self.within):
                 evidence.append(Evidence(command.at, f"{text} took {took(command.seconds)}", command))
-        slowest = max(command.seconds for command in commands)
+        slowest = max((command.seconds for command in commands), default=0.0)
         if evidence:
             summary = f"{count(len(evidence), 'command')} failed or took too long"
             return violated(summary, evidence, failed=len(failures), slowest=slowest)
         summary = f"{count(len(commands), 'command')} within {took(slowest)}"
         return holds(summary, failed=len(failures), slowest=slowest)
+
+
+class Exits(Checker):
+    """At most `most` processes exit although no operation asked them to."""
+
+    most: Count = 0
+
+    def judge(self, run: Timeline) -> Verdict:
+        if not run.lives:
+            return unknown("no member was started")
+        evidence = []
+        for life in run.history.of(Life):
+            if life.what is LifeEvent.ENDED:
+                evidence.append(Evidence(life.at, f"{life.agent} exited by itself; see its log", life))
+            elif life.is_unasked:
+                evidence.append(Evidence(life.at, f"{life.agent} died of a signal that no operation sent", life))
+        summary = f"{count(len(evidence), 'exit')} that no operation caused"
+        if len(evidence) > self.most:
+            return violated(summary, evidence, exits=len(evidence))
+        return holds(summary, exits=len(evidence))
 
 
 class Reached(Checker):
@@ -201,5 +237,7 @@ class Reached(Checker):
                 missed.append(Evidence(wait.at, f"{goal}: not within {took(wait.seconds)}", wait))
         if missed:
             return violated(f"{count(len(missed), 'goal')} not reached in time", missed, waits=len(waits))
+        if (doubt := unreadable_list(run)) is not None:
+            return doubt
         longest = max(wait.seconds for wait in waits)
         return holds(f"{count(len(waits), 'goal')} reached within {took(longest)}", waits=len(waits), longest=longest)

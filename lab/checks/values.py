@@ -6,6 +6,7 @@ from math import inf
 
 from moot.gossip.text import count
 from moot.lab.checks.convergence import Agreement, AgreementChecker
+from moot.lab.checks.gaps import only_default
 from moot.lab.checks.timeline import Timeline
 from moot.lab.checks.verdicts import Verdict, unknown
 from moot.lab.model.coverage import Observable
@@ -15,8 +16,8 @@ from moot.lab.model.history.records import Life, LifeEvent, Value
 class SameValue(AgreementChecker):
     """After a disturbance, all connected members report the same value in at most `within` seconds.
 
-    `name` is a key of the recipe's `[values]`. A member whose value cannot be read does not agree. Disturbances and
-    separations count as for `convergence`. As there, the members must then stay in agreement.
+    `name` is a key of the recipe's `[values]`. A member whose value is empty or unreadable does not agree.
+    Disturbances and separations count as for `convergence`. As there, the members must then stay in agreement.
     """
 
     name: str = "leader"
@@ -25,6 +26,8 @@ class SameValue(AgreementChecker):
         return [Observable.VALUES]
 
     def judge(self, run: Timeline) -> Verdict:
+        if (doubt := only_default(run, self.name)) is not None:
+            return doubt
         if not any(record.name == self.name and record.value for record in run.history.of(Value)):
             known = ", ".join(run.value_names) or "none"
             return unknown(f"no member reported a value for `{self.name}`; the values are: {known}")
@@ -44,7 +47,7 @@ class SameValue(AgreementChecker):
             else:
                 continue
             different = set(values.values())
-            agreed_at = min(agreed_at, record.at) if len(different) == 1 and None not in different else inf
+            agreed_at = min(agreed_at, record.at) if len(different) == 1 and all(different) else inf
         opinions = [
             f"{'unreadable' if value is None else repr(value)} for {count(members, 'member')}"
             for value, members in Counter(values.values()).most_common()

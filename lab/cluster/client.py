@@ -94,12 +94,12 @@ class Cluster:
         """Run an operation, and return once it has finished. Raises Refused if nothing changed, or ClusterError."""
         return self._ask(control.Do(operation), OperationResult)
 
-    def begin(self, operation: Operation) -> list[str]:
+    def begin(self, operation: Operation, *, lenient: bool = False) -> list[str]:
         """Like `do`, but a request such as `leave` continues in the background, while the status is `busy`.
 
-        Returns the operation's warnings.
+        Returns the operation's warnings. With `lenient`, a failure is recorded as excused.
         """
-        return self._ask(control.Begin(operation), list[str])
+        return self._ask(control.Begin(operation, lenient), list[str])
 
     def check_steps(self, operations: Sequence[Operation], goals: Sequence[Goal]) -> None:
         """Raises Refused if the programs or the network do not support an operation or a goal. Changes nothing."""

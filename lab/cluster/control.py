@@ -48,6 +48,7 @@ class Do(_Request):
 
 class Begin(_Request):
     operation: Operation
+    lenient: bool = False
 
 
 class CheckSteps(_Request):

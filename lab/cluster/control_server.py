@@ -67,8 +67,8 @@ class ControlServer:
                 return supervisor.host_of(agent)
             case control.Do(operation):
                 return await supervisor.do(operation)
-            case control.Begin(operation):
-                await supervisor.interpreter.begin(operation)
+            case control.Begin(operation, lenient):
+                await supervisor.interpreter.begin(operation, lenient=lenient)
                 return supervisor.warnings(operation)
             case control.CheckSteps(operations, goals):
                 check_steps(supervisor, operations, goals)

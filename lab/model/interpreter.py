@@ -67,6 +67,8 @@ class _Job:
     has_begun: bool = False
     is_done: bool = False
     error: GossipError | None = None
+    is_lenient: bool = False
+    is_interrupted: bool = False
 
 
 class Interpreter:
@@ -161,7 +163,8 @@ class Interpreter:
             self._leaving.discard(name)
         # A process may be affected as soon as the signal is sent, but is certain to run only once that is reported.
         at = self._scheduler.now if signalled_at is None or event is LifeEvent.RESUMED else signalled_at
-        self._record(Life(at, name, event))
+        is_unasked = by_signal and signalled_at is None and name not in self._left
+        self._record(Life(at, name, event, is_unasked=is_unasked))
         self._scheduler.notify()
 
     def observe(self, record: Record) -> None:
@@ -204,9 +207,10 @@ class Interpreter:
             raise job.error
         return Outcome(without_key(job.operation), job.agents, _combined(job.replies))
 
-    async def begin(self, operation: Operation) -> None:
+    async def begin(self, operation: Operation, *, lenient: bool = False) -> None:
         """Like `run`, but leave a request in the background once it has been sent. Its result is only recorded."""
         job = self._submit(operation)
+        job.is_lenient = lenient
         await self._scheduler.until(lambda: job.has_begun or job.is_done)
         if job.error is not None and not job.has_begun:
             raise job.error
@@ -281,7 +285,9 @@ class Interpreter:
             await self._scheduler.until(lambda: not job.calls_left)
         now = self._scheduler.now
         error_text = "" if job.error is None else str(job.error)
-        self._record(Command(now, without_key(job.operation), now - began, error_text, _combined(job.replies)))
+        is_excused = job.error is not None and (job.is_lenient or job.is_interrupted)
+        reply = _combined(job.replies)
+        self._record(Command(now, without_key(job.operation), now - began, error_text, reply, is_excused))
 
     @asynccontextmanager
     async def _turn(self, job: _Job) -> AsyncIterator[None]:
@@ -469,6 +475,7 @@ class Interpreter:
                 await self._scheduler.until(lambda: name not in self._leaving)
         except GossipError as error:
             has_exited = name in self._signalled or self._starts[name] > start or self._has_ended(name)
+            job.is_interrupted = has_exited and (job.error is None or job.is_interrupted)
             job.error = job.error or ClusterError(f"{name} exited during the request" if has_exited else str(error))
             if isinstance(request, op.Leave) and not has_exited:
                 self._leaving.discard(name)

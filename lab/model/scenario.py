@@ -61,7 +61,7 @@ class _AnyStep(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
 class Step(_AnyStep, frozen=True, kw_only=True, tag=True):
     """Run operations. If `lasts` is set, undo them after that many seconds.
 
-    An operation that is refused is recorded as a failed command, unless the step is `lenient`.
+    An operation that fails or is refused fails the run, unless the step is `lenient`.
     """
 
     do: tuple[Operation, ...]

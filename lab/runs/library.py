@@ -16,9 +16,12 @@ from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
 from moot.lab.checks.registry import checker_for
+from moot.lab.checks.values import SameValue
 from moot.lab.model import history
 from moot.lab.model.history import History
-from moot.lab.model.scenario import AnyStep, Expect, RandomFaults, Scenario, Wait
+from moot.lab.model.operations import Add
+from moot.lab.model.roster import Roster
+from moot.lab.model.scenario import AnyStep, Expect, RandomFaults, Scenario, Step, Wait
 from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.runs.results import Result, judge
 from moot.lab.runs.runner import TIME_DIGITS
@@ -72,6 +75,31 @@ def for_program(scenario: Scenario, program: str, *, built_in: bool) -> Scenario
         return changed
     pace = load_recipe(program).pace
     return _stretched(changed, pace) if built_in and pace != 1.0 else changed
+
+
+def recipes_of(scenario: Scenario) -> list[str]:
+    """The recipes that a scenario's members run, including members that its steps add."""
+    operations = [operation for step in scenario.steps if isinstance(step, Step) for operation in step.do]
+    roster = Roster(scenario.cluster)
+    added = [roster.group_for(operation).program for operation in operations if isinstance(operation, Add)]
+    programs = dict.fromkeys([*scenario.cluster.programs, *added])
+    return [program for program in programs if program not in ("moot", "serf")]
+
+
+def check_value_names(scenario: Scenario) -> None:
+    """Raises ConfigError if `same-value` names a value that none of the scenario's recipes defines.
+
+    A scenario without recipes passes, because `--program` can supply one.
+    """
+    recipes = [load_recipe(program) for program in recipes_of(scenario)]
+    defined = sorted({name for recipe in recipes for name in recipe.values})
+    for expect in scenario.expects:
+        checker = None if expect.is_own else checker_for(expect)
+        if recipes and isinstance(checker, SameValue) and checker.name not in defined:
+            raise ConfigError(
+                f"{scenario.name}: same-value: no recipe defines the value `{checker.name}`; "
+                f"the values are: {', '.join(defined) or 'none'}"
+            )
 
 
 def with_serf(scenario: Scenario, count: int) -> Scenario:

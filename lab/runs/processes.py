@@ -18,7 +18,8 @@ from moot.lab.model.errors import ClusterError, Refused
 from moot.lab.model.goals import Goal
 from moot.lab.model.history import History
 from moot.lab.model.history.records import Ended
-from moot.lab.model.operations import Operation
+from moot.lab.model.operations import Operation, Request
+from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.scenario import Scenario, Step, Wait
 from moot.lab.runs.library import run_names
 from moot.lab.runs.results import Result, Trial, judge
@@ -29,6 +30,8 @@ DRAIN_TIME: Final = 0.5
 """How long to wait for the agents' final records, in seconds."""
 JUDGE_INTERVAL: Final = 1.5
 """Seconds between attempts to judge a run that continues for an undecided checker."""
+REQUEST_INTERVAL: Final = 0.25
+"""Seconds between the checks for failed requests, while requests are in progress."""
 
 
 def _copy_logs(cluster: Cluster, folder: Path) -> dict[str, Path]:
@@ -60,6 +63,9 @@ class ProcessDriver:
         self._began = time.monotonic() - cluster.status().age
         self._deadline = time.monotonic() + timeout
         self._stop = stop or threading.Event()
+        self._progress: Callable[[str], None] = lambda text: None
+        self._has_open_requests = False
+        self._announced_until = 0.0
 
     @property
     def now(self) -> float:
@@ -76,19 +82,39 @@ class ProcessDriver:
 
     def pass_time(self, until: float) -> None:
         """Sleep until the given time. Raises ClusterError if the run times out or is aborted."""
-        if self._stop.wait(max(0.0, min(until - self.now, self._deadline - time.monotonic()))):
-            raise ClusterError("the run was stopped")
-        if time.monotonic() >= self._deadline:
-            raise ClusterError("the run took longer than --timeout")
+        while True:
+            self._announce_failed_requests()
+            seconds = min(until - self.now, self._deadline - time.monotonic())
+            if self._has_open_requests:
+                seconds = min(seconds, REQUEST_INTERVAL)
+            if self._stop.wait(max(0.0, seconds)):
+                raise ClusterError("the run was stopped")
+            if time.monotonic() >= self._deadline:
+                raise ClusterError("the run took longer than --timeout")
+            if self.now >= until:
+                return
 
-    def do(self, operation: Operation) -> Sequence[str]:
-        return self._cluster.begin(operation)
+    def do(self, operation: Operation, *, lenient: bool = False) -> Sequence[str]:
+        self._has_open_requests |= isinstance(operation, Request)
+        return self._cluster.begin(operation, lenient=lenient)
+
+    def _announce_failed_requests(self) -> None:
+        """Requests finish in the background, so `do` cannot raise their errors."""
+        if not self._has_open_requests:
+            return
+        self._has_open_requests = self.busy
+        finished = [command for command in self._cluster.commands() if command.at > self._announced_until]
+        for command in finished:
+            self._announced_until = max(self._announced_until, command.at)
+            if command.error and isinstance(command.operation, Request):
+                self._progress(f"{format_operation(command.operation)} failed: {command.error}")
 
     def is_reached(self, goal: Goal) -> bool:
         return self._cluster.wait(goal, 0.0) is not None
 
     def run(self, scenario: Scenario, progress: Callable[[str], None]) -> None:
         """Start the agents, run a scenario, and replace `history` with the complete one. Raises GossipError."""
+        self._progress = progress
         self._check_steps(scenario)
         progress(f"starting {scenario.cluster.size} agents; `moot ui --name {self._cluster.name}` shows them")
         self._cluster.start_agents(scenario.start_within)
@@ -97,6 +123,7 @@ class ProcessDriver:
         if has_views and not runner.await_ready():
             raise ClusterError(f"the agents of {scenario.name} did not find each other")
         runner.play()
+        self._announce_failed_requests()
         self.history = self._observe_until_decided(scenario, progress)
 
     def _check_steps(self, scenario: Scenario) -> None:

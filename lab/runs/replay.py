@@ -9,12 +9,15 @@ from moot.gossip.errors import ConfigError
 from moot.lab.cluster.model import ClusterStatus
 from moot.lab.model.goals import Agreed
 from moot.lab.model.history.records import Command
-from moot.lab.model.operations import names_in
+from moot.lab.model.operations import Clear, Custom, Heal, KeyRequest, SendEvent, SendQuery, names_in
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.scenario import Expect, Scenario, Step, Wait
+from moot.lab.runs.library import recipes_of
 
 SETTLE: Final = 20.0
 """How long a saved scenario keeps running after its last step, in seconds, to check that the views still agree."""
+_HARMLESS: Final = (Custom, SendEvent, SendQuery, KeyRequest, Heal, Clear)
+"""These operations alone give `convergence` nothing to judge."""
 
 
 def scenario_of(status: ClusterStatus, commands: Sequence[Command]) -> Scenario:
@@ -34,11 +37,15 @@ def scenario_of(status: ClusterStatus, commands: Sequence[Command]) -> Scenario:
             steps.append(Step(do=(command.operation,), at=round(command.began - done[0].began, 1)))
         else:
             story += f" Omitted: {format_operation(command.operation)}."
-    return Scenario(
+    is_disturbed = any(not isinstance(step.do[0], _HARMLESS) for step in steps)
+    scenario = Scenario(
         name=status.name,
         story=story,
         cluster=replace(status.spec, clients=0),
         steps=(*steps, Wait(until=Agreed())),
-        expects=(Expect(check="convergence"),),
+        expects=(Expect(check="convergence" if is_disturbed else "accuracy"),),
         settle=SETTLE,
     )
+    if set(status.spec.programs).issubset(recipes_of(scenario)):  # settings do not affect recipes
+        return replace(scenario, cluster=replace(scenario.cluster, settings={}))
+    return scenario

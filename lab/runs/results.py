@@ -1,7 +1,7 @@
 """Checks a run's history against the scenario's expectations."""
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -12,7 +12,7 @@ from moot.lab.checks.registry import checker_for
 from moot.lab.checks.timeline import Timeline
 from moot.lab.checks.verdicts import Outcome, Verdict, unknown
 from moot.lab.model.history import History
-from moot.lab.model.history.records import Life, LifeEvent, Waited
+from moot.lab.model.history.records import Command, Life, LifeEvent, Waited
 from moot.lab.model.scenario import Expect, Scenario, Wait
 
 _WORST_FIRST: Final = (Outcome.VIOLATED, Outcome.ERROR, Outcome.UNKNOWN, Outcome.HOLDS, Outcome.NOT_APPLICABLE)
@@ -59,13 +59,16 @@ class Result(Struct, frozen=True):
 
     @property
     def outcome(self) -> Outcome:
-        """The worst outcome of all verdicts."""
+        """The worst outcome of all verdicts. Checkers that `judge` has added can fail a run, but cannot pass it."""
         outcomes = {verdict.outcome for _, verdict in self.verdicts}
+        stated = {verdict.outcome for expect, verdict in self.verdicts if expect in self.scenario.expects}
+        if stated == {Outcome.NOT_APPLICABLE}:
+            outcomes.discard(Outcome.HOLDS)
         return next((outcome for outcome in _WORST_FIRST if outcome in outcomes), Outcome.HOLDS)
 
     @property
     def as_expected(self) -> bool:
-        """Whether the run finished, all verdicts are acceptable, and not all of them are `not applicable`."""
+        """Whether the run finished, all verdicts are acceptable, and a stated expectation is applicable."""
         if self.error or self.outcome is Outcome.NOT_APPLICABLE:
             return False
         return all(self.is_expected(expect, verdict) for expect, verdict in self.verdicts)
@@ -99,18 +102,27 @@ def _main_program(history: History) -> str:
 
 
 def judge(scenario: Scenario, history: History, *, trusted: bool = True) -> tuple[tuple[Expect, Verdict], ...]:
-    """Run the scenario's checkers, plus the `reached` checker if a step waited or the cluster never formed.
+    """Run the scenario's checkers, plus `reached`, `commands` and `exits` if the run calls for them.
 
     Pass `trusted=False` for a scenario that the user has not named. Its own checkers are then not imported.
     """
     timeline = Timeline(history)
     expects = [expect for expect in scenario.expects if expect.on in (None, history.source)]
-    recorded = history.of(Waited)  # a cluster that was operated by hand records no waits
-    waits = bool(recorded) and any(isinstance(step, Wait) for step in scenario.steps)
-    failed = any(not waited.reached for waited in recorded)
-    if (waits or failed) and all(expect.check != "reached" for expect in expects):
-        expects.append(Expect(check="reached"))
+    stated = {expect.check for expect in expects}
+    expects += [expect for expect in _implicit(scenario, history) if expect.check not in stated]
     return tuple((expect, _verdict(expect, timeline, trusted=trusted)) for expect in expects)
+
+
+def _implicit(scenario: Scenario, history: History) -> Iterator[Expect]:
+    """What every scenario expects, unless it says otherwise. Only those that have something to report."""
+    waits = history.of(Waited)  # a cluster that was operated by hand records no waits
+    has_waited = bool(waits) and any(isinstance(step, Wait) for step in scenario.steps)
+    if has_waited or any(not wait.reached for wait in waits):
+        yield Expect(check="reached")
+    if any(command.error and not command.is_excused for command in history.of(Command)):
+        yield Expect(check="commands", bounds={"strict-only": True})
+    if any(life.what is LifeEvent.ENDED or life.is_unasked for life in history.of(Life)):
+        yield Expect(check="exits")
 
 
 def _verdict(expect: Expect, timeline: Timeline, *, trusted: bool) -> Verdict:

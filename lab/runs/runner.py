@@ -47,8 +47,11 @@ class Driver(Protocol):
     def pass_time(self, until: float) -> None:
         """Wait until the given time."""
 
-    def do(self, operation: Operation) -> Sequence[str]:
-        """Begin an operation, and return any warnings. Raises Refused or another GossipError."""
+    def do(self, operation: Operation, *, lenient: bool = False) -> Sequence[str]:
+        """Begin an operation, and return any warnings. Raises Refused or another GossipError.
+
+        With `lenient`, a failure is recorded as excused.
+        """
 
     def is_reached(self, goal: Goal) -> bool:
         """Whether the goal holds in the view of every running member."""
@@ -64,8 +67,8 @@ class ScenarioRunner:
         self._seed = seed
         self._driver = driver
         self._progress = progress
-        self._undo_queue: list[tuple[float, int, Operation]] = []
-        """A heap of (due time, sequence number, operation) for the operations that will undo timed faults."""
+        self._undo_queue: list[tuple[float, int, Operation, bool]] = []
+        """A heap of (due time, sequence number, operation, lenient) for the operations that undo timed faults."""
         self._order = count()
 
     def await_ready(self) -> bool:
@@ -93,10 +96,10 @@ class ScenarioRunner:
     def _run_step(self, step: Step, due: float) -> None:
         for operation in step.do:
             undo = inverse(operation)
-            if self._do(operation, strict=not step.lenient) and step.lasts is not None and undo is not None:
+            if self._do(operation, lenient=step.lenient) and step.lasts is not None and undo is not None:
                 # count from `due`, not from now, because a late undo could cancel the next fault of the same kind
                 end = round(due + step.lasts, TIME_DIGITS)
-                heapq.heappush(self._undo_queue, (end, next(self._order), undo))
+                heapq.heappush(self._undo_queue, (end, next(self._order), undo, step.lenient))
 
     def _wait(self, goal: Goal, within: float, *, is_startup: bool = False) -> bool:
         driver = self._driver
@@ -112,38 +115,42 @@ class ScenarioRunner:
         self._progress(f"{'' if reached else 'not '}{text} after {format_duration(round(driver.now - began, 1))}")
         return reached
 
-    def _do(self, operation: Operation, *, strict: bool) -> bool:
-        """Begin an operation, and return whether it may have had an effect. Record a refusal if `strict` is true."""
+    def _do(self, operation: Operation, *, lenient: bool, is_undo: bool = False) -> bool:
+        """Begin an operation, and return whether it may have had an effect.
+
+        A refusal is recorded, unless the step is lenient, or there is nothing left to undo.
+        """
         text = format_operation(without_key(operation))
         self._progress(text)
         try:
-            for warning in self._driver.do(operation):
+            for warning in self._driver.do(operation, lenient=lenient):
                 self._progress(f"warning: {warning}")
         except Refused as error:
             self._progress(f"{text}: {error}")
-            if strict:
+            if not lenient and not is_undo:
                 self._driver.history.add(Command(self._driver.now, without_key(operation), error=str(error)))
             return False
         except GossipError as error:  # the interpreter has recorded this
             self._progress(f"{text}: {error}")
         return True
 
-    def _undo(self, undo: Operation) -> None:
+    def _undo(self, undo: Operation, *, lenient: bool) -> None:
         """Undo a fault. If that is refused, retry member by member, because some may have started or exited since."""
-        if self._do(undo, strict=False) or not isinstance(undo, Start | Resume):
+        if self._do(undo, lenient=lenient, is_undo=True) or not isinstance(undo, Start | Resume):
             return
         with suppress(ConfigError):  # the selector names clients
             names = select(undo.members, self._driver.names)
             if len(names) > 1:
                 for name in names:
-                    self._do(replace(undo, members=(name,)), strict=False)
+                    self._do(replace(undo, members=(name,)), lenient=lenient, is_undo=True)
 
     def _advance(self, until: float) -> None:
         """Let time pass, and end the faults that expire meanwhile."""
         until = round(until, TIME_DIGITS)
         while True:
             while self._undo_queue and self._undo_queue[0][0] <= self._driver.now:
-                self._undo(heapq.heappop(self._undo_queue)[2])
+                _, _, undo, lenient = heapq.heappop(self._undo_queue)
+                self._undo(undo, lenient=lenient)
             if self._driver.now >= until:
                 return
             self._driver.pass_time(min(until, self._undo_queue[0][0] if self._undo_queue else inf))

@@ -23,10 +23,12 @@ SEEDS: Final = 3
 """Shrinking changes how a run unfolds, so each candidate is tried with this many seeds."""
 CRASH: Final = "crash"
 """The value of `Finding.check` when the engine raised an exception."""
+NOT_RUN: Final = "run"
+"""The value of `Finding.check` when the simulator could not run the scenario."""
 
 
 class Finding(Struct, frozen=True):
-    """A violated expectation, or an exception in the engine."""
+    """A violated expectation, an exception in the engine or in a checker, or a run that could not be simulated."""
 
     check: str
     summary: str
@@ -42,8 +44,8 @@ class Finding(Struct, frozen=True):
 
     def is_like(self, other: "Finding") -> bool:
         """Whether another run went wrong in the same way, and not just because more faults were active."""
-        if self.check == CRASH:
-            return other.check == CRASH and self.summary == other.summary
+        if self.check in (CRASH, NOT_RUN):
+            return other.check == self.check and self.summary == other.summary
         return (self.expect, self.cause) == (other.expect, other.cause) and other.faults <= self.faults
 
 
@@ -52,6 +54,8 @@ def findings(scenario: Scenario, seed: int) -> tuple[Finding, ...]:
     result = run_trial(Trial(scenario, seed))
     if result.crash:
         return (Finding(CRASH, result.crash.where, result.crash.message),)
+    if result.error:
+        return (Finding(NOT_RUN, "the scenario could not be simulated", result.error),)
     found = []
     for expect, verdict in result.verdicts:
         is_violation = verdict.outcome is Outcome.VIOLATED and result.expected(expect) is Outcome.HOLDS

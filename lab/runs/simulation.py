@@ -104,8 +104,8 @@ class Simulation:
             if self.now >= until:
                 return
 
-    def do(self, operation: Operation) -> Sequence[str]:
-        self._complete(partial(self.interpreter.begin, operation))
+    def do(self, operation: Operation, *, lenient: bool = False) -> Sequence[str]:
+        self._complete(partial(self.interpreter.begin, operation, lenient=lenient))
         return ()
 
     def _complete(self, task: Callable[[], Awaitable[None]]) -> None:

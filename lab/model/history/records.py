@@ -66,7 +66,9 @@ EXITS = (LifeEvent.LEFT, LifeEvent.KILLED, LifeEvent.ENDED)
 class Life(_Record, frozen=True, tag="life"):
     """An agent's process changed state.
 
-    Only the record of a start has the other fields. For a clone, `member` is the agent whose name it claims.
+    `is_unasked` marks a process that was killed by a signal that no operation sent, as in a segmentation fault.
+
+    Only the record of a start has the remaining fields. For a clone, `member` is the agent whose name it claims.
     `is_client` marks an agent that is not a member, and so has no view. `coverage` says what can be observed.
     """
 
@@ -76,6 +78,7 @@ class Life(_Record, frozen=True, tag="life"):
     address: str = ""
     is_client: bool = False
     coverage: Coverage = MOOT
+    is_unasked: bool = False
 
 
 class FaultBegan(_Record, frozen=True, tag="fault-began"):
@@ -89,12 +92,16 @@ class FaultEnded(_Record, frozen=True, tag="fault-ended"):
 
 
 class Command(_Record, frozen=True, tag="command"):
-    """An operation finished after `seconds`. `error` is empty if it succeeded."""
+    """An operation finished after `seconds`. `error` is empty if it succeeded.
+
+    `is_excused` marks a failure of a lenient step, or of a request whose agent exited meanwhile.
+    """
 
     operation: Operation
     seconds: Time = 0.0
     error: str = ""
     reply: Reply = None
+    is_excused: bool = False
 
     @property
     def began(self) -> float:
@@ -165,11 +172,22 @@ class HttpProbe(_Record, frozen=True, tag="http"):
 
 
 class Value(_Record, frozen=True, tag="value"):
-    """A value that an agent reports has changed, such as the leader. None means that it cannot be read."""
+    """A value that an agent reports has changed, such as the leader. None means that it cannot be read.
+
+    `is_default` means that the agent's response lacked the value, so that it is the recipe's `default`.
+    """
 
     agent: str
     name: str
     value: str | None = None
+    is_default: bool = False
+
+
+class Listing(_Record, frozen=True, tag="listing"):
+    """An agent's member list can no longer be read, or can be read again. In between, its view may be out of date."""
+
+    agent: str
+    is_readable: bool
 
 
 class Ended(_Record, frozen=True, tag="ended"):
@@ -190,5 +208,6 @@ Record: TypeAlias = (
     | Sample
     | HttpProbe
     | Value
+    | Listing
     | Ended
 )

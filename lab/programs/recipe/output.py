@@ -55,8 +55,11 @@ def parse_members(how: MemberList, output: bytes) -> list[Entry]:
     return entries
 
 
-def parse_value(how: ValueSource, output: bytes) -> str:
-    """A value as text. JSON strings lose their quotes, and null is empty. Raises Mismatch."""
+def parse_value(how: ValueSource, output: bytes) -> str | None:
+    """A value as text, or None if `default` applies. JSON strings lose their quotes, and null is empty.
+
+    Raises Mismatch.
+    """
     if how.path:
         document = _decode(output, "remove `path`, or use `pattern`")
         try:
@@ -64,7 +67,7 @@ def parse_value(how: ValueSource, output: bytes) -> str:
         except Mismatch as error:
             if how.default is None:
                 raise Mismatch(f"{error}, or set `default` if the value can be absent") from None
-            return how.default
+            return None
     else:
         text = output.decode(errors="replace").strip()
         if not how.pattern and (text == "null" or text.startswith('"')):
@@ -77,7 +80,7 @@ def parse_value(how: ValueSource, output: bytes) -> str:
         if match is None:
             if how.default is None:
                 raise Mismatch("`pattern` does not match; correct it, or set `default` if the value can be absent")
-            return how.default
+            return None
         text = (match[1] or "") if match.re.groups else match[0]
     return _shortened(text)
 

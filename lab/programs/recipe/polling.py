@@ -9,7 +9,7 @@ import trio
 from moot.lab.cluster.model import ClusterAgent
 from moot.lab.cluster.program import Report
 from moot.lab.model.errors import ClusterError
-from moot.lab.model.history.records import Seen, Value
+from moot.lab.model.history.records import Listing, Seen, Value
 from moot.lab.model.views import Status
 from moot.lab.programs.recipe.actions import ActionFailed, Caller
 from moot.lab.programs.recipe.model import ListedStatus, MemberList, Recipe, ValueSource
@@ -152,7 +152,10 @@ class Poller:
 
 
 class MemberPoller(Poller):
-    """While the list cannot be read, the agent keeps its last view. If that lasts, `run` raises ClusterError."""
+    """While the list cannot be read, the agent keeps its last view, which `Listing` records mark as out of date.
+
+    If that lasts, `run` raises ClusterError.
+    """
 
     def __init__(
         self, key: str, agent: ClusterAgent, caller: Caller, report: Report, how: MemberList, known: KnownAgents
@@ -162,14 +165,23 @@ class MemberPoller(Poller):
         self._known = known
         self._view: dict[str, tuple[ListedStatus, str]] = {}
         self._lists_itself = False
+        self._is_in_gap = False
         self.listed: list[str] = []
         """The names in the latest list."""
 
     def _is_stale(self) -> bool:
         return bool(self._view) and self.problem is not None and self._agent.is_running
 
+    def _on_unreadable(self, now: float) -> None:
+        if self._is_stale() and not self._is_in_gap:
+            self._is_in_gap = True
+            self._report(Listing(now, self._agent.name, is_readable=False))
+
     def _on_output(self, now: float, output: bytes) -> None:
         entries = parse_members(self._how, output)
+        if self._is_in_gap:
+            self._is_in_gap = False
+            self._report(Listing(now, self._agent.name, is_readable=True))
         self._known.refresh()
         view: dict[str, tuple[ListedStatus, str]] = {}
         for entry in entries:
@@ -202,11 +214,16 @@ class ValuePoller(Poller):
         self._how = how
         self._name = name
         self._value: str | None = None
+        self._is_default = False
         self.is_optional = how.default is not None
         """Whether a new cluster may start before the value can be read."""
 
     def _on_output(self, now: float, output: bytes) -> None:
-        self._set(now, parse_value(self._how, output))
+        value = parse_value(self._how, output)
+        if value is None:
+            self._set(now, self._how.default, is_default=True)
+        else:
+            self._set(now, value)
 
     def _on_error(self, error: ActionFailed) -> None:
         if error.status != 404:
@@ -215,13 +232,14 @@ class ValuePoller(Poller):
             remedy = "correct the request, or set `default` if the value can be absent"
             self._fail(f"{remedy}; on {self._agent.name}, {error}", is_mismatch=True)
         else:
-            self._set(time.monotonic(), self._how.default)
+            self._set(time.monotonic(), self._how.default, is_default=True)
             self._succeed(None)
 
     def _on_unreadable(self, now: float) -> None:
         self._set(now, None)
 
-    def _set(self, now: float, value: str | None) -> None:
-        if value != self._value:
+    def _set(self, now: float, value: str | None, *, is_default: bool = False) -> None:
+        if value != self._value or is_default != self._is_default:
             self._value = value
-            self._report(Value(now, self._agent.name, self._name, value))
+            self._is_default = is_default
+            self._report(Value(now, self._agent.name, self._name, value, is_default))

@@ -38,7 +38,7 @@ LEFT = [life(10, "c", "leaving"), life(12, "c", "left"), *all_saw(11, "c", "leav
 @pytest.mark.parametrize(
     ("checker", "records"),
     [
-        *((checker, []) for checker in CHECKERS if checker not in ("accuracy", "flaps", "same-value")),
+        *((checker, []) for checker in CHECKERS if checker not in ("accuracy", "flaps", "same-value", "exits")),
         ("completeness", [crash(75, "c")]),  # the run is too short
         ("completeness", [crash(10, "c"), life(12, "c", "started")]),
         ("detection", [crash(10, "c")]),

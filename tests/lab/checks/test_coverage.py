@@ -21,7 +21,7 @@ def detected(after: float, end: float = 100.0) -> History:
     return history(crash(10, "c"), saw(11, "a", "c", "failed"), saw(10 + after, "b", "c", "failed"), end=end)
 
 
-@pytest.mark.parametrize("checker", sorted(CHECKERS.keys() - {"commands", "reached"}))
+@pytest.mark.parametrize("checker", sorted(CHECKERS.keys() - {"commands", "exits", "reached"}))
 def test_a_checker_is_not_applicable_to_a_program_that_reveals_nothing(checker: str) -> None:
     assert outcome(covered(detected(1), HIDDEN), checker) is Outcome.NOT_APPLICABLE
 

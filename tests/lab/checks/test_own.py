@@ -26,6 +26,7 @@ def one_leader(run: Run, *, overlap: float = 1.0) -> Verdict:
 
 def two_leaders(seconds: float, end: float = 100.0) -> History:
     roles = [Value(1, "a", "role", "leader"), Value(10, "b", "role", "leader"), Value(10 + seconds, "a", "role", "")]
+    roles += [Value(1, name, "role", "follower") for name in "bc"]
     return covered(history([role for role in roles if role.at < end], saw(11, "a", "b", "failed"), end=end), POLLED)
 
 

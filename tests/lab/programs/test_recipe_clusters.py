@@ -8,7 +8,7 @@ from urllib.request import urlopen
 import pytest
 
 from moot.lab.model.errors import ClusterError, Refused
-from moot.lab.model.history.records import Value
+from moot.lab.model.history.records import Listing, Value
 from moot.testing import BlockingCluster
 from tests.conftest import require_tool
 
@@ -56,6 +56,8 @@ def test_a_service_is_observed_and_takes_operations(tmp_path: Path) -> None:
         cluster.do("call write hello by 2")
         until_value(cluster, "moot-2", "stored", "hello")
         assert values(cluster, "stored")["moot-1"] == "nothing"
+        stored = [value for value in cluster.history().of(Value) if value.name == "stored" and value.value]
+        assert {(value.value, value.is_default) for value in stored} == {("nothing", True), ("hello", False)}
         cluster.do("call copy out by 2")
         assert (tmp_path / "out").read_text() == "hello"
         with pytest.raises(ClusterError, match=r"exited with code 1: cp: .*stored"):
@@ -110,6 +112,17 @@ def test_a_later_mismatch_ends_waits_and_spoils_the_history(tmp_path: Path) -> N
             cluster.until("1 failed")
         with pytest.raises(ClusterError, match="the history is incomplete"):
             cluster.history()
+
+
+@pytest.mark.slow
+def test_a_gap_in_the_member_list_is_recorded(tmp_path: Path) -> None:
+    recipe = 'command = "sleep 600"\n[members]\nrun = "cat $here/list"'
+    (tmp_path / "list").write_text('{"moot-1": "up"}')
+    with cluster_of(tmp_path, recipe) as cluster:
+        (tmp_path / "list").rename(tmp_path / "hidden")
+        cluster.until(lambda _: len(cluster.history().of(Listing)) == 1)
+        (tmp_path / "hidden").rename(tmp_path / "list")
+        cluster.until(lambda _: [listing.is_readable for listing in cluster.history().of(Listing)] == [False, True])
 
 
 def until_one_leader(cluster: BlockingCluster) -> None:

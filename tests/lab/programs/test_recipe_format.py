@@ -152,11 +152,12 @@ def test_a_list_that_does_not_match_has_a_remedy(keys: dict[str, Any], output: s
     ],
 )
 def test_values_are_text(keys: dict[str, Any], output: str, value: str) -> None:
-    assert parse_value(ValueSource(**keys), output.encode()) == value
+    found = parse_value(ValueSource(**keys), output.encode())
+    assert (keys["default"] if found is None else found) == value
 
 
 def test_long_values_are_shortened_but_stay_different() -> None:
-    values = {parse_value(ValueSource(), b"x" * 1000 + end) for end in (b"1", b"2")}
+    values = {parse_value(ValueSource(), b"x" * 1000 + end) or "" for end in (b"1", b"2")}
     assert [len(value) for value in values] == [TEXT_MAX, TEXT_MAX]
 
 

@@ -164,7 +164,7 @@ class SlowDriver:
     def pass_time(self, until: float) -> None:
         self.now = until + 0.001
 
-    def do(self, operation: Operation) -> list[str]:
+    def do(self, operation: Operation, *, lenient: bool = False) -> list[str]:
         self.now += 0.02
         return []
 

@@ -1,0 +1,134 @@
+"""A run does not pass without evidence."""
+
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from moot.lab import Run, Verdict, checker, holds
+from moot.lab.model.goals import Agreed
+from moot.lab.model.history.records import Life, LifeEvent, Listing, Record, Value, Waited
+from moot.lab.model.scenario import Expect, Scenario, Step
+from moot.lab.model.spec import ClusterSpec
+from moot.lab.runs.results import Result, judge
+from moot.lab.runs.shrink import NOT_RUN, findings
+from moot.lab.runs.simulation import run as simulate
+from tests.cli.commands import moot
+from tests.support.runs import NAMES, POLLED, covered, crash, fault, history, life, outcome, saw, verdict
+from tests.support.simulated import do, scenario_of, wait
+
+ROLES = [Value(1, name, "role", "follower") for name in NAMES]
+LOST = Value(10, "a", "role", None)
+RESTART = [crash(10, "a"), life(11, "a", "started")]
+
+
+@checker
+def no_leader(run: Run) -> Verdict:
+    return run.never(lambda state: "a leader" if "leader" in state.values("role").values() else None, longer_than=1)
+
+
+@checker
+def has_views(run: Run) -> Verdict:
+    return holds(f"{len(run.at(run.end).views)} views")
+
+
+def back(at: float) -> Value:
+    return Value(at, "a", "role", "follower")
+
+
+@pytest.mark.parametrize(
+    ("records", "expected"),
+    [
+        ([LOST], "unknown"),
+        ([LOST, back(11.6)], "unknown"),
+        ([LOST, back(11.4)], "holds"),
+        ([LOST, crash(10.5, "a")], "holds"),
+        ([life(9, "a", "leaving"), LOST, life(20, "a", "left")], "holds"),
+        ([life(9, "a", "stopped"), LOST, life(20, "a", "continued"), back(21)], "holds"),
+        ([life(9, "a", "stopped"), LOST, life(20, "a", "continued")], "unknown"),
+        ([*RESTART, back(20)], "holds"),
+        (RESTART, "unknown"),
+        ([LOST, Value(20, "b", "role", "leader")], "violated"),
+    ],
+)
+def test_a_problem_could_hide_while_a_value_is_unreadable(records: list[Record], expected: str) -> None:
+    assert no_leader(covered(history(ROLES, records), POLLED)).outcome == expected
+
+
+@pytest.mark.parametrize(
+    ("records", "expected"),
+    [([], "unknown"), ([Listing(12, "a", is_readable=True)], "holds"), ([life(9, "a", "leaving")], "holds")],
+)
+def test_an_outdated_view_is_no_evidence(records: list[Record], expected: str) -> None:
+    gap = Listing(10, "a", is_readable=False)
+    run = covered(history(gap, records, Waited(50, Agreed(), 0, reached=True)), POLLED)
+    assert [outcome(run, "accuracy"), outcome(run, "reached"), has_views(run).outcome] == [expected] * 3
+    assert outcome(covered(history(gap, records, saw(50, "b", "c", "failed")), POLLED), "accuracy") == "violated"
+
+
+def test_a_value_that_was_never_found_is_no_evidence() -> None:
+    defaults = [replace(role, is_default=True) for role in ROLES]
+    run = covered(history(defaults, fault(5, 6, "cut a")), POLLED)
+    assert "never found" in no_leader(run).summary
+    assert "never found" in verdict(run, "same-value", name="role").summary
+    assert no_leader(covered(history(defaults, back(5)), POLLED))
+
+
+def test_empty_values_do_not_agree() -> None:
+    run = covered(history(ROLES, [Value(4, name, "role", "") for name in NAMES], fault(5, 6, "cut a")), POLLED)
+    assert outcome(run, "same-value", name="role") == "violated"
+
+
+@pytest.mark.parametrize("end", [life(10, "a", "ended"), Life(10, "a", LifeEvent.KILLED, is_unasked=True)])
+@pytest.mark.parametrize(
+    ("expect", "exit_code"), [(Expect(check="accuracy"), 1), (Expect(check="exits", bounds={"most": 1}), 0)]
+)
+def test_an_unasked_exit_fails_a_run_unless_it_is_expected(end: Life, expect: Expect, exit_code: int) -> None:
+    scenario = Scenario(name="exit", expects=(expect,))
+    run = history(end)
+    assert Result(scenario, run, judge(scenario, run)).exit_code == exit_code
+
+
+@pytest.mark.parametrize(
+    ("steps", "fails"),
+    [
+        ([do("start 2")], True),
+        ([do("kill 2", "join 1 2")], True),
+        ([replace(do("start 2", "kill 2", "join 1 2"), lenient=True)], False),
+        ([do("leave 2", "kill 2")], False),
+        ([do("kill 2", lasts=3.0), do("start 2")], False),
+    ],
+)
+def test_a_failed_strict_step_fails_a_run(steps: list[Step], fails: bool) -> None:
+    result = simulate(scenario_of(*steps, size=3), 1)
+    assert [(expect.check, found.outcome) for expect, found in result.verdicts] == (
+        [("commands", "violated")] if fails else []
+    )
+
+
+def test_a_goal_that_was_reached_does_not_replace_the_stated_expectations() -> None:
+    scenario = scenario_of(wait("agreed"), expects=(Expect(check="delivery"),))
+    run = covered(history(Waited(5, Agreed(), 0, reached=True)), POLLED)
+    assert Result(scenario, run, judge(scenario, run)).exit_code == 2
+
+
+def test_a_run_that_cannot_be_simulated_is_a_finding() -> None:
+    scenario = Scenario(name="real", cluster=ClusterSpec(program="consul"))
+    assert [finding.check for finding in findings(scenario, 1)] == [NOT_RUN]
+
+
+@pytest.mark.parametrize(
+    ("command", "message"),
+    [
+        (["explore"], "the simulator, which cannot run consul"),
+        (["shrink"], "the simulator, which cannot run consul"),
+        (["sweep", "--vary", "size=3"], "the simulator, which cannot run consul"),
+        (["check"], "no recipe defines the value `laeder`"),
+    ],
+)
+def test_scenarios_that_cannot_be_judged_are_refused(tmp_path: Path, command: list[str], message: str) -> None:
+    file = tmp_path / "real.toml"
+    file.write_text('name = "real"\ncluster.program = "consul"\n[[expect]]\ncheck = "same-value"\nname = "laeder"')
+    done = moot("lab", *command, str(file))
+    assert done.returncode != 0
+    assert message in done.stderr
