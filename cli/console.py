@@ -11,13 +11,13 @@ from functools import partial, wraps
 from shutil import get_terminal_size
 from textwrap import wrap
 from types import FrameType
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, get_args
 
 import click
 
 from moot.gossip.credentials import redacted
 from moot.gossip.durations import parse_duration
-from moot.gossip.errors import ConfigError
+from moot.gossip.errors import ConfigError, GossipError
 from moot.gossip.text import printable
 from moot.http.client.api import DEFAULT_URL, ApiClient, ApiError, Product
 from moot.http.client.environment import TOKEN_VARIABLES, with_standard_port
@@ -100,12 +100,28 @@ def inspected(address: str | None, timeout: float = READ_TIMEOUT) -> Iterator[Ap
     with api_errors("moot"):
         try:
             client = connect(address, timeout)
+        except ApiError as error:
+            _refuse_other_program(address, error)
+            raise
         except ConfigError:  # also a ValueError, but not a usage error
             raise
         except ValueError as error:
             raise click.UsageError(str(error)) from None
     with api_errors(client.product):
         yield client
+
+
+def _refuse_other_program(address: str, error: ApiError) -> None:
+    """Raises ClickException if the address belongs to a local cluster's member that has no agent API."""
+    for name in reachable_clusters():
+        from moot.lab.cluster.client import Cluster  # imported on demand, because it loads msgspec
+
+        with contextlib.suppress(GossipError):  # the cluster has just ended
+            for agent in Cluster(name).status().members:
+                if address.rstrip("/") in (agent.url, agent.http) and agent.program not in get_args(Product):
+                    problem = f"{agent.name} at {agent.url} runs {agent.program}, which lacks the agent's API"
+                    advice = f"`moot cluster views --name {name}` shows what its members see"
+                    raise click.ClickException(printable(f"{problem}; {advice}")) from error
 
 
 @contextlib.contextmanager

@@ -32,6 +32,7 @@ from moot.lab.cluster.processes.fork_server import start_fork_server
 from moot.lab.cluster.program import Program
 from moot.lab.cluster.scheduler import TrioScheduler
 from moot.lab.cluster.supervisor import Supervisor
+from moot.lab.model.errors import ClusterError
 from moot.lab.page.live import LivePage
 from moot.lab.programs.files import ClusterFiles
 from moot.lab.programs.moot import MootProgram
@@ -107,7 +108,7 @@ async def supervise(
                 _respond(Response(failure=Failure("failed", str(error))))
                 return
             server = ControlServer(supervisor, LivePage(supervisor, scheduler).open)
-            nursery.start_soon(supervisor.run)
+            nursery.start_soon(_run_until_failure, supervisor, nursery.cancel_scope)
             nursery.start_soon(server.shut_down_on_eof)
             clients = trio.SocketListener(trio.socket.from_stdlib_socket(listener))
             nursery.start_soon(trio.serve_listeners, server.serve, [clients])
@@ -116,6 +117,16 @@ async def supervise(
             await supervisor.stop()
             directory.release(path)  # skipped after a crash, so that clients can read the supervisor's log
             nursery.cancel_scope.cancel()
+
+
+async def _run_until_failure(supervisor: Supervisor, everything: trio.CancelScope) -> None:
+    """Log the reason before the connections close, because that is when the clients read it."""
+    try:
+        await supervisor.run()
+    except* ClusterError as failures:
+        sys.stderr.write(f"{failures.exceptions[0]}\n")
+        sys.stderr.flush()
+        everything.cancel()
 
 
 def _prepare_network(request: NewCluster) -> SwitchProcess | None:

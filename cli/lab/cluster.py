@@ -44,6 +44,13 @@ from moot.lab.model.spec_file import load_cluster
 from moot.lab.model.views import alive_in
 
 IGNORED_BY_PYTHON = (signal.SIGPIPE, signal.SIGXFSZ)
+ADDRESS_VARIABLES = {
+    "moot": "NOMAD_ADDR",
+    "client": "NOMAD_ADDR",
+    "nomad": "NOMAD_ADDR",
+    "consul": "CONSUL_HTTP_ADDR",
+}
+"""The variable from which the clients of a program take its address."""
 POLL_INTERVAL = 1.0
 """Seconds between status requests while a command watches a cluster."""
 
@@ -73,7 +80,13 @@ def cluster() -> None:
     metavar="FILE.pcap",
     help="Save all packets; needs namespaces.",
 )
-@click.option("--name", default="moot", metavar="NAME", type=parsed_by(check_name), help="The cluster's name.")
+@click.option(
+    "--name",
+    default="moot",
+    metavar="NAME",
+    type=parsed_by(check_name),
+    help="The cluster's name. Its members are NAME-1, NAME-2 and so on.",
+)
 @click.option("--profile", type=click.Choice(["lan", "wan", "local"]), default="local", help="Protocol timing.")
 @click.option(
     "--pool",
@@ -152,9 +165,9 @@ def exec_command(member: str, command: tuple[str, ...], name: str | None) -> int
 
     MEMBER is a name or a number. The cluster must use `--network namespaces`. COMMAND reaches only the cluster's
     agents, and the variables of `moot cluster env` point to MEMBER. Signals and exit codes are as for
-    `moot cluster run`.
+    `moot cluster run`. COMMAND is killed when the cluster ends.
     """
-    from moot.lab.cluster.network.namespaces.entry import enter_host  # slow to import
+    from moot.lab.cluster.network.namespaces.entry import visiting  # slow to import
 
     cluster = find(name)
     agents = {agent.name: agent for agent in cluster.status().agents}
@@ -163,14 +176,15 @@ def exec_command(member: str, command: tuple[str, ...], name: str | None) -> int
     if len(chosen) != 1:
         raise click.UsageError(f"{member} selects {text.count(len(chosen), 'agent')}; choose one")
     variables = _variables(cluster, agents[chosen[0]])
-    enter_host(cluster.host_of(chosen[0]))
-    return exit_code_of(command, variables)
+    host = cluster.host_of(chosen[0])
+    with cluster.connect() as connection, visiting(host, connection):
+        return exit_code_of(command, variables)
 
 
 def exit_code_of(command: tuple[str, ...], variables: Mapping[str, str]) -> int:
     """Run a command, forward signals to it, and return its exit code as a shell would.
 
-    No other thread may be running, or it could receive the signals. The signals stay blocked afterwards, so
+    Any other thread must block the signals, or it could receive them. The signals stay blocked afterwards, so
     that they cannot interrupt the cluster's shutdown.
     """
     watched = {*STOP_SIGNALS, signal.SIGCHLD}
@@ -257,7 +271,8 @@ def _report_changes(cluster: Cluster, initial: ClusterStatus, *, quiet: bool) ->
         now = majority(status)
         for name, (seen_as, observers) in now.items():
             if before.get(name) != now[name] and not quiet:
-                echo(f"{time.strftime('%T')} {name}: {seen_as} (seen by {observers} of {len(status.views)})")
+                seen_by = f" (seen by {observers} of {len(status.views)})" if status.views else ""
+                echo(f"{time.strftime('%T')} {name}: {seen_as}{seen_by}")
         before = now
 
 
@@ -284,10 +299,13 @@ def status(name: str | None, as_json: bool) -> None:
         if status.spec.network_kind == "namespaces":
             click.echo("each agent has its own network namespace")
         print_table(*table(status))
-        _print_faults(status)
+        _print_problems(status)
 
 
-def _print_faults(status: ClusterStatus) -> None:
+def _print_problems(status: ClusterStatus) -> None:
+    for name, reason in status.unobservable.items():
+        for line in f"{name} can no longer be observed, so its view may be out of date: {reason}".splitlines():
+            echo(line)
     if status.faults:
         echo(f"faults: {'; '.join(status.faults)}")
 
@@ -301,7 +319,7 @@ def views(name: str | None) -> None:
     """
     status = find(name).status()
     click.echo("\n".join(matrix(status)))
-    _print_faults(status)
+    _print_problems(status)
 
 
 @cluster.command("add")
@@ -345,16 +363,28 @@ def recipe(name: str | None) -> None:
 @name_option
 def logs(members: str, follow: bool, lines: int, name: str | None) -> None:
     """Show the logs of agents. MEMBERS is a name, a number, a range such as 1-3, a pattern, or a list of these."""
+    from moot.lab.cluster.processes.logs import LOG_MAX, read_newest  # slow to import
+
     status = find(name).status()
     with usage_errors():
         chosen = select(parse_selector(members), [agent.name for agent in status.agents])
-    files = {agent: (Path(status.directory) / f"{agent}.log").open(errors="replace") for agent in chosen}
+    positions = dict.fromkeys(chosen, 0)
     limit: int | None = lines
     while True:
-        for agent, file in files.items():
+        for agent in chosen:
+            try:
+                part = read_newest(Path(status.directory) / f"{agent}.log", positions[agent], LOG_MAX)
+            except FileNotFoundError:
+                if Path(status.directory).exists():  # the agent is about to start
+                    continue
+                return
+            positions[agent] = part.end
+            new_lines = [line.decode(errors="replace") for line in part.data.splitlines()]
+            if part.skipped:
+                new_lines.insert(0, f"[moot has dropped {part.skipped} bytes of this log]")
             prefix = f"{agent}: " if len(chosen) > 1 else ""
-            for line in deque(file, maxlen=limit):
-                echo(prefix + line.rstrip("\n"))
+            for line in deque(new_lines, maxlen=limit):
+                echo(prefix + line)
         if not follow:
             return
         limit = None
@@ -387,8 +417,9 @@ def _variables(cluster: Cluster, agent: ClusterAgent) -> dict[str, str]:
     """The environment variables that point API clients to this agent, with the token of an encrypted cluster."""
     if not agent.url:
         return {}
-    names = ["CONSUL_HTTP_ADDR" if agent.program == "consul" else "NOMAD_ADDR", "MOOT_ADDR"]
-    variables = dict.fromkeys(names, agent.url)
+    if agent.program not in ADDRESS_VARIABLES:
+        return {"MOOT_ADDR": agent.url}
+    variables = {ADDRESS_VARIABLES[agent.program]: agent.url, "MOOT_ADDR": agent.url}
     if token := cluster.token_for(agent.http):
         variables |= {"NOMAD_TOKEN": token, "MOOT_TOKEN": token, "SERF_RPC_AUTH": token}
     return variables
@@ -399,7 +430,8 @@ def _variables(cluster: Cluster, agent: ClusterAgent) -> dict[str, str]:
 def env(name: str | None) -> None:
     """Print a shell command that sets NOMAD_ADDR and MOOT_ADDR.
 
-    Both point to the first running agent. For Consul, CONSUL_HTTP_ADDR replaces NOMAD_ADDR.
+    Both point to the first running agent. For Consul, CONSUL_HTTP_ADDR replaces NOMAD_ADDR. Programs other than
+    moot, Nomad and Consul get only MOOT_ADDR.
 
     For an encrypted cluster, the command also sets NOMAD_TOKEN,
     MOOT_TOKEN and SERF_RPC_AUTH. In sh, bash or zsh, run: eval "$(moot cluster env)"

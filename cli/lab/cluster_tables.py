@@ -43,6 +43,7 @@ def status_json(status: ClusterStatus) -> dict[str, Any]:
                 "rpc": agent.rpc if agent.rpc_port else None,
                 "ports": agent.ports,
                 "view": status.views.get(agent.name),
+                "unobservable": status.unobservable.get(agent.name),
                 "suspects": sorted(status.suspects.get(agent.name, ()), key=natural),
             }
             for agent in status.agents
@@ -52,11 +53,16 @@ def status_json(status: ClusterStatus) -> dict[str, Any]:
 
 
 def majority(status: ClusterStatus) -> dict[str, tuple[str, int]]:
-    """For each member, the most commonly reported status and the number of agents that report it."""
+    """For each member, the most commonly reported status and the number of agents that report it.
+
+    If no agent has a view, the state of the member's process takes the place of the status.
+    """
+    if not status.views:
+        return {agent.name: (agent.state.value, 0) for agent in status.members if CLONE not in agent.name}
     result = {}
     for name in _subjects(status):
         counts = Counter(_shown(status, observer, name) for observer in status.views)
-        result[name] = counts.most_common(1)[0] if counts else ("unknown", 0)
+        result[name] = counts.most_common(1)[0]
     return result
 
 
@@ -71,10 +77,10 @@ def _shown(status: ClusterStatus, observer: str, member: str) -> str:
 def table(status: ClusterStatus) -> tuple[Sequence[str], list[list[str]]]:
     """The header and the rows of a table of all members, clones and clients."""
     agents = {agent.name: agent for agent in status.agents}
-    rows = [
-        [name, seen_as, f"{observers}/{len(status.views)}", *_process_cells(agents.pop(name, None))]
-        for name, (seen_as, observers) in majority(status).items()
-    ]
+    rows = []
+    for name, (seen_as, observers) in majority(status).items():
+        seen_by = f"{observers}/{len(status.views)}" if status.views else ""
+        rows.append([name, seen_as, seen_by, *_process_cells(agents.pop(name, None))])
     for name, agent in agents.items():
         rows.append([name, "clone" if agent.is_member else "client", "", *_process_cells(agent)])
     return HEAD, rows
@@ -107,9 +113,9 @@ def matrix(status: ClusterStatus) -> list[str]:
         if agent.name not in status.views:
             lines.append(f"{name:<{label}} ({agent.state})")
             continue
-        lines.append(
-            f"{name:<{label}} {gap.join(_cell(_shown(status, agent.name, subject)) for subject in subjects)}"
-        )
+        cells = gap.join(_cell(_shown(status, agent.name, subject)) for subject in subjects)
+        remark = " (no longer observed)" if agent.name in status.unobservable else ""
+        lines.append(f"{name:<{label}} {cells}{remark}")
     known = {agent.name for agent in status.members}
     outsiders = [f"{number} {text.printable(name)}" for number, name in enumerate(subjects, 1) if name not in known]
     return [*lines, *outsiders, LEGEND, *_agreement(status)]
@@ -122,6 +128,8 @@ def _cell(status: str) -> str:
 
 def _agreement(status: ClusterStatus) -> list[str]:
     agreeing = groups(status.views)
+    if not status.views:
+        return ["no running agent reports a member list"]
     if len(status.views) == 1:
         return ["only one agent is running"]
     if len(agreeing) == 1:

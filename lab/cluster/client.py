@@ -152,6 +152,25 @@ class Cluster:
             self._supervisor.communicate()
             self._supervisor = None
 
+    def connect(self) -> socket.socket:
+        """A connection to the supervisor, which closes it when the cluster ends. Raises ClusterError."""
+        connection = socket.socket(socket.AF_UNIX)
+        try:
+            with directory.socket_path(directory.clusters_directory() / self.name) as address:
+                connection.connect(address)
+        except OSError:
+            connection.close()
+            raise self._ended() from None
+        return connection
+
+    def _ended(self) -> ClusterError:
+        reason = ""
+        with suppress(FileNotFoundError):  # the log only remains if the supervisor failed
+            reason = (directory.clusters_directory() / self.name / directory.LOG).read_text().strip()
+        return ClusterError(
+            f"cluster {self.name} has ended: {reason}" if reason else f"cluster {self.name} has ended"
+        )
+
     def _ask(self, request: control.Request, kind: type[T]) -> T:
         """Like `_send`, for a request that always has a result."""
         result = self._send(request, kind)
@@ -160,18 +179,12 @@ class Cluster:
 
     def _send(self, request: control.Request, kind: type[T]) -> T | None:
         """Send a request and return its result. Raises ClusterError."""
-        path = directory.clusters_directory() / self.name
         line = b""
-        with suppress(OSError), socket.socket(socket.AF_UNIX) as connection, connection.makefile("rb") as lines:
-            with directory.socket_path(path) as address:
-                connection.connect(address)
+        with suppress(OSError), self.connect() as connection, connection.makefile("rb") as lines:
             connection.sendall(encode_line(control.Envelope(request)))
             line = lines.readline()
         if not line.endswith(b"\n"):
-            message = f"cluster {self.name} has ended"
-            with suppress(FileNotFoundError):  # the log only remains if the supervisor crashed
-                message += "\n" + (path / directory.LOG).read_text()
-            raise ClusterError(message.strip())
+            raise self._ended()
         response: Response[T] = decode_line(line, Response[kind])  # type: ignore[valid-type]  # known at run time
         if response.failure is None:
             return response.result

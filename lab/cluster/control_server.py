@@ -13,7 +13,6 @@ from moot.gossip.errors import GossipError
 from moot.lab.cluster import control
 from moot.lab.cluster.control import Failure, Response
 from moot.lab.cluster.lines import decode_line, encode_line, read_lines
-from moot.lab.cluster.rehearsal import check_steps
 from moot.lab.cluster.supervisor import Supervisor
 from moot.lab.model.errors import ClusterError, Refused
 
@@ -71,7 +70,7 @@ class ControlServer:
                 await supervisor.interpreter.begin(operation, lenient=lenient)
                 return supervisor.warnings(operation)
             case control.CheckSteps(operations, goals):
-                check_steps(supervisor, operations, goals)
+                supervisor.support.check_steps(operations, goals)
             case control.WaitFor(goal, within, starting):
                 return await supervisor.wait(goal, within, starting=starting)
             case control.GetHistory():

@@ -87,6 +87,8 @@ class ClusterStatus(Struct, kw_only=True):
     """The views of all members that are running and not paused."""
     suspects: dict[str, set[str]]
     """The members that each of these observers suspects."""
+    unobservable: dict[str, str] = {}
+    """The agents whose views may be out of date, with the reasons."""
     faults: list[str]
     """The active faults and pauses, written as operations."""
     age: float

@@ -1,33 +1,32 @@
 """The supervisor runs the agents of a local cluster as processes. It is the interpreter's backend for real runs.
 
-It knows its programs and its network only through the interfaces `Program` and `Network`.
+It knows its programs and its network only through the interfaces `Program` and `Network`. `Launcher` starts the
+processes, and `Support` knows which operations can take effect.
 """
 
 import os
 import socket
-from collections.abc import Awaitable, Callable, Sequence
-from contextlib import suppress
-from copy import copy
+from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Final, Self
+from typing import Final
 
 import trio
 from msgspec.structs import replace
 
-from moot.gossip.errors import ConfigError
 from moot.lab.cluster.control import HostLocation
+from moot.lab.cluster.launcher import Launcher
 from moot.lab.cluster.model import ClusterAgent, ClusterStatus, OperationResult
-from moot.lab.cluster.network import Endpoint, Network
-from moot.lab.cluster.processes import Processes
+from moot.lab.cluster.network import Network
 from moot.lab.cluster.processes.fork_server import ProcessChange
 from moot.lab.cluster.program import Program
 from moot.lab.cluster.records import HistoryFile, RecentRecords
 from moot.lab.cluster.scheduler import TrioScheduler
+from moot.lab.cluster.support import Support
 from moot.lab.model import operations as op
 from moot.lab.model.backend import REQUEST_TIMEOUT, ProcessState, Signal, Startup
 from moot.lab.model.coverage import Coverage, Observable
-from moot.lab.model.errors import ClusterError, Unsupported
+from moot.lab.model.errors import ClusterError
 from moot.lab.model.goals import Goal
 from moot.lab.model.history.records import Command, Record, Sample
 from moot.lab.model.interpreter import Interpreter
@@ -35,19 +34,13 @@ from moot.lab.model.operations import Operation, Reply, Request
 from moot.lab.model.operations.faults import ActiveFaults
 from moot.lab.model.operations.keys import key_name, without_key
 from moot.lab.model.operations.syntax import format_operation
-from moot.lab.model.spec import PROCESSES_MAX, AgentSpec, ClusterSpec, program_name
+from moot.lab.model.spec import AgentSpec, ClusterSpec
 from moot.lab.model.views import alive_in
 
-READY_TIMEOUT: Final = 60.0
-"""How long to wait for a new process to listen, in seconds."""
 POLL_INTERVAL: Final = 0.02
 """Seconds between checks of a goal."""
 EXTERNAL_MAX: Final = 3
 """How many external members a warning names."""
-LOG_TAIL: Final = 5
-"""How many lines of its log to show when an agent exits too early."""
-LOG_TAIL_SIZE: Final = 4096
-"""The maximum size of these lines, in bytes."""
 
 
 class Supervisor:
@@ -77,16 +70,10 @@ class Supervisor:
         self._network = network
         self._scheduler = scheduler
         self._token = token
+        self.support = Support(spec, programs, network)
+        self.launcher = Launcher(directory, network, fork_server, scheduler, self)
         self.interpreter = Interpreter(spec, self, scheduler, self._record)
-        self._processes = Processes(fork_server, scheduler, self._on_change)
-        self._launching = trio.Lock()
-        self._is_stopping = False
-        self._observed: set[str] = set()
-        """The agents whose latest process may still have records to report."""
-        self._unobservable: dict[str, ClusterError] = {}
-        """Why the latest process of an agent can no longer be observed."""
-        self._reason_to_wait: dict[str, str] = {}
-        """Why an agent that is starting is not ready yet, if its program has said so."""
+        self._processes = self.launcher.processes
 
     async def run(self) -> None:
         """Follow the processes and write the history, until cancelled. Raises ClusterError if that is impossible."""
@@ -97,11 +84,7 @@ class Supervisor:
 
     async def stop(self) -> None:
         """End all processes, and start no more."""
-        self._is_stopping = True
-        async with self._launching:
-            launched = [agent for agent in self.agents.values() if agent.name in self._observed or agent.pid]
-        await self._scheduler.until(lambda: all(agent.state is not ProcessState.NEW for agent in launched))
-        await self._processes.signal(launched, Signal.TERMINATE)
+        await self.launcher.stop()
         await self._network.stop()
 
     # for clients and the live page
@@ -121,6 +104,7 @@ class Supervisor:
             agents=self._attached(interpreter.roster.names),
             views=views,
             suspects={name: interpreter.current.suspects(name) for name in views},
+            unobservable=self.launcher.unobservable(),
             faults=self._fault_texts(),
             age=self._scheduler.now,
             busy=interpreter.is_busy,
@@ -148,22 +132,13 @@ class Supervisor:
         supervisor = f"/proc/{os.getpid()}"
         return HostLocation(name, f"{supervisor}/ns/user", f"{supervisor}/fd/{namespace}")
 
-    def log_path(self, agent: ClusterAgent) -> Path:
-        return self.directory / f"{agent.name}.log"
-
     async def start_cluster(self, within: float) -> None:
         """Start all agents, and wait up to `within` seconds until they are listening. Raises GossipError."""
         with trio.move_on_after(within) as scope:
             await self.interpreter.start_cluster()
-            for agent in self.members:
-                await self._wait_for(agent, self._program_of(agent.name).serving, watched=self.members)
+            await self.launcher.wait_until_serving(self.members)
         if scope.cancelled_caught:
-            raise await self._not_ready(list(self.agents.values()), within)
-
-    def _check_observed(self) -> None:
-        """Raises ClusterError if an agent can no longer be observed, so that its view may be out of date."""
-        for error in self._unobservable.values():
-            raise ClusterError(str(error))
+            raise await self.launcher.not_ready(list(self.agents.values()), within)
 
     async def do(self, operation: Operation) -> OperationResult:
         """Run an operation, and wait until it has finished. Raises GossipError."""
@@ -189,17 +164,6 @@ class Supervisor:
         names = ", ".join(external[:EXTERNAL_MAX]) + (" and others" if len(external) > EXTERNAL_MAX else "")
         return [f"the pool has members that this cluster did not start ({names}); gossip can pass through them"]
 
-    def scratch_copy(self) -> Self:
-        """A copy with a roster of its own and agents without addresses. It can check operations, but not run them."""
-        scratch = copy(self)
-        scratch.interpreter = Interpreter(self._spec, scratch, self._scheduler, lambda _: None)
-        scratch.agents = {agent.name: self.without_address(agent) for agent in self._spec.agents()}
-        return scratch
-
-    def without_address(self, agent: AgentSpec) -> ClusterAgent:
-        """Describe an agent that has not been attached to the network."""
-        return self._describe(agent, Endpoint("", dict(self._programs(agent.program).ports)))
-
     async def wait(self, goal: Goal, within: float, *, starting: bool) -> float | None:
         """Wait until a goal is reached. Returns the elapsed seconds, or None if `within` seconds pass first.
 
@@ -208,11 +172,11 @@ class Supervisor:
         if starting and not self.interpreter.has_views:
             return 0.0
         began = trio.current_time()
-        self._check_observed()
+        self.launcher.check_observed()
         while not self.interpreter.is_reached(goal):
-            self._check_observed()
+            self.launcher.check_observed()
             if starting:
-                await self._check_running(list(self.agents.values()))
+                await self.launcher.check_running(list(self.agents.values()))
             if trio.current_time() - began >= within:
                 return None
             await trio.sleep(POLL_INTERVAL)
@@ -235,18 +199,26 @@ class Supervisor:
         if isinstance(record, Command):
             self.commands.append(record)
 
-    def _report(self, record: Record) -> None:
-        """Take a record whose time is on the machine's monotonic clock."""
-        self.interpreter.observe(replace(record, at=round(record.at - self._scheduler.began, 6)))
-
     def _on_traffic(self, sample: Sample) -> None:
         agent = self.agents.get(sample.agent)
         if agent is None or not agent.is_running:
             return
         if Observable.TRAFFIC not in self._program_of(agent.name).coverage.observables:
-            self._report(sample)
+            self.on_record(sample)
 
-    def _on_change(self, change: ProcessChange) -> None:
+    # for the launcher
+
+    def on_starting(self, agent: ClusterAgent) -> None:
+        self.interpreter.on_starting(agent.name, agent.gossip)
+
+    def on_record(self, record: Record) -> None:
+        """Take a record whose time is on the machine's monotonic clock."""
+        self.interpreter.observe(replace(record, at=round(record.at - self._scheduler.began, 6)))
+
+    def on_unobservable(self, agent: ClusterAgent, error: ClusterError) -> None:
+        self.history.mark_incomplete(f"{agent.name} could not be observed: {error}")
+
+    def on_change(self, change: ProcessChange) -> None:
         if change.state is ProcessState.ENDED:
             self._network.release(self.agents[change.name])
         self.interpreter.on_change(change.name, by_signal=change.by_signal)
@@ -264,7 +236,7 @@ class Supervisor:
 
     def waiting_for(self, agent: ClusterAgent, reason: str) -> None:
         """Note why an agent is not ready yet, for the message after a timeout."""
-        self._reason_to_wait[agent.name] = reason
+        self.launcher.waiting_for(agent, reason)
 
     # the Backend protocol
 
@@ -272,62 +244,23 @@ class Supervisor:
         return self.agents[name].state if name in self.agents else ProcessState.NEW
 
     def member_name(self, agent: AgentSpec) -> str:
-        return self._programs(agent.program).member_name(agent)
+        return self.support.member_name(agent)
 
     def coverage(self, name: str) -> Coverage:
-        coverage = self._program_of(name).coverage
-        if self._network.counts_traffic and Observable.TRAFFIC not in coverage.observables:
-            return replace(coverage, observables=(*coverage.observables, Observable.TRAFFIC))
-        return coverage
+        return self.support.coverage(self.interpreter.roster.agents[name])
 
     def check(self, operation: Operation) -> None:
-        roster = self.interpreter.roster
-        if isinstance(operation, op.Fault):
-            self._network.check(operation, self.members)
-        if isinstance(operation, op.Add):
-            if len(roster.members) + operation.count > PROCESSES_MAX:
-                raise Unsupported(f"a cluster can have at most {PROCESSES_MAX} members")
-            try:
-                self._programs(roster.group_for(operation).program).check(operation)
-            except ConfigError as error:
-                raise Unsupported(str(error)) from None
-            self._check_active_faults(roster.new_agents(operation))
-        elif isinstance(operation, op.MemberOperation):
-            for name in operation.members:
-                self._program_of(name).check(replace(operation, members=(name,)))
-        elif isinstance(operation, op.PoolRequest):
-            self._program_of(operation.by[0]).check(operation)
-
-    def _check_active_faults(self, newcomers: Sequence[AgentSpec]) -> None:
-        """Raises Unsupported if an active fault could not take effect on new members."""
-        members = [*self.members, *map(self.without_address, newcomers)]
-        for fault in self.interpreter.faults:
-            try:
-                self._network.check(fault, members)
-            except Unsupported as error:
-                raise Unsupported(f"end the active fault first: {error}") from None
+        self.support.check(operation, self.interpreter.roster, self.interpreter.faults)
 
     async def attach(self, agent: AgentSpec) -> None:
         endpoint = await self._network.attach(agent.name, self._programs(agent.program).ports)
-        self.agents[agent.name] = self._describe(agent, endpoint)
-
-    def _describe(self, agent: AgentSpec, endpoint: Endpoint) -> ClusterAgent:
-        program = self._programs(agent.program)
-        return ClusterAgent(
-            agent.name,
-            program.member_name(agent),
-            program_name(agent.program),
-            *endpoint,
-            label=agent.label,
-            is_member=agent.is_member,
-            applies_faults=program.applies_faults,
-        )
+        self.agents[agent.name] = self.support.describe(agent, endpoint)
 
     async def start(self, startups: Sequence[Startup]) -> None:
         """Agents that others are going to join start first, so that these joins succeed at once."""
         for startup in startups:
             self.agents[startup.name] = replace(self.agents[startup.name], state=ProcessState.NEW, pid=0)
-        await self._scheduler.until(lambda: self._observed.isdisjoint(startup.name for startup in startups))
+        await self._scheduler.until(lambda: not any(self.launcher.is_observed(startup.name) for startup in startups))
         joining = [startup for startup in startups if self._program_of(startup.name).joins_peers]
         seeds = {peer for startup in joining for peer in startup.peers}
         try:
@@ -337,7 +270,7 @@ class Supervisor:
             raise ClusterError(f"an agent could not be started: {error}") from None
         finally:
             for startup in startups:
-                if startup.name not in self._observed and self.state(startup.name) is ProcessState.NEW:
+                if not self.launcher.is_observed(startup.name) and self.state(startup.name) is ProcessState.NEW:
                     self.agents[startup.name].state = ProcessState.ENDED  # it was never launched
                     self._network.release(self.agents[startup.name])
 
@@ -361,96 +294,16 @@ class Supervisor:
                 raise ClusterError(f"{name} could not be reached: {error}") from None
         raise ClusterError(f"{name} did not finish the request within {REQUEST_TIMEOUT:g} s")
 
-    # starting processes
-
     async def _start_together(self, startups: Sequence[Startup]) -> None:
         if not startups:
             return
         await self.set_faults(self.interpreter.faults)  # the others must know the new addresses first
         agents = [self.agents[startup.name] for startup in startups]
         for agent, startup in zip(agents, startups, strict=True):
-            await self._launch(agent, startup)
+            program = self._program_of(agent.name)
+            spec = self.interpreter.roster.agents[agent.name]
+            prepare = partial(program.launch, agent, spec, startup, self._attached(startup.peers))
+            await self.launcher.launch(agent, program, prepare)
         await self._scheduler.until(lambda: all(agent.state is not ProcessState.NEW for agent in agents))
         await self.set_faults(self.interpreter.faults)
-        with trio.move_on_after(READY_TIMEOUT) as scope:
-            for index, agent in enumerate(agents):
-                await self._wait_for(agent, self._program_of(agent.name).ready, watched=agents[index:])
-        if scope.cancelled_caught:
-            raise await self._not_ready(agents, READY_TIMEOUT)
-
-    async def _launch(self, agent: ClusterAgent, startup: Startup) -> None:
-        async with self._launching:
-            if self._is_stopping:
-                raise ClusterError("the cluster is shutting down")
-            launch = await self._program_of(agent.name).launch(
-                agent, self.interpreter.roster.agents[agent.name], startup, self._attached(startup.peers)
-            )
-            await self._network.admit(agent)
-            self.interpreter.on_starting(agent.name, agent.gossip)
-            await self._processes.start(agent, launch, self.log_path(agent), self._network.namespace(agent))
-            self._observed.add(agent.name)
-            self._unobservable.pop(agent.name, None)
-            self._scheduler.spawn(partial(self._observe, agent))
-
-    async def _wait_for(
-        self, agent: ClusterAgent, stage: Callable[[ClusterAgent], Awaitable[None]], watched: Sequence[ClusterAgent]
-    ) -> None:
-        """Await `stage(agent)`. Raises ClusterError if a watched agent exits or cannot be observed before that."""
-
-        def is_lost(other: ClusterAgent) -> bool:
-            return other.name in self._unobservable or (other.has_ended and other.name not in self._observed)
-
-        async def cancel_on_loss() -> None:
-            await self._scheduler.until(lambda: any(map(is_lost, watched)))
-            nursery.cancel_scope.cancel()
-
-        is_reached = False
-        failure: ClusterError | None = None
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(cancel_on_loss)
-            try:
-                await stage(agent)
-                is_reached = True
-            except ClusterError as error:  # the nursery would wrap it in a group
-                failure = error
-            nursery.cancel_scope.cancel()
-        self._reason_to_wait.pop(agent.name, None)
-        if failure is not None:
-            raise failure
-        if not is_reached:
-            await self._check_running(watched)
-            self._check_observed()
-
-    async def _not_ready(self, agents: Sequence[ClusterAgent], seconds: float) -> ClusterError:
-        for agent in agents:
-            if reason := self._reason_to_wait.pop(agent.name, None):
-                log = await self._log_tail(agent)
-                lines = [f"{agent.name} is not ready after {seconds:g} s: {reason}", *log]
-                return ClusterError("\n  ".join(lines))
-        return ClusterError(f"some agents are not listening after {seconds:g} s")
-
-    async def _check_running(self, agents: Sequence[ClusterAgent]) -> None:
-        """Raises ClusterError, with the end of its log, if one of the agents has exited."""
-        for agent in agents:
-            if agent.has_ended:
-                log = await self._log_tail(agent) or ["(its log is empty; a program must stay in the foreground)"]
-                raise ClusterError("\n  ".join([f"{agent.name} has ended:", *log]))
-
-    async def _log_tail(self, agent: ClusterAgent) -> list[str]:
-        with suppress(OSError):  # the process may have had no time to open it
-            async with await trio.open_file(self.log_path(agent), "rb") as file:
-                size = await file.seek(0, os.SEEK_END)
-                await file.seek(max(0, size - LOG_TAIL_SIZE))
-                lines = (await file.read(LOG_TAIL_SIZE)).decode(errors="replace").splitlines()
-                return [line for line in lines if line.strip()][-LOG_TAIL:]
-        return []
-
-    async def _observe(self, agent: ClusterAgent) -> None:
-        try:
-            await self._program_of(agent.name).observe(agent, self._report)
-        except ClusterError as error:
-            self._unobservable[agent.name] = error
-            self.history.mark_incomplete(f"{agent.name} could not be observed: {error}")
-        finally:
-            self._observed.remove(agent.name)
-            self._scheduler.notify()
+        await self.launcher.wait_until_ready(agents)

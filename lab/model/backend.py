@@ -5,9 +5,11 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Final, Protocol
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from moot.lab.model.coverage import Coverage
-from moot.lab.model.operations import Operation, Reply, Request
+from moot.lab.model.errors import Unsupported
+from moot.lab.model.operations import Operation, PoolRequest, Reply, Request
 from moot.lab.model.operations.faults import ActiveFaults
 from moot.lab.model.spec import AgentSpec
 
@@ -100,3 +102,22 @@ class Scheduler(Protocol):
 
     def notify(self) -> None:
         """Announce a change that may have made a condition true."""
+
+
+def supported(operation: Operation, check: Callable[[Operation], None]) -> Operation:
+    """Raises Unsupported if a resolved operation cannot take effect. Narrows `by` to the members that support it.
+
+    `check` is like `Backend.check`.
+    """
+    if not isinstance(operation, PoolRequest):
+        check(operation)
+        return operation
+    reasons: dict[str, Unsupported] = {}
+    for name in operation.by:
+        try:
+            check(replace(operation, by=(name,)))
+        except Unsupported as error:
+            reasons[name] = error
+    if len(reasons) == len(operation.by):
+        raise reasons[operation.by[0]]
+    return replace(operation, by=tuple(name for name in operation.by if name not in reasons))

@@ -10,6 +10,8 @@ from moot.gossip.errors import ConfigError
 from moot.lab.model.selectors import Selector, format_selector, original_of, parse_selector, select
 from moot.lab.model.views import Status, Views, agreed, alive_in, groups
 
+NO_VIEWS = "goals need a member list, which no member reports; add [members] to the recipe"
+
 
 class _Goal(Struct, frozen=True, tag_field="kind", forbid_unknown_fields=True): ...
 

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from moot.gossip.errors import ConfigError, GossipError
 from moot.lab.model import goals
 from moot.lab.model import operations as op
-from moot.lab.model.backend import Backend, ProcessState, Scheduler, Signal, Startup
+from moot.lab.model.backend import Backend, ProcessState, Scheduler, Signal, Startup, supported
 from moot.lab.model.coverage import Observable
 from moot.lab.model.errors import ClusterError, Refused, Unsupported
 from moot.lab.model.history.observer import CurrentViews
@@ -118,7 +118,7 @@ class Interpreter:
         """
         hidden = {name for name in self.roster.members if not self._has_view(name)}
         if len(hidden) == len(self.roster.members):
-            raise Unsupported("goals need a member list, which no member reports; add [members] to the recipe")
+            raise Unsupported(goals.NO_VIEWS)
         views = self.views()
         if hidden and not isinstance(goal, goals.HasStatus):  # they may or may not be part of the pool
             views = {
@@ -220,26 +220,11 @@ class Interpreter:
             resolved = self.roster.resolve(operation)
         except ConfigError as error:
             raise Refused(str(error)) from None
-        resolved = self.supported(resolved)
+        resolved = supported(resolved, self._backend.check)
         job = _Job(resolved, self._claims(resolved))
         self._jobs.append(job)
         self._scheduler.spawn(partial(self._run_job, job))
         return job
-
-    def supported(self, operation: Operation) -> Operation:
-        """Raises Unsupported if an operation cannot take effect. Narrows `by` to the members that support it."""
-        if not isinstance(operation, op.PoolRequest):
-            self._backend.check(operation)
-            return operation
-        reasons: dict[str, Unsupported] = {}
-        for name in operation.by:
-            try:
-                self._backend.check(replace(operation, by=(name,)))
-            except Unsupported as error:
-                reasons[name] = error
-        if len(reasons) == len(operation.by):
-            raise reasons[operation.by[0]]
-        return replace(operation, by=tuple(name for name in operation.by if name not in reasons))
 
     def _claims(self, operation: Operation) -> set[str]:
         match operation:

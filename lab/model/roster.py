@@ -10,7 +10,7 @@ from moot.lab.model import operations as op
 from moot.lab.model.errors import Refused
 from moot.lab.model.goals import Goal, HasStatus
 from moot.lab.model.operations import Operation, map_selectors
-from moot.lab.model.selectors import CLONE, Selector, format_selector, original_of, select, select_one
+from moot.lab.model.selectors import ALL, CLONE, Selector, format_selector, original_of, select, select_one
 from moot.lab.model.spec import AgentSpec, ClusterSpec, Group
 
 
@@ -72,13 +72,17 @@ class Roster:
     def resolve(self, operation: Operation) -> Operation:
         """Replace the selectors of an operation with names.
 
-        Raises ConfigError if a member does not exist, and Refused if a member would only join itself.
+        Raises ConfigError if a member does not exist, and Refused if a member would only join itself, or if a
+        fault would affect no link.
         """
         match operation:
-            case op.LinkOperation() | op.Heal():
+            case op.LinkOperation(links=links):
+                self._check_links(links)
+                return map_selectors(operation, self._members)
+            case op.Heal():
                 return map_selectors(operation, self._members)
             case op.Partition(groups):
-                return op.Partition(self._disjoint([self._members(group) for group in groups]))
+                return op.Partition(self._sides([self._members(group) for group in groups]))
             case op.Slow() | op.SetClock() | op.FillDisk() | op.Flood():
                 return replace(operation, members=self._members(operation.members))
             case op.Kill() | op.Pause() | op.Resume() | op.Leave():
@@ -107,13 +111,22 @@ class Roster:
     def _agents(self, selector: Selector) -> Selector:
         return _not_empty(selector, select(selector, self.names))
 
-    def _disjoint(self, groups: Sequence[Selector]) -> tuple[Selector, ...]:
+    def _sides(self, groups: Sequence[Selector]) -> tuple[Selector, ...]:
         grouped: set[str] = set()
         for group in groups:
             if twice := [name for name in group if name in grouped]:
                 raise ConfigError(f"{twice[0]} is in two groups of the partition")
             grouped.update(group)
+        if len(groups) == 1 and len(grouped) == len(self.members):
+            raise Refused("this partition separates nothing, because its only group has all members; leave some out")
         return tuple(groups)
+
+    def _check_links(self, links: op.Links) -> None:
+        if ALL in (links.source, links.to):  # this includes members that are added later
+            return
+        ends = {*self._members(links.source), *self._members(links.to)}
+        if len(ends) == 1:
+            raise Refused(f"{ends.pop()} has no link to itself; name another member at one end")
 
     def _resolve_join(self, members: Selector, targets: Selector) -> op.Join:
         """Targets with a dot or a colon are addresses, and stay as they are."""

@@ -13,8 +13,9 @@ from moot.http.client.api import ApiClient, ApiError
 from moot.http.messages import JSON, TEXT, HttpError, Parameters, Request, Response
 from moot.lab.cluster.lines import encode_line
 from moot.lab.cluster.model import ClusterAgent
+from moot.lab.cluster.processes.logs import read_newest
 from moot.lab.cluster.supervisor import Supervisor
-from moot.lab.model.backend import Scheduler
+from moot.lab.model.backend import Scheduler, supported
 from moot.lab.model.operations.syntax import parse_operation
 from moot.lab.page.server import Handler, Page, int_parameter, listen, records_handlers
 from moot.lab.runs.replay import scenario_of
@@ -121,20 +122,16 @@ class LivePage:
         for form in BUTTONS:
             operation = parse_operation(form.format(agent.name))
             try:
-                interpreter.supported(interpreter.roster.resolve(operation))
+                supported(interpreter.roster.resolve(operation), self._supervisor.check)
             except GossipError as error:
                 reasons[operation.verb] = str(error)
         return reasons
 
     async def log(self, request: Request) -> Response:
-        """The tail of an agent's log, starting no earlier than the byte offset in the `after` parameter."""
-        path = trio.Path(self._supervisor.log_path(self._agent(request.query)))
+        """The tail of an agent's log, starting no earlier than the position in the `after` parameter."""
+        path = self._supervisor.launcher.log_path(self._agent(request.query))
         after = int_parameter(request.query, "after")
-        async with await path.open("rb") as file:
-            end = await file.seek(0, 2)
-            await file.seek(max(after, end - LOG_MAX))
-            text = await file.read(LOG_MAX)
-            position = await file.tell()
+        text, position, _ = await trio.to_thread.run_sync(read_newest, path, after, LOG_MAX)
         return Response(encode_line({"position": position, "text": text.decode(errors="replace")}), JSON)
 
     async def scenario(self, _request: Request) -> Response:

@@ -1,5 +1,7 @@
 """The fork server starts the agents of a cluster, and reports when one of them exits, pauses or resumes.
 
+It also copies their output from pipes to their logs, so that no program can write more than a log may hold.
+
 The server inherits every module that the supervisor has imported. A program that is one of these modules therefore
 starts in tens of milliseconds, and its agents share that memory. To make forking safe, the server has a single thread
 and no event loop. The supervisor forks it before starting trio.
@@ -27,7 +29,7 @@ from typing import Final, NoReturn
 from msgspec import Struct
 
 from moot.lab.cluster.lines import decode_line, encode_line
-from moot.lab.cluster.processes import linux
+from moot.lab.cluster.processes import linux, logs
 from moot.lab.cluster.processes.isolation import Init, start_isolated
 from moot.lab.cluster.processes.orphans import die_with
 from moot.lab.model.backend import ProcessState
@@ -42,6 +44,8 @@ OFTEN_IGNORED: Final = (signal.SIGPIPE, signal.SIGXFSZ, signal.SIGINT, signal.SI
 """Python, background jobs and nohup ignore these signals, and programs would inherit that."""
 INHERITED_MAX: Final = 8
 """How many file descriptors a request can pass to a new process."""
+OUTPUT_MAX: Final = 1024 * 1024
+"""How many bytes to read from a pipe at once. No pipe holds more, unless root has raised the limit."""
 
 
 class Execute(Struct, tag=True):
@@ -81,12 +85,16 @@ class ForkRequest(Struct):
 
 
 class ProcessChange(Struct):
-    """Reports the new state of a process. `by_signal` means that a signal has ended it."""
+    """Reports the new state of a process. `exit_code` is negative if a signal has ended it, as in `subprocess`."""
 
     name: str
     pid: int
     state: ProcessState
-    by_signal: bool = False
+    exit_code: int | None = None
+
+    @property
+    def by_signal(self) -> bool:
+        return self.exit_code is not None and self.exit_code < 0
 
 
 def start_fork_server() -> socket.socket:
@@ -153,14 +161,20 @@ class ForkServer:
         self._children: dict[int, _Child] = {}
         self._exits: dict[int, ProcessChange] = {}
         """The exits of isolated agents, by the id of their init. Once that has exited too, no process is left."""
+        self._logs: dict[int, Path] = {}
+        """The log of each pipe that has an agent's output."""
+        self._poller = select.poll()
 
     def run(self) -> None:
         woken, wake = os.pipe()
         os.set_blocking(wake, False)
         signal.signal(signal.SIGCHLD, lambda *_: None)
         signal.set_wakeup_fd(wake, warn_on_full_buffer=False)
+        self._poller.register(self._control, select.POLLIN)
+        self._poller.register(woken, select.POLLIN)
         while True:
-            ready, _, _ = select.select([self._control.fileno(), woken], [], [])
+            ready = {descriptor for descriptor, _ in self._poller.poll()}
+            self._copy_output(ready)
             if woken in ready:
                 os.read(woken, 4096)
                 self._report_changes()
@@ -176,22 +190,34 @@ class ForkServer:
                             if child.name in names:
                                 child.send_signal(number)
 
+    def _copy_output(self, ready: set[int]) -> None:
+        for pipe in ready & self._logs.keys():
+            if data := os.read(pipe, OUTPUT_MAX):
+                logs.append(self._logs[pipe], data)
+            else:
+                self._poller.unregister(pipe)
+                del self._logs[pipe]
+                os.close(pipe)
+
     def _report_changes(self) -> None:
         with contextlib.suppress(ChildProcessError):  # there are no children left
             while (result := os.waitid(os.P_ALL, 0, WAIT_FLAGS)) is not None:
-                self._on_change(result.si_pid, result.si_code)
+                self._on_change(result.si_pid, result.si_code, result.si_status)
 
-    def _on_change(self, pid: int, code: int) -> None:
+    def _on_change(self, pid: int, code: int, status: int) -> None:
         state = STATES.get(code, ProcessState.ENDED)
+        if state is ProcessState.ENDED:  # the log must have the last words before the exit is reported
+            self._copy_output({descriptor for descriptor, _ in self._poller.poll(0)})
         if state is ProcessState.ENDED and pid in self._exits:
             self._report(self._exits.pop(pid))
         if pid not in self._children:
             return
         child = self._children[pid]
-        change = ProcessChange(child.name, pid, state, by_signal=code in (os.CLD_KILLED, os.CLD_DUMPED))
+        change = ProcessChange(child.name, pid, state)
         if state is ProcessState.PAUSED:
             child.on_paused()
         if state is ProcessState.ENDED:
+            change.exit_code = status if code == os.CLD_EXITED else -status
             del self._children[pid]
             if child.init is not None:  # an init cannot finish exiting before the agent has been reaped
                 child.init.channel.close()
@@ -207,11 +233,18 @@ class ForkServer:
             self._control.send(encode_line(change))
 
     def _start(self, request: Fork, fds: list[int]) -> None:
+        log = Path(request.log)
+        logs.append(log, b"")
         try:
-            child = self._fork(request, fds)
+            pipe, output = os.pipe()
+            self._logs[pipe] = log
+            self._poller.register(pipe, select.POLLIN)
+            try:
+                child = self._fork(request, fds, output)
+            finally:
+                os.close(output)
         except OSError as error:
-            with contextlib.suppress(OSError), Path(request.log).open("a") as log:
-                print(f"moot could not create the process: {error.strerror}", file=log)
+            logs.append(log, f"moot could not create the process: {error.strerror}\n".encode())
             self._report(ProcessChange(request.name, 0, ProcessState.ENDED))
         else:
             self._children[child.pid] = child
@@ -219,19 +252,20 @@ class ForkServer:
         for fd in fds:
             os.close(fd)
 
-    def _fork(self, request: Fork, fds: list[int]) -> _Child:
+    def _fork(self, request: Fork, fds: list[int], output: int) -> _Child:
         leads_group = isinstance(request.body, Execute)
         if request.is_isolated:
             *inherited, network = fds
-            pid, init = start_isolated(request.name, network, partial(self._run_child, request, inherited, None))
+            run = partial(self._run_child, request, inherited, output, None)
+            pid, init = start_isolated(request.name, network, run)
             return _Child(request.name, pid, init, leads_group)
         server = os.getpid()
         pid = os.fork()
         if pid == 0:
-            self._run_child(request, fds, server)
+            self._run_child(request, fds, output, server)
         return _Child(request.name, pid, leads_group=leads_group)
 
-    def _run_child(self, request: Fork, fds: list[int], server: int | None) -> NoReturn:
+    def _run_child(self, request: Fork, fds: list[int], output: int, server: int | None) -> NoReturn:
         """Run an agent in the forked process, and exit with its exit code. `server` is None if it has an init."""
         code = 1
         try:
@@ -240,11 +274,12 @@ class ForkServer:
             signal.set_wakeup_fd(-1)
             signal.signal(signal.SIGCHLD, signal.SIG_DFL)
             os.setsid()  # keep the terminal's Ctrl-C from reaching the agent
+            os.dup2(output, 1)
+            os.dup2(output, 2)
             linux.close_descriptors(keep=fds)
-            log = os.open(request.log, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
-            os.dup2(log, 1)
-            os.dup2(log, 2)
-            os.close(log)
+            nothing = os.open(os.devnull, os.O_RDONLY)
+            os.dup2(nothing, 0)
+            os.close(nothing)
             if isinstance(request.body, Execute):
                 os.chdir(request.body.folder)
                 for number in OFTEN_IGNORED:

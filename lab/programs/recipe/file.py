@@ -30,6 +30,7 @@ from moot.lab.programs.recipe.model import (
 from moot.lab.programs.recipe.variables import AGENT_VARIABLES, NAME_VARIABLES, OWN_VARIABLES, names_in
 
 BUILT_IN: Final = Path(__file__).parent / "builtin"
+UNPRIVILEGED_PORT_MIN: Final = 1024
 TEMPLATE: Final = Path(__file__).parent / "template.toml"
 """A commented recipe to start from."""
 INTERVAL_MIN: Final = 0.01
@@ -137,6 +138,9 @@ def _check_names(recipe: Recipe) -> None:
     for name, number in recipe.ports.items():
         if not 1 <= number <= 65_535:
             raise InvalidField(f"ports.{name}", "must be between 1 and 65535")
+        if number < UNPRIVILEGED_PORT_MIN:
+            problem = f"members have no privileges, so they cannot listen on ports below {UNPRIVILEGED_PORT_MIN}"
+            raise InvalidField(f"ports.{name}", f"{problem}; choose another port, such as {8000 + number}")
     for table, keys in (("values", list(recipe.values)), ("operations", list(recipe.operations))):
         for name in keys:
             if not _NAME.fullmatch(name):

@@ -17,7 +17,7 @@ from moot.lab.cluster.processes import Launch
 from moot.lab.cluster.processes.fork_server import Execute
 from moot.lab.cluster.program import Report
 from moot.lab.model import operations as op
-from moot.lab.model.backend import Scheduler, Startup
+from moot.lab.model.backend import ProcessState, Scheduler, Startup
 from moot.lab.model.coverage import Coverage, Observable
 from moot.lab.model.errors import ClusterError, Unsupported
 from moot.lab.model.selectors import original_of
@@ -72,6 +72,8 @@ class _Process:
 
     variables: Variables
     interval: float
+    started_at: float | None = None
+    """When the process was known to exist, on trio's clock."""
     pollers: list[Poller] = field(default_factory=list)
 
 
@@ -169,7 +171,8 @@ class RecipeProgram:
         elif "http" in recipe.ports:
             await self._wait_until(agent, "ports", Condition(port="http"))
         else:
-            await trio.sleep(SURVIVAL_TIME)
+            started_at = self._processes[agent.name].started_at or trio.current_time()
+            await trio.sleep_until(started_at + SURVIVAL_TIME)
 
     async def serving(self, agent: ClusterAgent) -> None:
         """Also waits until the agent can be observed. Raises ClusterError if it lists unknown members."""
@@ -202,6 +205,8 @@ class RecipeProgram:
         async with trio.open_nursery() as nursery:
             for poller in process.pollers:
                 nursery.start_soon(poll, poller)
+            await self._scheduler.until(lambda: agent.state is not ProcessState.NEW)
+            process.started_at = trio.current_time()
             await self._scheduler.until(lambda: agent.has_ended)
             nursery.cancel_scope.cancel()
         if errors:

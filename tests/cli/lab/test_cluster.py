@@ -347,7 +347,7 @@ def test_a_cluster_that_does_not_become_ready_ends_and_says_why(hanging_serf: No
     tags = [part for number in range(30) for part in ("--tag", f"long-{number}={'x' * 30}")]
     done = moot("cluster", "up", "2", *tags)
     assert (done.returncode, running_clusters()) == (1, [])
-    assert re.search("moot-[12] has ended:\n.*exceeds limit of 512 bytes", done.stderr, re.DOTALL)
+    assert re.search("moot-[12] has ended with exit code 1\n.*exceeds limit of 512 bytes", done.stderr, re.DOTALL)
 
 
 # a command with a cluster

@@ -1,5 +1,7 @@
 """In namespaces, the faults apply to the packets of the real kernel, and the machine reaches every member."""
 
+import os
+import signal
 import socket
 import stat
 import subprocess
@@ -18,7 +20,7 @@ from moot.lab.model.errors import ClusterError, Refused
 from moot.lab.model.spec import ClusterSpec
 from tests.cli.commands import moot
 from tests.conftest import require_tool
-from tests.support.agents import do, run_cluster
+from tests.support.agents import do, reach, run_cluster
 from tests.support.namespaces import HostSockets
 from tests.support.processes import MOOT, TIMEOUT, Piped, until
 
@@ -127,6 +129,25 @@ def test_exec_runs_without_capabilities_and_passes_on_signals(pair: Pair) -> Non
         command.terminate()
         assert command.wait(TIMEOUT) == 7
     assert "all selects 2 agents; choose one" in moot("cluster", "exec", "all", "--", "true").stderr
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("user_namespaces", "own_runtime_dir")
+def test_a_dead_switch_ends_the_cluster_and_its_commands() -> None:
+    script = "setsid sleep 600 & echo started; sleep 600"
+    with (
+        run_cluster(size=1, network="namespaces") as cluster,
+        Piped(*MOOT, "cluster", "exec", "1", "--", "sh", "-c", script) as command,
+    ):
+        assert command.stdout.readline() == "started\n"
+        supervisor = cluster.status().pid
+        children = Path(f"/proc/{supervisor}/task/{supervisor}/children").read_text().split()
+        (switch,) = [pid for pid in children if Path(f"/proc/{pid}/comm").read_text() == "moot-switch\n"]
+        os.kill(int(switch), signal.SIGKILL)
+        with pytest.raises(ClusterError, match="has ended: the process moot-switch"):
+            reach(cluster, "1 failed")
+        assert command.wait(TIMEOUT) == 128 + signal.SIGKILL
+        assert command.stdout.read() == ""  # no process has kept the pipe open
 
 
 @pytest.mark.usefixtures("user_namespaces", "own_runtime_dir")

@@ -48,6 +48,12 @@ def test_a_member_cannot_join_only_itself() -> None:
         Roster(SPEC).resolve(parse_operation("join 1 1"))
 
 
+@pytest.mark.parametrize("text", ["cut 2>2", "loss 5% 2<>m-2", "partition all", "partition 1-3"])
+def test_a_fault_that_affects_no_link_is_refused(text: str) -> None:
+    with pytest.raises(Refused, match=r"no link to itself|separates nothing"):
+        Roster(SPEC).resolve(parse_operation(text))
+
+
 def test_added_members_get_the_next_numbers_even_after_a_clone() -> None:
     roster = Roster(SPEC)
     for operation in (Clone(("m-2",)), Add(1), Clone(("m-2~2",))):

@@ -10,6 +10,7 @@ import pytest
 from moot.lab.model.errors import ClusterError, Refused
 from moot.lab.model.history.records import Listing, Value
 from moot.testing import BlockingCluster
+from tests.cli.commands import moot
 from tests.conftest import require_tool
 
 pytestmark = [pytest.mark.live, pytest.mark.usefixtures("own_runtime_dir")]
@@ -82,7 +83,11 @@ def test_a_service_is_observed_and_takes_operations(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("recipe", "timeout", "message"),
     [
-        ("command = \"sh -c 'echo no licence; exit 3'\"", 60, "moot-1 has ended:\n  no licence"),
+        (
+            "command = \"sh -c 'cat && seq 99; exit 3'\"",
+            60,
+            r"(?s)code 3\n  command: \S*sh -c .* 1\n.* 5\n +\.{3}.* 99",
+        ),
         ('command = "sleep 60"\nports = { http = 8080 }', 2, "moot-1 is not ready after 2 s: .* listen on .host"),
         pytest.param('command = "sleep 60"\nvalues.v.run = "false"', 5, "v: `false` exited", marks=pytest.mark.slow),
         (SERVICE.replace("py $name", "py n$number"), 60, "members: moot-1 lists 'n1', which is not the name"),
@@ -92,6 +97,31 @@ def test_a_service_is_observed_and_takes_operations(tmp_path: Path) -> None:
 def test_a_failed_start_says_why(tmp_path: Path, recipe: str, timeout: float, message: str) -> None:
     with pytest.raises(ClusterError, match=message), cluster_of(tmp_path, recipe, timeout=timeout):
         pass
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("user_namespaces")
+def test_a_start_that_times_out_says_where_the_member_listens(tmp_path: Path) -> None:
+    recipe = tmp_path / "my.toml"
+    recipe.write_text('command = "$python -m http.server -b 127.0.0.1 $http"\nports = { http = 8080 }')
+    with (
+        pytest.raises(ClusterError, match=r"it listens on 127\.0\.0\.1:"),
+        BlockingCluster(1, program=recipe, timeout=8),
+    ):
+        pass
+
+
+@pytest.mark.slow
+def test_members_without_a_check_start_together_and_show_their_state(tmp_path: Path) -> None:
+    with cluster_of(tmp_path, 'command = "sleep 600"', size=60, timeout=20):
+        assert re.search(r"moot-60 +running ", moot("cluster", "status").stdout)
+
+
+@pytest.mark.slow
+def test_commands_know_that_a_service_is_not_an_agent(tmp_path: Path) -> None:
+    with cluster_of(tmp_path, SERVICE):
+        assert "`moot cluster views" in moot("members").stderr
+        assert "NOMAD_ADDR" not in moot("cluster", "env").stdout
 
 
 @pytest.mark.slow
@@ -112,6 +142,7 @@ def test_a_later_mismatch_ends_waits_and_spoils_the_history(tmp_path: Path) -> N
             cluster.until("1 failed")
         with pytest.raises(ClusterError, match="the history is incomplete"):
             cluster.history()
+        assert "moot-1 can no longer be observed" in moot("cluster", "views").stdout
 
 
 @pytest.mark.slow

@@ -17,7 +17,7 @@ from moot.lab.programs.recipe.polling import KnownAgents, poll_interval
 from moot.lab.programs.recipe.requirements import check_recipe, check_together
 from moot.lab.programs.recipe.variables import fill_lines, fill_words, initial_pool, variables_of
 
-COMMAND = 'command = "true"\nports = { http = 80 }\n'
+COMMAND = 'command = "true"\nports = { http = 8080 }\n'
 
 
 def recipe_of(folder: Path, text: str) -> Recipe:
@@ -35,6 +35,7 @@ def recipe_of(folder: Path, text: str) -> Recipe:
         ('command = "x"\nports = { peer = 1 }', "ports.peer: $peer already has a meaning"),
         ('command = "x"\nready = { http = "GET /" }', "ready: needs a port"),
         (COMMAND + 'ready = "GET /"', "my.toml:3: ready: must be a table"),
+        ('command = "true"\nports = { http = 80 }', "ports.http: members have no privileges"),
         (COMMAND + 'ready = { http = "http://$host/" }', "ready.http: write a method and a path"),
         (COMMAND + 'ready = { http = "/", port = "rpc" }', "ready.port: must name one of the recipe's ports: http"),
         (COMMAND + 'environment = { A = "$peer" }', "environment.A: $peer repeats an argument"),
@@ -90,18 +91,18 @@ def test_variables_describe_the_agent_its_peers_and_the_initial_members(tmp_path
     recipe = recipe_of(tmp_path, COMMAND + '[lists]\nserver = { each = "$number=$name@$host:$http" }')
     spec = ClusterSpec(size=3, program="my")
     members = {
-        agent.name: (agent, ClusterAgent(agent.name, agent.name, "my", f"10.0.0.{agent.number}", {"http": 80}))
+        agent.name: (agent, ClusterAgent(agent.name, agent.name, "my", f"10.0.0.{agent.number}", {"http": 8080}))
         for agent in spec.agents()
     }
     second = spec.agents()[1]
     pool = initial_pool(spec, second)
     variables = variables_of(recipe, second, folder=tmp_path, pool=pool, peers=["moot-1", "moot-3"], members=members)
     assert fill_words(["x", ["-j", "$peer"], "-c=$config", "$others", "$$${size}"], variables) == [
-        *("x", "-j", "10.0.0.1:80", "-j", "10.0.0.3:80"),
-        *("10.0.0.1:80,10.0.0.3:80", "$3"),
+        *("x", "-j", "10.0.0.1:8080", "-j", "10.0.0.3:8080"),
+        *("10.0.0.1:8080,10.0.0.3:8080", "$3"),
     ]
     assert fill_lines("id $number\ns.$server\n", variables) == (
-        "id 2\ns.1=moot-1@10.0.0.1:80\ns.2=moot-2@10.0.0.2:80\ns.3=moot-3@10.0.0.3:80\n"
+        "id 2\ns.1=moot-1@10.0.0.1:8080\ns.2=moot-2@10.0.0.2:8080\ns.3=moot-3@10.0.0.3:8080\n"
     )
 
 
@@ -113,7 +114,7 @@ def test_variables_describe_the_agent_its_peers_and_the_initial_members(tmp_path
         ({"name": "id", "status": "s"}, '[{"id": "a", "s": "Dead"}]', [("a", "", "failed")]),
         ({"path": "c.p", "address": "u[0]"}, '{"c": {"p": [{"u": ["h"]}]}}', [("", "h", "alive")]),
         ({}, '{"a": "suspect", "b": false}', [("a", "", "suspect"), ("b", "", "failed")]),
-        ({}, '{"a": "10.0.0.1:80", "b": 1.5}', [("a", "10.0.0.1:80", "alive"), ("b", "", "alive")]),
+        ({}, '{"a": "10.0.0.1:8080", "b": 1.5}', [("a", "10.0.0.1:8080", "alive"), ("b", "", "alive")]),
         ({"status": "s", "statuses": {"3": "left"}}, '{"a": {"s": 3}}', [("a", "", "left")]),
         ({"lines": True}, "a x\n\nb\n", [("a", "", "alive"), ("b", "", "alive")]),
         ({"lines": r"(?P<name>\w+): (?P<status>\w+)"}, "heading\na: down", [("a", "", "failed")]),
@@ -143,7 +144,7 @@ def test_a_list_that_does_not_match_has_a_remedy(keys: dict[str, Any], output: s
 @pytest.mark.parametrize(
     ("keys", "output", "value"),
     [
-        ({}, '"10.0.0.1:80"\n', "10.0.0.1:80"),
+        ({}, '"10.0.0.1:8080"\n', "10.0.0.1:8080"),
         ({}, "plain text\n", "plain text"),
         ({"path": "a"}, '{"a": null}', ""),
         ({"path": "a"}, '{"a": {"y": true, "x": 1}}', '{"x":1,"y":true}'),
@@ -168,7 +169,7 @@ def test_members_are_recognized_by_name_or_by_any_address_that_they_had() -> Non
     agents[0] = ClusterAgent("moot-1", "moot-1.eu", "my", "10.0.0.2", {"gossip": 7})
     known.refresh()
     assert known.identify(Entry("moot-1.eu", "", "alive")) == ("moot-1.eu", "")
-    assert known.identify(Entry("01HX", "http://10.0.0.1:80", "alive")) == ("moot-1.eu", "10.0.0.1:7")
+    assert known.identify(Entry("01HX", "http://10.0.0.1:8080", "alive")) == ("moot-1.eu", "10.0.0.1:7")
     assert known.identify(Entry("ring@10.0.0.2", "", "alive")) == ("moot-1.eu", "10.0.0.2:7")
     assert known.identify(Entry("", "10.0.0.21:7", "alive")) == ("10.0.0.21:7", "10.0.0.21:7")
 

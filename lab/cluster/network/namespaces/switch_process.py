@@ -49,7 +49,7 @@ class SwitchProcess:
                     await self._send(encode_line(Envelope(request)), wire)
                     return decode_line(await self._receive(), dict[str, Traffic])
                 except OSError:
-                    raise ClusterError("the switch has exited") from None
+                    raise ClusterError("the process moot-switch, which carries all packets, has exited") from None
             self._control.close()
             raise ClusterError(f"the switch has not answered within {ANSWER_TIMEOUT:g} s")
 

@@ -1,0 +1,221 @@
+"""Starts the processes of agents, waits until they are ready, and says why if they are not."""
+
+import socket
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Final, Protocol
+
+import trio
+
+from moot.lab.cluster.model import ClusterAgent
+from moot.lab.cluster.network import Network
+from moot.lab.cluster.processes import Launch, Processes, logs
+from moot.lab.cluster.processes.diagnosis import describe_command, describe_exit, describe_listeners, log_excerpt
+from moot.lab.cluster.processes.fork_server import Execute, ProcessChange
+from moot.lab.cluster.program import Program
+from moot.lab.model.backend import ProcessState, Scheduler, Signal
+from moot.lab.model.errors import ClusterError
+from moot.lab.model.history.records import Record
+
+READY_TIMEOUT: Final = 60.0
+"""How long to wait for a new process to listen, in seconds."""
+
+
+class Listener(Protocol):
+    """Learns what happens to the processes."""
+
+    def on_starting(self, agent: ClusterAgent) -> None: ...
+
+    def on_change(self, change: ProcessChange) -> None:
+        """A process has paused, resumed or exited."""
+
+    def on_record(self, record: Record) -> None:
+        """An agent has observed something; see `Report`."""
+
+    def on_unobservable(self, agent: ClusterAgent, error: ClusterError) -> None: ...
+
+
+@dataclass
+class _Process:
+    """The latest process of an agent. Its output begins at the position `log_start`."""
+
+    agent: ClusterAgent
+    program: Program
+    command: Sequence[str]
+    """Empty for moot's own agents, which are forked."""
+    log_start: int
+    is_observed: bool = True
+    """Whether it may still have records to report."""
+    why_unobservable: str = ""
+    why_not_ready: str = ""
+    exit_code: int | None = None
+
+    @property
+    def is_lost(self) -> bool:
+        return bool(self.why_unobservable) or (self.agent.has_ended and not self.is_observed)
+
+
+class Launcher:
+    """Writes the logs to `directory`. `fork_server` is the control socket from `start_fork_server`.
+
+    The methods that wait or check raise ClusterError, with the cause, if an agent has exited or cannot be observed.
+    """
+
+    def __init__(
+        self, directory: Path, network: Network, fork_server: socket.socket, scheduler: Scheduler, listener: Listener
+    ) -> None:
+        self.processes = Processes(fork_server, scheduler, self._on_change)
+        self._directory = directory
+        self._network = network
+        self._scheduler = scheduler
+        self._listener = listener
+        self._latest: dict[str, _Process] = {}
+        self._launching = trio.Lock()
+        self._is_stopping = False
+
+    def log_path(self, agent: ClusterAgent) -> Path:
+        return self._directory / f"{agent.name}.log"
+
+    # starting and stopping
+
+    async def launch(self, agent: ClusterAgent, program: Program, prepare: Callable[[], Awaitable[Launch]]) -> None:
+        """Ask for the process that `prepare` describes, and observe it. Raises GossipError or OSError."""
+        async with self._launching:
+            if self._is_stopping:
+                raise ClusterError("the cluster is shutting down")
+            log = self.log_path(agent)
+            log_start = await trio.to_thread.run_sync(_end_of, log) if agent.name in self._latest else 0
+            launch = await prepare()
+            await self._network.admit(agent)
+            self._listener.on_starting(agent)
+            await self.processes.start(agent, launch, log, self._network.namespace(agent))
+            command = launch.body.command if isinstance(launch.body, Execute) else []
+            self._latest[agent.name] = _Process(agent, program, command, log_start)
+            self._scheduler.spawn(partial(self._observe, self._latest[agent.name]))
+
+    async def stop(self) -> None:
+        """End all processes, and start no more."""
+        self._is_stopping = True
+        async with self._launching:
+            launched = [process.agent for process in self._latest.values()]
+        await self._scheduler.until(lambda: all(agent.state is not ProcessState.NEW for agent in launched))
+        await self.processes.signal(launched, Signal.TERMINATE)
+
+    def _on_change(self, change: ProcessChange) -> None:
+        if change.state is ProcessState.ENDED and change.name in self._latest:
+            self._latest[change.name].exit_code = change.exit_code
+        self._listener.on_change(change)
+
+    # observing
+
+    async def _observe(self, process: _Process) -> None:
+        try:
+            await process.program.observe(process.agent, self._listener.on_record)
+        except ClusterError as error:
+            process.why_unobservable = str(error)
+            self._listener.on_unobservable(process.agent, error)
+        finally:
+            process.is_observed = False
+            self._scheduler.notify()
+
+    def is_observed(self, name: str) -> bool:
+        """Whether an agent's latest process may still have records to report."""
+        return name in self._latest and self._latest[name].is_observed
+
+    def unobservable(self) -> dict[str, str]:
+        """The agents whose views may be out of date, with the reasons."""
+        return {name: process.why_unobservable for name, process in self._latest.items() if process.why_unobservable}
+
+    def check_observed(self) -> None:
+        for reason in self.unobservable().values():
+            raise ClusterError(reason)
+
+    # waiting
+
+    async def wait_until_ready(self, agents: Sequence[ClusterAgent]) -> None:
+        """Wait until agents that have just been launched are listening."""
+        processes = [self._latest[agent.name] for agent in agents]
+        with trio.move_on_after(READY_TIMEOUT) as scope:
+            for index, process in enumerate(processes):
+                await self._wait_for(process, process.program.ready, watched=processes[index:])
+        if scope.cancelled_caught:
+            raise await self.not_ready(agents, READY_TIMEOUT)
+
+    async def wait_until_serving(self, agents: Sequence[ClusterAgent]) -> None:
+        """Wait until a new cluster can be used through each of its members."""
+        processes = [self._latest[agent.name] for agent in agents]
+        for process in processes:
+            await self._wait_for(process, process.program.serving, watched=processes)
+
+    def waiting_for(self, agent: ClusterAgent, reason: str) -> None:
+        """Note why an agent is not ready yet, for the message after a timeout."""
+        self._latest[agent.name].why_not_ready = reason
+
+    async def _wait_for(
+        self, process: _Process, stage: Callable[[ClusterAgent], Awaitable[None]], watched: Sequence[_Process]
+    ) -> None:
+        """Await a stage of a process, unless a watched one is lost before that."""
+
+        async def cancel_on_loss() -> None:
+            await self._scheduler.until(lambda: any(other.is_lost for other in watched))
+            nursery.cancel_scope.cancel()
+
+        is_reached = False
+        failure: ClusterError | None = None
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(cancel_on_loss)
+            try:
+                await stage(process.agent)
+                is_reached = True
+            except ClusterError as error:  # the nursery would wrap it in a group
+                failure = error
+            nursery.cancel_scope.cancel()
+        process.why_not_ready = ""
+        if failure is not None:
+            raise failure
+        if not is_reached:
+            await self.check_running([other.agent for other in watched])
+            self.check_observed()
+
+    # explaining
+
+    async def not_ready(self, agents: Sequence[ClusterAgent], seconds: float) -> ClusterError:
+        """The error after a wait has timed out."""
+        for agent in agents:
+            process = self._latest.get(agent.name)
+            if process is not None and process.why_not_ready:
+                problem = f"{agent.name} is not ready after {seconds:g} s: {process.why_not_ready}"
+                return await self._explained(problem, process)
+        return ClusterError(f"some agents are not listening after {seconds:g} s")
+
+    async def check_running(self, agents: Sequence[ClusterAgent]) -> None:
+        for agent in agents:
+            if not agent.has_ended:
+                continue
+            process = self._latest.get(agent.name)
+            if process is None:
+                raise ClusterError(f"{agent.name} could not be started")
+            advice = "; a program must stay in the foreground" if process.command and process.exit_code == 0 else ""
+            raise await self._explained(f"{agent.name} {describe_exit(process.exit_code)}{advice}", process)
+
+    async def _explained(self, problem: str, process: _Process) -> ClusterError:
+        """Add all that helps to find the cause, because the log is removed with the cluster."""
+        agent = process.agent
+        lines = [problem]
+        if not agent.has_ended and self._network.namespace(agent) is not None:
+            lines += await trio.to_thread.run_sync(describe_listeners, agent.pid)
+        if process.command:
+            lines.append(f"command: {describe_command(process.command)}")
+        log = await trio.to_thread.run_sync(log_excerpt, self.log_path(agent), process.log_start)
+        lines.append("log:" if log else "its log is empty")
+        lines += [f"  {line}" for line in log]
+        return ClusterError("\n  ".join(lines))
+
+
+def _end_of(log: Path) -> int:
+    try:
+        return logs.read_newest(log, after=0, limit=0).end
+    except FileNotFoundError:
+        return 0

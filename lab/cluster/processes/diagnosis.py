@@ -1,0 +1,98 @@
+"""Describes a process that did not start properly: how it ended, where it listens, and what it wrote."""
+
+import re
+import shlex
+import signal
+import socket
+import struct
+from collections.abc import Sequence
+from contextlib import suppress
+from itertools import pairwise
+from pathlib import Path
+from typing import Final
+
+from moot.gossip.credentials import HIDDEN
+from moot.lab.cluster.processes.logs import read_newest, read_oldest
+
+EXCERPT_LINES: Final = 5
+"""How many lines to show from each end of a log."""
+EXCERPT_SIZE: Final = 4096
+"""The maximum size of these lines, in bytes."""
+COMMAND_MAX: Final = 1000
+"""How many characters of a command to show."""
+SECRET_OPTION: Final = re.compile(r"[\w.-]*(token|secret|password|passwd|key|encrypt|auth)", re.IGNORECASE)
+URL_CREDENTIALS: Final = re.compile(r"(?<=://)[^/\s]*(?=@)")
+ADDRESSES_MAX: Final = 8
+TCP_LISTEN: Final = "0A"
+"""The state of a listening socket in /proc/net/tcp."""
+
+
+def describe_exit(code: int | None) -> str:
+    """Words that follow an agent's name. `code` is as in `ProcessChange`."""
+    if code is None:
+        return "has ended"
+    if code >= 0:
+        return f"has ended with exit code {code}"
+    return f"was ended by signal {-code} ({signal.strsignal(-code)})"
+
+
+def describe_command(command: Sequence[str]) -> str:
+    """A command line without the credentials in URLs, and without the values of options such as `--token`."""
+    words = []
+    for previous, word in pairwise(["", *command]):
+        option, equals, _ = word.partition("=")
+        if previous.startswith("-") and SECRET_OPTION.fullmatch(previous) and not word.startswith("-"):
+            words.append(HIDDEN)
+        elif equals and SECRET_OPTION.fullmatch(option):
+            words.append(f"{option}={HIDDEN}")
+        else:
+            words.append(URL_CREDENTIALS.sub(HIDDEN, word))
+    line = shlex.join(words)
+    return line if len(line) <= COMMAND_MAX else f"{line[:COMMAND_MAX]} ..."
+
+
+def log_excerpt(path: Path, after: int) -> list[str]:
+    """The first and the last lines of a log after a position. A program often prints its usage after the cause."""
+    try:
+        oldest = read_oldest(path, after, EXCERPT_SIZE)
+        newest = read_newest(path, oldest.end, EXCERPT_SIZE)
+    except OSError:
+        return []
+    if newest.skipped:
+        lines = [*_lines(oldest.data)[:EXCERPT_LINES], "...", *_lines(newest.data)[-EXCERPT_LINES:]]
+    else:
+        lines = _lines(oldest.data + newest.data)
+        if len(lines) > 2 * EXCERPT_LINES:
+            lines = [*lines[:EXCERPT_LINES], "...", *lines[-EXCERPT_LINES:]]
+    return ["...", *lines] if oldest.skipped else lines
+
+
+def _lines(data: bytes) -> list[str]:
+    return [line for line in data.decode(errors="replace").splitlines() if line.strip()]
+
+
+def describe_listeners(pid: int) -> list[str]:
+    """A line about the listening TCP sockets in the network namespace of a process, unless it has exited."""
+    try:
+        addresses = _listeners(Path(f"/proc/{pid}/net/tcp"), socket.AF_INET)
+    except OSError:
+        return []
+    with suppress(OSError):  # the kernel may lack IPv6
+        addresses += _listeners(Path(f"/proc/{pid}/net/tcp6"), socket.AF_INET6)
+    if not addresses:
+        return ["it listens on no TCP port"]
+    more = " and others" if len(addresses) > ADDRESSES_MAX else ""
+    return [f"it listens on {', '.join(addresses[:ADDRESSES_MAX])}{more}"]
+
+
+def _listeners(table: Path, family: socket.AddressFamily) -> list[str]:
+    addresses = set()
+    for row in table.read_text().splitlines()[1:]:
+        _, local, _, state, *_ = row.split()
+        if state != TCP_LISTEN:
+            continue
+        digits, port = local.split(":")
+        words = struct.iter_unpack("=I", bytes.fromhex(digits))  # the kernel prints them in the machine's byte order
+        host = socket.inet_ntop(family, b"".join(word.to_bytes(4) for (word,) in words))
+        addresses.add(f"{host}:{int(port, 16)}" if family == socket.AF_INET else f"[{host}]:{int(port, 16)}")
+    return sorted(addresses)

@@ -1,0 +1,116 @@
+"""What a cluster's programs and its network support. The answers need no running agent."""
+
+from collections.abc import Callable, Sequence
+from functools import partial
+
+from msgspec.structs import replace
+
+from moot.gossip.errors import ConfigError
+from moot.lab.cluster.model import ClusterAgent
+from moot.lab.cluster.network import Endpoint, Network
+from moot.lab.cluster.program import Program
+from moot.lab.model import operations as op
+from moot.lab.model.backend import supported
+from moot.lab.model.coverage import Coverage, Observable
+from moot.lab.model.errors import Refused, Unsupported
+from moot.lab.model.goals import NO_VIEWS, Goal, HasStatus, format_goal
+from moot.lab.model.operations import Operation
+from moot.lab.model.operations.faults import ActiveFaults
+from moot.lab.model.operations.keys import without_key
+from moot.lab.model.operations.syntax import format_operation
+from moot.lab.model.roster import Roster
+from moot.lab.model.spec import PROCESSES_MAX, AgentSpec, ClusterSpec, program_name
+
+
+class Support:
+    """`programs` returns the program with a name or path, or raises ConfigError."""
+
+    def __init__(self, spec: ClusterSpec, programs: Callable[[str], Program], network: Network) -> None:
+        self._spec = spec
+        self._programs = programs
+        self._network = network
+
+    def member_name(self, agent: AgentSpec) -> str:
+        return self._programs(agent.program).member_name(agent)
+
+    def describe(self, agent: AgentSpec, endpoint: Endpoint | None = None) -> ClusterAgent:
+        """Without an endpoint, the agent has no address, and the ports that its program wants."""
+        program = self._programs(agent.program)
+        return ClusterAgent(
+            agent.name,
+            program.member_name(agent),
+            program_name(agent.program),
+            *(endpoint or Endpoint("", dict(program.ports))),
+            label=agent.label,
+            is_member=agent.is_member,
+            applies_faults=program.applies_faults,
+        )
+
+    def coverage(self, agent: AgentSpec) -> Coverage:
+        """What the agent's program and the network reveal together."""
+        coverage = self._programs(agent.program).coverage
+        if self._network.counts_traffic and Observable.TRAFFIC not in coverage.observables:
+            return replace(coverage, observables=(*coverage.observables, Observable.TRAFFIC))
+        return coverage
+
+    def check(self, operation: Operation, roster: Roster, active: ActiveFaults = ()) -> None:
+        """Raises Unsupported if a resolved operation cannot take effect."""
+        if isinstance(operation, op.Fault):
+            self._network.check(operation, self._members(roster))
+        if isinstance(operation, op.Add):
+            self._check_add(operation, roster, active)
+        elif isinstance(operation, op.MemberOperation):
+            for name in operation.members:
+                self._programs(roster.agents[name].program).check(replace(operation, members=(name,)))
+        elif isinstance(operation, op.PoolRequest):
+            self._programs(roster.agents[operation.by[0]].program).check(operation)
+
+    def _members(self, roster: Roster) -> list[ClusterAgent]:
+        return [self.describe(roster.agents[name]) for name in roster.members]
+
+    def _check_add(self, operation: op.Add, roster: Roster, active: ActiveFaults) -> None:
+        if len(roster.members) + operation.count > PROCESSES_MAX:
+            raise Unsupported(f"a cluster can have at most {PROCESSES_MAX} members")
+        try:
+            self._programs(roster.group_for(operation).program).check(operation)
+        except ConfigError as error:
+            raise Unsupported(str(error)) from None
+        members = [*self._members(roster), *map(self.describe, roster.new_agents(operation))]
+        for fault in active:
+            try:
+                self._network.check(fault, members)
+            except Unsupported as error:
+                raise Unsupported(f"end the active fault first: {error}") from None
+
+    def check_steps(self, operations: Sequence[Operation], goals: Sequence[Goal]) -> None:
+        """Go through a scenario's steps with a new roster, before any agent starts.
+
+        Raises Unsupported if an operation cannot take effect, or if a goal cannot be observed.
+        """
+        roster = Roster(self._spec, self.member_name)
+        for operation in operations:
+            self._check_step(operation, roster)
+        for goal in goals:
+            self._check_goal(goal, roster)
+
+    def _check_step(self, operation: Operation, roster: Roster) -> None:
+        try:
+            resolved = supported(roster.resolve(operation), partial(self.check, roster=roster))
+        except Unsupported as error:
+            raise Unsupported(f"the step `{format_operation(without_key(operation))}` cannot run: {error}") from None
+        except Refused:
+            return  # the run records this as a failed command
+        if isinstance(resolved, op.Add | op.Clone):
+            roster.add(roster.new_agents(resolved))
+
+    def _check_goal(self, goal: Goal, roster: Roster) -> None:
+        coverages = [self.coverage(roster.agents[name]) for name in roster.members]
+        with_views = [coverage for coverage in coverages if Observable.MEMBERS in coverage.observables]
+        if not with_views:
+            raise Unsupported(NO_VIEWS)
+        for coverage in with_views:
+            if isinstance(goal, HasStatus) and goal.status not in coverage.statuses:
+                raise Unsupported(
+                    f"the goal `{format_goal(goal)}` cannot be reached, because the member list of "
+                    f"{coverage.program} never shows that status"
+                )
