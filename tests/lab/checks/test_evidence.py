@@ -6,10 +6,13 @@ import pytest
 from msgspec.structs import replace
 
 from moot.lab import Run, Verdict, checker, holds
+from moot.lab.cluster.model import ClusterStatus
 from moot.lab.model.goals import Agreed
-from moot.lab.model.history.records import Life, LifeEvent, Listing, Record, Value, Waited
+from moot.lab.model.history.records import Command, Life, LifeEvent, Listing, Record, Value, Waited
+from moot.lab.model.operations import Custom
 from moot.lab.model.scenario import Expect, Scenario, Step
 from moot.lab.model.spec import ClusterSpec
+from moot.lab.runs import replay
 from moot.lab.runs.results import Result, judge
 from moot.lab.runs.shrink import NOT_RUN, findings
 from moot.lab.runs.simulation import run as simulate
@@ -132,3 +135,17 @@ def test_scenarios_that_cannot_be_judged_are_refused(tmp_path: Path, command: li
     done = moot("lab", *command, str(file))
     assert done.returncode != 0
     assert message in done.stderr
+
+
+def test_a_saved_scenario_expects_only_what_its_run_can_show() -> None:
+    spec = ClusterSpec(program="consul").for_interactive_use()
+    status = ClusterStatus(
+        name="saved", spec=spec, pid=1, directory="", agents=[], views={}, suspects={}, faults=[], age=1, busy=False
+    )
+    saved = replay.scenario_of(status, [Command(1, Custom("write", "x", by=()))])
+    assert (saved.expects, saved.cluster.settings) == ((Expect(check="accuracy"),), {})
+
+
+def test_a_trace_finds_the_history_in_a_folder(tmp_path: Path) -> None:
+    (tmp_path / "run.jsonl").write_text("\n".join(replace(history(), source="processes").dump()))
+    assert f"there is no capture {tmp_path}/run.pcap" in moot("lab", "trace", str(tmp_path)).stderr
