@@ -30,7 +30,7 @@ TERMINATE_TIMEOUT: Final = 3.0
 
 
 class Launch(NamedTuple):
-    """The description of a new process. It inherits `sockets`, which are closed in the supervisor once it has started."""
+    """A process to start. It inherits `sockets`, which are closed in the supervisor once it has started."""
 
     body: Execute | Call
     sockets: Sequence[socket.socket] = ()
