@@ -1,4 +1,4 @@
-"""What a cluster's programs and its network support. The answers need no running agent."""
+"""Checks whether a cluster's programs and its network support an operation. No agent needs to be running."""
 
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -47,7 +47,7 @@ class Support:
         )
 
     def coverage(self, agent: AgentSpec) -> Coverage:
-        """What the agent's program and the network reveal together."""
+        """The coverage of the agent's program, plus traffic if the network counts it."""
         coverage = self._programs(agent.program).coverage
         if self._network.counts_traffic and Observable.TRAFFIC not in coverage.observables:
             return replace(coverage, observables=(*coverage.observables, Observable.TRAFFIC))
