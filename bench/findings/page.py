@@ -12,7 +12,7 @@ from moot.lab.runs import library
 from moot.lab.runs.results import Result
 
 INTRODUCTION: Final = """\
-# What real programs did
+# Findings in real programs
 
 This page shows what happened when [built-in scenarios](lab.md) ran on real programs. `make findings` writes it, so do
 not edit it. To repeat a run and get a page that replays it, install the program, and run, for example:

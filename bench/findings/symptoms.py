@@ -1,4 +1,4 @@
-"""What the violations mean. The page mentions a symptom only with the number of runs whose history shows it."""
+"""Known symptoms. The page mentions a symptom only with the number of runs whose history shows it."""
 
 from collections.abc import Callable
 from typing import Final, NamedTuple
