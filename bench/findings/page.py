@@ -1,5 +1,6 @@
 """Writes docs/findings.md. Every statement about a program is computed from the runs."""
 
+import re
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
@@ -32,10 +33,12 @@ METHOD: Final = """\
 - All members ran on one machine, in network namespaces. A few runs cannot show that a rare failure never happens.
 - The scenarios were written for moot, and several of them test problems that moot was built to avoid. The table is
   not a ranking.
-- moot and Serf use the scenario's timing profile. The other programs use their own timing and the settings of their
-  [recipes](recipes.md). A recipe's `pace` stretches all steps and bounds.
+- moot and Serf use the scenario's timing profile, which is `local` by default. That profile repeats gossip less often
+  than `lan`, so members miss more of it. The other programs use their own timing and the settings of their
+  [recipes](recipes.md). A recipe's `pace` stretches all steps and bounds; Nomad's timing is that of a WAN.
 - The recipes give a restarted member addresses to join. In `snapshot-in-outage`, only moot and Serf depend on their
   snapshots.
+- Alertmanager picks a new name at each start, so `replaced-pod` causes no name conflict there.
 - Checkers that need something that a program does not reveal are left out.
 
 `make findings` needs all the programs on `PATH`, and stops after an hour. The folder `findings/` keeps each run's
@@ -83,8 +86,8 @@ def load_cell(jobs: Sequence[Job]) -> Cell:
     first = jobs[0]
     summary = summary_of(first)
     if summary is not None and summary.unsupported:
-        recipe = first.program.recipe_file
-        return Cell(first, [], summary.error.replace(str(recipe), "its recipe") if recipe else summary.error)
+        without_path = re.sub(rf"/.*/{first.program.name}\.toml", "its recipe", summary.error)
+        return Cell(first, [], without_path)
     return Cell(first, [library.judge_file(next(job.folder.glob("*.jsonl"))) for job in jobs])
 
 

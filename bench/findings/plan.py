@@ -48,9 +48,9 @@ class Program:
 
 
 PROGRAMS: Final = (
-    Program("moot", "moot", 0.015, ("moot --version",)),
+    Program("moot", "moot", 0.009, ("moot --version",)),
     Program("serf", "Serf", 0.009, ("serf version",)),
-    Program("nomad", "Nomad", 0.021, ("nomad version",)),
+    Program("nomad", "Nomad", 0.025, ("nomad version",)),
     Program("consul", "Consul", 0.016, ("consul version",)),
     Program("alertmanager", "Alertmanager", 0.009, ("alertmanager --version", "prometheus-alertmanager --version")),
 )

@@ -10,6 +10,10 @@ from moot.lab.model.selectors import original_of
 from moot.lab.model.views import Status, agreed, alive_in
 from moot.lab.runs.results import Result
 
+# The roles in the scenario `zombie-after-prune`.
+CUT_OFF: Final = "moot-7"
+PRUNED: Final = "moot-8"
+
 
 class Symptom(NamedTuple):
     """A way in which a scenario violates a checker. `matches` tells it from other violations of that checker.
@@ -48,15 +52,21 @@ def _ends_with_clone_rejected(run: Run) -> bool:
     return any(replaced - alive_in(view) for view in end.views.values())
 
 
+def _has_clone_that_exits(run: Run) -> bool:
+    exited = [life.agent for life in run.history.of(Life) if life.what is LifeEvent.ENDED]
+    return any(name != original_of(name) for name in exited)
+
+
 def _ends_with_running_member_unlisted(run: Run) -> bool:
     end = run.at(run.end)
     return any(name not in view for view in end.views.values() for name in end.running)
 
 
-def _only_cut_off_member_keeps_pruned_one(run: Run) -> bool:
+def _views_with_pruned_member(run: Run) -> set[str]:
+    """The observers that list the pruned member shortly before it starts again."""
     restart = max(life.at for life in run.history.of(Life) if life.what is LifeEvent.STARTED)
     views = run.at(restart - 1.0).views
-    return [observer for observer, view in views.items() if "moot-8" in view] == ["moot-7"]
+    return {observer for observer, view in views.items() if PRUNED in view}
 
 
 SYMPTOMS: Final = (
@@ -81,8 +91,12 @@ SYMPTOMS: Final = (
         "convergence",
         "A member that is replaced at a new address is not accepted in time",
         _ends_with_clone_rejected,
-        "https://github.com/hashicorp/consul/issues/733",
-        ("consul",),
+    ),
+    Symptom(
+        "replaced-pod",
+        "exits",
+        "The replacement exits by itself",
+        _has_clone_that_exits,
     ),
     Symptom(
         "reused-address",
@@ -103,13 +117,19 @@ SYMPTOMS: Final = (
     Symptom(
         "prune-live-ghost",
         "convergence",
-        "A member that is pruned while it runs stays unlisted",
+        "A member that is pruned while it runs stays unlisted in some views",
         _ends_with_running_member_unlisted,
     ),
     Symptom(
         "zombie-after-prune",
         "zombie",
-        "The member that was cut off during a prune keeps the pruned member, and no other view does",
-        _only_cut_off_member_keeps_pruned_one,
+        "The member that was cut off during a prune keeps the pruned member",
+        lambda run: CUT_OFF in _views_with_pruned_member(run),
+    ),
+    Symptom(
+        "zombie-after-prune",
+        "zombie",
+        "Members that were not cut off keep the pruned member",
+        lambda run: bool(_views_with_pruned_member(run) - {CUT_OFF}),
     ),
 )
