@@ -39,7 +39,7 @@ from moot.lab.model.errors import ClusterError
 from moot.lab.model.goals import Agreed
 from moot.lab.model.operations import Add
 from moot.lab.model.selectors import parse_selector, select
-from moot.lab.model.spec import CLIENTS_MAX, PROCESSES_MAX, ClusterSpec, NetworkKind
+from moot.lab.model.spec import CLIENTS_MAX, PROCESSES_MAX, SERF_PROGRAMS, ClusterSpec, NetworkKind
 from moot.lab.model.spec_file import load_cluster
 from moot.lab.model.views import alive_in
 
@@ -293,7 +293,7 @@ def status(name: str | None, as_json: bool) -> None:
         agents = f"{running} of {text.count(len(status.agents), 'agent')} running"
         programs = list(dict.fromkeys(agent.program for agent in status.members))
         facts = [agents, " and ".join(programs)] if programs not in ([], ["moot"]) else [agents]
-        if {"moot", "serf"} & set(programs):
+        if any(program in SERF_PROGRAMS for program in programs):
             facts += [f"{status.spec.pool} pool", f"{status.spec.profile} profile", encryption]
         echo(f"cluster {status.name}: {', '.join(facts)}")
         if status.spec.network_kind == "namespaces":

@@ -36,7 +36,7 @@ program_option = click.option(
     metavar="NAME|FILE",
     type=parsed_by(locate_program),
     shell_complete=_complete_program,
-    help="What the members run: moot, serf, nomad, consul, alertmanager, or your own recipe (FILE.toml).",
+    help="The program to run: moot, serf, nomad, consul, alertmanager, or your own recipe (FILE.toml).",
 )
 network_option = click.option(
     "--network",

@@ -32,7 +32,7 @@ from moot.lab.model.views import Status, Views
 
 @dataclass
 class _Usage:
-    """What a checker has read from the states of a run."""
+    """The parts of a run's states that a checker has read."""
 
     views: bool = False
     values: set[str] = field(default_factory=set)

@@ -26,6 +26,8 @@ SETTING_TYPES: Final[dict[str, Any]] = {
     for info in (*dataclasses.fields(SwimConfig), *dataclasses.fields(SerfConfig))
 }
 """The type of each key in `ClusterSpec.settings`."""
+SERF_PROGRAMS: Final = ("moot", "serf")
+"""The programs that the lab runs as Serf agents. Every other program needs a recipe."""
 SIZE_MAX: Final = 10_000
 PROCESSES_MAX: Final = 200
 """The maximum number of members in a cluster of processes."""

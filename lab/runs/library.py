@@ -22,6 +22,7 @@ from moot.lab.model.history import History
 from moot.lab.model.operations import Add
 from moot.lab.model.roster import Roster
 from moot.lab.model.scenario import AnyStep, Expect, RandomFaults, Scenario, Step, Wait
+from moot.lab.model.spec import SERF_PROGRAMS
 from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.runs.results import Result, judge
 from moot.lab.runs.runner import TIME_DIGITS
@@ -71,7 +72,7 @@ def for_program(scenario: Scenario, program: str, *, built_in: bool) -> Scenario
     if scenario.cluster.groups:
         raise ConfigError(f"{scenario.name} has groups; set their programs in the file")
     changed = replace(scenario, cluster=replace(scenario.cluster, program=program))
-    if program in ("moot", "serf"):
+    if program in SERF_PROGRAMS:
         return changed
     pace = load_recipe(program).pace
     return _stretched(changed, pace) if built_in and pace != 1.0 else changed
@@ -83,7 +84,7 @@ def recipes_of(scenario: Scenario) -> list[str]:
     roster = Roster(scenario.cluster)
     added = [roster.group_for(operation).program for operation in operations if isinstance(operation, Add)]
     programs = dict.fromkeys([*scenario.cluster.programs, *added])
-    return [program for program in programs if program not in ("moot", "serf")]
+    return [program for program in programs if program not in SERF_PROGRAMS]
 
 
 def check_value_names(scenario: Scenario) -> None:

@@ -114,7 +114,7 @@ def judge(scenario: Scenario, history: History, *, trusted: bool = True) -> tupl
 
 
 def _implicit(scenario: Scenario, history: History) -> Iterator[Expect]:
-    """What every scenario expects, unless it says otherwise. Only those that have something to report."""
+    """The default expectations of a scenario, except those that have nothing to report."""
     waits = history.of(Waited)  # a cluster that was operated by hand records no waits
     has_waited = bool(waits) and any(isinstance(step, Wait) for step in scenario.steps)
     if has_waited or any(not wait.reached for wait in waits):

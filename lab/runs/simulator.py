@@ -27,7 +27,7 @@ from moot.lab.model.history.records import Record, Sample
 from moot.lab.model.interpreter import Interpreter
 from moot.lab.model.operations.faults import ActiveFaults, check_without_ip_packets, effects, flooded
 from moot.lab.model.operations.keys import key_of
-from moot.lab.model.spec import AgentSpec, ClusterSpec, Group, program_name
+from moot.lab.model.spec import SERF_PROGRAMS, AgentSpec, ClusterSpec, Group, program_name
 from moot.lab.model.views import Status
 from moot.lab.programs.moot.settings import protocol_of
 from moot.lab.runs.virtual_time import VirtualScheduler
@@ -83,8 +83,7 @@ class Simulator:
     def check(self, operation: op.Operation) -> None:
         if isinstance(operation, op.Fault):
             check_without_ip_packets(operation)
-        if isinstance(operation, op.Custom):
-            raise Unsupported(f"moot has no operation `{operation.name}`; only recipes define such operations")
+        op.check_not_custom(operation, "moot")
         if isinstance(operation, op.Add):
             _check_group(self.interpreter.roster.group_for(operation))
         if isinstance(operation, op.Join):
@@ -289,7 +288,7 @@ class Simulator:
 
 def _check_group(group: Group) -> None:
     """Raises Unsupported if the simulator cannot stand in for a group. For serf, it runs moot's engine."""
-    if group.program not in ("moot", "serf"):
+    if group.program not in SERF_PROGRAMS:
         raise Unsupported(f"the simulator cannot run {program_name(group.program)}; leave out --sim")
     if group.config is not None:
         raise Unsupported("the simulator reads no configuration files; use [cluster.settings], or leave out --sim")

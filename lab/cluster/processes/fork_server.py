@@ -206,7 +206,7 @@ class ForkServer:
 
     def _on_change(self, pid: int, code: int, status: int) -> None:
         state = STATES.get(code, ProcessState.ENDED)
-        if state is ProcessState.ENDED:  # the log must have the last words before the exit is reported
+        if state is ProcessState.ENDED:  # the log must be complete before the exit is reported
             self._copy_output({descriptor for descriptor, _ in self._poller.poll(0)})
         if state is ProcessState.ENDED and pid in self._exits:
             self._report(self._exits.pop(pid))

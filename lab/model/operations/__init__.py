@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
 from moot.gossip.faults.model import Clock, LinkFault, Share
+from moot.lab.model.errors import Unsupported
 from moot.lab.model.selectors import ALL, Selector
 
 Protocol: TypeAlias = Literal["udp", "tcp"]
@@ -287,6 +288,12 @@ Request: TypeAlias = Leave | Join | ForceLeave | Prune | SendEvent | SendQuery |
 """The operations that a member's program carries out. They take time, and can fail after they have begun."""
 Operation: TypeAlias = Fault | Heal | Clear | ProcessOperation | Add | Request
 Op = TypeVar("Op", bound=Operation)
+
+
+def check_not_custom(operation: Operation, program: str) -> None:
+    """Raise Unsupported for `call`, on behalf of a program that has no recipe."""
+    if isinstance(operation, Custom):
+        raise Unsupported(f"{program} has no operation `{operation.name}`; only recipes define such operations")
 
 
 class Joined(Struct, frozen=True, tag="joined", tag_field="kind"):

@@ -18,9 +18,8 @@ from moot.lab.cluster.processes.fork_server import Call
 from moot.lab.cluster.program import Report
 from moot.lab.model.backend import Startup
 from moot.lab.model.coverage import MOOT
-from moot.lab.model.errors import Unsupported
 from moot.lab.model.history import decode_record
-from moot.lab.model.operations import Custom, Operation, Reply, Request
+from moot.lab.model.operations import Operation, Reply, Request, check_not_custom
 from moot.lab.model.operations.keys import key_of
 from moot.lab.model.selectors import original_of
 from moot.lab.model.spec import AgentSpec, ClusterSpec, Group
@@ -63,8 +62,7 @@ class MootProgram:
         return self._spec.member_name(agent)
 
     def check(self, operation: Operation) -> None:
-        if isinstance(operation, Custom):
-            raise Unsupported(f"moot has no operation `{operation.name}`; only recipes define such operations")
+        check_not_custom(operation, "moot")
 
     async def launch(
         self, agent: ClusterAgent, spec: AgentSpec, startup: Startup, peers: Sequence[ClusterAgent]

@@ -57,8 +57,7 @@ class SerfProgram:
     def check(self, operation: op.Operation) -> None:
         if isinstance(operation, op.SetClock | op.FillDisk):
             raise Unsupported(f"{operation.members[0]} is a real serf agent, which `{operation.verb}` cannot affect")
-        if isinstance(operation, op.Custom):
-            raise Unsupported(f"serf has no operation `{operation.name}`; only recipes define such operations")
+        op.check_not_custom(operation, "serf")
         if isinstance(operation, op.Add):
             try:
                 serf_path()
