@@ -5,7 +5,7 @@ import signal
 import socket
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 import pytest
@@ -60,10 +60,25 @@ def field_of(pid: int, name: str) -> str:
     return ""
 
 
+@contextmanager
+def pin_namespaces(pids: list[int]) -> Iterator[set[str]]:
+    """Yield the names of the processes' network namespaces, and keep these open meanwhile.
+
+    Otherwise, the kernel would give a name to the next new namespace, such as that of another test.
+    """
+    with ExitStack() as stack:
+        links = [Path(f"/proc/{pid}/ns/net") for pid in pids]
+        for link in links:
+            stack.enter_context(link.open("rb"))
+        yield {str(link.readlink()) for link in links}
+
+
 def namespaces_in_use() -> set[str]:
-    """The network namespaces that a thread is in, or that a process keeps open."""
+    """The network namespaces that a thread is in, or that a process keeps open, apart from this process."""
     found = set()
     for pid in filter(str.isdecimal, (entry.name for entry in Path("/proc").iterdir())):
+        if int(pid) == os.getpid():
+            continue
         with suppress(OSError):
             for link in [*Path("/proc", pid).glob("task/*/ns/net"), *Path("/proc", pid).glob("fd/*")]:
                 with suppress(OSError):
@@ -99,15 +114,15 @@ def test_signals_reach_every_process_and_are_recorded_once(
 def test_nothing_remains_after_the_supervisor_is_killed(tmp_path: Path) -> None:
     with run_wrapper(tmp_path, "namespaces", size=2) as cluster, ThreadPoolExecutor(1) as thread:
         status = cluster.status()
-        namespaces = {str(Path(f"/proc/{agent.pid}/ns/net").readlink()) for agent in status.agents}
-        assert namespaces <= namespaces_in_use()
         do(cluster, "stop 2")
         thread.submit(do, cluster, "call hang by 1")
         until(lambda: [field_of(pid, "Name") for pid in descendants_of(status.pid)].count("sleep") == 6, "the call")
         processes = [status.pid, *descendants_of(status.pid)]
-        os.kill(status.pid, signal.SIGKILL)
-        until(lambda: not any(map(is_running, processes)), "all processes have exited")
-        assert namespaces.isdisjoint(namespaces_in_use())
+        with pin_namespaces([agent.pid for agent in status.agents]) as namespaces:
+            assert namespaces <= namespaces_in_use()
+            os.kill(status.pid, signal.SIGKILL)
+            until(lambda: not any(map(is_running, processes)), "all processes have exited")
+            until(lambda: namespaces.isdisjoint(namespaces_in_use()), "no process uses the namespaces")
         for agent in status.agents:
             socket.create_server((agent.host, agent.rpc_port)).close()
 
