@@ -104,6 +104,7 @@ async def test_a_query_ends_with_the_agent_or_the_connection(ends: str) -> None:
             await reader.until(partial(has_lines, 1))
             if ends == "agent":
                 send.close()
+                await live.server.stop()  # as in an agent, before the stream's task has run again
                 last = (await reader.response()).body.splitlines()[-1]
                 assert json.loads(last)["error"] == "the agent stopped before the query finished"
         await until(lambda: agent.fake.calls[-1] == ("end of query",))

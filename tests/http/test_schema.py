@@ -173,7 +173,7 @@ def test_every_response_conforms_to_its_schema() -> None:
         api.send("PUT", "/v1/moot/leave")
 
     assert {path for path in api.document["paths"] if path.startswith("/v1/moot/")} - api.paths == set()
-    # A running agent cannot be made to abort a query; test_moot_api.py checks that line.
+    # An agent aborts a query only when it stops; test_moot_api.py checks that line.
     assert api.document["components"]["schemas"].keys() - api.components == {"QueryAborted"}
     for wrong in (b"{}", b"[]", b'{"gossip_name": 1}', b'{"gossip_name": "a", "more": 1}'):
         with pytest.raises(Mismatch):
