@@ -107,6 +107,7 @@ class HttpServer:
         self.stopping = False
         self.streams: dict[trio.CancelScope, str] = {}
         """Streams in progress, with the IPs of their clients."""
+        self.endless_streams: set[trio.CancelScope] = set()
         self.connections: set[HttpConnection] = set()
         self._per_client = OpenConnections()
         self._listeners: list[socket.socket] = []
@@ -138,13 +139,13 @@ class HttpServer:
             self._finished.set()
 
     async def stop(self) -> None:
-        """Close the listeners, idle connections and streams, and wait up to `stop_timeout` for active requests."""
+        """Close the listeners, idle connections and endless streams. Wait up to `stop_timeout` for other requests."""
         self.stopping = True
         self._accepting.cancel()
         for connection in self.connections:
             if connection.phase == "idle":
                 connection.scope.cancel()
-        for scope in self.streams:
+        for scope in self.endless_streams:
             scope.cancel()
         if self._nursery is None:
             self._close_listeners()
@@ -377,6 +378,8 @@ class HttpConnection:
         async with trio.open_nursery() as nursery:
             scope = nursery.cancel_scope
             self._server.streams[scope] = self.client
+            if not stream.is_finite:
+                self._server.endless_streams.add(scope)
             nursery.start_soon(self._watch, scope)
             try:
                 with contextlib.suppress(*DISCONNECT_ERRORS):
@@ -389,6 +392,7 @@ class HttpConnection:
                 self._server.report_fault(context, error)
             finally:
                 del self._server.streams[scope]
+                self._server.endless_streams.discard(scope)
                 scope.cancel()
 
     async def _watch(self, scope: trio.CancelScope) -> None:

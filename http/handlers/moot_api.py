@@ -166,7 +166,8 @@ class MootApi:
             answers = stack.enter_context(self._agent.node.query(params))
         except CommandError as error:
             raise NotSent(error) from error
-        return Response(content_type=LINES, stream=Stream(partial(write_replies, answers), stack.close))
+        stream = Stream(partial(write_replies, answers), stack.close, is_finite=True)
+        return Response(content_type=LINES, stream=stream)
 
     async def keys(self, request: Request) -> schema.KeyListing:
         """List the encryption keys and the members that have them."""

@@ -43,18 +43,25 @@ def write_report(runs: Sequence[Result], directory: Path) -> Path:
         (directory / "junit.xml").write_bytes(_junit(runs, replays))
         for result, name, replay in zip(runs, names, replays, strict=True):
             _write(directory / f"{name}.toml", dump(result.scenario))
-            if not result.error:
+            if _has_page(result):
                 lines = list(result.history.dump())
                 _write(directory / f"{name}.jsonl", "".join(f"{line}\n" for line in lines))
                 logs = log_lines(result.history.began, result.logs)
                 title = printable(result.scenario.name)
                 _write(directory / f"{name}.html", one_file([*lines, *logs], title, _verdicts(result, replay)))
-        if len(runs) == 1 and not runs[0].error:
+            else:  # an earlier report in this folder may have them
+                (directory / f"{name}.jsonl").unlink(missing_ok=True)
+                (directory / f"{name}.html").unlink(missing_ok=True)
+        if len(runs) == 1 and _has_page(runs[0]):
             return directory / f"{names[0]}.html"
         _write(directory / "index.html", _table(runs, names))
     except OSError as error:
         raise ConfigError(f"cannot write the report: {error.filename}: {error.strerror}") from None
     return directory / "index.html"
+
+
+def _has_page(result: Result) -> bool:
+    return result.is_aborted or not result.error
 
 
 def _write(path: Path, text: str) -> None:
@@ -72,8 +79,11 @@ def _replay(result: Result, scenario: Path) -> str:
 def _verdicts(result: Result, replay: str) -> str:
     """The verdicts of a run as HTML. Each piece of evidence links to its moment in the timeline."""
     judged = sorted(result.verdicts, key=lambda pair: result.is_expected(*pair))
+    headline = "As expected" if result.as_expected else "Not as expected"
+    if result.is_aborted:
+        headline = f"Not finished: {_text(result.error.splitlines()[0])}"
     return f"""<section id="verdicts" aria-labelledby="verdicts-title">
-<h1 id="verdicts-title">{"As expected" if result.as_expected else "Not as expected"}</h1>
+<h1 id="verdicts-title">{headline}</h1>
 <p>{_text(result.scenario.story)}</p>
 <ul>{"".join(_verdict(result, *pair) for pair in judged)}</ul>
 <p><small>To repeat this run: <code>{_text(replay)}</code></small></p>
@@ -106,8 +116,10 @@ def _verdict(result: Result, expect: Expect, verdict: Verdict) -> str:
 def _table(runs: Sequence[Result], names: Sequence[str]) -> str:
     rows = []
     for result, name in zip(runs, names, strict=True):
+        link = f'<a href="{name}.html">{_text(str(result))}</a>' if _has_page(result) else _text(str(result))
         if result.error:
-            rows.append(f"<tr><td>{_text(str(result))}<td>could not be run<td>{_text(result.error)}")
+            summary = "not finished" if result.is_aborted else "could not be run"
+            rows.append(f"<tr><td>{link}<td>{summary}<td>{_text(result.error)}")
             continue
         wrong = [
             f"{_text(expect.name)}: {verdict.outcome.value}"
@@ -115,7 +127,7 @@ def _table(runs: Sequence[Result], names: Sequence[str]) -> str:
             if not result.is_expected(expect, verdict)
         ]
         summary = "as expected" if result.as_expected else "not as expected"
-        rows.append(f'<tr><td><a href="{name}.html">{_text(str(result))}</a><td>{summary}<td>{", ".join(wrong)}')
+        rows.append(f"<tr><td>{link}<td>{summary}<td>{', '.join(wrong)}")
     good = sum(result.exit_code == 0 for result in runs)
     return TABLE.format(title=f"{good} of {len(runs)} runs as expected", rows="\n".join(rows))
 

@@ -12,7 +12,7 @@ from moot.lab.checks.registry import checker_for
 from moot.lab.checks.timeline import Timeline
 from moot.lab.checks.verdicts import Outcome, Verdict, unknown
 from moot.lab.model.history import History
-from moot.lab.model.history.records import Command, Life, LifeEvent, Waited
+from moot.lab.model.history.records import Command, Ended, Life, LifeEvent, Waited
 from moot.lab.model.scenario import Expect, Scenario, Wait
 
 _WORST_FIRST: Final = (Outcome.VIOLATED, Outcome.ERROR, Outcome.UNKNOWN, Outcome.HOLDS, Outcome.NOT_APPLICABLE)
@@ -53,6 +53,11 @@ class Result(Struct, frozen=True):
         return f"{self.scenario.name} (seed {self.history.seed})"
 
     @property
+    def is_aborted(self) -> bool:
+        """Whether the run ended early. It then has an `error` and no verdicts, but a history up to that moment."""
+        return bool(abort_reason(self.history))
+
+    @property
     def digest(self) -> str:
         """The digest of a simulated run. Runs on real agents are not reproducible, so they have none."""
         return self.history.digest() if self.history.source == "simulator" else ""
@@ -91,6 +96,11 @@ class Result(Struct, frozen=True):
         """The expected outcome for the program that most members ran. None if any outcome is acceptable."""
         outcome = expect.verdict_for(_main_program(self.history))
         return None if outcome == "any" else Outcome(outcome)
+
+
+def abort_reason(history: History) -> str:
+    """Why a run ended early, or an empty string if it did not."""
+    return next((ended.abort_reason for ended in history.of(Ended)), "")
 
 
 def _main_program(history: History) -> str:

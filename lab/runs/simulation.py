@@ -7,6 +7,7 @@ from math import inf
 from typing import Final
 
 from moot.gossip.errors import GossipError
+from moot.gossip.faults.model import LinkFault
 from moot.lab.model.backend import ProcessState
 from moot.lab.model.goals import Goal
 from moot.lab.model.history import History
@@ -20,16 +21,16 @@ from moot.lab.runs.simulator import Simulator
 ENGINE_BUGS: Final = (AssertionError, ArithmeticError, AttributeError, LookupError, TypeError, ValueError)
 
 
-def run(scenario: Scenario, seed: int = 0, *, wire: bool = False) -> Result:
-    """Simulate a scenario and judge the run. `wire=True` also serializes messages, without changing the result."""
-    history = Simulation(scenario, seed, wire=wire).play()
+def run(scenario: Scenario, seed: int = 0, *, wire: bool = False, baseline: LinkFault | None = None) -> Result:
+    """Simulate a scenario and judge the run. `Simulator` describes `wire` and `baseline`."""
+    history = Simulation(scenario, seed, wire=wire, baseline=baseline).play()
     return Result(scenario, history, judge(scenario, history))
 
 
-def run_trial(trial: Trial) -> Result:
+def run_trial(trial: Trial, baseline: LinkFault | None = None) -> Result:
     """Like `run`, but catch exceptions from the engine and report them in the Result."""
     try:
-        return run(trial.scenario, trial.seed)
+        return run(trial.scenario, trial.seed, baseline=baseline)
     except GossipError as error:
         return Result(trial.scenario, History(seed=trial.seed), error=str(error))
     except ENGINE_BUGS as error:
@@ -42,11 +43,13 @@ def run_trial(trial: Trial) -> Result:
 class Simulation:
     """Drives a simulated cluster for a ScenarioRunner."""
 
-    def __init__(self, scenario: Scenario, seed: int = 0, *, wire: bool = False) -> None:
+    def __init__(
+        self, scenario: Scenario, seed: int = 0, *, wire: bool = False, baseline: LinkFault | None = None
+    ) -> None:
         self.scenario = scenario
         self.seed = seed
         self.history = History(scenario.cluster.names, scenario.name, seed, "simulator")
-        self._simulator = Simulator(scenario.cluster, seed, self.history.add, wire=wire)
+        self._simulator = Simulator(scenario.cluster, seed, self.history.add, wire=wire, baseline=baseline)
         self._scheduler = self._simulator.scheduler
         self.cluster = self._simulator.cluster
         self.interpreter = self._simulator.interpreter

@@ -7,6 +7,7 @@ from random import Random
 from typing import Final, assert_never
 
 from moot.agent.keyring import ATTEMPTS as KEY_ATTEMPTS
+from moot.gossip.faults.model import LinkFault
 from moot.gossip.join_policy import UNTIL_JOINED
 from moot.gossip.messages.member import Status as SwimStatus
 from moot.gossip.messages.serf import KeyOperation, QueryParams
@@ -41,9 +42,18 @@ class Simulator:
     """Implements `Backend`, and passes the cluster's records to `add`. Every member runs moot's engine.
 
     `wire=True` also serializes messages, without changing the result. Raises ConfigError for an invalid cluster.
+    `baseline` is the network's own loss and delay: faults add to it, and no operation removes it.
     """
 
-    def __init__(self, spec: ClusterSpec, seed: int, add: Callable[[Record], None], *, wire: bool = False) -> None:
+    def __init__(
+        self,
+        spec: ClusterSpec,
+        seed: int,
+        add: Callable[[Record], None],
+        *,
+        wire: bool = False,
+        baseline: LinkFault | None = None,
+    ) -> None:
         swim, serf = protocol_of(spec)
         self.cluster = SimCluster(
             seed=seed,
@@ -60,6 +70,8 @@ class Simulator:
         self._tags = {**spec.tags, **MINIMAL_SERVER_TAGS} if spec.pool == "nomad" else spec.tags
         self._observers: dict[str, Observer] = {}
         self._traffic = self.cluster.network.traffic = defaultdict(Traffic)
+        self._baseline = {"baseline": baseline} if baseline else {}
+        self.cluster.faults.links |= self._baseline
         self._flooded: list[str] = []
         self._is_flooding = False
         self._flood_rng = Random(f"{seed}/flood")
@@ -126,6 +138,7 @@ class Simulator:
 
     async def set_faults(self, faults: ActiveFaults) -> None:
         self.cluster.faults.update(effects(faults))
+        self.cluster.faults.links |= self._baseline
         self._flooded = flooded(faults)
         if self._flooded and not self._is_flooding:
             self._send_forged()

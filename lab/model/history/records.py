@@ -191,7 +191,9 @@ class Listing(_Record, frozen=True, tag="listing"):
 
 
 class Ended(_Record, frozen=True, tag="ended"):
-    """The run ended; the history is complete."""
+    """The run ended. `abort_reason` is set if that happened early, such as after Ctrl-C or a timeout."""
+
+    abort_reason: str = ""
 
 
 Record: TypeAlias = (

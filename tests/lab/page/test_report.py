@@ -5,10 +5,11 @@ from pathlib import Path
 from xml.etree import ElementTree as Xml
 
 from click.testing import CliRunner
+from msgspec.structs import replace
 
 from moot.cli.main import cli
 from moot.lab.model.history import History
-from moot.lab.model.history.records import EventSent
+from moot.lab.model.history.records import Ended, EventSent
 from moot.lab.model.scenario import Expect, Scenario
 from moot.lab.model.spec import ClusterSpec
 from moot.lab.page.report import write_report
@@ -95,3 +96,15 @@ def test_the_history_in_a_report_is_judged_the_same(tmp_path: Path) -> None:
     )
     assert done.return_value == 1
     assert "completeness: " in done.output
+
+
+def test_an_aborted_run_has_a_page_that_says_so(tmp_path: Path) -> None:
+    whole = violated()
+    reason = "the run was interrupted"
+    records = [record for record in whole.history.records if not isinstance(record, Ended)]
+    history = replace(whole.history, records=[*records, Ended(records[-1].at, reason)])
+    page = write_report([Result(whole.scenario, history, error=reason)], tmp_path)
+    assert f"Not finished: {reason}" in page.read_text()
+    assert f'<error message="{reason}"' in (tmp_path / "junit.xml").read_text()
+    write_report([Result(whole.scenario, replace(history, records=[]), error="no free addresses")], tmp_path)
+    assert not page.exists()
