@@ -256,7 +256,9 @@ def _await_ready(cluster: Cluster, timeout: float | None, *, quiet: bool) -> flo
         if show_progress:
             click.echo(f"\r{counts.count(size)} of {size} agents see all others ", nl=False, err=True)
         if time.monotonic() - began > within:
-            raise ClusterError(f"the agents do not agree after {within:g} s; they see {counts} members alive")
+            raise ClusterError(
+                "\n  ".join([f"the agents do not agree after {within:g} s", *cluster.obstacles(Agreed())])
+            )
     if show_progress:
         click.echo("\r" + " " * 40 + "\r", nl=False, err=True)
     return time.monotonic() - began

@@ -133,7 +133,10 @@ def _agreement(status: ClusterStatus) -> list[str]:
     if len(status.views) == 1:
         return ["only one agent is running"]
     if len(agreeing) == 1:
-        what = "agree" if agreed(status.views) else "see the same members as alive, but not the running ones"
+        external = alive_in(status.views[agreeing[0][0]]).difference(agent.name for agent in status.agents)
+        what = (
+            "agree" if agreed(status.views, external) else "see the same members as alive, but not the running ones"
+        )
         return [f"all {len(status.views)} running agents {what}"]
     numbers = {agent.name: number for number, agent in enumerate(status.members, 1)}
     lines = []

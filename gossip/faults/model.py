@@ -23,6 +23,8 @@ RETRY_FIRST, RETRY_MAX = 0.2, 1.0
 """The initial and the maximum delay in seconds before a blocked stream is retried."""
 GOSSIP_PORT = "gossip"
 """The name of the port that carries a program's membership protocol."""
+FORGED_NAMES = tuple(f"ghost-{number}" for number in range(5))
+"""The members that a flood invents."""
 
 
 def datagram_size(payload: int, to: Address) -> int:

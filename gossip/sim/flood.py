@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from random import Random
 from typing import Final
 
+from moot.gossip.faults.model import FORGED_NAMES
 from moot.gossip.messages.member import Member, Status
 from moot.gossip.messages.serf import JoinIntent, LeaveIntent, UserEvent
 from moot.gossip.messages.swim import Ack, Alive, Dead, Nack, PacketMessage, Ping, Suspect, User
@@ -14,7 +15,6 @@ FLOOD_INTERVAL: Final = 0.05
 """Seconds between packets to one member."""
 INCARNATIONS: Final = 20
 """Upper bound for forged incarnations. It is low so that members can always refute with a higher incarnation."""
-GHOSTS: Final = 5
 
 
 def forged_message(rng: Random, names: Sequence[str], source: Address) -> PacketMessage:
@@ -22,7 +22,7 @@ def forged_message(rng: Random, names: Sequence[str], source: Address) -> Packet
     name = rng.choice(names)
     sender = rng.choice(names)
     incarnation = rng.randrange(INCARNATIONS)
-    ghost = Member(f"ghost-{rng.randrange(GHOSTS)}", source, 1 + incarnation, Status.ALIVE)
+    ghost = Member(rng.choice(FORGED_NAMES), source, 1 + incarnation, Status.ALIVE)
     intents = (JoinIntent(rng.randrange(1 << 20), name), LeaveIntent(rng.randrange(1 << 20), name))
     body = rng.choice((*intents, UserEvent(rng.randrange(1 << 20), "forged", b"", False)))
     return rng.choice(

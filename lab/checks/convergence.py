@@ -6,9 +6,12 @@ from collections.abc import Set
 from itertools import pairwise
 from math import inf, nextafter
 from operator import attrgetter
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
-from moot.gossip.text import count
+from msgspec.structs import replace
+
+from moot.gossip.faults.model import FORGED_NAMES
+from moot.gossip.text import count, natural
 from moot.lab.checks.checker import Checker
 from moot.lab.checks.timeline import Timeline
 from moot.lab.checks.verdicts import Evidence, Verdict, holds, too_early, took, unknown, violated
@@ -17,6 +20,9 @@ from moot.lab.model.coverage import Observable
 from moot.lab.model.history.records import RESOLUTION, Command, FaultBegan, FaultEnded, Life, LifeEvent, Record
 from moot.lab.model.operations import ForceLeave, Join, Prune
 from moot.lab.model.views import is_settled
+
+NAMES_MAX: Final = 3
+"""How many external members a summary names."""
 
 
 class Agreement(NamedTuple):
@@ -74,7 +80,7 @@ class Convergence(AgreementChecker):
 
     Disturbances are joins, force-leaves, prunes, faults that begin or end, and agents starting, pausing or exiting.
     Each restarts the clock. If `listed` is set, views must also agree about members that are gone. Paused agents are
-    ignored.
+    ignored, and so are members that the cluster did not start.
 
     Only faults that separate running agents excuse disagreement. Two agents are separated if both UDP and TCP are
     blocked in at least one direction, by a partition, a cut or a loss of 100%. If a minority is cut off completely,
@@ -87,13 +93,17 @@ class Convergence(AgreementChecker):
         return [Observable.MEMBERS]
 
     def judge(self, run: Timeline) -> Verdict:
-        return self._judge_agreement(run, "views")
+        verdict = self._judge_agreement(run, "views")
+        if external := sorted(_external(run), key=natural):
+            names = ", ".join(external) if len(external) <= NAMES_MAX else count(len(external), "member")
+            return replace(verdict, summary=f"{verdict.summary}, ignoring {names}, which the cluster did not start")
+        return verdict
 
     def _agreement(self, run: Timeline, connected: Set[str], at: float, until: float) -> Agreement:
         observers = {agent for agent in run.observers if agent in connected}
         member_of = {life.agent: life.member for life in run.lifetimes if life.covers(at)}
         running = {member_of[agent] for agent in connected}
-        down = {subject for _, subject in run.views} - set(member_of.values())
+        down = {subject for _, subject in run.views} - set(member_of.values()) - _external(run)
         statuses = {
             subject: {observer: run.status(observer, subject, at) for observer in observers}
             for subject in running | down
@@ -123,6 +133,11 @@ class Convergence(AgreementChecker):
         counts = sorted(Counter(statuses[member].values()).items())
         opinions = ", ".join(f"{status} in {count(views, 'view')}" for status, views in counts)
         return Agreement(inf, f"{member} is {opinions}")
+
+
+def _external(run: Timeline) -> set[str]:
+    """The real members that the cluster did not start. The history does not say when they were running."""
+    return {subject for _, subject in run.views}.difference(run.lives_by_member, run.history.names, FORGED_NAMES)
 
 
 def _disturbances(run: Timeline) -> dict[float, Record]:

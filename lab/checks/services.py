@@ -235,8 +235,10 @@ class Reached(Checker):
             if not wait.reached:
                 goal = "ready" if wait.is_startup else format_goal(wait.goal)
                 missed.append(Evidence(wait.at, f"{goal}: not within {took(wait.seconds)}", wait))
+                missed += [Evidence(wait.at, obstacle, wait) for obstacle in wait.obstacles]
         if missed:
-            return violated(f"{count(len(missed), 'goal')} not reached in time", missed, waits=len(waits))
+            failures = sum(not wait.reached for wait in waits)
+            return violated(f"{count(failures, 'goal')} not reached in time", missed, waits=len(waits))
         if (doubt := unreadable_list(run)) is not None:
             return doubt
         longest = max(wait.seconds for wait in waits)

@@ -112,6 +112,10 @@ class Cluster:
         """
         return self._send(control.WaitFor(goal, within, starting), float)
 
+    def obstacles(self, goal: Goal) -> list[str]:
+        """Sentences that say why a goal is not reached. The list is empty if it is reached."""
+        return self._ask(control.GetObstacles(goal), list[str])
+
     def commands(self) -> list[Command]:
         """The records of all operations that have finished."""
         return self._ask(control.GetCommands(), list[Command])

@@ -62,6 +62,10 @@ class WaitFor(_Request):
     starting: bool
 
 
+class GetObstacles(_Request):
+    goal: Goal
+
+
 class GetHistory(_Request): ...
 
 
@@ -87,6 +91,7 @@ Request: TypeAlias = (
     | Begin
     | CheckSteps
     | WaitFor
+    | GetObstacles
     | GetHistory
     | GetCommands
     | OpenPage

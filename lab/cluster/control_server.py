@@ -73,6 +73,8 @@ class ControlServer:
                 supervisor.support.check_steps(operations, goals)
             case control.WaitFor(goal, within, starting):
                 return await supervisor.wait(goal, within, starting=starting)
+            case control.GetObstacles(goal):
+                return supervisor.interpreter.state().obstacles(goal)
             case control.GetHistory():
                 size = await supervisor.history.flush()
                 names = supervisor.interpreter.roster.members

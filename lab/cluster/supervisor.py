@@ -173,7 +173,7 @@ class Supervisor:
             return 0.0
         began = trio.current_time()
         self.launcher.check_observed()
-        while not self.interpreter.is_reached(goal):
+        while not self.interpreter.state().is_reached(goal):
             self.launcher.check_observed()
             if starting:
                 await self.launcher.check_running(list(self.agents.values()))

@@ -1,14 +1,14 @@
 """Conditions on the views that a step can wait for, such as `agreed`, `3 failed` and `groups 2`."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
 from typing import TypeAlias, assert_never
 
 from msgspec import Struct
 
 from moot.gossip.errors import ConfigError
-from moot.lab.model.selectors import Selector, format_selector, original_of, parse_selector, select
-from moot.lab.model.views import Status, Views, agreed, alive_in, groups
+from moot.lab.model.selectors import Selector, format_selector, parse_selector, select_with_external
+from moot.lab.model.views import Status, Views, agreed, groups
 
 NO_VIEWS = "goals need a member list, which no member reports; add [members] to the recipe"
 
@@ -17,7 +17,10 @@ class _Goal(Struct, frozen=True, tag_field="kind", forbid_unknown_fields=True): 
 
 
 class Agreed(_Goal, frozen=True, tag="agreed"):
-    """Every running agent sees all running agents, and no others, as alive."""
+    """Every running agent sees all running agents, and no other agents, as alive.
+
+    They also agree on which external members are alive. Those are members that the cluster did not start.
+    """
 
 
 class Groups(_Goal, frozen=True, tag="groups"):
@@ -63,23 +66,24 @@ def format_goal(goal: Goal) -> str:
             assert_never(goal)
 
 
-def is_reached(goal: Goal, views: Views, names: Sequence[str]) -> bool:
+def is_reached(goal: Goal, views: Views, names: Sequence[str], external: Set[str] = frozenset()) -> bool:
     """Whether a goal holds in the views of all running agents.
 
-    `names` lists all members in order. Raises ConfigError if the goal selects a member that does not exist.
+    `names` lists the cluster's members in order, and `external` has the other members that an agent has ever listed.
+    Raises ConfigError if a number or a pattern selects no member.
     """
     match goal:
         case Agreed():
-            return agreed(views)
+            return agreed(views, external)
         case Groups(count):
             pools = groups(views)
             return len(pools) == count and all(
-                alive_in(views[pool[0]]) == set(map(original_of, pool)) for pool in pools
+                agreed({name: views[name] for name in pool}, external) for pool in pools
             )
         case HasStatus(members, status):
-            wanted = select(members, names)
-            return bool(views) and all(
-                view.get(name, Status.NONE) is status for view in views.values() for name in wanted
-            )
+            wanted = select_with_external(members, names)
+            if not views or set(wanted).difference(names, external):  # a misspelt name must not count as `gone`
+                return False
+            return all(view.get(name, Status.NONE) is status for view in views.values() for name in wanted)
         case _:
             assert_never(goal)

@@ -15,11 +15,10 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError, GossipError
-from moot.lab.model import goals
 from moot.lab.model import operations as op
 from moot.lab.model.backend import Backend, ProcessState, Scheduler, Signal, Startup, supported
 from moot.lab.model.coverage import Observable
-from moot.lab.model.errors import ClusterError, Refused, Unsupported
+from moot.lab.model.errors import ClusterError, Refused
 from moot.lab.model.history.observer import CurrentViews
 from moot.lab.model.history.records import (
     Command,
@@ -39,6 +38,7 @@ from moot.lab.model.roster import Roster
 from moot.lab.model.selectors import CLONE, original_of
 from moot.lab.model.spec import ClusterSpec
 from moot.lab.model.views import Views
+from moot.lab.model.waiting import ClusterState
 
 PEERS_MAX: Final = 3
 """How many running members a starting agent tries to join, unless the operation names them."""
@@ -111,21 +111,16 @@ class Interpreter:
         running = self.in_state(ProcessState.RUNNING, self.roster.members)
         return {name: self.current.view(name) for name in running if self._has_view(name)}
 
-    def is_reached(self, goal: goals.Goal) -> bool:
-        """Whether all agents have started, and the goal holds.
-
-        Raises ConfigError for an unknown member, and Unsupported if no member has a view.
-        """
-        hidden = {name for name in self.roster.members if not self._has_view(name)}
-        if len(hidden) == len(self.roster.members):
-            raise Unsupported(goals.NO_VIEWS)
-        views = self.views()
-        if hidden and not isinstance(goal, goals.HasStatus):  # they may or may not be part of the pool
-            views = {
-                observer: {name: view[name] for name in view.keys() - hidden} for observer, view in views.items()
-            }
-        is_reached = goals.is_reached(goal, views, self.roster.members)
-        return is_reached and not self.in_state(ProcessState.NEW, self.roster.names)
+    def state(self) -> ClusterState:
+        """The current state, which says whether a goal is reached."""
+        return ClusterState(
+            views=self.views(),
+            members=self.roster.members,
+            processes={name: self._backend.state(name) for name in self.roster.names},
+            external=self.current.ever_listed.difference(self.roster.names),
+            viewless={name for name in self.roster.members if not self._has_view(name)},
+            unreadable=self.current.unreadable,
+        )
 
     @property
     def has_views(self) -> bool:

@@ -72,6 +72,17 @@ def select_one(selector: Selector, names: Sequence[str]) -> str:
     return selected[0]
 
 
+def select_with_external(selector: Selector, names: Sequence[str]) -> Selector:
+    """Like `select`, but keep the plain names that are not in `names`, which may be external members."""
+    external = tuple(item for item in selector if _is_plain_name(item) and not _matches_any((item,), names))
+    rest = tuple(item for item in selector if item not in external)
+    return (*(select(rest, names) if rest else ()), *external)
+
+
+def _is_plain_name(item: str) -> bool:
+    return not _RANGE.fullmatch(item) and set(item).isdisjoint("!*?[")
+
+
 def _matches_any(selector: Selector, names: Sequence[str]) -> bool:
     try:
         select(selector, names)

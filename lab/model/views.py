@@ -4,9 +4,10 @@ The live page repeats `groups` in JavaScript; `tests/fixtures/lab/views.json` ke
 """
 
 import enum
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Set
 from typing import TypeAlias
 
+from moot.gossip.faults.model import FORGED_NAMES
 from moot.lab.model.selectors import original_of
 
 
@@ -37,10 +38,17 @@ def is_settled(statuses: Collection[Status], *, is_running: bool) -> bool:
     return all((status is Status.ALIVE) == is_running for status in statuses)
 
 
-def agreed(views: Views) -> bool:
-    """Whether every member is settled, given the views of all running agents. False if no agent is running."""
-    running = {original_of(observer) for observer in views}
-    return bool(views) and all(alive_in(view) == running for view in views.values())
+def agreed(views: Views, external: Set[str] = frozenset()) -> bool:
+    """Whether every member is settled, given the views of all running agents. False if no agent is running.
+
+    `external` are the members that the cluster did not start. Only the agents can tell whether those are running, so
+    it is enough that they agree. A forged member is never running.
+    """
+    if not views:
+        return False
+    alive = alive_in(next(iter(views.values())))
+    running = {original_of(observer) for observer in views} | alive.intersection(external).difference(FORGED_NAMES)
+    return all(alive_in(view) == running for view in views.values())
 
 
 def groups(views: Views) -> list[list[str]]:

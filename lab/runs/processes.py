@@ -17,7 +17,7 @@ from moot.lab.cluster.client import Cluster
 from moot.lab.model.errors import ClusterError, Refused
 from moot.lab.model.goals import Goal
 from moot.lab.model.history import History
-from moot.lab.model.history.records import Ended
+from moot.lab.model.history.records import Ended, Waited
 from moot.lab.model.operations import Operation, Request
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.scenario import Scenario, Step, Wait
@@ -112,6 +112,9 @@ class ProcessDriver:
     def is_reached(self, goal: Goal) -> bool:
         return self._cluster.wait(goal, 0.0) is not None
 
+    def obstacles(self, goal: Goal) -> Sequence[str]:
+        return self._cluster.obstacles(goal)
+
     def run(self, scenario: Scenario, progress: Callable[[str], None]) -> None:
         """Start the agents, run a scenario, and replace `history` with the complete one. Raises GossipError."""
         self._progress = progress
@@ -121,7 +124,8 @@ class ProcessDriver:
         runner = ScenarioRunner(scenario, self.history.seed, self, progress)
         has_views = bool(self._cluster.status().views)
         if has_views and not runner.await_ready():
-            raise ClusterError(f"the agents of {scenario.name} did not find each other")
+            obstacles = "; ".join(self.history.of(Waited)[-1].obstacles)
+            raise ClusterError(f"the agents of {scenario.name} did not find each other: {obstacles}")
         runner.play()
         self._announce_failed_requests()
         self.history = self._observe_until_decided(scenario, progress)

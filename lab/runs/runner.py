@@ -56,6 +56,9 @@ class Driver(Protocol):
     def is_reached(self, goal: Goal) -> bool:
         """Whether the goal holds in the view of every running member."""
 
+    def obstacles(self, goal: Goal) -> Sequence[str]:
+        """Sentences that say why the goal is not reached."""
+
 
 class ScenarioRunner:
     """Runs a scenario once. `progress` receives a line of text for each action."""
@@ -111,7 +114,8 @@ class ScenarioRunner:
         self._progress(f"waiting until {text}, {format_duration(within)} at most")
         while not (reached := driver.is_reached(goal)) and driver.now < deadline:
             self._advance(min(driver.now + POLL_INTERVAL, deadline))
-        driver.history.add(Waited(driver.now, goal, driver.now - began, reached, is_startup))
+        obstacles = () if reached else tuple(driver.obstacles(goal))
+        driver.history.add(Waited(driver.now, goal, driver.now - began, reached, is_startup, obstacles))
         self._progress(f"{'' if reached else 'not '}{text} after {format_duration(round(driver.now - began, 1))}")
         return reached
 

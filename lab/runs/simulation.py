@@ -94,7 +94,10 @@ class Simulation:
         return self.interpreter.is_busy
 
     def is_reached(self, goal: Goal) -> bool:
-        return self.interpreter.is_reached(goal)
+        return self.interpreter.state().is_reached(goal)
+
+    def obstacles(self, goal: Goal) -> Sequence[str]:
+        return self.interpreter.state().obstacles(goal)
 
     def pass_time(self, until: float) -> None:
         while True:

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from moot.gossip.serf.events import Event, MemberChange, MemberEvent, MemberLeaving, UserEventReceived
 from moot.gossip.swim import events as swim
-from moot.lab.model.history.records import EventDelivered, KeyState, Life, LifeEvent, Record, Refuted, Seen
+from moot.lab.model.history.records import EventDelivered, KeyState, Life, LifeEvent, Listing, Record, Refuted, Seen
 from moot.lab.model.views import Status
 
 
@@ -88,6 +88,10 @@ class CurrentViews:
     """The latest view of each observer, according to the records so far."""
 
     def __init__(self) -> None:
+        self.ever_listed: set[str] = set()
+        """The members that any observer has listed so far."""
+        self.unreadable: set[str] = set()
+        """The observers whose member lists cannot be read."""
         self._statuses: dict[str, dict[str, Status]] = {}
         self._suspects: dict[str, set[str]] = {}
 
@@ -104,10 +108,17 @@ class CurrentViews:
                 self.view(record.observer).pop(record.subject, None)
             else:
                 self.view(record.observer)[record.subject] = record.status
+                self.ever_listed.add(record.subject)
             if record.suspected:
                 self.suspects(record.observer).add(record.subject)
             else:
                 self.suspects(record.observer).discard(record.subject)
+        elif isinstance(record, Listing):
+            if record.is_readable:
+                self.unreadable.discard(record.agent)
+            else:
+                self.unreadable.add(record.agent)
         elif isinstance(record, Life) and record.what is LifeEvent.STARTED:
+            self.unreadable.discard(record.agent)
             self._statuses.pop(record.agent, None)
             self._suspects.pop(record.agent, None)

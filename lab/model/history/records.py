@@ -115,6 +115,8 @@ class Waited(_Record, frozen=True, tag="waited"):
     seconds: Time
     reached: bool
     is_startup: bool = False
+    obstacles: tuple[str, ...] = ()
+    """Sentences that say why the goal was not reached."""
 
 
 class EventSent(_Record, frozen=True, tag="event-sent"):

@@ -187,6 +187,13 @@ def test_views_converge_if_they_agree_after_the_fault_and_do_not_diverge_again()
     assert "alive in 2 views, failed in 1 view" in verdict(split, "convergence", within=10.0).evidence[0].text
 
 
+def test_convergence_ignores_external_members_but_not_forged_ones() -> None:
+    found = verdict(history(*FAILED, *all_saw(5, "api-1", "alive")), "convergence")
+    assert found.outcome is HOLDS
+    assert found.summary.endswith("ignoring api-1, which the cluster did not start")
+    assert outcome(history(*FAILED, *all_saw(5, "ghost-1", "alive")), "convergence") is VIOLATED
+
+
 @pytest.mark.parametrize(
     "lasting",
     [
@@ -371,7 +378,9 @@ def test_http_answers_commands_and_waits_end_in_time() -> None:
     assert verdict(history(done, failed), "commands").evidence[0].text == "join a b: connection refused"
     assert outcome(history(done, failed), "commands", failed=1) is HOLDS
     assert outcome(history(Waited(10, Agreed(), 5.0, True)), "reached") is HOLDS
-    assert outcome(history(Waited(10, Agreed(), 60.0, False)), "reached") is VIOLATED
+    missed = verdict(history(Waited(10, Agreed(), 60.0, False, obstacles=("still starting: c",))), "reached")
+    assert (missed.outcome, missed.summary) == (VIOLATED, "1 goal not reached in time")
+    assert [piece.text for piece in missed.evidence] == ["agreed: not within 1m", "still starting: c"]
 
 
 # all checkers

@@ -171,6 +171,9 @@ class SlowDriver:
     def is_reached(self, goal: Goal) -> bool:
         return True
 
+    def obstacles(self, goal: Goal) -> list[str]:
+        return []
+
 
 @pytest.mark.parametrize(
     "steps",

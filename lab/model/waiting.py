@@ -1,0 +1,131 @@
+"""Whether a cluster has reached a goal, and if it has not, what stands in the way."""
+
+from collections.abc import Iterator, Mapping, Sequence, Set
+from dataclasses import dataclass
+from typing import Final, assert_never
+
+from moot.gossip.faults.model import FORGED_NAMES
+from moot.gossip.text import count, natural, printable
+from moot.lab.model import goals
+from moot.lab.model.backend import ProcessState
+from moot.lab.model.errors import Unsupported
+from moot.lab.model.goals import Agreed, Goal, Groups, HasStatus
+from moot.lab.model.selectors import original_of, select_with_external
+from moot.lab.model.views import Status, Views, agreed, alive_in, groups
+
+OBSTACLES_MAX: Final = 8
+NAMES_MAX: Final = 4
+"""How many agents a sentence names. It counts the others."""
+_STATES: Final = {
+    ProcessState.NEW: "is starting",
+    ProcessState.RUNNING: "is running",
+    ProcessState.PAUSED: "is paused",
+    ProcessState.ENDED: "has exited",
+}
+
+
+@dataclass(frozen=True, kw_only=True)
+class ClusterState:
+    """What goals depend on, at one moment. Its methods raise ConfigError for a selector that matches no member, and
+    Unsupported if no member has a view."""
+
+    views: Views
+    """The views of the members that are running and not paused."""
+    members: Sequence[str]
+    processes: Mapping[str, ProcessState]
+    """The state of each member and client."""
+    external: Set[str] = frozenset()
+    """The members that an agent has listed at some time, but that the cluster did not start."""
+    viewless: Set[str] = frozenset()
+    """The members whose programs reveal no member list."""
+    unreadable: Set[str] = frozenset()
+    """The members whose lists cannot be read at the moment."""
+
+    def is_reached(self, goal: Goal) -> bool:
+        """Whether all agents have started, and the goal holds."""
+        holds = goals.is_reached(goal, self._views_for(goal), self.members, self.external)
+        return holds and ProcessState.NEW not in self.processes.values()
+
+    def obstacles(self, goal: Goal) -> list[str]:
+        """Sentences that say why a goal is not reached. The list is empty if it is reached."""
+        if self.is_reached(goal):
+            return []
+        found = []
+        if starting := [name for name, state in self.processes.items() if state is ProcessState.NEW]:
+            found.append(f"still starting: {_some(starting)}")
+        if unreadable := [name for name in self.views if name in self.unreadable]:
+            found.append(f"the member list of {_some(unreadable)} cannot be read, so it may be out of date")
+        found += self._differences(goal, self._views_for(goal)) if self.views else ["no agent with a view is running"]
+        if len(found) > OBSTACLES_MAX:
+            found[OBSTACLES_MAX - 1 :] = [f"and {len(found) - OBSTACLES_MAX + 1} more"]
+        return [printable(text) for text in found]
+
+    def _views_for(self, goal: Goal) -> Views:
+        if len(self.viewless) == len(self.members):
+            raise Unsupported(goals.NO_VIEWS)
+        if not self.viewless or isinstance(goal, HasStatus):
+            return self.views
+        return {  # members without a view may or may not be part of the pool
+            observer: {name: view[name] for name in view.keys() - self.viewless}
+            for observer, view in self.views.items()
+        }
+
+    def _differences(self, goal: Goal, views: Views) -> Iterator[str]:
+        match goal:
+            case Agreed():
+                yield from self._disagreements(views)
+            case Groups(wanted):
+                pools = groups(views)
+                if len(pools) != wanted:
+                    yield f"the agents form {count(len(pools), 'group')}, not {wanted}"
+                for pool in pools:
+                    alive = _some(sorted(alive_in(views[pool[0]]), key=natural)) or "no member"
+                    has_agreed = agreed({name: views[name] for name in pool}, self.external)
+                    problem = "" if has_agreed else ", but a group must see exactly its own agents"
+                    yield f"{_some(pool)} {'sees' if len(pool) == 1 else 'see'} {alive} as alive{problem}"
+            case HasStatus(members, status):
+                for name in select_with_external(members, self.members):
+                    if name not in self.members and name not in self.external:
+                        yield f"{name} is not an agent of this cluster, and no agent has ever listed it"
+                    elif wrong := [
+                        agent for agent, view in views.items() if view.get(name, Status.NONE) is not status
+                    ]:
+                        yield f"{self._describe(name)}, and {self._opinions(name, wrong)}"
+            case _:
+                assert_never(goal)
+
+    def _disagreements(self, views: Views) -> Iterator[str]:
+        running = set(map(original_of, views))
+        alive = {observer: alive_in(view) for observer, view in views.items()}
+        for name in sorted(running.union(*alive.values()), key=natural):
+            wrong = [observer for observer in views if (name in alive[observer]) != (name in running)]
+            if name in self.external and name not in FORGED_NAMES:
+                if len(wrong) < len(views):
+                    yield f"{self._describe(name)}, and the agents disagree: {self._opinions(name, list(views))}"
+            elif wrong:
+                yield f"{self._describe(name)}, but {self._opinions(name, wrong)}"
+
+    def _describe(self, name: str) -> str:
+        if name in self.processes:
+            has_running_clone = name not in self.views and name in map(original_of, self.views)
+            return f"a clone of {name} is running" if has_running_clone else f"{name} {_STATES[self.processes[name]]}"
+        return f"{name} is a forged member" if name in FORGED_NAMES else f"{name} was not started by this cluster"
+
+    def _opinions(self, name: str, observers: Sequence[str]) -> str:
+        by_status: dict[Status, list[str]] = {}
+        for observer in observers:
+            by_status.setdefault(self.views[observer].get(name, Status.NONE), []).append(observer)
+        return "; ".join(_opinion(agents, status) for status, agents in by_status.items())
+
+
+def _opinion(observers: Sequence[str], status: Status) -> str:
+    is_one = len(observers) == 1
+    if status is Status.NONE:
+        return f"{_some(observers)} {'does' if is_one else 'do'} not list it"
+    return f"{_some(observers)} {'sees' if is_one else 'see'} it as {status}"
+
+
+def _some(names: Sequence[str]) -> str:
+    if len(names) <= NAMES_MAX + 1:
+        return ", ".join(names)
+    return f"{', '.join(names[:NAMES_MAX])} and {len(names) - NAMES_MAX} others"
