@@ -380,7 +380,7 @@ def test_http_answers_commands_and_waits_end_in_time() -> None:
     assert outcome(history(Waited(10, Agreed(), 5.0, True)), "reached") is HOLDS
     missed = verdict(history(Waited(10, Agreed(), 60.0, False, obstacles=("still starting: c",))), "reached")
     assert (missed.outcome, missed.summary) == (VIOLATED, "1 goal not reached in time")
-    assert [piece.text for piece in missed.evidence] == ["agreed: not within 1m", "still starting: c"]
+    assert [piece.text for piece in missed.evidence] == ["agreed: not within 60s", "still starting: c"]
 
 
 # all checkers
