@@ -87,6 +87,7 @@ def user_namespaces() -> None:
 def own_runtime_dir(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     """A private directory for the test's local clusters, which are shut down afterwards."""
     monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path))
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     yield tmp_path / "moot"
     main.run(["cluster", "down", "--all"])
 

@@ -19,7 +19,7 @@ from moot.lab.model.spec_file import locate_recipe
 
 DONE: dict[type[op.Operation], str] = {
     op.Kill: "killed {}",
-    op.Pause: "stopped {}",
+    op.Pause: "paused {}",
     op.Resume: "resumed {}",
     op.Start: "started {}",
     op.Restart: "restarted {}",
@@ -83,7 +83,7 @@ for _verb in VERBS:
 @click.option("--every", default="5s", metavar="TIME", type=DURATION, help="Duration of each fault.")
 @click.option(
     "--faults",
-    default="kill,stop,partition,loss,slow",
+    default="kill,pause,partition,loss,slow",
     metavar="KIND,...",
     help="Faults to choose from.",
 )

@@ -171,6 +171,7 @@ class Supervisor:
         """
         if starting and not self.interpreter.has_views:
             return 0.0
+        goal = self.interpreter.roster.resolve_goal(goal)
         began = trio.current_time()
         self.launcher.check_observed()
         while not self.interpreter.state().is_reached(goal):

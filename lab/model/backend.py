@@ -21,7 +21,7 @@ class ProcessState(enum.StrEnum):
     NEW = "new"
     """The agent has an address, but its process has not started yet."""
     RUNNING = "running"
-    PAUSED = "stopped"
+    PAUSED = "paused"
     ENDED = "ended"
 
 

@@ -1,7 +1,7 @@
 """The meaning of each operation, for both backends: its preconditions, its steps, and the records that it writes.
 
 Operations on the same member run one after another, in the order in which they were given. A request such as `leave`
-only waits its turn to begin, so that `kill` or `stop` can interrupt it.
+only waits its turn to begin, so that `kill` or `pause` can interrupt it.
 """
 
 from collections import Counter
@@ -34,6 +34,7 @@ from moot.lab.model.history.records import (
 from moot.lab.model.operations import Operation, Reply
 from moot.lab.model.operations.faults import ActiveFaults, apply
 from moot.lab.model.operations.keys import without_key
+from moot.lab.model.pools import Pools
 from moot.lab.model.roster import Roster
 from moot.lab.model.selectors import CLONE, original_of
 from moot.lab.model.spec import ClusterSpec
@@ -79,6 +80,7 @@ class Interpreter:
     ) -> None:
         self.roster = Roster(spec, backend.member_name)
         self.current = CurrentViews()
+        self.pools = Pools(spec.pools)
         self.faults: ActiveFaults = ()
         self._spec = spec
         self._backend = backend
@@ -167,6 +169,8 @@ class Interpreter:
         agent_name = self.roster.agent_name
         if isinstance(record, Seen):
             record = replace(record, subject=agent_name(record.subject), accuser=agent_name(record.accuser))
+            if record.subject in self.roster.agents:
+                self.pools.merge(record.observer, record.subject)
         elif isinstance(record, Refuted):
             record = replace(record, accuser=agent_name(record.accuser))
         self._record(record)
@@ -327,7 +331,7 @@ class Interpreter:
             if state is ProcessState.RUNNING:
                 raise Refused(f"{name} is running; use `restart`")
             if state is ProcessState.PAUSED:
-                raise Refused(f"{name} is paused; resume it with `cont {name}`")
+                raise Refused(f"{name} is paused; resume it with `resume {name}`")
             raise Refused(f"{name} is not running")
 
     # effects
@@ -406,18 +410,30 @@ class Interpreter:
         names = job.agents = tuple(agent.name for agent in agents)
         job.claims.update(names)
         via = operation.via if isinstance(operation, op.Clone) else ()
-        is_alone = isinstance(operation, op.Add) and operation.alone
         keys_from = next(iter(self.in_state(ProcessState.RUNNING, self.roster.members)), None)
+        if isinstance(operation, op.Clone):
+            for name in names:
+                self.pools.merge(original_of(name), name)
+        elif not operation.alone:
+            self._add_to_first_pool(names)
         await self._backend.start(
-            [Startup(name, () if is_alone else self._peers(name, names, via), keys_from=keys_from) for name in names]
+            [Startup(name, self._peers(name, names, via), keys_from=keys_from) for name in names]
         )
 
+    def _add_to_first_pool(self, names: Sequence[str]) -> None:
+        """New members belong to the pool of the first running member that has their label."""
+        agents = self.roster.agents
+        same_label = [other for other in self.roster.members if agents[other].label == agents[names[0]].label]
+        first, *_ = self.in_state(ProcessState.RUNNING, same_label) or same_label
+        for name in names:
+            self.pools.merge(first, name)
+
     def _peers(self, name: str, starting: Collection[str], via: Sequence[str]) -> tuple[str, ...]:
-        """The members that an agent joins: those in `via`, or a few running ones, or one that starts with it."""
+        """The members that an agent joins: those in `via`, or else members of its pool that run or start with it."""
         if via:
             return tuple(other for other in via if other != name)
-        agents = self.roster.agents
-        same_pool = [other for other in self.roster.members if agents[other].label == agents[name].label]
+        pool = self.pools.of(name if self.roster.agents[name].is_member else self.roster.members[0])
+        same_pool = [other for other in self.roster.members if other in pool]
         running = [other for other in self.in_state(ProcessState.RUNNING, same_pool) if other not in self._leaving]
         peers = running[:PEERS_MAX] or [other for other in same_pool if other in starting][:1]
         return tuple(other for other in peers if other != name)

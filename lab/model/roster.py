@@ -10,7 +10,16 @@ from moot.lab.model import operations as op
 from moot.lab.model.errors import Refused
 from moot.lab.model.goals import Goal, HasStatus
 from moot.lab.model.operations import Operation, map_selectors
-from moot.lab.model.selectors import ALL, CLONE, Selector, format_selector, original_of, select, select_one
+from moot.lab.model.selectors import (
+    ALL,
+    CLONE,
+    Selector,
+    format_selector,
+    original_of,
+    select,
+    select_one,
+    with_agent_names,
+)
 from moot.lab.model.spec import AgentSpec, ClusterSpec, Group
 
 
@@ -52,14 +61,25 @@ class Roster:
         return clones
 
     def group_for(self, operation: op.Add) -> Group:
-        """The group that gets the new members. A program that no group runs gets one with the first group's name."""
+        """The group that gets the new members, with the operation's changes."""
+        group = self._find_group(operation.program)
+        return replace(
+            group,
+            region=operation.region or group.region,
+            datacenter=operation.datacenter or group.datacenter,
+            config=operation.config or group.config,
+            tags={**group.tags, **dict(operation.tags)},
+        )
+
+    def _find_group(self, program: str | None) -> Group:
+        """A program that no group runs gets a group with the first one's name."""
         groups = self._spec.all_groups
-        if operation.program is None:
+        if program is None:
             return groups[0]
-        matches = [group for group in groups if group.program == operation.program]
+        matches = [group for group in groups if group.program == program]
         if not matches and self._spec.groups:
-            matches = [group for group in groups if group.name == operation.program]
-        return matches[0] if matches else Group(name=groups[0].name, program=operation.program)
+            matches = [group for group in groups if group.name == program]
+        return matches[0] if matches else Group(name=groups[0].name, program=program)
 
     def agent_name(self, member: str) -> str:
         """The agent with this name in the pool. A member that the cluster did not start keeps its name."""
@@ -69,13 +89,17 @@ class Roster:
         """The inverse of `agent_name`."""
         return self._member_name(self.agents[agent]) if agent in self.agents else agent
 
+    def with_agent_names(self, selector: Selector) -> Selector:
+        """Apply `agent_name` to the items of a selector."""
+        return with_agent_names(selector, self._by_member)
+
     def resolve(self, operation: Operation) -> Operation:
         """Replace the selectors of an operation with names.
 
         Raises ConfigError if a member does not exist, and Refused if a member would only join itself, or if a
         fault would affect no link.
         """
-        match operation:
+        match operation := map_selectors(operation, self.with_agent_names):
             case op.LinkOperation(links=links):
                 self._check_links(links)
                 return map_selectors(operation, self._members)
@@ -92,7 +116,7 @@ class Roster:
             case op.Join(members, targets):
                 return self._resolve_join(self._members(members), targets)
             case op.ForceLeave(member) | op.Prune(member):
-                subject = self.agent_name(select_one(member, self.members))
+                subject = select_one(member, self.members)
                 return replace(operation, member=(subject,), by=self._members(operation.by))
             case op.PoolRequest():
                 return replace(operation, by=self._members(operation.by))
@@ -103,7 +127,9 @@ class Roster:
 
     def resolve_goal(self, goal: Goal) -> Goal:
         """Replace the selector of a goal with names. Raises ConfigError if a member does not exist."""
-        return replace(goal, members=self._members(goal.members)) if isinstance(goal, HasStatus) else goal
+        if not isinstance(goal, HasStatus):
+            return goal
+        return replace(goal, members=self._members(self.with_agent_names(goal.members)))
 
     def _members(self, selector: Selector) -> Selector:
         return _not_empty(selector, select(selector, self.members))

@@ -1,9 +1,11 @@
 """A selector picks members: `3`, `1-5`, `moot-3`, `moot-*`, `all`, or a list such as `1-5,!3` (`!` excludes)."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from fnmatch import fnmatchcase
-from typing import Final, TypeAlias
+from typing import Annotated, Final, TypeAlias
+
+from msgspec import Meta
 
 from moot.gossip.errors import ConfigError
 
@@ -12,8 +14,18 @@ Selector: TypeAlias = tuple[str, ...]
 ALL: Final[Selector] = ("all",)
 CLONE: Final = "~"
 """The separator in a clone's name: `moot-3~2` is a clone of `moot-3`, and both join the pool as `moot-3`."""
+_NAME: Final = r"^[A-Za-z0-9][A-Za-z0-9_-]{0,39}\Z"
+Name: TypeAlias = Annotated[str, Meta(pattern=_NAME)]
+"""The name of a group, a region or a datacenter."""
 _RANGE: Final = re.compile(r"(\d{1,9})(?:-(\d{1,9}))?")
 _FORBIDDEN: Final = re.compile(r"[\s<>→↔]")
+
+
+def check_name(name: str, kind: str) -> str:
+    """Return a `Name` unchanged, or raise ConfigError. `kind` is what it names, such as `region`."""
+    if not re.match(_NAME, name):
+        raise ConfigError(f"{name!r} is not a valid {kind}; use up to 40 letters, digits, - and _")
+    return name
 
 
 def parse_selector(text: str) -> Selector:
@@ -26,6 +38,16 @@ def parse_selector(text: str) -> Selector:
 
 def format_selector(selector: Selector) -> str:
     return ",".join(selector)
+
+
+def with_agent_names(selector: Selector, agents: Mapping[str, str]) -> Selector:
+    """Replace names in the pool, such as `moot-3.global`, with those of the agents. `agents` maps them."""
+
+    def renamed(item: str) -> str:
+        name = item.removeprefix("!")
+        return item.removesuffix(name) + agents.get(name, name)
+
+    return tuple(map(renamed, selector))
 
 
 def select(selector: Selector, names: Sequence[str]) -> Selector:

@@ -15,12 +15,11 @@ from moot.gossip.serf.pools import PoolKind, pool_label
 from moot.lab.model.amounts import Seconds
 from moot.lab.model.errors import InvalidField
 from moot.lab.model.goals import Agreed, Goal, Groups
-from moot.lab.model.selectors import Selector, original_of, select
+from moot.lab.model.selectors import Name, Selector, original_of, select
 
 Setting: TypeAlias = float | int | bool | str
 Profile: TypeAlias = Literal["local", "lan", "wan"]
 NetworkKind: TypeAlias = Literal["loopback", "namespaces"]
-Name: TypeAlias = Annotated[str, Meta(pattern=r"^[A-Za-z0-9][A-Za-z0-9_-]{0,39}\Z")]
 SETTING_TYPES: Final[dict[str, Any]] = {
     info.name: Seconds if info.type is float else info.type
     for info in (*dataclasses.fields(SwimConfig), *dataclasses.fields(SerfConfig))
@@ -41,14 +40,17 @@ class Group(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Members that run the same program, as in a `[[cluster.group]]` table. They are named `NAME-1` and so on.
 
     `program` is `moot`, `serf`, the name of a built-in recipe, or the absolute path of a recipe. `config` is the
-    absolute path of a configuration file for the program. Groups with the same name continue each other's numbers.
+    absolute path of a configuration file for the program. `tags` are added to the cluster's. Groups with the same
+    name continue each other's numbers.
     """
 
     name: Name
     size: Annotated[int, Meta(ge=1, le=SIZE_MAX)] = 1
     program: str = "moot"
     region: Name | None = None
+    datacenter: Name | None = None
     config: str | None = None
+    tags: Mapping[str, str] = field(default_factory=dict)
 
 
 class AgentSpec(Struct, frozen=True):
@@ -80,13 +82,17 @@ def is_recipe_file(program: str) -> bool:
 class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A cluster, as in the `[cluster]` table of a scenario. Raises ConfigError if it is inconsistent.
 
-    `size`, `prefix`, `program` and `serf` are a short form of `groups`. If there are groups, `size` is their sum.
+    `size`, `prefix`, `program`, `region`, `datacenter`, `config` and `serf` are a short form of `groups`. If there
+    are groups, `size` is their sum.
     """
 
     size: Annotated[int, Meta(ge=1, le=SIZE_MAX)] = 5
     prefix: Name = "moot"
     """Members are named `PREFIX-1`, `PREFIX-2` and so on."""
     program: str = "moot"
+    region: Name | None = None
+    datacenter: Name | None = None
+    config: str | None = None
     groups: tuple[Group, ...] = field(default=(), name="group")
     network: NetworkKind | None = None
     """None selects the loopback network if all members are moot agents, and otherwise namespaces."""
@@ -100,6 +106,8 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
     """The number of additional client-only agents."""
     label: str = ""
     tags: Mapping[str, str] = field(default_factory=dict)
+    join: bool = True
+    """If false, each member starts as a pool of its own."""
     islands: tuple[Selector, ...] = ()
     """Groups of members that start as separate pools. The remaining members form another pool."""
     labels: tuple[str, ...] = ()
@@ -115,6 +123,8 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
         if self.groups:
             if self.serf or self.program != "moot":
                 raise InvalidField("group", "cannot be combined with `program` or `serf`; give each group a program")
+            if self.region or self.datacenter or self.config:
+                raise InvalidField("group", "each group has its own `region`, `datacenter` and `config`")
             force_setattr(self, "size", sum(group.size for group in self.groups))
         if self.size > SIZE_MAX:
             raise InvalidField("size", f"a cluster can have at most {SIZE_MAX} members")
@@ -122,6 +132,8 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
             raise InvalidField("serf", f"must be at most the cluster size ({self.size})")
         if self.clients and self.pool != "nomad":
             raise InvalidField("clients", "only nomad pools have clients")
+        if self.islands and not self.join:
+            raise InvalidField("join", "cannot be false if there are islands, whose members join each other")
         if self.labels and len(self.labels) != len(self.islands):
             raise InvalidField("labels", "must have one label per island")
         in_islands = [name for island in self.islands for name in select(island, self.names)]
@@ -132,10 +144,18 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
     @property
     def all_groups(self) -> tuple[Group, ...]:
         """The groups, also if the short form describes them."""
-        sizes = {self.program: self.size - self.serf}
-        sizes["serf"] = sizes.get("serf", 0) + self.serf
-        short = (Group(name=self.prefix, size=size, program=program) for program, size in sizes.items() if size)
-        return self.groups or tuple(short)
+        if self.groups:
+            return self.groups
+        main = Group(
+            name=self.prefix,
+            size=self.size - self.serf,
+            program=self.program,
+            region=self.region,
+            datacenter=self.datacenter,
+            config=self.config,
+        )
+        serf = Group(name=self.prefix, size=self.serf, program="serf")
+        return tuple(group for group in (main, serf) if group.size)
 
     @property
     def programs(self) -> list[str]:
@@ -162,6 +182,8 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
     @property
     def pools(self) -> list[Selector]:
         """The members of each initial pool: one per island, and one for the remaining members."""
+        if not self.join:
+            return [(name,) for name in self.names]
         islands = [select(island, self.names) for island in self.islands]
         rest = tuple(name for name in self.names if not any(name in island for island in islands))
         return [pool for pool in (*islands, rest) if pool]
@@ -180,7 +202,14 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
         }
         members = [self.agent(group, number) for group, number in self._numbered()]
         members = [replace(member, label=labels.get(member.name) or member.label) for member in members]
-        clients = Group(name=f"{self.prefix}-client", size=self.clients, program="client")
+        first = self.all_groups[0]
+        clients = Group(
+            name=f"{self.prefix}-client",
+            size=self.clients,
+            program="client",
+            region=first.region,
+            datacenter=first.datacenter,
+        )
         return [
             *members,
             *(replace(self.agent(clients, 1 + index), is_member=False) for index in range(self.clients)),

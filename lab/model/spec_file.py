@@ -26,7 +26,7 @@ from moot.lab.model.selectors import format_selector, parse_selector
 from moot.lab.model.spec import SETTING_TYPES, ClusterSpec, Group, is_recipe_file
 from moot.lab.model.tables import Mistake, TomlValue, each, parsed, read_file, read_strings, table_of
 
-SHORT_FORM = ("size", "program", "serf")
+SHORT_FORM = ("size", "program", "region", "datacenter", "config", "serf")
 """The keys that describe the members of a cluster without groups."""
 
 
@@ -47,12 +47,13 @@ def read_cluster(table: TomlValue, folder: Path) -> ClusterSpec:
     keys = table.table()
     for key in SHORT_FORM:
         if key in keys and "group" in keys:
-            raise Mistake(keys[key].place, "cannot be combined with groups; set each group's size and program")
+            raise Mistake(keys[key].place, "cannot be combined with groups; each group has its own")
     read_program = parsed(lambda program: locate_program(program, folder))
     read_config = parsed(lambda path: str((folder / path).absolute()))
     return table.struct(
         ClusterSpec,
         program=read_program,
+        config=read_config,
         group=each(lambda group: group.struct(Group, program=read_program, config=read_config)),
         keys=read_strings,
         islands=each(parsed(parse_selector)),
@@ -67,9 +68,13 @@ def locate_program(program: str, folder: Path = Path()) -> str:
 
 
 def locate_recipe(operation: Operation, folder: Path = Path()) -> Operation:
-    """Make the path in `add 1 ring.toml` absolute, because the supervisor has another working directory."""
-    if isinstance(operation, Add) and operation.program is not None:
-        return replace(operation, program=locate_program(operation.program, folder))
+    """Make the paths in `add 1 ring.toml config ring.conf` absolute; the supervisor has another working directory."""
+    if not isinstance(operation, Add):
+        return operation
+    if operation.program is not None:
+        operation = replace(operation, program=locate_program(operation.program, folder))
+    if operation.config is not None:
+        operation = replace(operation, config=str((folder / operation.config).absolute()))
     return operation
 
 

@@ -8,6 +8,7 @@ from moot.gossip.errors import ConfigError
 from moot.gossip.faults.model import Clock
 from moot.lab.model import operations as op
 from moot.lab.model.operations import Links, Operation
+from moot.lab.model.operations.syntax import ALIASES
 from moot.lab.model.selectors import ALL, Selector
 
 FaultGenerator: TypeAlias = Callable[[Random, Sequence[str]], Operation]
@@ -40,7 +41,7 @@ def _cut(rng: Random, names: Sequence[str]) -> op.Cut:
 
 FAULT_GENERATORS: Final[dict[str, FaultGenerator]] = {
     "kill": lambda rng, names: op.Kill(_member(rng, names)),
-    "stop": lambda rng, names: op.Pause(_member(rng, names)),
+    "pause": lambda rng, names: op.Pause(_member(rng, names)),
     "restart": lambda rng, names: op.Restart(_member(rng, names)),
     "leave": lambda rng, names: op.Leave(_member(rng, names)),
     "partition": _partition,
@@ -62,7 +63,7 @@ def check_kinds(kinds: Sequence[str]) -> None:
     if not kinds:
         raise ConfigError(f"name at least one kind of fault; choose from {choices}")
     for kind in kinds:
-        if kind not in FAULT_GENERATORS:
+        if ALIASES.get(kind, kind) not in FAULT_GENERATORS:
             raise ConfigError(f"{kind!r} is not a random fault; choose from {choices}")
 
 
@@ -73,6 +74,7 @@ def draw(
     rng = Random(f"monkey/{seed}")  # with another prefix, each seed would give different faults
     faults = []
     for number in range(int(lasts / every)):
-        generate = FAULT_GENERATORS[rng.choice(kinds)]
+        kind = rng.choice(kinds)
+        generate = FAULT_GENERATORS[ALIASES.get(kind, kind)]
         faults.append((number * every, generate(rng, names)))
     return faults

@@ -10,8 +10,8 @@ from moot.gossip.errors import ConfigError
 from moot.lab.checks.own import load_checker
 from moot.lab.checks.registry import CHECKERS
 from moot.lab.model.errors import Refused
-from moot.lab.model.goals import format_goal, parse_goal
-from moot.lab.model.operations import Add, Clone, Operation
+from moot.lab.model.goals import HasStatus, format_goal, parse_goal
+from moot.lab.model.operations import Add, Clone, Operation, map_selectors
 from moot.lab.model.operations.syntax import format_operation, parse_operation
 from moot.lab.model.roster import Roster
 from moot.lab.model.scenario import EXPECT_KEYS, AnyStep, Expect, Expected, RandomFaults, Scenario, Step, Wait
@@ -66,15 +66,17 @@ def _read_scenario(file: TomlValue, folder: Path, *, import_checkers: bool) -> S
     if len(scenario.steps) > STEPS_MAX:
         raise Mistake(("step",), f"a scenario can have at most {STEPS_MAX} steps")
     roster = Roster(scenario.cluster)
+    steps = []
     for index, step in enumerate(scenario.steps):
-        _check_members(step, scenario.cluster, roster, ("step", index))
+        steps.append(_with_agent_names(step, roster))
+        _check_members(steps[-1], scenario.cluster, roster, ("step", index))
     for index, expect in enumerate(scenario.expects):
         if expect.is_own and import_checkers:
             with errors_at(("expect", index, "check")):
                 checker = load_checker(expect.check)
             with errors_at(("expect", index)):
                 checker.arguments(expect.bounds)
-    return scenario
+    return msgspec.structs.replace(scenario, steps=tuple(steps))
 
 
 def _read_step(step: TomlValue, folder: Path) -> AnyStep:
@@ -127,6 +129,20 @@ def _locate_checker(text: str, folder: Path) -> str:
     if ":" in text or ".py" in text:
         raise ConfigError("name your own checker as FILE.py:FUNCTION, such as checks.py:one_leader")
     raise ConfigError(f"there is no checker {text!r}{suggestion(text, list(CHECKERS))}")
+
+
+def _with_agent_names(step: AnyStep, roster: Roster) -> AnyStep:
+    """Replace names in the pool, such as `moot-3.global`, so that the runner needs to know only the agents' names."""
+    rename = roster.with_agent_names
+    match step:
+        case Step():
+            return msgspec.structs.replace(step, do=tuple(map_selectors(given, rename) for given in step.do))
+        case Wait(until=HasStatus(members, status)):
+            return msgspec.structs.replace(step, until=HasStatus(rename(members), status))
+        case RandomFaults():
+            return msgspec.structs.replace(step, members=rename(step.members))
+        case _:
+            return step
 
 
 def _check_members(step: AnyStep, cluster: ClusterSpec, roster: Roster, place: Place) -> None:

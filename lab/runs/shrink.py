@@ -35,7 +35,7 @@ class Finding(Struct, frozen=True):
     evidence: str
     expect: Expect | None = None
     faults: frozenset[str] = frozenset()
-    """The kinds of faults active when the violation occurred. `down` means an exited agent, `stop` a paused one."""
+    """The kinds of faults active when the violation occurred. `down` means an exited agent, `pause` a paused one."""
     cause: tuple[str, ...] = ()
     """For a failed wait, its kind of goal and the verbs that the goal depends on, such as `failed` and `kill`.
 
@@ -73,7 +73,7 @@ def findings(scenario: Scenario, seed: int) -> tuple[Finding, ...]:
 def _active_faults(run: Timeline, at: float) -> frozenset[str]:
     kinds = {fault.verb for fault in run.faults_at(at)}
     if any(pause.covers(at) for pauses in run.pauses.values() for pause in pauses):
-        kinds.add("stop")
+        kinds.add("pause")
     if any(life.ended <= at and not run.life_at(life.agent, at) for life in run.lifetimes):
         kinds.add("down")
     return frozenset(kinds)

@@ -110,7 +110,8 @@ class Simulator:
         if agent.name in self.cluster.addresses:
             self.cluster.assign_address(agent.name)
         else:
-            self.cluster.add(agent.name, member=self.member_name(agent), tags=self._tags, label=agent.label)
+            tags = {**self._tags, **agent.group.tags}
+            self.cluster.add(agent.name, member=self.member_name(agent), tags=tags, label=agent.label)
 
     async def start(self, startups: Sequence[Startup]) -> None:
         if self.cluster.starts:

@@ -31,14 +31,14 @@ OPERATIONS = """
     loss 1% 3; delay 1ms 1>3 udp; duplicate 1% 3; reorder 1% 1ms 3; heal loss 3; cut 3; partition 3; heal
     reject 1>3 udp; mtu 1280 3; mtu 1280 tcp; cut 3 port gossip; heal reject; heal mtu 3
     slow 3 1ms; clock 3 +1s; disk-full 3; flood 3; flood 3 off; clear
-    kill 3; stop 3; cont 3; leave 3; start 3; restart 3; move 3 via 1 fresh; kill 1,3,9
+    kill 3; pause 3; resume 3; leave 3; start 3; restart 3; move 3 via 1 fresh; kill 1,3,9
     add 1; clone 3
 """.replace("\n", ";").split(";")
 """All of these concern member 3. Requests that need a settled pool come first."""
 REFUSED = {
     ProcessState.RUNNING: {"start 3"},
     ProcessState.PAUSED: {"start 3", "leave 3"},
-    ProcessState.ENDED: {"kill 3", "stop 3", "cont 3", "leave 3"},
+    ProcessState.ENDED: {"kill 3", "pause 3", "resume 3", "leave 3"},
 }
 NEED_A_RUNNING_MEMBER = {"join 3 1", "join all 2"} | {text.strip() for text in OPERATIONS if text.endswith("by 3")}
 ALWAYS_REFUSED = {"join 1 1", "force-leave 9", "kill 1,3,9", "call write x by 1", "mtu 1280 tcp", "cut 3 port gossip"}
@@ -90,7 +90,7 @@ def bring_about(backend: Backend, wanted: ProcessState) -> None:
         return
     backend.driver.do(parse_operation("restart 3 via 1"))
     if wanted is not ProcessState.RUNNING:
-        backend.driver.do(parse_operation("stop 3" if wanted is ProcessState.PAUSED else "kill 3"))
+        backend.driver.do(parse_operation("pause 3" if wanted is ProcessState.PAUSED else "kill 3"))
 
 
 def comparable(record: Record) -> Record | None:

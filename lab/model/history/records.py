@@ -50,8 +50,8 @@ class LifeEvent(enum.StrEnum):
     """The changes of an agent's process."""
 
     STARTED = "started"
-    PAUSED = "stopped"
-    RESUMED = "continued"
+    PAUSED = "paused"
+    RESUMED = "resumed"
     LEAVING = "leaving"
     LEFT = "left"
     """It exited after it was asked to leave."""
@@ -94,7 +94,8 @@ class FaultEnded(_Record, frozen=True, tag="fault-ended"):
 class Command(_Record, frozen=True, tag="command"):
     """An operation finished after `seconds`. `error` is empty if it succeeded.
 
-    `is_excused` marks a failure of a lenient step, or of a request whose agent exited meanwhile.
+    `is_excused` marks a failure of a lenient step, or of a request whose agent exited meanwhile. `is_direct`
+    marks a request that another program, such as curl, sent straight to an agent; its failure is always excused.
     """
 
     operation: Operation
@@ -102,6 +103,7 @@ class Command(_Record, frozen=True, tag="command"):
     error: str = ""
     reply: Reply = None
     is_excused: bool = False
+    is_direct: bool = False
 
     @property
     def began(self) -> float:

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from moot.gossip.errors import ConfigError
 from moot.gossip.faults.model import Clock, LinkFault, Share
 from moot.lab.model.errors import Unsupported
-from moot.lab.model.selectors import ALL, Selector
+from moot.lab.model.selectors import ALL, Name, Selector
 
 Protocol: TypeAlias = Literal["udp", "tcp"]
 Duration: TypeAlias = Annotated[float, Meta(ge=0.0, le=1e9)]
@@ -189,10 +189,10 @@ class Clear(_Operation, frozen=True, tag="clear"):
 class Kill(MemberOperation, frozen=True, tag="kill"): ...
 
 
-class Pause(MemberOperation, frozen=True, tag="stop"): ...
+class Pause(MemberOperation, frozen=True, tag="pause"): ...
 
 
-class Resume(MemberOperation, frozen=True, tag="cont"): ...
+class Resume(MemberOperation, frozen=True, tag="resume"): ...
 
 
 class StartOperation(MemberOperation, frozen=True):
@@ -223,11 +223,16 @@ class Add(_Operation, frozen=True, tag="add"):
     """Start new members, which join the others unless `alone` is true.
 
     `program` is the name of a group, of a program, or the path of a recipe. The default is the cluster's first group.
+    The remaining fields override those of the group; see `Group`.
     """
 
     count: Annotated[int, Meta(ge=1, le=999)] = 1
     program: str | None = None
     alone: bool = False
+    region: Name | None = None
+    datacenter: Name | None = None
+    config: str | None = None
+    tags: tuple[tuple[str, str], ...] = ()
 
 
 # requests to members

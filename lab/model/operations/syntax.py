@@ -9,6 +9,9 @@ import re
 from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple, TypeVar, assert_never
+from urllib.parse import quote, unquote
+
+from msgspec.structs import replace
 
 from moot.gossip.credentials import UNSUPPORTED, may_hold_credentials
 from moot.gossip.durations import format_duration
@@ -17,12 +20,16 @@ from moot.gossip.faults.model import Clock
 from moot.lab.model import operations as op
 from moot.lab.model.amounts import format_share, parse_seconds, parse_share
 from moot.lab.model.operations import Links, Operation, Protocol
-from moot.lab.model.selectors import ALL, Selector, format_selector, parse_selector
+from moot.lab.model.selectors import ALL, Selector, check_name, format_selector, parse_selector
 
 Word = TypeVar("Word", bound=str)
 S = TypeVar("S", bound=op.StartOperation)
 PROTOCOLS: Final[tuple[Protocol, ...]] = ("udp", "tcp")
 _LINKS: Final = "[WAY] [udp|tcp] [port NAME]"
+ALIASES: Final = {"stop": "pause", "cont": "resume"}
+"""Other names for verbs, after the signals that they send."""
+_NEEDED_LINKS: Final = "WAY [udp|tcp] [port NAME]"
+_ADD_WORDS: Final = ("region", "dc", "config", "tag", "alone")
 _ARROW: Final = re.compile("(<>|>|↔|→)")
 
 
@@ -76,6 +83,13 @@ class _Arguments:
         if both_ways and ends[0] == ALL:
             ends.reverse()  # `all<>a` is the same as `a`
         return Links(ends[0], ends[1], both_ways, self.one_of(PROTOCOLS), self.port())
+
+
+def _read_blocked(kind: type[op.Cut | op.Reject], args: _Arguments) -> Operation:
+    if not args.has_way:  # the shell takes an unquoted `1>2` for a redirection, which leaves no argument
+        verb = kind().verb
+        raise ConfigError(f"name the links: {verb} 3, {verb} '1>2' (in a shell, with the quotes), or {verb} all")
+    return kind(links=args.links())
 
 
 def _read_delay(args: _Arguments) -> op.Delay:
@@ -139,8 +153,26 @@ def _read_start(kind: type[S], args: _Arguments) -> S:
 
 def _read_add(args: _Arguments) -> op.Add:
     count = int(args.word()) if args.rest and re.fullmatch("[1-9][0-9]{0,2}", args.rest[0]) else 1
-    program = args.word() if args.rest and args.rest[0] != "alone" and not args.rest[0].isdecimal() else None
-    return op.Add(count, program, alone=args.flag("alone"))
+    has_program = args.rest and args.rest[0] not in _ADD_WORDS and not args.rest[0].isdecimal()
+    operation = op.Add(count, args.word() if has_program else None)
+    while args.rest:
+        match args.word():
+            case "region":
+                operation = replace(operation, region=check_name(args.word(), "region"))
+            case "dc":
+                operation = replace(operation, datacenter=check_name(args.word(), "datacenter"))
+            case "config":
+                operation = replace(operation, config=unquote(args.word()))
+            case "tag":
+                key, equals, value = args.word().partition("=")
+                if not (key and equals):
+                    raise _WrongForm
+                operation = replace(operation, tags=(*operation.tags, (unquote(key), unquote(value))))
+            case "alone":
+                operation = replace(operation, alone=True)
+            case _:
+                raise _WrongForm
+    return operation
 
 
 def _read_join(args: _Arguments) -> op.Join:
@@ -178,8 +210,8 @@ class Verb(NamedTuple):
 
 VERBS: Final[dict[str, Verb]] = {
     "kill": Verb("MEMBERS", "Kill agents (SIGKILL).", lambda args: op.Kill(args.members())),
-    "stop": Verb("MEMBERS", "Pause agents (SIGSTOP).", lambda args: op.Pause(args.members())),
-    "cont": Verb("MEMBERS", "Resume paused agents (SIGCONT).", lambda args: op.Resume(args.members())),
+    "pause": Verb("MEMBERS", "Pause agents (SIGSTOP).", lambda args: op.Pause(args.members())),
+    "resume": Verb("MEMBERS", "Resume paused agents (SIGCONT).", lambda args: op.Resume(args.members())),
     "start": Verb(
         "MEMBERS [via MEMBERS] [fresh]",
         "Start agents that have exited. `via` names members to join; `fresh` discards the saved state.",
@@ -201,7 +233,9 @@ VERBS: Final[dict[str, Verb]] = {
         lambda args: _read_start(op.Clone, args),
     ),
     "add": Verb(
-        "[N] [GROUP|PROGRAM] [alone]", "Start new agents. They join the others, unless you add `alone`.", _read_add
+        "[N] [GROUP|PROGRAM] [region NAME] [dc NAME] [config FILE] [tag KEY=VALUE]... [alone]",
+        "Start new agents. They join the others, unless you add `alone`.",
+        _read_add,
     ),
     "leave": Verb("MEMBERS", "Make agents leave the pool and exit.", lambda args: op.Leave(args.members())),
     "partition": Verb(
@@ -210,14 +244,14 @@ VERBS: Final[dict[str, Verb]] = {
         _read_partition,
     ),
     "cut": Verb(
-        _LINKS,
-        "Block traffic: 'a>b' one way, 'a<>b' both ways, or 'a' for all traffic to and from that member.",
-        lambda args: op.Cut(links=args.links()),
+        _NEEDED_LINKS,
+        "Block traffic: 'a>b' one way, 'a<>b' both ways, 'a' to and from that member, or `all`.",
+        lambda args: _read_blocked(op.Cut, args),
     ),
     "reject": Verb(
-        _LINKS,
+        _NEEDED_LINKS,
         "Block traffic like a firewall that answers with 'port unreachable'.",
-        lambda args: op.Reject(links=args.links()),
+        lambda args: _read_blocked(op.Reject, args),
     ),
     "mtu": Verb(
         f"BYTES {_LINKS}",
@@ -291,6 +325,7 @@ VERBS: Final[dict[str, Verb]] = {
 def parse_operation(text: str) -> Operation:
     """Parse an operation. Raises ConfigError, with the correct form, if the text is invalid."""
     name, *words = text.split() or [""]
+    name = ALIASES.get(name, name)
     if name not in VERBS:
         raise ConfigError(f"there is no operation {name!r}; choose from {', '.join(sorted(VERBS))}")
     args = _Arguments(words)
@@ -319,7 +354,7 @@ def _arguments_of(operation: Operation) -> list[str]:
         case op.Reorder(share, delay):
             return [format_share(share), format_duration(delay), *_links(operation.links)]
         case op.Cut() | op.Reject():
-            return ["all"] if operation.links == Links() else _links(operation.links)
+            return [_way(operation.links), operation.links.protocol or "", _port(operation.links.port)]
         case op.Mtu(size):
             return [str(size), *_links(operation.links)]
         case op.Partition(groups):
@@ -340,8 +375,8 @@ def _arguments_of(operation: Operation) -> list[str]:
             return [format_selector(members)]
         case op.StartOperation(members, via, fresh):
             return [format_selector(members), f"via {format_selector(via)}" if via else "", "fresh" if fresh else ""]
-        case op.Add(count, program, alone):
-            return [str(count), program or "", "alone" if alone else ""]
+        case op.Add():
+            return _add_arguments(operation)
         case op.Join(members, targets):
             return [format_selector(members), format_selector(targets)]
         case op.ForceLeave(member) | op.Prune(member):
@@ -354,6 +389,24 @@ def _arguments_of(operation: Operation) -> list[str]:
             return [action, key, _by(operation)]
         case _:
             assert_never(operation)
+
+
+def _add_arguments(operation: op.Add) -> list[str]:
+    words = [str(operation.count), operation.program or ""]
+    if operation.region is not None:
+        words += ["region", operation.region]
+    if operation.datacenter is not None:
+        words += ["dc", operation.datacenter]
+    if operation.config is not None:
+        words += ["config", _escaped(operation.config)]
+    for key, value in operation.tags:
+        words += ["tag", f"{_escaped(key)}={_escaped(value)}"]
+    return [*words, "alone" if operation.alone else ""]
+
+
+def _escaped(text: str) -> str:
+    """Make a single word of a path or a tag. As in a URL, a space becomes `%20`."""
+    return re.sub(r"[\s%]", lambda found: quote(found[0]), text)
 
 
 def _links(links: Links) -> list[str]:

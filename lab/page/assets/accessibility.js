@@ -21,7 +21,7 @@ export function readAloud(page) {
 }
 
 function poolText({ model, state }) {
-  const process = ["its process state is unknown", "it is running", "it is stopped", "its process is down"];
+  const process = ["its process state is unknown", "it is running", "it is paused", "its process is down"];
   const item = (agent) => {
     const counts = [...state.countsOf(model.memberOf[agent])].map(
       (count, code) => count && `seen as ${STATUSES[code]} by ${count}`,

@@ -4,7 +4,7 @@ import { DOWN, RUNNING, STOPPED } from "moot/state.js";
 // `size` is the number of agents that the operation needs.
 export const QUESTIONS = [
   { question: "a member crashes", operation: "kill 3", size: 3 },
-  { question: "a member hangs", operation: "stop 2", size: 2 },
+  { question: "a member hangs", operation: "pause 2", size: 2 },
   { question: "the network splits", operation: "partition 1,2", size: 2 },
   { question: "a link loses packets", operation: "loss 40% 4", size: 4 },
   { question: "a new member joins", operation: "add 1", size: 1 },
@@ -30,8 +30,8 @@ export function actionsFor(model, selected) {
   return [
     { key: "k", label: "Kill", operation: `kill ${targets}`, enabled: any(RUNNING) || any(STOPPED) },
     any(STOPPED)
-      ? { key: "s", label: "Resume", operation: `cont ${targets}`, enabled: true }
-      : { key: "s", label: "Stop", operation: `stop ${targets}`, enabled: any(RUNNING) },
+      ? { key: "s", label: "Resume", operation: `resume ${targets}`, enabled: true }
+      : { key: "s", label: "Pause", operation: `pause ${targets}`, enabled: any(RUNNING) },
     {
       key: "p",
       label: "Split off",

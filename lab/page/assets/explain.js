@@ -35,7 +35,7 @@ export function explainMember(model, state, member, now) {
 // Without any views, only the state of the process is known.
 function explainProcess({ name, now, life }, process) {
   if (process === RUNNING) return { sentences: ["It is running."], offers: [] };
-  const [change, label, verb] = process === DOWN ? ["ended", "Start again", "start"] : ["stopped", "Resume", "cont"];
+  const [change, label, verb] = process === DOWN ? ["ended", "Start again", "start"] : ["paused", "Resume", "resume"];
   const offers = [{ label, operation: `${verb} ${name}` }];
   return { sentences: [`Its process ${change} ${ago(now - life.at)}.`], offers };
 }
@@ -73,13 +73,13 @@ function explainEnded({ model, member, name, now, counts, life }) {
 }
 
 function explainStopped({ name, now, counts, life }) {
-  const sentences = [`It was stopped ${ago(now - life.at)}: its process exists, but is not running.`];
+  const sentences = [`It was paused ${ago(now - life.at)}: its process exists, but is not running.`];
   if (counts[FAILED]) {
     sentences.push("To the others this looks like a crash. Once resumed, it will refute the failure.");
   } else if (counts[SUSPECT]) {
     sentences.push("It does not answer pings, so the others suspect it.");
   } else sentences.push("The others have not noticed yet. They soon will, because it does not answer pings.");
-  return { sentences, offers: [{ label: "Resume", operation: `cont ${name}` }] };
+  return { sentences, offers: [{ label: "Resume", operation: `resume ${name}` }] };
 }
 
 function explainAccused({ model, state, member, name, now, counts, others }, faults) {

@@ -117,7 +117,7 @@ export class News {
       if (isCommand(item)) sections.push(commands.find(({ cause }) => cause === item));
       else if (!caused && !isStartup) sections.push(sectionOf(item));
       if (item.kind !== "life") continue;
-      if (["started", "continued"].includes(item.what)) ended.delete(item.subject);
+      if (["started", "resumed"].includes(item.what)) ended.delete(item.subject);
       else ended.set(item.subject, caused ?? sections.at(-1));
     }
     this.cached = { count: this.receipts.length + this.items.length, sections: sections.filter(hasContent) };

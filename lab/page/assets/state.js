@@ -120,8 +120,8 @@ export class PoolState {
       this.cells.fill(NONE, agent * this.capacity, (agent + 1) * this.capacity); // a new agent knows no members yet
       this.views[agent] = 0;
       this.viewless[agent] = Number(!reveals(coverage, "members"));
-    } else if (what === "stopped" && before === RUNNING) this.processes[agent] = STOPPED;
-    else if (what === "continued" && before === STOPPED) this.processes[agent] = RUNNING;
+    } else if (what === "paused" && before === RUNNING) this.processes[agent] = STOPPED;
+    else if (what === "resumed" && before === STOPPED) this.processes[agent] = RUNNING;
     else if (["left", "killed", "ended"].includes(what) && before) this.processes[agent] = DOWN;
     this.recount();
   }

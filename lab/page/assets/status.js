@@ -4,7 +4,7 @@ import { DOWN, FAILED, LEAVING, LEFT, RUNNING, STATUSES, STOPPED, SUSPECT, isAli
 import { ago, allNames, count, describeChange, ranges } from "moot/format.js";
 
 const GROUPS_MAX = 3; // groups to list
-const CHANGES = { stopped: "was stopped", killed: "was killed", left: "left" };
+const CHANGES = { paused: "was paused", killed: "was killed", left: "left" };
 
 // Returns a mark ("good", "bad", or "open" while unsettled), a summary, details, and an optional remedy.
 // The summary says that agents agree only if the goal `agreed` is reached.

@@ -10,8 +10,8 @@ const CHANGES = {
   killed: "was killed",
   ended: "exited on its own",
   left: "left, and its process ended",
-  stopped: "was stopped",
-  continued: "was resumed",
+  paused: "was paused",
+  resumed: "was resumed",
   started: "was started",
   leaving: "is leaving",
 };

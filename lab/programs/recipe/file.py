@@ -193,7 +193,7 @@ def _check_signal(key: str, name: str) -> None:
     if name not in signal.Signals.__members__:
         raise InvalidField(key, "must be the name of a signal, such as SIGINT or SIGHUP")
     if name in ("SIGKILL", "SIGSTOP", "SIGCONT"):
-        raise InvalidField(key, "use the operations `kill`, `stop` and `cont`, which work for every program")
+        raise InvalidField(key, "use the operations `kill`, `pause` and `resume`, which work for every program")
 
 
 def _check_member_list(members: MemberList) -> None:

@@ -45,8 +45,8 @@ def test_a_partition_is_noticed_by_both_kinds_of_agents_and_healed(mixed: Cluste
 
 
 def test_processes_are_stopped_killed_and_leave(mixed: Cluster) -> None:
-    assert do(mixed, "stop 2,4").faults == ["stop moot-2", "stop moot-4"]
-    assert do(mixed, "slow 1 10ms").faults == ["slow moot-1 10ms", "stop moot-2", "stop moot-4"]
+    assert do(mixed, "pause 2,4").faults == ["pause moot-2", "pause moot-4"]
+    assert do(mixed, "slow 1 10ms").faults == ["slow moot-1 10ms", "pause moot-2", "pause moot-4"]
     with pytest.raises(ClusterError, match="moot-4 is a real serf agent, which `clock` cannot affect"):
         do(mixed, "clock 4 +5s")
     assert do(mixed, "clear").faults == []
@@ -90,12 +90,14 @@ def test_a_flood_carries_the_label_of_its_victim(label: str, effective: str) -> 
 
 
 def test_random_faults_are_undone_at_the_end_and_on_ctrl_c(mixed: Cluster) -> None:
-    options = ["--every", "1s", "--faults", "kill,stop,slow,cut", "--seed", "7"]
+    options = ["--every", "1s", "--faults", "kill,pause,slow,cut", "--seed", "7"]
     done = moot("chaos", "random", "--for", "3s", *options)
     assert done.returncode == 0, done.stderr
-    assert len([line for line in done.stdout.splitlines() if line.split()[1] in ("kill", "stop", "slow", "cut")]) >= 3
+    assert (
+        len([line for line in done.stdout.splitlines() if line.split()[1] in ("kill", "pause", "slow", "cut")]) >= 3
+    )
     assert is_healthy(mixed)
-    for fault in ("kill", "stop", "leave"):
+    for fault in ("kill", "pause", "leave"):
         with Piped(*MOOT, "chaos", "random", "--for", "300s", "--faults", fault, "--members", "2") as chaos:
             until(lambda: not is_healthy(mixed), "the first fault")
             assert chaos.finish(signal.SIGINT)[0] == 130

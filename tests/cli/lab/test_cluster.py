@@ -309,7 +309,7 @@ def sockets_of(agents: list[ClusterAgent]) -> set[str]:
 @pytest.mark.parametrize("victim", ["supervisor", "fork server"])
 def test_no_process_and_no_port_remains_after_kill_9(victim: str, serf_binary: str) -> None:
     with run_cluster(size=3, serf=1, pool="serf", network="loopback") as cluster:
-        do(cluster, "stop 1")
+        do(cluster, "pause 1")
         status = cluster.status()
         fork_server = int(Path(f"/proc/{status.pid}/task/{status.pid}/children").read_text())
         pids = [status.pid, fork_server, *(agent.pid for agent in status.agents)]

@@ -35,10 +35,10 @@ do = ["event deploy one by 1", "event deploy two by 2", "key install second by 1
 for = "500ms"
 [[step]]
 after = "600ms"
-do = ["stop 3", "kill 4"]
+do = ["pause 3", "kill 4"]
 [[step]]
 after = "500ms"
-do = ["cont 3", "query ping by 2"]
+do = ["resume 3", "query ping by 2"]
 [[step]]
 until = "4 failed"
 [[step]]
@@ -80,7 +80,7 @@ do = ["event deploy one by 4", "event deploy two by 2", "kill 1"]
 [[step]]
 until = "1 failed"
 [[step]]
-do = "stop 4"
+do = "pause 4"
 for = "500ms"
 [[step]]
 after = "1s"
@@ -106,7 +106,7 @@ def play(text: str, report: Path) -> History:
 def test_all_operations_are_applied_to_real_agents_and_recorded(tmp_path: Path) -> None:
     history = play(QUICK, tmp_path)
     lives = [(life.agent, life.what.value) for life in history.of(Life)]
-    for life in (("moot-4", "killed"), ("moot-3", "stopped"), ("moot-3", "continued"), ("moot-2", "left")):
+    for life in (("moot-4", "killed"), ("moot-3", "paused"), ("moot-3", "resumed"), ("moot-2", "left")):
         assert life in lives
     assert lives.count(("moot-4", "started")) == lives.count(("moot-1", "started")) == 2
     assert {seen.observer for seen in history.of(Seen)} == set(history.names)

@@ -43,16 +43,16 @@ def test_the_pool_does_what_the_lesson_says(own_runtime_dir: Path) -> None:
         return [json.loads(line)["kind"] for line in lines]
 
     for command in re.findall(r"^\$ (moot c.*)", (DOCS / "swim.md").read_text(), re.MULTILINE):
-        if command == "moot chaos stop 3; sleep 4; moot chaos cont 3":  # the right pause depends on luck and load
-            do(find(), "stop 3")
+        if command == "moot chaos pause 3; sleep 4; moot chaos resume 3":  # the right pause depends on luck and load
+            do(find(), "pause 3")
             until(lambda: events().count("suspected") == 2, "the suspicion")
-            do(find(), "cont 3")
+            do(find(), "resume 3")
             until(lambda: events()[-1] != "suspected", "the end of the suspicion")
             continue
         subprocess.run(command.replace("--open", "--detach"), shell=True, check=True, stdout=subprocess.DEVNULL)
-        if command == "moot chaos stop 3":
+        if command == "moot chaos pause 3":
             reach(find(), "3 failed")
-        elif command == "moot chaos cont 3":
+        elif command == "moot chaos resume 3":
             reach(find(), "agreed")
     alive = dict.fromkeys(["moot-1", "moot-2", "moot-3", "moot-6"], "alive")
     until(lambda: find().status().views["moot-1"] == alive | {"moot-4": "failed", "moot-5": "left"}, "the last view")

@@ -79,7 +79,7 @@ def seeds() -> list[bytes]:
             runs.life(6.0, "b", "left"),
             runs.life(9.0, "b", "started"),
         ],
-        [runs.life(5.0, "b", "stopped"), runs.life(6.0, "b", "continued"), Refuted(7.0, "b", 2, "a")],
+        [runs.life(5.0, "b", "paused"), runs.life(6.0, "b", "resumed"), Refuted(7.0, "b", 2, "a")],
         [EventSent(5.0, "a", "deploy", "v7"), *(EventDelivered(6.0, name, "deploy", "v7", 1) for name in names)],
         [KeyState(2.0, "a", ("1", "2")), KeyState(2.0, "b", ("1",))],
         [Sample(3.0, "a", 100, 2, 0, 1), HttpProbe(3.0, "a", 0.01), HttpProbe(3.0, "b")],

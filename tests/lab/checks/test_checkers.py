@@ -47,7 +47,7 @@ LEFT = [life(10, "c", "leaving"), life(12, "c", "left"), *all_saw(11, "c", "leav
         ("resurrection", [crash(10, "c")]),
         ("left-stays-left", [life(98, "c", "left")]),
         ("delivery", [EventSent(90, "a", "deploy", "v"), EventDelivered(91, "a", "deploy", "v", 1)]),
-        ("answered", [life(9, "a", "stopped"), HttpProbe(10, "a")]),
+        ("answered", [life(9, "a", "paused"), HttpProbe(10, "a")]),
     ],
 )
 def test_a_checker_is_unknown_without_its_events_or_enough_time(checker: str, records: list[Record]) -> None:
@@ -67,7 +67,7 @@ def test_completeness_holds_if_all_running_members_see_a_crash_in_time() -> None
     missed = [crash(10, "c"), *all_saw(15, "c", "failed", by="a")]
     found = verdict(history(missed), "completeness", within=30.0)
     assert found.evidence[0].text == "b sees c as alive 30s after the crash"
-    assert outcome(history(missed, life(11, "b", "stopped")), "completeness") is HOLDS
+    assert outcome(history(missed, life(11, "b", "paused")), "completeness") is HOLDS
     cut = history(missed, saw(15, "d", "c", "failed"), fault(9, 90, "cut b"), names="abcd")
     assert outcome(cut, "completeness") is HOLDS
 
@@ -124,13 +124,13 @@ def test_a_suspicion_that_expires_counts_once() -> None:
 @pytest.mark.parametrize(
     "cause",
     [
-        [life(39, "c", "stopped"), life(40, "c", "continued")],
+        [life(39, "c", "paused"), life(40, "c", "resumed")],
         [life(39, "c", "killed"), life(40, "c", "started")],
         [life(39, "c", "leaving")],
         fault(20, 35, "partition c"),
         fault(20, 80, "cut c>a"),
-        [life(30, "a", "stopped"), life(43, "a", "continued")],
-        [life(30, "b", "stopped"), life(40, "b", "continued"), saw(42, "b", "c", "suspect")],
+        [life(30, "a", "paused"), life(43, "a", "resumed")],
+        [life(30, "b", "paused"), life(40, "b", "resumed"), saw(42, "b", "c", "suspect")],
     ],
 )
 def test_a_failure_with_a_cause_is_not_false(cause: list[Record]) -> None:
@@ -141,8 +141,8 @@ def test_a_failure_with_a_cause_is_not_false(cause: list[Record]) -> None:
 @pytest.mark.parametrize(
     ("accuser", "elsewhere"),
     [
-        ("", [life(5, "d", "stopped")]),
-        ("a", [life(20, "d", "stopped"), life(40, "d", "continued")]),
+        ("", [life(5, "d", "paused")]),
+        ("a", [life(20, "d", "paused"), life(40, "d", "resumed")]),
         ("a", [crash(35, "d")]),
         ("a", fault(5, 90, "cut d")),
         ("a", fault(5, 90, "clock d +1h")),
@@ -197,7 +197,7 @@ def test_convergence_ignores_external_members_but_not_forged_ones() -> None:
 @pytest.mark.parametrize(
     "lasting",
     [
-        [life(10, "d", "stopped")],
+        [life(10, "d", "paused")],
         *(fault(10, 90, operation) for operation in ("clock d +1h", "disk-full d", "cut d", "partition d")),
         [*fault(10, 90, "cut d"), crash(10, "d"), *all_saw(12, "d", "failed", by="abc")],
     ],
@@ -390,7 +390,7 @@ def records() -> st.SearchStrategy[Record]:
     member = st.sampled_from("abc")
     at = st.floats(0, 100)
     status = st.sampled_from(["alive", "suspect", "leaving", "left", "failed", "none"])
-    what = st.sampled_from(["started", "stopped", "continued", "leaving", "left", "killed", "ended"])
+    what = st.sampled_from(["started", "paused", "resumed", "leaving", "left", "killed", "ended"])
     small = st.none() | st.integers(0, 3)
     return st.one_of(
         st.builds(saw, at, member, member, status, incarnation=small, ltime=small),

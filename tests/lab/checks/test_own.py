@@ -56,7 +56,7 @@ def test_a_checker_is_not_applicable_without_what_it_needs() -> None:
 
 def test_a_state_has_only_what_running_members_report() -> None:
     roles = [Value(2, name, "role", name) for name in "abc"]
-    changes = [life(10, "a", "stopped"), crash(20, "b"), life(30, "b", "started"), Value(40, "c", "role", None)]
+    changes = [life(10, "a", "paused"), crash(20, "b"), life(30, "b", "started"), Value(40, "c", "role", None)]
     run = Run(covered(history(roles, changes, fault(5, 10, "partition c")), POLLED))
     assert [list(run.at(at).values("role")) for at in (3, 10, 20, 30, 40)] == [[*"abc"], [*"bc"], ["c"], ["c"], []]
     assert (run.at(30).running, run.at(30).paused) == (["b", "c"], ["a"])

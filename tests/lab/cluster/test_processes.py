@@ -94,9 +94,9 @@ def test_signals_reach_every_process_and_are_recorded_once(
         request.getfixturevalue("user_namespaces")
     with run_wrapper(tmp_path, network) as cluster:
         processes = processes_of(cluster)
-        do(cluster, "stop 1")
+        do(cluster, "pause 1")
         until(lambda: all(field_of(pid, "State") == "T" for pid in processes), "all are paused")
-        do(cluster, "cont 1")
+        do(cluster, "resume 1")
         until(lambda: all(field_of(pid, "State") == "S" for pid in processes), "all are running")
         do(cluster, "kill 1")
         until(lambda: not any(map(is_running, processes)), "all have exited")
@@ -107,14 +107,14 @@ def test_signals_reach_every_process_and_are_recorded_once(
         until(lambda: cluster.status().agents[0].has_ended, "the exit")
         until(lambda: not any(map(is_running, processes)), "the children have exited")
         lives = [life.what for life in cluster.history().of(Life)]
-        assert lives == ["started", "stopped", "continued", "killed", "started", "killed"]
+        assert lives == ["started", "paused", "resumed", "killed", "started", "killed"]
 
 
 @pytest.mark.usefixtures("user_namespaces")
 def test_nothing_remains_after_the_supervisor_is_killed(tmp_path: Path) -> None:
     with run_wrapper(tmp_path, "namespaces", size=2) as cluster, ThreadPoolExecutor(1) as thread:
         status = cluster.status()
-        do(cluster, "stop 2")
+        do(cluster, "pause 2")
         thread.submit(do, cluster, "call hang by 1")
         until(lambda: [field_of(pid, "Name") for pid in descendants_of(status.pid)].count("sleep") == 6, "the call")
         processes = [status.pid, *descendants_of(status.pid)]

@@ -35,8 +35,8 @@ def test_a_member_whose_leave_was_interrupted_joins_its_peers_again() -> None:
 
 
 def test_a_paused_member_finishes_its_leave_after_the_request_has_timed_out() -> None:
-    lab = after("leave 2", "stop 2", wait=130.0)
-    lab.do(parse_operation("cont 2"))
+    lab = after("leave 2", "pause 2", wait=130.0)
+    lab.do(parse_operation("resume 2"))
     lab.pass_time(lab.now + 10.0)
     assert lives(lab, "moot-2")[-1] == "left"
 
@@ -53,7 +53,7 @@ def test_a_leave_that_was_interrupted_does_not_affect_the_next_one() -> None:
 
 
 def test_a_request_to_a_member_that_stays_paused_times_out() -> None:
-    lab = after("query uptime by 2", "stop 2", wait=130.0)
+    lab = after("query uptime by 2", "pause 2", wait=130.0)
     assert lab.history.of(Command)[-1].error == "moot-2 did not finish the request within 120 s"
     assert not lab.busy
 

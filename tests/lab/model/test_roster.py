@@ -21,6 +21,10 @@ SPEC = ClusterSpec(size=3, prefix="m", pool="nomad", clients=1)
         ("partition 1,1 2", "partition m-1 m-2"),
         ("join all 1", "join m-2,m-3 m-1"),
         ("join 1 192.0.2.1,2", "join m-1 m-2,192.0.2.1"),
+        ("kill !m-1.global,!2", "kill m-3,m-client-1"),
+        ("cut m-1.global>m-2", "cut m-1>m-2"),
+        ("join 1 m-2.global", "join m-1 m-2"),
+        ("prune m-1.eu by m-2.global", "prune m-1.eu by m-2"),
         ("prune nobody by 2", "prune nobody by m-2"),
     ],
 )

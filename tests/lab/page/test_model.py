@@ -19,8 +19,8 @@ from tests.support.runs import life, saw
 
 STATUSES = ("none", "alive", "suspect", "leaving", "left", "failed")
 NEXT = {
-    "started": ("stopped", "leaving", "left", "killed", "ended"),
-    "stopped": ("continued", "killed"),
+    "started": ("paused", "leaving", "left", "killed", "ended"),
+    "paused": ("resumed", "killed"),
 }
 """The changes that can follow each change of a process. One that has exited can only start."""
 READ = """
@@ -60,7 +60,7 @@ def random_history(random: Random) -> History:
         if random.random() < 0.85:
             history.add(saw(at, name, other, random.choice(STATUSES), incarnation=random.randrange(5)))
         elif random.random() < 0.8:
-            before = "started" if lives[name] in ("continued", "leaving") else lives[name]
+            before = "started" if lives[name] in ("resumed", "leaving") else lives[name]
             lives[name] = random.choice(NEXT.get(before, ("started",)))
             history.add(life(at, name, lives[name]))
         else:

@@ -139,7 +139,7 @@ SITUATIONS: dict[str, tuple[list[Record], str]] = {
     "not noticed": ([crash(90, "c")], "3 members do not know yet"),
     "failed": ([crash(90, "c"), *FAILED], "a noticed after 1.0 s; all 3 knew"),
     "left": ([life(90, "c", "left"), *LEFT], "remember it for a while"),
-    "stopped": ([life(90, "c", "stopped")], "exists, but is not running"),
+    "paused": ([life(90, "c", "paused")], "exists, but is not running"),
     "partitioned": ([began(80, "partition c"), *FAILED], "separates them"),
     "healed": ([*fault(80, 95, "partition c"), *FAILED], "retry failed members"),
     "accusing": (

@@ -64,10 +64,10 @@ def test_a_service_is_observed_and_takes_operations(tmp_path: Path) -> None:
         with pytest.raises(ClusterError, match=r"exited with code 1: cp: .*stored"):
             cluster.do("call copy out by 1")
 
-        cluster.do("stop 2")
+        cluster.do("pause 2")
         cluster.until("2 failed")
         until_value(cluster, "moot-2", "stored", None)
-        cluster.do("cont 2")
+        cluster.do("resume 2")
         cluster.do("leave 2")
         cluster.do("start 2")
         until_value(cluster, "moot-2", "stored", "hello")

@@ -70,7 +70,7 @@ class PoolMachine(RuleBasedStateMachine):
         if self.member(number) != "1":
             self.do(f"{verb} {self.member(number)}{' fresh' if fresh and verb not in ('kill', 'leave') else ''}")
 
-    @rule(verb=st.sampled_from(("stop", "cont")), number=members)
+    @rule(verb=st.sampled_from(("pause", "resume")), number=members)
     def pause_process(self, verb: str, number: int) -> None:
         self.do(f"{verb} {self.member(number)}")
 

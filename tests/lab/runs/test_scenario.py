@@ -54,13 +54,13 @@ def test_a_pending_join_does_not_restart_a_killed_member() -> None:
 
 
 def test_operations_are_undone_when_their_time_is_over() -> None:
-    steps = do("loss 10%", lasts=5.0), do("slow 2 1s", lasts=1.0), do("stop 3", lasts=1.0), do("event x", after=2.0)
+    steps = do("loss 10%", lasts=5.0), do("slow 2 1s", lasts=1.0), do("pause 3", lasts=1.0), do("event x", after=2.0)
     assert [line for line in run_log(*steps) if ":" not in line] == [
         "began loss 10%",
         "began slow moot-2 1s",
         "ended slow moot-2 1s",
-        "moot-3 stopped",
-        "moot-3 continued",
+        "moot-3 paused",
+        "moot-3 resumed",
         "ended loss 10%",
     ]
 
@@ -68,14 +68,14 @@ def test_operations_are_undone_when_their_time_is_over() -> None:
 def test_commands_have_a_result_or_an_error() -> None:
     lines = run_log(
         *(do(operation) for operation in ("query load", "force-leave unknown", "join 2 1", "leave 4")),
-        do("kill 2", "stop 2", "start 1", "kill 9", "join 1 2", "kill 1-3"),
+        do("kill 2", "pause 2", "start 1", "kill 9", "join 1 2", "kill 1-3"),
     )
     assert [line for line in lines if ":" not in line] == ["moot-4 leaving", "moot-2 killed", "moot-4 left"]
     for line in (
         "query load by moot-1: 0 responses",
         "force-leave unknown by moot-1: done",
         "join moot-2 moot-1: joined 1 of 1",
-        "stop 2: moot-2 is not running",
+        "pause 2: moot-2 is not running",
         "start 1: moot-1 is running; use `restart`",
     ):
         assert line in lines
@@ -84,7 +84,7 @@ def test_commands_have_a_result_or_an_error() -> None:
 
 
 def test_clear_ends_all_faults() -> None:
-    wrong = ("stop 2", "slow 3 1s", "clock 4 +5s", "disk-full 1", "loss 5%", "flood 1")
+    wrong = ("pause 2", "slow 3 1s", "clock 4 +5s", "disk-full 1", "loss 5%", "flood 1")
     result = run(scenario_of(do(*wrong), do("clear", after=3.0), settle=40.0), 1)
     assert result.history.records[-1].at > 40
     began = {record.operation for record in result.history.of(FaultBegan)}
@@ -103,7 +103,7 @@ def test_a_pool_that_was_never_ready_is_a_violation(monkeypatch: pytest.MonkeyPa
 @pytest.mark.parametrize(
     ("steps", "expected"),
     [
-        ([do("stop 3", lasts=4.0), do("stop 1-3", lasts=1.0)], {"moot-3": "stopped continued"}),
+        ([do("pause 3", lasts=4.0), do("pause 1-3", lasts=1.0)], {"moot-3": "paused resumed"}),
         ([do("kill 2"), do("kill 2", lasts=2.0)], {"moot-2": "killed"}),
         ([do("kill 2-3", lasts=5.0), do("start 3")], {"moot-2": "killed started", "moot-3": "killed started"}),
     ],

@@ -38,7 +38,7 @@ def test_only_the_operations_that_are_needed_remain() -> None:
     def fails(trial: Trial) -> bool:
         return {"loss 10%", "heal"} <= set(operations_of(trial.scenario)) and trial.scenario.cluster.size >= 2
 
-    many = steps("kill 3", "loss 10%", "stop 2", "partition 1,2 3-5", "cont 2", "slow 1 300ms", "heal", "clear")
+    many = steps("kill 3", "loss 10%", "pause 2", "partition 1,2 3-5", "resume 2", "slow 1 300ms", "heal", "clear")
     found = smallest(Trial(Scenario(name="many", settle=20.0, steps=many), 7), fails)
     assert operations_of(found) == ["loss 10%", "heal"]
     assert (found.cluster.size, found.settle) == (2, 0.0)
