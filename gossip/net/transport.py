@@ -204,8 +204,13 @@ class Transport:
 
     async def dial(self, to: Address) -> ByteStream:
         """Connect to a peer. Raises OSError. Only the kernel's timeout applies, so use a cancel scope."""
+        return await self._connect(to)
+
+    async def _connect(self, to: Address, source_host: str | None = None) -> ByteStream:
         sock = trio.socket.socket(socket.AF_INET6 if ":" in to.host else socket.AF_INET, socket.SOCK_STREAM)
         try:
+            if source_host is not None:
+                await sock.bind((source_host, 0))
             await sock.connect((self.zones.host(to), to.port))
         except BaseException:  # close the socket on cancellation, too
             sock.close()

@@ -10,7 +10,7 @@ from msgspec import Struct
 from moot.gossip.messages.serf import KeyOperation, KeyResponse, Query, UserEvent
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.members import MemberStatus, SerfMember
-from moot.gossip.swim.events import SwimEvent
+from moot.gossip.swim.events import Origin, SwimEvent
 
 
 class MemberChange(enum.Enum):
@@ -33,12 +33,14 @@ class MemberEvent(Struct, frozen=True):
     change: MemberChange
     member: SerfMember
     source: str = ""
+    origin: Origin | None = None
 
 
 class MemberLeaving(Struct, frozen=True):
     """A leave intent was accepted or refuted; `member.status` is LEAVING or ALIVE. Serf has no such event."""
 
     member: SerfMember
+    origin: Origin | None = None
 
 
 class RejoinAbandoned(Struct, frozen=True):
@@ -62,6 +64,7 @@ class UserEventReceived(Struct, frozen=True):
     """A user event that has not been received before."""
 
     event: UserEvent
+    origin: Origin | None = None
 
 
 class QueryReceived(Struct, frozen=True):

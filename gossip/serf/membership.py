@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from moot.gossip.messages.member import Member
 from moot.gossip.messages.serf import JoinIntent, LeaveIntent, SerfPushPull
-from moot.gossip.messages.swim import Ack, Alive, StreamResult, User
+from moot.gossip.messages.swim import Ack, StreamResult, User
 from moot.gossip.serf.context import SerfContext, SerfState
 from moot.gossip.serf.events import MemberChange, MemberEvent, MemberLeaving
 from moot.gossip.serf.lamport import LTIME_MAX, LamportClock
@@ -94,7 +94,7 @@ class PrunedMembers(dict[str, Pruned]):
         if isinstance(reply, Ack):
             if (pruned := self.get(member.name)) is not None:
                 self[member.name] = replace(pruned, incarnation=-1)
-            self._context.swim.on_packet(now, member.address, (Alive(member),))
+            self._context.swim.accept_alive(now, member)
         elif other is not None:
             self._check_soon(other)
 
@@ -204,7 +204,7 @@ class Membership:
         if known.status is MemberStatus.ALIVE:
             member = replace(member, status=MemberStatus.LEAVING)
             self._table.put(member)
-            self._context.effects.notify(MemberLeaving(member))
+            self._context.effects.notify(MemberLeaving(member, self._context.swim.origin))
         elif known.status is MemberStatus.FAILED:
             member = replace(member, status=MemberStatus.LEFT)
             self._change(MemberChange.LEAVE, member)
@@ -227,7 +227,7 @@ class Membership:
             member = SerfMember(known.record, MemberStatus.ALIVE, intent.ltime)
             self._cancel_prune(intent.node)
             self._table.put(member)
-            self._context.effects.notify(MemberLeaving(member))
+            self._context.effects.notify(MemberLeaving(member, self._context.swim.origin))
         else:  # failed and left members keep their status
             self._table.put(SerfMember(known.record, known.status, intent.ltime, known.gone_at))
         return True
@@ -467,8 +467,8 @@ class Membership:
         self.flaps.pop(name, None)
         self._merged.pop(name, None)
         self._context.forget(name)
-        self._context.effects.notify(MemberEvent(MemberChange.REAP, member))
+        self._context.effects.notify(MemberEvent(MemberChange.REAP, member, origin=self._context.swim.origin))
 
     def _change(self, change: MemberChange, member: SerfMember, source: str = "") -> None:
         self._table.put(member)
-        self._context.effects.notify(MemberEvent(change, member, source))
+        self._context.effects.notify(MemberEvent(change, member, source, self._context.swim.origin))

@@ -127,5 +127,5 @@ class UserEvents:
         cost = COST_BYTES + text_size(event.name) + len(event.payload)
         is_new = self.recent.add(event.ltime, (event.name, event.payload), cost)
         if is_new:
-            self._context.effects.notify(UserEventReceived(event))
+            self._context.effects.notify(UserEventReceived(event, self._context.swim.origin))
         return is_new

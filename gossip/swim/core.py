@@ -26,7 +26,7 @@ from moot.gossip.messages.swim import (
 from moot.gossip.record import Address, Ticket, Transport
 from moot.gossip.swim.address_changes import AddressChanges
 from moot.gossip.swim.effects import Action, Timer
-from moot.gossip.swim.events import MemberJoined, MemberUpdated, Paused
+from moot.gossip.swim.events import MemberJoined, MemberUpdated, Origin, Paused
 from moot.gossip.swim.gossip import Gossip
 from moot.gossip.swim.member_state import MemberStates
 from moot.gossip.swim.port_unreachable import UnreachablePorts
@@ -79,31 +79,11 @@ class Swim(SwimState):
     def on_packet(self, now: float, source: Address, messages: Sequence[PacketMessage]) -> None:
         """Handle the messages of one datagram, in order."""
         self._detect_pause(now)
-        if self._unreachable_ports.checks:
-            self._on_heard(now, source, messages)
-        has_ping = False
-        for message in messages:
-            match message:
-                case Ping() if not has_ping:  # answer only one ping per datagram, to prevent amplification
-                    has_ping = True
-                    if not self.address_changes.is_own(message):
-                        self.prober.on_ping(source, message)
-                case IndirectPing() if not has_ping:
-                    has_ping = True
-                    self.prober.on_indirect_ping(source, message)
-                case Ack():
-                    self._on_ack(now, source, message)
-                case Nack():
-                    self.prober.on_nack(message)
-                case Alive():
-                    self.member_states.apply_alive(now, message)
-                case Suspect() | Dead():
-                    self._on_suspect_or_dead(now, message)
-                case User():
-                    self.delegate.on_user(now, message)
-        match messages:
-            case (Ping(), Suspect(node=self.name, source=accuser) | Dead(node=self.name, source=accuser)):
-                self._refute_directly(now, accuser)
+        self.origin = Origin(source, "packet")
+        try:
+            self._on_packet_messages(now, source, messages)
+        finally:
+            self.origin = None
 
     def on_timer(self, now: float, kind: Timer, token: int) -> None:
         """Handle a timer that was set with `Effects.set_timer`."""
@@ -119,27 +99,26 @@ class Swim(SwimState):
     def on_stream(self, now: float, source: Address, ticket: Ticket, message: StreamMessage) -> None:
         """Handle the first message of an incoming stream. If we do not reply, the driver closes the stream."""
         self._detect_pause(now)
-        if isinstance(message, PushPull):
-            self.push_pulls.on_request(now, source, ticket, message)
-        elif isinstance(message, Ping):
-            self._unreachable_ports.on_heard(now, message.source)
-            # our own ping arrives here if an address that we advertised earlier still leads to us
-            is_own = message.seq == self._stream_ping_seq or self.address_changes.is_own(message)
-            if message.node in ("", self.name) and not is_own:
-                self.effects.reply_stream(ticket, Ack(message.seq))
-        elif isinstance(message, User):
-            self.delegate.on_user(now, message)
+        self.origin = Origin(source, "stream")
+        try:
+            self._on_stream_message(now, source, ticket, message)
+        finally:
+            self.origin = None
 
     def on_stream_end(self, now: float, ticket: Ticket, result: StreamResult) -> None:
         """Handle the reply on a stream that we opened, or its failure."""
         self._detect_pause(now)
-        on_end, name = self._streams.pop(ticket)
+        on_end, peer, name = self._streams.pop(ticket)
         if self.contacts is not None and name in self.members:  # entries for non-members would never be removed
             if isinstance(result, JoinFailure):
                 self.contacts.record(now, name, "stream", answered=False, reason=result.detail)
             else:
                 self.contacts.record(now, name, "stream", answered=True)
-        on_end(now, result)
+        self.origin = None if isinstance(result, JoinFailure) else Origin(peer, "stream")
+        try:
+            on_end(now, result)
+        finally:
+            self.origin = None
 
     def on_refused(self, now: float, to: Address, transport: Transport) -> None:
         """Handle a report that nothing listens at `to`, after we sent a packet or tried to connect."""
@@ -209,6 +188,11 @@ class Swim(SwimState):
         ping = Ping(self._stream_ping_seq, member.name)
         self.open_stream(member.address, ping, self.config.stream_timeout, on_end, member.name)
 
+    def accept_alive(self, now: float, member: Member) -> None:
+        """Apply an alive message that was held back until the member answered `ping_member`."""
+        self._unreachable_ports.on_heard(now, member.address)
+        self.member_states.apply_alive(now, Alive(member))
+
     def check_invariants(self) -> None:
         """Raise AssertionError if a running total or an index disagrees with its table. Call this between inputs."""
         self.members.check_invariants()
@@ -225,6 +209,45 @@ class Swim(SwimState):
         """
         if now > self.prober.overdue_at:
             self.on_slept(now, now - self.prober.tick_due)
+
+    def _on_packet_messages(self, now: float, source: Address, messages: Sequence[PacketMessage]) -> None:
+        if self._unreachable_ports.checks:
+            self._on_heard(now, source, messages)
+        has_ping = False
+        for message in messages:
+            match message:
+                case Ping() if not has_ping:  # answer only one ping per datagram, to prevent amplification
+                    has_ping = True
+                    if not self.address_changes.is_own(message):
+                        self.prober.on_ping(source, message)
+                case IndirectPing() if not has_ping:
+                    has_ping = True
+                    self.prober.on_indirect_ping(source, message)
+                case Ack():
+                    self._on_ack(now, source, message)
+                case Nack():
+                    self.prober.on_nack(message)
+                case Alive():
+                    self.member_states.apply_alive(now, message)
+                case Suspect() | Dead():
+                    self._on_suspect_or_dead(now, message)
+                case User():
+                    self.delegate.on_user(now, message)
+        match messages:
+            case (Ping(), Suspect(node=self.name, source=accuser) | Dead(node=self.name, source=accuser)):
+                self._refute_directly(now, accuser)
+
+    def _on_stream_message(self, now: float, source: Address, ticket: Ticket, message: StreamMessage) -> None:
+        if isinstance(message, PushPull):
+            self.push_pulls.on_request(now, source, ticket, message)
+        elif isinstance(message, Ping):
+            self._unreachable_ports.on_heard(now, message.source)
+            # our own ping arrives here if an address that we advertised earlier still leads to us
+            is_own = message.seq == self._stream_ping_seq or self.address_changes.is_own(message)
+            if message.node in ("", self.name) and not is_own:
+                self.effects.reply_stream(ticket, Ack(message.seq))
+        elif isinstance(message, User):
+            self.delegate.on_user(now, message)
 
     def _on_ack(self, now: float, source: Address, ack: Ack) -> None:
         if not self._unreachable_ports.on_ack(now, source, ack) and not self.address_changes.on_ack(ack):

@@ -6,7 +6,18 @@ from msgspec import Struct
 
 from moot.gossip.join_failure import FailureKind, JoinFailure
 from moot.gossip.messages.member import Member
-from moot.gossip.record import Address, Ticket
+from moot.gossip.record import Address, Ticket, Transport
+
+
+class Origin(Struct, frozen=True):
+    """Where the message that caused an event came from. The `origin` of an event is None if no message caused it.
+
+    `address` is the message's sender, which need not be the member that first made the claim. For a connection that
+    the peer opened, the port is not the peer's gossip port.
+    """
+
+    address: Address
+    transport: Transport
 
 
 class MemberJoined(Struct, frozen=True):
@@ -34,12 +45,14 @@ class MemberSuspected(Struct, frozen=True):
 
     member: Member
     source: str
+    origin: Origin | None = None
 
 
 class SuspicionLifted(Struct, frozen=True):
     """A member has refuted a suspicion."""
 
     member: Member
+    origin: Origin | None = None
 
 
 class SuspicionExpired(Struct, frozen=True):

@@ -239,7 +239,7 @@ class MemberStates:
             self._gossip.broadcast(now, message, message.node)
             self.suspicions[message.node] = Suspicion(now, message.source, len(state.members), state.config)
             self._set_timer(now, message.node)
-            state.delegate.on_event(now, MemberSuspected(member, message.source))
+            state.delegate.on_event(now, MemberSuspected(member, message.source, state.origin))
 
     def apply_dead(self, now: float, message: Dead, done: Action | None = None) -> None:
         """Apply a dead message. If it is accepted, `done(now)` is called when its broadcast completes."""
@@ -366,7 +366,7 @@ class MemberStates:
             self._on_new_member(now)
             return
         if known.status is Status.SUSPECT:
-            state.delegate.on_event(now, SuspicionLifted(member))
+            state.delegate.on_event(now, SuspicionLifted(member, state.origin))
         if known.meta != member.meta:
             state.delegate.on_event(now, MemberUpdated(member, known))
 

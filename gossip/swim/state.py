@@ -14,6 +14,7 @@ from moot.gossip.messages.swim import PacketMessage, Ping, StreamMessage, Stream
 from moot.gossip.record import Address, Ticket, Transport
 from moot.gossip.swim.delegate import Delegate
 from moot.gossip.swim.effects import Effects, Scheduler
+from moot.gossip.swim.events import Origin
 from moot.gossip.swim.members import MemberTable, NameIndex
 
 UINT32_MAX = 0xFFFF_FFFF
@@ -90,10 +91,12 @@ class SwimState:
         """Set by `leave` and never reset. A leaving member does not refute messages about itself."""
         self.incarnation = 0
         """The highest incarnation that we have used."""
+        self.origin: Origin | None = None
+        """The sender of the message that is being handled. None during a timer or a command."""
         self._seq = 0
         self._ticket = 0
-        self._streams: dict[Ticket, tuple[OnStreamEnd, str]] = {}
-        """The callback of each stream that we opened, and the name of the peer if it is known."""
+        self._streams: dict[Ticket, tuple[OnStreamEnd, Address, str]] = {}
+        """The callback of each stream that we opened, the peer's address, and its name if that is known."""
 
     @property
     def me(self) -> Member:
@@ -133,7 +136,7 @@ class SwimState:
     ) -> None:
         """Send `first` over TCP and pass the reply to `on_end`. If `name` is given, update `contacts`."""
         ticket = self.new_ticket()
-        self._streams[ticket] = on_end, name
+        self._streams[ticket] = on_end, to, name
         self.effects.open_stream(to, first, ticket, timeout)
 
     def ping_by_stream(self, member: Member, seq: int, timeout: float, on_end: OnStreamEnd) -> None:

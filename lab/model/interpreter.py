@@ -22,6 +22,7 @@ from moot.lab.model.errors import ClusterError, Refused
 from moot.lab.model.history.observer import CurrentViews
 from moot.lab.model.history.records import (
     Command,
+    EventDelivered,
     EventSent,
     FaultBegan,
     FaultEnded,
@@ -137,6 +138,7 @@ class Interpreter:
         """Record that a process is about to start at this gossip address."""
         self._left.discard(name)
         self._starts[name] += 1
+        self.roster.by_host[address.rpartition(":")[0]] = name
         original = original_of(name) if CLONE in name else ""
         is_client = not self.roster.agents[name].is_member
         coverage = self._backend.coverage(name)
@@ -165,7 +167,7 @@ class Interpreter:
         self._scheduler.notify()
 
     def observe(self, record: Record) -> None:
-        """Record what an agent has observed. Names in the pool are replaced with the names of agents."""
+        """Record what an agent has observed. Names in the pool and senders' addresses become agent names."""
         agent_name = self.roster.agent_name
         if isinstance(record, Seen):
             record = replace(record, subject=agent_name(record.subject), accuser=agent_name(record.accuser))
@@ -173,6 +175,9 @@ class Interpreter:
                 self.pools.merge(record.observer, record.subject)
         elif isinstance(record, Refuted):
             record = replace(record, accuser=agent_name(record.accuser))
+        if isinstance(record, Seen | EventDelivered) and record.sender:
+            sender = self.roster.by_host.get(record.sender, "")
+            record = replace(record, sender=sender, transport=record.transport if sender else None)
         self._record(record)
 
     def _record(self, record: Record) -> None:

@@ -38,6 +38,8 @@ class Roster:
         self.names: list[str] = []
         """The names of all agents: the members, and then the clients."""
         self._by_member: dict[str, str] = {}
+        self.by_host: dict[str, str] = {}
+        """The agent that last started at each IP address."""
         self.add(spec.agents())
 
     def add(self, agents: Iterable[AgentSpec]) -> None:

@@ -200,7 +200,8 @@ class FaultyTransport(Transport):
         injector = self.injector
         target = injector.name_of(to)
         await injector.wait_to_connect(target)
-        stream = await super().dial(to)
+        # The kernel would connect from 127.0.0.1, so the receiver could not record which agent sent the message.
+        stream = await self._connect(to, self.address.host if injector.is_member(to) else None)
         try:
             await injector.wait_for_link(target, injector.me)
         except BaseException:  # close the socket on cancellation, too

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Sequence
 from hashlib import blake2b
+from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -10,11 +11,14 @@ from moot.gossip.swim import events as swim
 from moot.lab.model.history.records import EventDelivered, KeyState, Life, LifeEvent, Listing, Record, Refuted, Seen
 from moot.lab.model.views import Status
 
+R = TypeVar("R", Seen, EventDelivered)
+
 
 class Observer:
     """Turns the events of one process of the agent `name` into records, and passes each record to `add`.
 
-    The records contain the members' names in the pool. `Interpreter.observe` replaces them with agent names.
+    The records contain the members' names in the pool, and the IP addresses of senders. `Interpreter.observe`
+    replaces both with agent names.
     """
 
     def __init__(self, name: str, add: Callable[[Record], None]) -> None:
@@ -32,21 +36,23 @@ class Observer:
             case MemberLeaving(member=member) if last := self._listed.get(member.name):
                 incarnation = max(member.record.incarnation, last.incarnation or 0)
                 changed = replace(last, at=at, status=Status(member.status.value), accuser="", confirmed=0)
-                self._see(replace(changed, incarnation=incarnation, ltime=member.ltime))
+                self._see(replace(changed, incarnation=incarnation, ltime=member.ltime), event.origin)
             # SWIM keeps probing a pruned member, but that is not part of the view, which no longer lists it.
             case swim.MemberSuspected(member=member, source=accuser) if last := self._listed.get(member.name):
                 changed = replace(last, at=at, suspected=True, incarnation=member.incarnation)
-                self._see(replace(changed, accuser=accuser, confirmed=0))
+                self._see(replace(changed, accuser=accuser, confirmed=0), event.origin)
             case swim.SuspicionLifted(member=member) if last := self._listed.get(member.name):
                 changed = replace(last, at=at, suspected=False, incarnation=member.incarnation)
-                self._see(replace(changed, accuser="", confirmed=0))
+                self._see(replace(changed, accuser="", confirmed=0), event.origin)
             case swim.SuspicionExpired(member=member, confirmed=confirmed) if last := self._listed.get(member.name):
-                self._see(replace(last, at=at, suspected=True, incarnation=member.incarnation, confirmed=confirmed))
+                changed = replace(last, at=at, suspected=True, incarnation=member.incarnation)
+                self._see(replace(changed, confirmed=confirmed), None)
             case swim.Refutation(incarnation=incarnation, source=accuser):
                 self._add(Refuted(at, self._name, incarnation, accuser))
             case UserEventReceived(event=received):
                 payload = received.payload.decode(errors="replace")
-                self._add(EventDelivered(at, self._name, received.name, payload, received.ltime))
+                delivered = EventDelivered(at, self._name, received.name, payload, received.ltime)
+                self._add(_with_sender(delivered, event.origin))
 
     def on_keys(self, at: float, keys: Sequence[bytes]) -> None:
         """Record the agent's keys (primary key first) if they have changed."""
@@ -74,14 +80,18 @@ class Observer:
         elif last is not None and status in (Status.LEFT, Status.NONE):
             # intents carry no incarnation, so the Serf layer's value may be older than the last one recorded
             seen = replace(seen, incarnation=max(member.record.incarnation, last.incarnation or 0))
-        self._see(seen)
+        self._see(seen, event.origin)
 
-    def _see(self, seen: Seen) -> None:
+    def _see(self, seen: Seen, origin: swim.Origin | None) -> None:
         if seen.status is Status.NONE:
             self._listed.pop(seen.subject, None)
         else:
             self._listed[seen.subject] = seen
-        self._add(seen)
+        self._add(_with_sender(seen, origin))
+
+
+def _with_sender(record: R, origin: swim.Origin | None) -> R:
+    return record if origin is None else replace(record, sender=origin.address.host, transport=origin.transport)
 
 
 class CurrentViews:

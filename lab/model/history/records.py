@@ -10,6 +10,7 @@ from typing import Annotated, TypeAlias
 
 from msgspec import Meta, Struct
 
+from moot.gossip.record import Transport
 from moot.lab.model.coverage import MOOT, Coverage
 from moot.lab.model.goals import Goal
 from moot.lab.model.operations import Fault, Operation, Reply
@@ -33,6 +34,10 @@ class Seen(_Record, frozen=True, tag="seen"):
     `status` is Serf's, and `suspected` is SWIM's. `accuser` is the member that reported the subject as suspect or
     failed, and `confirmed` is how many confirmations the observer received. `incarnation` and `ltime` are None if
     the observer's program does not reveal them.
+
+    `sender` is the agent whose message caused the change, and `transport` is "packet" for UDP or "stream" for TCP.
+    They are empty and None if no message caused it, if the sender is not an agent of the cluster, or if the
+    observer's program does not reveal senders.
     """
 
     observer: str
@@ -44,6 +49,8 @@ class Seen(_Record, frozen=True, tag="seen"):
     accuser: str = ""
     confirmed: int = 0
     address: str = ""
+    sender: str = ""
+    transport: Transport | None = None
 
 
 class LifeEvent(enum.StrEnum):
@@ -130,12 +137,14 @@ class EventSent(_Record, frozen=True, tag="event-sent"):
 
 
 class EventDelivered(_Record, frozen=True, tag="event-delivered"):
-    """An agent delivered a user event."""
+    """An agent delivered a user event. `sender` and `transport` are as in Seen."""
 
     agent: str
     name: str
     payload: str = ""
     ltime: int = 0
+    sender: str = ""
+    transport: Transport | None = None
 
 
 class Refuted(_Record, frozen=True, tag="refuted"):

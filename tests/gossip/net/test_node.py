@@ -138,7 +138,8 @@ async def test_events_and_queries_reach_other_nodes_and_their_replies_return() -
         async with trio.open_nursery() as nursery:
             pool["b"].listen(respond)
             pool["a"].user_event("deploy", b"v2", coalesce=True)
-            await until(lambda: UserEventReceived(UserEvent(1, "deploy", b"v2", True)) in received)
+            event = UserEvent(1, "deploy", b"v2", True)
+            await until(lambda: event in [one.event for one in received if isinstance(one, UserEventReceived)])
             replies: set[tuple[str, bytes]] = set()
             while replies != {("a", b""), ("b", b""), ("b", b"0.7")}:  # packets can be lost
                 with pool["a"].query(QueryParams("load", ack=True, timeout=1.0)) as answers:

@@ -85,7 +85,7 @@ def test_a_full_slot_keeps_its_keys_and_accepts_no_more() -> None:
 def test_an_event_is_delivered_once_and_gossiped_as_the_bytes_received(node: SerfDriver) -> None:
     user = User(UserEvent(5, "a", b"x", True), b"original bytes")
     node.receive(user, user)
-    assert node.take(UserEventReceived) == [UserEventReceived(UserEvent(5, "a", b"x", True))]
+    assert [delivery.event for delivery in node.take(UserEventReceived)] == [UserEvent(5, "a", b"x", True)]
     assert node.serf.get_broadcasts(0.0, 2, 1400) == [user]
     assert node.clock("event") == 6
     for ltime, payload in ((5, b"y"), (6, b"x"), (LTIME_MAX, b"")):
