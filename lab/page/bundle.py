@@ -1,6 +1,6 @@
 """Builds the live page's HTML, for a server or as one file that works offline.
 
-The scripts are JavaScript modules that import each other as `moot/NAME.js`. An import map tells the browser where
+The scripts are JavaScript modules that import each other as `moot/PATH.js`. An import map tells the browser where
 they are: on the server, or in `data:` URLs within the file.
 """
 
@@ -67,12 +67,18 @@ def one_file(lines: Iterable[str], title: str = "moot", verdicts: str = "") -> s
     return _page(head, title, verdicts, history)
 
 
+def asset_files(*suffixes: str) -> dict[str, Path]:
+    """The page's files with these suffixes, by relative paths such as `draw/pool.js`."""
+    paths = sorted(path for path in ASSETS.rglob("*") if path.suffix in suffixes)
+    return {path.relative_to(ASSETS).as_posix(): path for path in paths}
+
+
 def embedded_modules() -> str:
     """An import map that contains the source of every module."""
     urls = {}
-    for path in sorted(ASSETS.glob("*.js")):
-        source = f"{path.read_text(encoding='utf-8')}\n//# sourceURL={path.name}"  # its name in error messages
-        urls[f"moot/{path.name}"] = f"data:text/javascript;charset=utf-8,{quote(source, safe=_PLAIN_IN_URL)}"
+    for name, path in asset_files(".js").items():
+        source = f"{path.read_text(encoding='utf-8')}\n//# sourceURL={name}"  # its name in error messages
+        urls[f"moot/{name}"] = f"data:text/javascript;charset=utf-8,{quote(source, safe=_PLAIN_IN_URL)}"
     return _import_map(urls)
 
 

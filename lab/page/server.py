@@ -30,7 +30,7 @@ from moot.http.server import HttpServer
 from moot.lab.cluster.records import RecentRecords
 from moot.lab.model.history import encode_record
 from moot.lab.model.history.records import Record
-from moot.lab.page.bundle import ASSETS, served_page
+from moot.lab.page.bundle import asset_files, served_page
 
 PORTS: Final = range(4640, 4740)
 HEADERS: Final[Headers] = (("X-Content-Type-Options", "nosniff"), ("Referrer-Policy", "no-referrer"))
@@ -48,7 +48,7 @@ class Page:
     def __init__(self, handlers: Mapping[tuple[str, str], Handler]) -> None:
         self.token = secrets.token_hex(16)
         self._handlers = handlers
-        files = {path.name: path.read_bytes() for path in sorted(ASSETS.iterdir()) if path.suffix in TYPES}
+        files = {name: path.read_bytes() for name, path in asset_files(*TYPES).items()}
         digest = hashlib.sha256(b"\0".join(files.values())).hexdigest()[:12]
         folder = f"/assets/{digest}"
         page = served_page(folder)

@@ -1,16 +1,16 @@
 // The page: holds the selection, follows the history, and redraws on changes.
-import { readAloud } from "moot/accessibility.js";
-import { listen } from "moot/input.js";
+import { readAloud } from "moot/panels/accessibility.js";
+import { listen } from "moot/input/input.js";
 import { render } from "moot/lit.js";
-import { MatrixView } from "moot/matrix.js";
-import { Model } from "moot/model.js";
-import { memberPanel } from "moot/member.js";
-import { actionBar, cellSentence, failure, keysDialog, playerBar, statusLine, viewsBar } from "moot/panels.js";
-import { Player } from "moot/player.js";
-import { PoolView } from "moot/pool.js";
-import { Source } from "moot/source.js";
-import { story } from "moot/story.js";
-import { TimelineView } from "moot/timeline.js";
+import { MatrixView } from "moot/draw/matrix.js";
+import { Model } from "moot/model/model.js";
+import { memberPanel } from "moot/panels/member.js";
+import { actionBar, cellSentence, failure, keysDialog, playerBar, statusLine, viewsBar } from "moot/panels/panels.js";
+import { Player } from "moot/model/player.js";
+import { PoolView } from "moot/draw/pool.js";
+import { Source } from "moot/model/source.js";
+import { story } from "moot/panels/story.js";
+import { TimelineView } from "moot/draw/timeline.js";
 
 const TEXT_INTERVAL = 100; // minimum milliseconds between text updates
 const TEXT_MAX_AGE = 500; // keeps "3 s ago" current

@@ -98,5 +98,5 @@ def test_an_installed_wheel_runs_clusters_and_serves_the_live_page(own_runtime_d
         with urlopen(link, timeout=10) as response:
             loaded[link] = response.read().decode()
         waiting += {urljoin(link, name) for name in LINKED.findall(loaded[link])} - {*loaded, *waiting}
-    assets = {path.name for path in (ROOT / "lab/page/assets").iterdir() if path.suffix in (".js", ".css")}
+    assets = {path.name for path in (ROOT / "lab/page/assets").rglob("*") if path.suffix in (".js", ".css")}
     assert {name.rpartition("/")[2] for name in loaded} == {"", *assets}

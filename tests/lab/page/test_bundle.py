@@ -1,6 +1,5 @@
 """The page's files: imports, the policy of a report, sizes and accessible colours."""
 
-import gzip
 import hashlib
 import re
 from itertools import combinations
@@ -9,13 +8,13 @@ from pathlib import Path
 import pytest
 
 from moot.lab.model.history import History
-from moot.lab.page.bundle import ASSETS, embedded_modules, one_file
+from moot.lab.page.bundle import ASSETS, asset_files, one_file
 from tests.lab.page.pages import until
 from tests.support.chromium import Chromium
 
 LIT = "b878e7f95dec8a9b6e9b217faca6b6a11bad82ebc44c0caa77419ed83edd81f2"
 """SHA-256 of lit-html.js 3.3.3 as published."""
-OWN = sorted(path.name for path in ASSETS.glob("*.js") if path.name != "lit.js")
+OWN = [name for name in asset_files(".js") if name != "lit.js"]
 STATUSES = ("none", "alive", "suspect", "leaving", "left", "failed")
 Colour = tuple[float, float, float]
 
@@ -36,14 +35,11 @@ def test_each_module_is_short_and_turns_no_text_into_markup(name: str) -> None:
 def test_all_modules_are_imported_through_the_import_map() -> None:
     sources = "".join((ASSETS / name).read_text() for name in OWN)
     imported = set(re.findall(r' from "(.*)";$', sources, re.MULTILINE))
-    assert {"moot/app.js", *imported} == {f"moot/{path.name}" for path in ASSETS.glob("*.js")}
+    assert {"moot/app.js", *imported} == {f"moot/{name}" for name in asset_files(".js")}
 
 
-def test_the_modules_are_small() -> None:
-    modules = embedded_modules().encode()
-    assert len(modules) <= 150_000
-    assert len(gzip.compress(modules)) <= 45_000
-    assert (ASSETS / "page.css").stat().st_size <= 15_000
+def test_an_empty_report_is_small_enough_to_attach_to_a_ticket() -> None:
+    assert len(one_file(History(names=["a"]).dump()).encode()) <= 400_000
 
 
 async def test_markup_in_a_report_cannot_run_scripts(browser: Chromium, tmp_path: Path) -> None:

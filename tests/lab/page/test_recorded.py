@@ -14,7 +14,7 @@ from moot.lab.model.history.records import Command, FaultBegan, Life, LifeEvent,
 from moot.lab.model.operations import Fault, Responded
 from moot.lab.model.operations.syntax import parse_operation
 from moot.lab.model.views import Status
-from moot.lab.page.bundle import ASSETS
+from moot.lab.page.bundle import asset_files
 from moot.lab.page.report import write_report
 from moot.lab.runs import library, simulation
 from tests.cli.responses import event
@@ -60,7 +60,7 @@ async def test_a_report_is_one_file_and_keys_move_through_time(browser: Chromium
     await browser.key("End")
     await shows(browser, "#member", "all 5 others see it alive")
     assert browser.events(ERROR_EVENTS) == []
-    modules = list(ASSETS.glob("*.js"))  # the browser reports each data: URL as a request
+    modules = asset_files(".js")  # the browser reports each data: URL as a request
     assert len(browser.events({"Network.requestWillBeSent"})) == 1 + len(modules)
     assert await browser.run("return performance.getEntriesByType('resource').length") == 0
 
@@ -101,7 +101,7 @@ async def test_commands_are_shown_with_their_effects(browser: Chromium, tmp_path
         assert "kill d No view has changed. 0:10 kill c x c failed" in news
         assert "was killed" not in news
         assert news.count("loss 7%") == 1
-        actions = await browser.run("return (await import('moot/actions.js')).actionsFor(page.model, [1])")
+        actions = await browser.run("return (await import('moot/input/actions.js')).actionsFor(page.model, [1])")
         assert {"loss 7% b", "slow b 500ms"} <= {action["operation"] for action in actions}
 
 

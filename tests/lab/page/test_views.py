@@ -27,7 +27,7 @@ class Vector(Struct, forbid_unknown_fields=True):
 
 VECTORS = decode((Path(__file__).parents[2] / "fixtures/lab/views.json").read_bytes(), type=list[Vector])
 READ = """
-const { explainPool } = await import("moot/status.js");
+const { explainPool } = await import("moot/panels/status.js");
 const [header, ...records] = LINES.map((line) => JSON.parse(line));
 const model = new page.model.constructor(header);
 model.add(records);

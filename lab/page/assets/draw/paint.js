@@ -1,5 +1,5 @@
 // Drawing helpers for all canvases. Colours come from the style sheet, sizes are CSS pixels, and `c` is a 2D context.
-import { STATUSES } from "moot/state.js";
+import { STATUSES } from "moot/model/state.js";
 
 export const SYMBOLS = [".", "+", "s", "<", "-", "x"]; // by status, as `moot cluster views` prints them
 const TILE = 6; // pixels

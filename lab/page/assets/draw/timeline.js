@@ -1,8 +1,8 @@
 // Time from left to right: faults, actions, the number of groups, and how the others saw each member.
-import { drawFigures } from "moot/figures.js";
-import { circle, clear, colours, drawText, fillPath, fitText, polyline, strokePath } from "moot/paint.js";
-import { DOWN, DRAW_ORDER, STOPPED, lastBefore, sum } from "moot/state.js";
-import { drawValues } from "moot/values.js";
+import { drawFigures } from "moot/draw/figures.js";
+import { circle, clear, colours, drawText, fillPath, fitText, polyline, strokePath } from "moot/draw/paint.js";
+import { DOWN, DRAW_ORDER, STOPPED, lastBefore, sum } from "moot/model/state.js";
+import { drawValues } from "moot/draw/values.js";
 import { clock, shortText } from "moot/format.js";
 
 const STEPS = [

@@ -1,5 +1,5 @@
 // Timeline rows for the agents' metrics: the median and the maximum across agents.
-import { colours, drawText, strokePath } from "moot/paint.js";
+import { colours, drawText, strokePath } from "moot/draw/paint.js";
 import { duration } from "moot/format.js";
 
 const ROW = 30; // pixels

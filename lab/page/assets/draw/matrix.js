@@ -1,6 +1,6 @@
 // Who sees whom: a row is an observer, a column a member.
-import { SYMBOLS, clear, colours, drawText, fitText } from "moot/paint.js";
-import { DOWN, STOPPED } from "moot/state.js";
+import { SYMBOLS, clear, colours, drawText, fitText } from "moot/draw/paint.js";
+import { DOWN, STOPPED } from "moot/model/state.js";
 
 const NAMED_MAX = 32; // with more rows than this, names are omitted
 const DOT = 6; // pixels; smaller cells are drawn as one image

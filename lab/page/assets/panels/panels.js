@@ -1,9 +1,9 @@
 // Panels: the text and buttons around the canvases. `page` is the Page from app.js.
-import { KEYS, actionsFor } from "moot/actions.js";
-import { operationButton, underlined } from "moot/controls.js";
-import { explainPool } from "moot/status.js";
+import { KEYS, actionsFor } from "moot/input/actions.js";
+import { operationButton, underlined } from "moot/panels/controls.js";
+import { explainPool } from "moot/panels/status.js";
 import { html, nothing } from "moot/lit.js";
-import { DOWN, NONE, STATUSES } from "moot/state.js";
+import { DOWN, NONE, STATUSES } from "moot/model/state.js";
 import { VERBS } from "moot/tables.js";
 import { clock, printable, shortText } from "moot/format.js";
 

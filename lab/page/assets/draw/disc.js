@@ -1,6 +1,6 @@
 // One member of the pool as a disc.
-import { circle, colours, drawText, fillPath, strokePath } from "moot/paint.js";
-import { ALIVE, DOWN, DRAW_ORDER, NONE, RUNNING, STOPPED, UNKNOWN, sum } from "moot/state.js";
+import { circle, colours, drawText, fillPath, strokePath } from "moot/draw/paint.js";
+import { ALIVE, DOWN, DRAW_ORDER, NONE, RUNNING, STOPPED, UNKNOWN, sum } from "moot/model/state.js";
 
 // The ring shows how the others see a member; the centre shows the state of its process.
 export function drawMember(c, { x, y, radius }, counts, process, number) {

@@ -1,6 +1,6 @@
 // The status line: whether the pool has agreed at a given time. Pure functions of the model.
-import { FRESH } from "moot/news.js";
-import { DOWN, FAILED, LEAVING, LEFT, RUNNING, STATUSES, STOPPED, SUSPECT, isAlive } from "moot/state.js";
+import { FRESH } from "moot/model/news.js";
+import { DOWN, FAILED, LEAVING, LEFT, RUNNING, STATUSES, STOPPED, SUSPECT, isAlive } from "moot/model/state.js";
 import { ago, allNames, count, describeChange, ranges } from "moot/format.js";
 
 const GROUPS_MAX = 3; // groups to list

@@ -1,7 +1,7 @@
 // Explains the state of one member at a given time. Pure functions of the model.
-import { isPartition } from "moot/model.js";
-import { FRESH } from "moot/news.js";
-import { ALIVE, DOWN, FAILED, LEAVING, LEFT, RUNNING, STOPPED, SUSPECT, sum } from "moot/state.js";
+import { isPartition } from "moot/model/model.js";
+import { FRESH } from "moot/model/news.js";
+import { ALIVE, DOWN, FAILED, LEAVING, LEFT, RUNNING, STOPPED, SUSPECT, sum } from "moot/model/state.js";
 import { SITUATIONS } from "moot/tables.js";
 import { ago, allNames, duration } from "moot/format.js";
 

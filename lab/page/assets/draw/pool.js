@@ -1,9 +1,9 @@
 // The pool: members on a circle, or on a disc when there are many. The sides of a partition drift apart.
-import { drawCross, drawMember } from "moot/disc.js";
-import { CIRCLE_MAX, NAME_HEIGHT, arrange } from "moot/layout.js";
-import { isPartition } from "moot/model.js";
-import { circle, clear, colours, drawText, fillPath, fitText, polyline, strokePath } from "moot/paint.js";
-import { ALIVE, SUSPECT } from "moot/state.js";
+import { drawCross, drawMember } from "moot/draw/disc.js";
+import { CIRCLE_MAX, NAME_HEIGHT, arrange } from "moot/draw/layout.js";
+import { isPartition } from "moot/model/model.js";
+import { circle, clear, colours, drawText, fillPath, fitText, polyline, strokePath } from "moot/draw/paint.js";
+import { ALIVE, SUSPECT } from "moot/model/state.js";
 
 const RING_SECONDS = 0.9;
 const DRIFT = 7; // higher values move members faster

@@ -1,5 +1,5 @@
 // Dragging members apart: out of the pool, or to another side of a partition.
-import { pointOf } from "moot/paint.js";
+import { pointOf } from "moot/draw/paint.js";
 import { printable, ranges } from "moot/format.js";
 
 const DRAG_THRESHOLD = 10; // pixels before a click becomes a drag

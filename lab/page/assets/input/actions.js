@@ -1,5 +1,5 @@
 // Actions: each button and shortcut key runs an operation of `moot chaos`.
-import { DOWN, RUNNING, STOPPED } from "moot/state.js";
+import { DOWN, RUNNING, STOPPED } from "moot/model/state.js";
 
 // `size` is the number of agents that the operation needs.
 export const QUESTIONS = [

@@ -1,7 +1,7 @@
 // Pointer and keyboard.
-import { actionsFor } from "moot/actions.js";
-import { listenToDrags } from "moot/drag.js";
-import { pointOf, resetColours } from "moot/paint.js";
+import { actionsFor } from "moot/input/actions.js";
+import { listenToDrags } from "moot/input/drag.js";
+import { pointOf, resetColours } from "moot/draw/paint.js";
 
 const DIGITS_TIME = 700; // milliseconds; typing 1 and then 2 within this time selects member 12
 

@@ -1,5 +1,5 @@
 // News: changes in time order. Each change is one item, with a receipt for every member that learns of it.
-import { ALIVE, NONE, lastBefore } from "moot/state.js";
+import { ALIVE, NONE, lastBefore } from "moot/model/state.js";
 
 export const FRESH = 4; // seconds during which news may still be spreading
 const OLD_NEWS = 30; // seconds after which the same news is a new item

@@ -1,5 +1,5 @@
 // Positions of members: on a circle, or on a disc when there are many. Partition sides are laid out apart.
-import { sum } from "moot/state.js";
+import { sum } from "moot/model/state.js";
 
 export const CIRCLE_MAX = 16; // members on a circle
 export const NAME_HEIGHT = 24; // pixels for the name below a member

@@ -1,9 +1,9 @@
 // The panel for the selected member, or suggestions if none is selected.
-import { QUESTIONS } from "moot/actions.js";
-import { badge, operationButton } from "moot/controls.js";
-import { explainMember } from "moot/explain.js";
+import { QUESTIONS } from "moot/input/actions.js";
+import { badge, operationButton } from "moot/panels/controls.js";
+import { explainMember } from "moot/panels/explain.js";
 import { html, nothing } from "moot/lit.js";
-import { DOWN, reveals } from "moot/state.js";
+import { DOWN, reveals } from "moot/model/state.js";
 import { count, duration, printable } from "moot/format.js";
 
 // Nomad's internal tags, which the panel hides.

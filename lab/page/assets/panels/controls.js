@@ -1,7 +1,7 @@
 // Controls that several panels use.
 import { html } from "moot/lit.js";
-import { SYMBOLS } from "moot/paint.js";
-import { STATUSES } from "moot/state.js";
+import { SYMBOLS } from "moot/draw/paint.js";
+import { STATUSES } from "moot/model/state.js";
 
 // A label with its shortcut key underlined.
 export function underlined(label, key) {

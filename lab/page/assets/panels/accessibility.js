@@ -1,7 +1,7 @@
 // Text versions of the canvases, for screen readers.
-import { explainPool } from "moot/status.js";
+import { explainPool } from "moot/panels/status.js";
 import { html, render } from "moot/lit.js";
-import { STATUSES } from "moot/state.js";
+import { STATUSES } from "moot/model/state.js";
 import { allNames, clock } from "moot/format.js";
 
 const ROWS_MAX = 8;

@@ -1,43 +1,11 @@
-// Values that agents report, such as the leader, and their lanes in the timeline.
-import { colours, drawText, fitText } from "moot/paint.js";
-import { lastBefore } from "moot/state.js";
+// The timeline's lanes for the values that agents report.
+import { colours, drawText, fitText } from "moot/draw/paint.js";
 import { printable } from "moot/format.js";
+import { lastBefore } from "moot/model/state.js";
 
 const LANES_MAX = 4;
 const LANE = 24; // pixels
 const LABEL_MIN = 36;
-
-export class Values {
-  constructor(model) {
-    this.model = model;
-    this.byName = new Map(); // each has `series` (the changes by agent), and `numbers` (a colour for each value)
-  }
-
-  add({ at, agent, name, value }) {
-    if (!this.byName.has(name)) this.byName.set(name, { series: [], numbers: new Map() });
-    const { series, numbers } = this.byName.get(name);
-    (series[agent] ||= []).push({ at, value });
-    if (value && !numbers.has(value)) numbers.set(value, numbers.size);
-  }
-
-  // An agent's values end with its process.
-  forget(agent, at) {
-    for (const { series } of this.byName.values()) series[agent]?.push({ at, value: undefined });
-  }
-
-  // Pairs of a name and a value, which is undefined if unreadable.
-  of(agent, time) {
-    const reported = [...this.byName].filter(([, { series }]) => series[agent]);
-    return reported.map(([name, { series }]) => [name, series[agent][lastBefore(series[agent], time)]?.value]);
-  }
-
-  // The name of the member whose address a value is, if any.
-  memberAt(value) {
-    const host = (address) => address?.split(":")[0];
-    const agent = this.model.addresses.findIndex((address) => host(address) === host(value));
-    return agent < 0 ? undefined : this.model.label(agent);
-  }
-}
 
 // Draw the lanes below `top`, with a stripe for each agent, and return their bottom edge.
 export function drawValues(c, timeline, model, end, top) {

@@ -1,7 +1,7 @@
 // The "What happened" panel. Each section shows an action and the news that followed; the newest comes first.
-import { badge } from "moot/controls.js";
+import { badge } from "moot/panels/controls.js";
 import { html, nothing } from "moot/lit.js";
-import { ALIVE } from "moot/state.js";
+import { ALIVE } from "moot/model/state.js";
 import { clock, describeChange, duration, printable, shortText, someNames } from "moot/format.js";
 
 const SECTIONS_MAX = 60;

@@ -1,7 +1,7 @@
 // Model: reads a history, and provides the pool's state at any time and the timeline's data.
-import { News } from "moot/news.js";
-import { DOWN, PoolState, RUNNING, codeOf, isAlive, lastBefore } from "moot/state.js";
-import { Values } from "moot/values.js";
+import { News } from "moot/model/news.js";
+import { DOWN, PoolState, RUNNING, codeOf, isAlive, lastBefore } from "moot/model/state.js";
+import { Values } from "moot/model/values.js";
 import { printable, ranges } from "moot/format.js";
 
 const COPY_EVERY = 400; // minimum records between two copies of the state
