@@ -78,7 +78,7 @@ class Stream:
     write: Callable[[Send], Awaitable[None]]
     close: Callable[[], None] = lambda: None
     is_finite: bool = False
-    """Whether `write` returns when the agent stops. A stopping server waits for such a stream, and cuts all others."""
+    """Whether `write` returns when the agent stops. A stopping server waits for such streams, and cuts others."""
 
 
 @dataclass(slots=True)

@@ -1,6 +1,8 @@
 """`moot lab`: run scenarios on real or simulated agents, and judge the runs."""
 
-from collections.abc import Iterable
+import shlex
+from collections.abc import Generator, Sequence
+from contextlib import closing
 from functools import partial
 from math import isfinite
 from pathlib import Path
@@ -9,30 +11,33 @@ from typing import Any
 import click
 from msgspec.structs import replace
 
-from moot.cli.console import echo, json_option, print_json, print_table, usage_errors
+from moot.cli.console import echo, exit_on_signal, json_option, print_json, print_table, usage_errors
 from moot.cli.lab.options import network_option, program_option
 from moot.cli.lab.search import (
     CORES,
     all_option,
     explore,
+    note_hidden_file,
     scenario_argument,
     scenarios_argument,
     scenarios_of,
     seed_option,
     shrink,
     size_of,
-    sweep,
 )
+from moot.cli.lab.sweep import sweep
 from moot.cli.lab.trace import trace
 from moot.gossip import text
 from moot.gossip.errors import ConfigError
 from moot.lab.checks.verdicts import Outcome, Verdict
+from moot.lab.model.history import Source
 from moot.lab.model.scenario import Scenario
-from moot.lab.model.spec import PROCESSES_MAX, NetworkKind
+from moot.lab.model.spec import PROCESSES_MAX, SIZE_MAX, NetworkKind
 from moot.lab.page.report import write_report
 from moot.lab.runs import library
 from moot.lab.runs.processes import run_on_agents
-from moot.lab.runs.results import Result, Trial
+from moot.lab.runs.resize import resized
+from moot.lab.runs.results import Result, Trial, skipped
 from moot.lab.runs.search import workers
 from moot.lab.runs.simulation import run_trial
 
@@ -45,7 +50,9 @@ report_option = click.option(
 
 @click.group(commands=[explore, shrink, sweep, trace])
 def lab() -> None:
-    """Run scenarios. Each defines a pool, faults and expected results. `moot lab list` shows the built-in ones.
+    """Run scenarios. Each defines a pool, faults and expected results.
+
+    `moot lab list` shows the built-in scenarios, and `moot lab new` writes one to start from.
 
     Exit codes: 0 if every run met its scenario's expectations, 1 if any did not, 2 if the outcome is unknown.
     """
@@ -56,6 +63,9 @@ def lab() -> None:
 @all_option
 @seed_option
 @click.option("--repeat", type=click.IntRange(min=1), default=1, metavar="N", help="Run each scenario with N seeds.")
+@click.option(
+    "--size", type=click.IntRange(1, SIZE_MAX), metavar="N", help="Use N members; steps keep their members."
+)
 @click.option("--sim", "simulated", is_flag=True, help="Simulate the agents, in virtual time.")
 @click.option(
     "--serf", type=click.IntRange(0, PROCESSES_MAX), metavar="K", help="Replace K agents with real serf ones."
@@ -84,6 +94,7 @@ def run(
     everything: bool,
     seed: int,
     repeat: int,
+    size: int | None,
     simulated: bool,
     serf: int | None,
     program: str | None,
@@ -99,6 +110,7 @@ def run(
     """Run scenarios, and judge what happened. Progress goes to stderr, verdicts to stdout.
 
     Each run has its own agents and addresses. The agents exit when the run ends, even after Ctrl-C (exit code 130).
+    The report then shows what happened so far.
     """
     scenarios = scenarios_of(names, everything)
     if simulated and (serf or program or network or capture or keep):
@@ -109,19 +121,61 @@ def run(
         raise click.UsageError("--keep works only with a single run")
     seeds = range(seed, seed + repeat)
     with usage_errors():
-        adapted = [
-            _adapt(library.quick(scenario) if quick else scenario, library.is_built_in(name), program, serf, network)
-            for name, scenario in scenarios.items()
-        ]
+        adapted = []
+        for name, scenario in scenarios.items():
+            sized = scenario if size is None else _resize(scenario, size)
+            adapted.append(
+                _adapt(library.quick(sized) if quick else sized, library.is_built_in(name), program, serf, network)
+            )
     trials = [Trial(scenario, seed) for scenario in adapted for seed in seeds]
     if simulated:
-        with workers(min(jobs or CORES, len(trials))) as executor:
-            return _report(executor.map(run_trial, trials), report, as_json=as_json)
-    progress = partial(echo, err=True)
-    results = run_on_agents(
-        trials, jobs or 4 * CORES, progress, keep=keep, report=report, capture=capture, timeout=timeout
-    )
-    return _report(results, report, as_json=as_json)
+        results = _simulate(trials, jobs or CORES)
+    else:
+        progress = partial(echo, err=True)
+        results = run_on_agents(
+            trials, jobs or 4 * CORES, progress, keep=keep, report=report, capture=capture, timeout=timeout
+        )
+    return _follow(results, trials, "simulator" if simulated else "processes", report, as_json=as_json)
+
+
+def _simulate(trials: Sequence[Trial], jobs: int) -> Generator[Result, None, None]:
+    with workers(min(jobs, len(trials))) as executor:
+        yield from executor.map(run_trial, trials)
+
+
+def _follow(
+    results: Generator[Result, None, None],
+    trials: Sequence[Trial],
+    source: Source,
+    folder: Path | None,
+    *,
+    as_json: bool,
+) -> int:
+    """Print results as they arrive, and conclude, even after an interruption. Returns the exit code."""
+    finished: list[Result] = []
+    with exit_on_signal("unfinished runs were not judged"):
+        try:
+            with closing(results):
+                for result in results:
+                    finished.append(result)
+                    if not as_json:
+                        _print_result(result)
+            return _conclude(finished, folder, as_json=as_json)
+        except KeyboardInterrupt:
+            finished += [skipped(trial, source) for trial in trials[len(finished) :]]
+            _conclude(finished, folder, as_json=as_json)
+            raise
+
+
+def _resize(scenario: Scenario, size: int) -> Scenario:
+    """Resize a scenario, and put the size into its name, which results and reports show. Raises ConfigError."""
+    try:
+        changed, notes = resized(scenario, size)
+    except ConfigError as error:
+        raise ConfigError(f"{scenario.name}: {error}") from None
+    for note in notes:
+        echo(f"{scenario.name}: {note}", err=True)
+    return replace(changed, name=f"{scenario.name} with {text.count(size, 'member')}")
 
 
 def _adapt(
@@ -143,7 +197,8 @@ def _print_result(result: Result) -> None:
         _print_line("crash", Outcome.VIOLATED, f"{result}: {result.crash}")
         return
     if result.error:
-        _print_line("could not be run", Outcome.UNKNOWN, f"{result}: {result.error.splitlines()[0]}")
+        label = "not finished" if result.is_aborted else "could not be run"
+        _print_line(label, Outcome.UNKNOWN, f"{result}: {result.error.splitlines()[0]}")
         return
     if not result.verdicts:
         headline = "no expectations"
@@ -181,13 +236,8 @@ def _print_line(label: str, outcome: Outcome, detail: str) -> None:
     click.echo(f"  {click.style(f'{label:>9}', fg=COLOURS.get(outcome))}  {text.printable(detail)}")
 
 
-def _report(results: Iterable[Result], folder: Path | None, *, as_json: bool) -> int:
-    """Print results as they arrive, write a report if a folder is given, and return the exit code."""
-    finished = []
-    for result in results:
-        finished.append(result)
-        if not as_json:
-            _print_result(result)
+def _conclude(finished: Sequence[Result], folder: Path | None, *, as_json: bool) -> int:
+    """Print the summary, write a report if a folder is given, and return the exit code."""
     codes = [result.exit_code for result in finished]
     if as_json:
         print_json({"as_expected": not any(codes), "runs": [_run_json(result) for result in finished]})
@@ -199,9 +249,9 @@ def _report(results: Iterable[Result], folder: Path | None, *, as_json: bool) ->
 
 
 def _run_json(result: Result) -> dict[str, Any]:
-    head = {"scenario": result.scenario.name, "seed": result.history.seed}
+    head = {"scenario": result.scenario.name, "seed": result.history.seed, "size": result.scenario.cluster.size}
     if result.error:
-        return head | {"error": result.error, "unsupported": result.is_unsupported}
+        return head | {"error": result.error, "unsupported": result.is_unsupported, "aborted": result.is_aborted}
     return head | {
         "driver": result.history.source,
         "digest": result.digest,
@@ -233,9 +283,30 @@ def judge(files: tuple[Path, ...], scenario: str | None, report: Path | None, as
 
     Your own checkers are code, so they run only if you name the scenario with --scenario.
     """
+    if scenario:
+        note_hidden_file(scenario)
     with usage_errors():
         results = [library.judge_file(file, scenario) for file in files]
-    return _report(results, report, as_json=as_json)
+    if not as_json:
+        for result in results:
+            _print_result(result)
+    return _conclude(results, report, as_json=as_json)
+
+
+@lab.command("new")
+@click.argument("file", default="scenario.toml", type=click.Path(dir_okay=False, path_type=Path))
+def new(file: Path) -> None:
+    """Write a commented scenario to start from. FILE defaults to scenario.toml, and is never overwritten."""
+    if not file.name:
+        raise click.UsageError("give the name of a file, such as scenario.toml")
+    if file.suffix != library.SUFFIX:
+        file = file.with_name(file.name + library.SUFFIX)
+    try:
+        with file.open("x", encoding="utf-8") as out:
+            out.write(library.template(file))
+    except FileExistsError:
+        raise click.ClickException(f"{file} already exists; choose another name: moot lab new NAME") from None
+    echo(f"wrote {file}; edit it, and then try `moot lab run {shlex.quote(str(file))} --sim`")
 
 
 @lab.command("list")
@@ -276,6 +347,7 @@ def _headline(scenario: Scenario) -> str:
 @scenario_argument
 def show(name: str) -> None:
     """Show a scenario file: its description, references and steps."""
+    note_hidden_file(name)
     click.echo(text.printable_lines(library.text(name).removesuffix("\n")))
 
 
@@ -288,6 +360,7 @@ def check(files: tuple[str, ...]) -> int:
     """
     exit_code = 0
     for name in files:
+        note_hidden_file(name)
         try:
             scenario = library.scenario(name, import_checkers=True)
             library.check_value_names(scenario)

@@ -1,30 +1,32 @@
-"""Commands that simulate many runs (`moot lab explore`, `shrink` and `sweep`), and options shared by lab commands."""
+"""Commands that simulate many runs (`moot lab explore` and `shrink`), and options shared by lab commands."""
 
 import os
 import shlex
 from collections.abc import Sequence
 from functools import partial
-from itertools import chain, product
+from glob import escape, glob
+from itertools import chain
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import click
 from msgspec.structs import replace
 
-from moot.cli.console import echo, json_option, parsed_by, print_json, print_table, usage_errors
+from moot.cli.console import echo, usage_errors
 from moot.gossip import text
 from moot.lab.model.scenario import Scenario, Step
-from moot.lab.model.spec import Setting, program_name
+from moot.lab.model.spec import program_name
 from moot.lab.runs import library
 from moot.lab.runs.results import Trial
 from moot.lab.runs.scenario_file import dump
-from moot.lab.runs.search import axis, map_with_progress, measure, summarize, with_settings, workers
+from moot.lab.runs.search import map_with_progress, workers
 from moot.lab.runs.shrink import Finding, findings, smaller_trials
 from moot.lab.runs.variations import expand_random_steps, randomize
 
 
 def _complete(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
-    return [name for name in library.names() if name.startswith(incomplete)]
+    files = sorted(glob(f"{escape(incomplete)}*{library.SUFFIX}"))
+    return [*files, *(name for name in library.names() if name.startswith(incomplete))]
 
 
 CORES: Final = len(os.sched_getaffinity(0))
@@ -46,16 +48,20 @@ def scenarios_of(names: tuple[str, ...], everything: bool) -> dict[str, Scenario
     """Load the named scenarios, or the whole library. Raises UsageError."""
     if everything == bool(names):
         raise click.UsageError("give a scenario's name or file, or --all; `moot lab list` shows the names")
-    return {name: runnable_scenario(name) for name in names or library.names()}
+    if everything:
+        with usage_errors():
+            return {name: library.scenario(name) for name in library.names()}
+    return {name: runnable_scenario(name) for name in names}
 
 
 def runnable_scenario(name: str) -> Scenario:
     """Load a scenario, and import its own checkers, so that mistakes show before a run. Raises UsageError."""
+    note_hidden_file(name)
     with usage_errors():
         return library.scenario(name, import_checkers=True)
 
 
-def _check_simulated(scenario: Scenario) -> Scenario:
+def check_simulated(scenario: Scenario) -> Scenario:
     """Return the scenario. Raises UsageError if it needs real agents."""
     if recipes := library.recipes_of(scenario):
         obstacle = f"run {program_name(recipes[0])}"
@@ -73,8 +79,17 @@ def _check_simulated(scenario: Scenario) -> Scenario:
 
 def scenario_of(name: str) -> Scenario:
     """Load a scenario from the library or a file, without running any of its code. Raises UsageError."""
+    note_hidden_file(name)
     with usage_errors():
         return library.scenario(name)
+
+
+def note_hidden_file(name: str) -> None:
+    """Print a note if a built-in scenario takes precedence over the file `NAME.toml`."""
+    file = f"{name}{library.SUFFIX}"
+    # the file is empty during `moot lab show NAME > NAME.toml`
+    if library.is_built_in(name) and os.path.isfile(file) and os.path.getsize(file):
+        echo(f"note: {name} is the built-in scenario; to use your file, write {file}", err=True)
 
 
 @click.command("explore")
@@ -110,7 +125,7 @@ def explore(
     """
     scenarios = scenarios_of(names, everything)
     for scenario in scenarios.values():
-        _check_simulated(scenario)
+        check_simulated(scenario)
     out.mkdir(parents=True, exist_ok=True)
     tried = range(first, first + seeds)
     exit_code = 0
@@ -170,7 +185,7 @@ def shrink(name: str, seed: int, check: str | None, out: Path | None, jobs: int,
     Removes steps, members and operations, and shortens durations, as long as the same expectation is violated in the
     same way. Each smaller run is written to the file immediately, so that Ctrl-C keeps the smallest one so far.
     """
-    scenario = expand_random_steps(_check_simulated(runnable_scenario(name)), seed)
+    scenario = expand_random_steps(check_simulated(runnable_scenario(name)), seed)
     found = findings(scenario, seed)
     finding = next((candidate for candidate in found if check in (None, candidate.check)), None)
     if finding is None:
@@ -203,75 +218,3 @@ def size_of(scenario: Scenario) -> str:
     operations = sum(len(step.do) for step in scenario.steps if isinstance(step, Step))
     parts = [(scenario.cluster.size, "member"), (len(scenario.steps), "step"), (operations, "operation")]
     return ", ".join(text.count(number, noun) for number, noun in parts)
-
-
-@click.command("sweep")
-@scenario_argument
-@click.option(
-    "--vary",
-    multiple=True,
-    required=True,
-    type=parsed_by(axis),
-    metavar="SETTING=VALUES",
-    help="`size`, `loss` or a gossip setting, with values such as 2..8 or 0%,10%; repeatable.",
-)
-@click.option("--seeds", type=click.IntRange(min=1), default=20, show_default=True, help="Runs for each combination.")
-@click.option("--figures", metavar="NAME,NAME", help="Measurements to show, such as detection.last.  [default: all]")
-@jobs_option
-@dask_option
-@json_option
-def sweep(
-    name: str,
-    vary: Sequence[tuple[str, list[Setting]]],
-    seeds: int,
-    figures: str | None,
-    jobs: int,
-    dask: str | None,
-    as_json: bool,
-) -> None:
-    """Compare settings by simulating a scenario with each.
-
-    The table shows the checkers' measurements for each combination of settings, as medians over all seeds. `--json`
-    adds the minimum and the maximum.
-
-    \b
-    moot lab sweep dark-host --vary suspicion_mult=2..6 --vary loss=0%,10%
-    """
-    scenario = _check_simulated(runnable_scenario(name))
-    axes = dict(vary)
-    points = [dict(zip(axes, values, strict=True)) for values in product(*axes.values())]
-    with usage_errors():
-        scenarios = [with_settings(scenario, point) for point in points]
-    trials = [Trial(changed, seed) for changed in scenarios for seed in range(1, seeds + 1)]
-    with workers(jobs, dask) as executor:
-        runs = list(map_with_progress(executor, measure, trials, text.printable(name)))
-    reports: list[dict[str, Any]] = []
-    for number, point in enumerate(points):
-        point_runs = runs[number * seeds : (number + 1) * seeds]
-        expected = sum(run.as_expected for run in point_runs)
-        reports.append({"settings": point, "as_expected": expected, "figures": summarize(point_runs)})
-    if as_json:
-        print_json({"seeds": seeds, "points": reports})
-        return
-    measured = list(dict.fromkeys(name for run in runs for name in run.figures))
-    columns = figures.split(",") if figures else measured
-    if unknown := set(columns).difference(measured):
-        raise click.UsageError(f"no run measured {min(unknown)}; choose --figures from {', '.join(measured)}")
-    table = [[*axes, "as expected", *columns]]
-    table += [
-        [
-            *map(str, point["settings"].values()),
-            f"{point['as_expected']}/{seeds}",
-            *(_median(point["figures"].get(column)) for column in columns),
-        ]
-        for point in reports
-    ]
-    if len(table) < len(table[0]):  # transpose a table that has more columns than rows
-        table = [list(column) for column in zip(*table, strict=True)]
-    print_table(table[0], table[1:])
-
-
-def _median(figure: dict[str, float | None] | None) -> str:
-    if figure is None:
-        return "-"
-    return "never" if figure["median"] is None else f"{figure['median']:.3g}"

@@ -5,16 +5,19 @@ Each built-in scenario reproduces a reported problem, or covers a rule of the pr
 
 import os
 import re
+import shlex
 from collections.abc import Iterable
 from difflib import get_close_matches
 from importlib.resources import files
 from itertools import islice
 from pathlib import Path
+from string import Template
 from typing import Final
 
 from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
+from moot.gossip.text import printable
 from moot.lab.checks.registry import checker_for
 from moot.lab.checks.values import SameValue
 from moot.lab.model import history
@@ -24,11 +27,12 @@ from moot.lab.model.roster import Roster
 from moot.lab.model.scenario import AnyStep, Expect, RandomFaults, Scenario, Step, Wait
 from moot.lab.model.spec import SERF_PROGRAMS
 from moot.lab.programs.recipe.file import load_recipe
-from moot.lab.runs.results import Result, judge
+from moot.lab.runs.results import Result, abort_reason, judge
 from moot.lab.runs.runner import TIME_DIGITS
 from moot.lab.runs.scenario_file import load
 
 SCENARIOS: Final = files("moot.lab.runs") / "scenarios"
+TEMPLATE: Final = files("moot.lab.runs") / "template.toml"
 SUFFIX: Final = ".toml"
 QUICK_SETTLE: Final = 5.0
 QUICK_RANDOM: Final = 24.0
@@ -44,24 +48,43 @@ def is_built_in(name: str) -> bool:
     return name in names() and not os.path.isfile(name)
 
 
+def source(name: str) -> str:
+    """The file or the built-in scenario that a name refers to. Raises ConfigError.
+
+    A file's `.toml` may be omitted, unless a built-in scenario has that name.
+    """
+    if os.path.isfile(name) or name in names():  # unlike Path.is_file, this accepts names of any length
+        return name
+    if name and os.path.isfile(name + SUFFIX):
+        return name + SUFFIX
+    if Path(name).suffix:
+        return name
+    close = get_close_matches(name, [*names(), *(file.stem for file in Path().glob(f"*{SUFFIX}"))], n=1)
+    hint = f"did you mean {close[0]}?" if close else f"choose from {', '.join(names())}"
+    raise ConfigError(f"there is no scenario {name or repr(name)}; {hint}")
+
+
 def text(name: str) -> str:
     """Read a scenario file or a built-in scenario. Raises ConfigError."""
-    path = Path(name)
-    if path.suffix or os.path.isfile(path):  # unlike Path.is_file, this accepts names of any length
-        try:
-            return path.read_text()
-        except (OSError, ValueError) as error:
-            raise ConfigError(f"{name}: {getattr(error, 'strerror', None) or error}") from None
-    if name not in names():
-        close = get_close_matches(name, names(), n=1)
-        hint = f"did you mean {close[0]}?" if close else f"choose from {', '.join(names())}"
-        raise ConfigError(f"there is no scenario {name}; {hint}")
-    return (SCENARIOS / f"{name}{SUFFIX}").read_text()
+    name = source(name)
+    if is_built_in(name):
+        return (SCENARIOS / f"{name}{SUFFIX}").read_text()
+    try:
+        return Path(name).read_text()
+    except (OSError, ValueError) as error:
+        raise ConfigError(f"{name}: {getattr(error, 'strerror', None) or error}") from None
 
 
 def scenario(name: str, *, import_checkers: bool = False) -> Scenario:
     """Load a scenario file or a built-in scenario. `import_checkers` runs the user's code. Raises ConfigError."""
-    return load(text(name), name, import_checkers=import_checkers)
+    return load(text(name), source(name), import_checkers=import_checkers)
+
+
+def template(file: Path) -> str:
+    """A commented scenario to save as `file`."""
+    return Template(TEMPLATE.read_text()).substitute(
+        name=file_name(file.stem), file=printable(shlex.quote(str(file)))
+    )
 
 
 def for_program(scenario: Scenario, program: str, *, built_in: bool) -> Scenario:
@@ -195,12 +218,23 @@ def judge_file(file: Path, by: str | None = None) -> Result:
     else the scenario named in the history's header. Own checkers run only if `by` is given.
     """
     recorded = history_of(file)
-    name = by or str(scenario_beside(file, recorded) or recorded.scenario)
-    try:
-        judge_by = scenario(name)
-    except ConfigError as error:
-        raise ConfigError(f"{error}. Specify the scenario for {file} with --scenario") from None
+    judge_by = scenario(by) if by else _scenario_recorded_in(file, recorded)
+    if reason := abort_reason(recorded):
+        return Result(judge_by, recorded, error=reason, logs=logs_beside(file))
     try:
         return Result(judge_by, recorded, judge(judge_by, recorded, trusted=bool(by)), logs=logs_beside(file))
     except ConfigError as error:
         raise ConfigError(f"{file}: {error}") from None
+
+
+def _scenario_recorded_in(file: Path, recorded: History) -> Scenario:
+    name = str(scenario_beside(file, recorded) or recorded.scenario)
+    if not name:
+        raise ConfigError(
+            f"{file} was not recorded from a scenario, so it has no expectations; add --scenario NAME|FILE. "
+            "`moot lab new` writes a scenario to start from"
+        )
+    try:
+        return scenario(name)
+    except ConfigError as error:
+        raise ConfigError(f"{error}. Specify the scenario for {file} with --scenario") from None

@@ -3,8 +3,10 @@
 import shutil
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from collections import deque
+from collections.abc import Callable, Generator, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor, wait
+from contextlib import suppress
 from math import ceil
 from pathlib import Path
 from typing import Final
@@ -17,12 +19,12 @@ from moot.lab.cluster.client import Cluster
 from moot.lab.model.errors import ClusterError, Refused
 from moot.lab.model.goals import Goal
 from moot.lab.model.history import History
-from moot.lab.model.history.records import Ended, Waited
+from moot.lab.model.history.records import Ended, Life, Waited
 from moot.lab.model.operations import Operation, Request
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.scenario import Scenario, Step, Wait
 from moot.lab.runs.library import run_names
-from moot.lab.runs.results import Result, Trial, judge
+from moot.lab.runs.results import Result, Trial, judge, skipped
 from moot.lab.runs.runner import ScenarioRunner
 from moot.lab.runs.variations import expand_random_steps
 
@@ -32,6 +34,9 @@ JUDGE_INTERVAL: Final = 1.5
 """Seconds between attempts to judge a run that continues for an undecided checker."""
 REQUEST_INTERVAL: Final = 0.25
 """Seconds between the checks for failed requests, while requests are in progress."""
+STOP_INTERVAL: Final = 0.25
+"""Seconds between the checks of the `stop` event, while the agents start."""
+INTERRUPTED: Final = "the run was interrupted"
 
 
 def _copy_logs(cluster: Cluster, folder: Path) -> dict[str, Path]:
@@ -88,7 +93,7 @@ class ProcessDriver:
             if self._has_open_requests:
                 seconds = min(seconds, REQUEST_INTERVAL)
             if self._stop.wait(max(0.0, seconds)):
-                raise ClusterError("the run was stopped")
+                raise ClusterError(INTERRUPTED)
             if time.monotonic() >= self._deadline:
                 raise ClusterError("the run took longer than --timeout")
             if self.now >= until:
@@ -120,7 +125,7 @@ class ProcessDriver:
         self._progress = progress
         self._check_steps(scenario)
         progress(f"starting {scenario.cluster.size} agents; `moot ui --name {self._cluster.name}` shows them")
-        self._cluster.start_agents(scenario.start_within)
+        self._start_agents(scenario.start_within)
         runner = ScenarioRunner(scenario, self.history.seed, self, progress)
         has_views = bool(self._cluster.status().views)
         if has_views and not runner.await_ready():
@@ -129,6 +134,22 @@ class ProcessDriver:
         runner.play()
         self._announce_failed_requests()
         self.history = self._observe_until_decided(scenario, progress)
+
+    def abort(self, reason: str) -> None:
+        """After `run` has failed, replace `history` with the records so far, if the cluster still provides them."""
+        with suppress(ClusterError):
+            history = self._history_so_far(reason)
+            if history.of(Life):
+                self.history = history
+
+    def _start_agents(self, within: float) -> None:
+        thread = ThreadPoolExecutor(1)
+        started = thread.submit(self._cluster.start_agents, within)
+        thread.shutdown(wait=False)  # after an interruption, the call returns when the cluster ends
+        while not wait([started], STOP_INTERVAL).done:
+            if self._stop.is_set():
+                raise ClusterError(INTERRUPTED)
+        started.result()
 
     def _check_steps(self, scenario: Scenario) -> None:
         steps = expand_random_steps(scenario, self.history.seed).steps
@@ -153,12 +174,13 @@ class ProcessDriver:
             announced.update(waiting)
             self.pass_time(self.now + JUDGE_INTERVAL)
 
-    def _history_so_far(self) -> History:
+    def _history_so_far(self, abort_reason: str = "") -> History:
         """The runner's records and those of the agents, as if the run ended now."""
         end = self.now
         time.sleep(DRAIN_TIME)
         observed = self._cluster.history()
-        records = [record for record in (*self.history.records, *observed.records, Ended(end)) if record.at <= end]
+        records = [record for record in (*self.history.records, *observed.records) if record.at <= end]
+        records.append(Ended(end, abort_reason))
         records.sort(key=lambda record: record.at)
         return replace(self.history, names=observed.names, began=observed.began, records=records)
 
@@ -172,26 +194,34 @@ def run_on_agents(
     report: Path | None = None,
     capture: bool = False,
     timeout: float | None = None,
-) -> Iterator[Result]:
+) -> Generator[Result, None, None]:
     """Run trials on real agents, with up to `jobs` running in parallel. `progress` receives a line for each step.
 
     If `keep` is true, the clusters are left running. The folder `report` receives the agents' logs, and with
     `capture` also each run's packets as `NAME.pcap`. `timeout` overrides the scenarios' own, in seconds.
+
+    After Ctrl-C, the remaining results still follow, as aborted or skipped runs. Then KeyboardInterrupt is raised.
     """
     if capture and report is None:
         raise ConfigError("packets are saved in the report; add --report DIR")
     stop = threading.Event()
 
     def run(trial: Trial, name: str) -> Result:
+        if stop.is_set():
+            return skipped(trial, "processes")
         scenario, seed = trial
         history = History(scenario.cluster.names, scenario.name, seed, "processes")
         prefix = f"{scenario.name} (seed {seed}): " if len(trials) > 1 else ""
+        logs = report / "logs" / name if report else None
         try:
             pcap = _capture_path(report, name) if report and capture else None
             with Cluster.start(scenario.cluster, "lab", numbered=True, measure_http=True, capture=pcap) as cluster:
                 driver = ProcessDriver(cluster, history, timeout or scenario.timeout, stop)
-                driver.run(scenario, lambda line: progress(f"{prefix}{driver.now:6.1f}s  {line}"))
-                copied = _copy_logs(cluster, report / "logs" / name) if report else {}
+                try:
+                    driver.run(scenario, lambda line: progress(f"{prefix}{driver.now:6.1f}s  {line}"))
+                except GossipError as error:
+                    return _aborted(scenario, cluster, driver, error, logs)
+                copied = _copy_logs(cluster, logs) if logs else {}
                 if keep:
                     cluster.detach()
                     progress(f"the cluster keeps running; `moot cluster down --name {cluster.name}` ends it")
@@ -201,7 +231,26 @@ def run_on_agents(
 
     names = run_names((scenario.name, "processes", seed) for scenario, seed in trials)
     with ThreadPoolExecutor(jobs) as threads:
+        pending: deque[Future[Result]] = deque()
         try:
-            yield from threads.map(run, trials, names)
+            pending.extend(threads.submit(run, trial, name) for trial, name in zip(trials, names, strict=True))
+            while pending:
+                wait([pending[0]])
+                yield pending.popleft().result()
+        except KeyboardInterrupt:
+            stop.set()
+            yield from (future.result() for future in pending)
+            raise
         finally:
             stop.set()
+
+
+def _aborted(
+    scenario: Scenario, cluster: Cluster, driver: ProcessDriver, error: GossipError, logs: Path | None
+) -> Result:
+    """The result of a run that ended early, with as much of its history and logs as the cluster still provides."""
+    driver.abort(str(error))
+    copied = {}
+    with suppress(ClusterError):
+        copied = _copy_logs(cluster, logs) if logs and driver.history.records else {}
+    return Result(scenario, driver.history, error=str(error), is_unsupported=isinstance(error, Refused), logs=copied)

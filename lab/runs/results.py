@@ -11,7 +11,7 @@ from moot.lab.checks.own import run_checker
 from moot.lab.checks.registry import checker_for
 from moot.lab.checks.timeline import Timeline
 from moot.lab.checks.verdicts import Outcome, Verdict, unknown
-from moot.lab.model.history import History
+from moot.lab.model.history import History, Source
 from moot.lab.model.history.records import Command, Ended, Life, LifeEvent, Waited
 from moot.lab.model.scenario import Expect, Scenario, Wait
 
@@ -96,6 +96,12 @@ class Result(Struct, frozen=True):
         """The expected outcome for the program that most members ran. None if any outcome is acceptable."""
         outcome = expect.verdict_for(_main_program(self.history))
         return None if outcome == "any" else Outcome(outcome)
+
+
+def skipped(trial: Trial, source: Source) -> Result:
+    """The result of a trial that has no history, because the user interrupted the command."""
+    history = History(trial.scenario.cluster.names, trial.scenario.name, trial.seed, source)
+    return Result(trial.scenario, history, error="the command was interrupted first")
 
 
 def abort_reason(history: History) -> str:

@@ -16,7 +16,7 @@ page neither parses nor formats operations. It is ignored when a file is read.
 import json
 from collections.abc import Iterable, Iterator
 from hashlib import blake2b
-from typing import Final, Literal, TypeVar
+from typing import Final, Literal, TypeAlias, TypeVar
 
 from msgspec import Struct, ValidationError, convert, to_builtins
 
@@ -30,6 +30,7 @@ from moot.lab.model.selectors import Selector, format_selector
 FORMAT: Final = 2
 _LONG_LIST: Final = 3
 """The live page abbreviates lists with at least this many names."""
+Source: TypeAlias = Literal["simulator", "processes"]
 R = TypeVar("R", bound=Record)
 
 
@@ -42,7 +43,7 @@ class History(Struct, tag_field="moot-history", tag=FORMAT):
     names: list[str] = []
     scenario: str = ""
     seed: int = 0
-    source: Literal["simulator", "processes"] = "simulator"
+    source: Source = "simulator"
     began: Time = 0.0
     records: list[Record] = []
 

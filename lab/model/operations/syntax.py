@@ -92,9 +92,14 @@ def _read_blocked(kind: type[op.Cut | op.Reject], args: _Arguments) -> Operation
     return kind(links=args.links())
 
 
+def parse_delay(text: str) -> op.Delay:
+    """Parse `50ms`, `50ms±20ms` or `50ms+-20ms` into a delay on all links. Raises ConfigError."""
+    delay, _, variation = text.replace("+-", "±").partition("±")
+    return op.Delay(parse_seconds(delay), parse_seconds(variation or "0"))
+
+
 def _read_delay(args: _Arguments) -> op.Delay:
-    delay, _, variation = args.word().replace("+-", "±").partition("±")
-    return op.Delay(parse_seconds(delay), parse_seconds(variation or "0"), links=args.links())
+    return replace(parse_delay(args.word()), links=args.links())
 
 
 def _read_mtu(args: _Arguments) -> op.Mtu:

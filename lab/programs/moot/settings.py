@@ -1,10 +1,30 @@
 """How a cluster's moot agents are configured. The simulator uses this too, so that it runs what ships."""
 
-from typing import Any
+import json
+from collections.abc import Mapping
+from dataclasses import asdict, fields
+from textwrap import indent
+from typing import Any, Final
 
 from moot.agent.config.files import load
+from moot.agent.config.keys import KEYS
+from moot.agent.config.settings import Timing
 from moot.gossip.config import SerfConfig, SwimConfig
-from moot.lab.model.spec import ClusterSpec
+from moot.gossip.durations import format_duration
+from moot.lab.model.amounts import Seconds
+from moot.lab.model.spec import SETTING_TYPES, ClusterSpec, Setting
+
+CONFIG_KEYS: Final = {
+    **{field.name: f"moot.timing.{field.name}" for field in fields(Timing)},
+    "packet_size_max": "moot.packet_size",
+    "crash_evidence": "moot.crash_evidence",
+    "dead_node_reclaim_time": "moot.reclaim_after",
+    "conflict": "moot.conflict",
+    "replay": "moot.replay",
+    "reconnect_timeout": "moot.reconnect_timeout",
+    "tombstone_timeout": "moot.tombstone_timeout",
+}
+"""The agent's configuration key for each protocol setting that has one."""
 
 
 def pool_options(spec: ClusterSpec) -> dict[str, Any]:
@@ -21,3 +41,52 @@ def pool_options(spec: ClusterSpec) -> dict[str, Any]:
 def protocol_of(spec: ClusterSpec) -> tuple[SwimConfig, SerfConfig]:
     """The agent's defaults for this kind of pool, with the cluster's settings applied. Raises ConfigError."""
     return spec.apply_settings(*load(options=pool_options(spec), environment={}).protocol())
+
+
+def agent_block(spec: ClusterSpec) -> tuple[dict[str, Any], list[str]]:
+    """The configuration that gives an agent a cluster's protocol settings, as nested blocks.
+
+    Also returns a sentence for each setting in which such an agent would still differ. Raises ConfigError if an agent
+    does not accept a value.
+    """
+    options: dict[str, object] = {"moot.pool": spec.pool, "moot.profile": spec.profile}
+    for name, value in spec.settings.items():
+        if key := CONFIG_KEYS.get(name):
+            options[key] = KEYS[key].syntax.show(value)
+    actual = _by_name(*load(options=options, environment={}).protocol())
+    differences = [
+        f"{name} has no configuration key: an agent uses {format_setting(name, actual[name])}, "
+        f"not the simulated {format_setting(name, value)}"
+        for name, value in _by_name(*protocol_of(spec)).items()
+        if value != actual[name]
+    ]
+    tree: dict[str, Any] = {}
+    for key, written in options.items():
+        *path, name = key.split(".")
+        block = tree
+        for block_name in path:
+            block = block.setdefault(block_name, {})
+        block[name] = written
+    return tree, differences
+
+
+def _by_name(swim: SwimConfig, serf: SerfConfig) -> dict[str, Setting]:
+    return asdict(swim) | asdict(serf)
+
+
+def as_hcl(block: Mapping[str, object]) -> str:
+    """Format nested blocks of strings, numbers and booleans as HCL."""
+    return "\n".join(
+        f"{name} {{\n{indent(as_hcl(value), '  ')}\n}}"
+        if isinstance(value, dict)
+        else f"{name} = {json.dumps(value)}"
+        for name, value in block.items()
+    )
+
+
+def format_setting(name: str, value: Setting) -> str:
+    """Format a value as users write it, such as `500ms` or `true`."""
+    if isinstance(value, bool):
+        return str(value).lower()
+    is_duration = SETTING_TYPES.get(name) is Seconds and name != "reply_rate"  # the only float that is no duration
+    return format_duration(float(value)) if is_duration else str(value)

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import signal
 import sys
 import time
@@ -11,6 +12,7 @@ from pathlib import Path
 from typing import NoReturn
 
 import pytest
+from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
 from moot.gossip.serf.membership import Membership
@@ -22,8 +24,9 @@ from moot.lab.model.scenario import RandomFaults
 from moot.lab.model.spec import PROCESSES_MAX
 from moot.lab.runs import library, search
 from moot.lab.runs.library import run_names
+from moot.lab.runs.results import Result, Trial
 from moot.lab.runs.scenario_file import load
-from moot.lab.runs.simulation import run
+from moot.lab.runs.simulation import run, run_trial
 from tests.cli.commands import moot
 from tests.support.processes import MOOT, TIMEOUT, Child, Piped, is_running, start, until
 
@@ -140,6 +143,50 @@ def test_a_run_that_could_not_start_is_in_its_report(tmp_path: Path, monkeypatch
         assert expected in (tmp_path / file).read_text()
 
 
+def test_a_new_scenario_runs_and_overwrites_nothing() -> None:
+    assert "wrote mine.toml" in lab_prints(0, "new", "mine")
+    lab_prints(0, "check", "mine.toml")
+    lab_prints(0, "run", "mine", "--sim")
+    examples = re.sub(r"^# (\[|\w+ = )", r"\1", Path("mine.toml").read_text(), flags=re.MULTILINE)
+    assert load(examples).cluster.settings
+    assert "sound.toml already exists" in moot("lab", "new", "sound").stderr
+    assert Path("sound.toml").read_text() == SOUND
+
+
+def test_a_built_in_scenario_mentions_the_file_that_it_hides() -> None:
+    Path("tcp-cut.toml").write_text(SOUND)
+    done = moot("lab", "show", "tcp-cut")
+    assert done.stdout != SOUND
+    assert "to use your file, write tcp-cut.toml" in done.stderr
+
+
+def test_a_resized_run_is_repeated_from_its_report() -> None:
+    done = moot("lab", "run", "partition-heals", "--sim", "--size", "8", "--report", "out")
+    assert "partition-heals with 8 members (seed 1), simulator: as expected" in done.stdout
+    assert "has sides of 4 and 4 members" in done.stderr
+    assert lab_prints(0, "run", "out/partition-heals-with-8-members-simulator-1.toml", "--sim") == done.stdout
+
+
+def test_an_interrupted_simulation_reports_finished_and_skipped_runs(monkeypatch: pytest.MonkeyPatch) -> None:
+    def interrupted_second(trial: Trial) -> Result:
+        if trial.seed == 2:
+            signal.raise_signal(signal.SIGTERM)
+        return run_trial(trial)
+
+    monkeypatch.setattr("moot.cli.lab.scenarios.run_trial", interrupted_second)
+    printed = lab_prints(143, "run", "sound", "--sim", "--repeat", "3", "--jobs", "1", "--report", "out")
+    assert "1 of 3 runs as expected" in printed
+    assert Path("out/index.html").read_text().count("interrupted") == 2
+    assert 'errors="2"' in Path("out/junit.xml").read_text()
+
+
+def test_a_history_without_a_scenario_needs_one() -> None:
+    history = replace(run(load(SOUND), 1).history, scenario="")
+    Path("saved.jsonl").write_text("".join(f"{line}\n" for line in history.dump()))
+    assert "saved.jsonl was not recorded from a scenario" in moot("lab", "judge", "saved.jsonl").stderr
+    lab_prints(0, "judge", "saved.jsonl", "--scenario", "sound")
+
+
 def test_a_saved_history_is_judged_again() -> None:
     history = Path("sound.jsonl")
     history.write_text("".join(f"{line}\n" for line in run(load(SOUND), 1).history.dump()))
@@ -160,6 +207,8 @@ def test_a_saved_history_is_judged_again() -> None:
         ("run nowhere.toml", "nowhere.toml: No such file"),
         ("run tcp-cut --keep --repeat 2", "only with a single run"),
         ("run tcp-cut --sim --serf 2", "need real agents; leave out --sim"),
+        ("run sund", "there is no scenario sund; did you mean sound?"),
+        ("run partition-heals --size 4", "partition-heals: cannot resize to 4 members: step 1: `4-6` names"),
         ("run tcp-cut --all", "a scenario's name or file, or --all"),
         ("trace dead-seed --from soon", "soon"),
         ("trace dead-seed --from 3s --to 2s", "--to"),
@@ -242,35 +291,6 @@ def test_sound_scenarios_and_expected_violations_are_not_findings() -> None:
     lab_prints(0, "explore", "force-left-by-both", "--seeds", "2", "--jobs", "1")
 
 
-def test_a_sweep_has_a_row_for_each_combination_of_settings() -> None:
-    grid = ["--vary", "size=6,7", "--vary", "suspicion_mult=2,6"]
-    arguments = ["sweep", "dark-host", *grid, "--seeds", "2", "--jobs", "1"]
-    rows = [line.split() for line in lab_prints(0, *arguments, "--figures", "detection.last").splitlines()]
-    assert rows[0] == ["size", "suspicion_mult", "as", "expected", "detection.last"]
-    assert [row[:2] for row in rows[1:]] == [["6", "2"], ["6", "6"], ["7", "2"], ["7", "6"]]
-    points = json.loads(lab_prints(0, *arguments, "--json"))["points"]
-    low, high = (point["figures"]["detection.last"]["median"] for point in points[:2])
-    assert low < high
-
-
-@pytest.mark.parametrize(
-    ("text", "values"),
-    [
-        ("suspicion_mult=2..5", [2, 3, 4, 5]),
-        ("loss=0,10%", ["0", "10%"]),
-        ("probe_interval=500ms,1.5", [0.5, 1.5]),
-        ("buddy=true,false", [True, False]),
-    ],
-)
-def test_a_setting_is_varied_over_a_list_or_range(text: str, values: list[object]) -> None:
-    assert search.axis(text) == (text.partition("=")[0], values)
-
-
-@pytest.mark.parametrize("wrong", ["size", "=1", "size=5..2..3", "speed=1", "size=2", "size=x", "loss=2", "buddy=3"])
-def test_invalid_settings_of_a_sweep_are_refused(wrong: str) -> None:
-    lab_prints(2, "sweep", "hasty.toml", "--vary", wrong, "--seeds", "1", "--jobs", "1")
-
-
 def cpu_ticks(pid: int) -> int:
     return int(Path(f"/proc/{pid}/stat").read_text().split()[13])
 
@@ -294,7 +314,9 @@ def test_a_search_and_its_workers_end_together(target: str) -> None:
     assert code == expected[target]
     assert "Traceback" not in errors
     if target == "killed worker":
-        assert errors == "moot: a worker process died; if memory ran out, try fewer --jobs\n"
+        assert [line for line in errors.splitlines() if " of 10000 runs, about " not in line] == [
+            "moot: a worker process died; if memory ran out, try fewer --jobs"
+        ]
     until(lambda: not any(map(is_running, workers)), "the end of all workers")
 
 

@@ -152,16 +152,24 @@ def test_a_kept_cluster_has_all_agents_including_restarted_ones(tmp_path: Path) 
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
-def test_no_agent_outlives_a_run(number: signal.Signals, tmp_path: Path) -> None:
+def test_no_agent_outlives_a_run_and_ctrl_c_leaves_a_report(number: signal.Signals, tmp_path: Path) -> None:
     file = tmp_path / "long.toml"
     file.write_text('name = "long"\nsettle = "300s"\n[cluster]\nsize = 2\n')
-    with Piped(*MOOT, "lab", "run", str(file)) as child:
+    with Piped(*MOOT, "lab", "run", str(file), "--report", str(tmp_path)) as child:
         assert any("observing" in line for line in child.stderr)
         pids = [agent.pid for agent in find().status().agents]
         assert all(map(is_running, pids))
         assert child.finish(number)[0] == (130 if number == signal.SIGINT else -number)
     until(lambda: not any(map(is_running, pids)), "the end of all agents")
     until(lambda: not running_clusters(), "the end of the supervisor")
+    if number == signal.SIGINT:
+        assert "the run was interrupted" in (tmp_path / "long-processes-1.html").read_text()
+        assert 'errors="1"' in (tmp_path / "junit.xml").read_text()
+        history = tmp_path / "long-processes-1.jsonl"
+        assert history_of(history).of(Seen)
+        judged = moot("lab", "judge", str(history))
+        assert judged.returncode == 2
+        assert "not finished  long (seed 1): the run was interrupted" in judged.stdout
 
 
 def test_an_unsupported_step_is_found_before_any_agent_starts() -> None:

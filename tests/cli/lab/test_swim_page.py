@@ -15,17 +15,20 @@ from tests.support.processes import until
 
 pytestmark = pytest.mark.live
 DOCS = Path(__file__).parents[3] / "docs"
-SIMULATED = re.compile(r"^\$ moot (lab (trace|sweep) .*)\n((?:(?!```).*\n)*)", re.MULTILINE)
+SIMULATED = re.compile(r"^\$ moot (lab (trace|sweep|new) .*)\n((?:(?!```|\$ ).*\n)*)", re.MULTILINE)
 """Commands whose output is always the same, and their output on the page."""
 
 
 @pytest.mark.parametrize("name", ["swim.md", "lab.md"])
-def test_simulated_runs_print_what_the_page_shows(name: str, request: pytest.FixtureRequest) -> None:
+def test_simulated_runs_print_what_the_page_shows(
+    name: str, request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
     page = DOCS / name
 
     def renewed(found: re.Match[str]) -> str:
         command = found[1].split()
-        if found[2] == "sweep":
+        if found[2] != "trace":
             return f"$ moot {found[1]}\n{moot(*command).stdout}"
         with on_terminal(*command, COLUMNS="80") as terminal:
             assert terminal.finish() == 0

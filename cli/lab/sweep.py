@@ -1,0 +1,208 @@
+"""`moot lab sweep`: compare settings in the simulator, and print the configuration for the best ones."""
+
+from collections.abc import Sequence
+from typing import Final
+
+import click
+
+from moot.cli.console import echo, json_option, parsed_by, print_json, print_table, usage_errors
+from moot.cli.lab.search import check_simulated, dask_option, jobs_option, runnable_scenario, scenario_argument
+from moot.gossip import text
+from moot.gossip.errors import ConfigError
+from moot.lab.model.operations import Delay, Loss
+from moot.lab.model.operations.syntax import format_operation
+from moot.lab.model.scenario import Scenario, Step
+from moot.lab.programs.moot.settings import agent_block, as_hcl, format_setting
+from moot.lab.runs.search import map_with_progress, workers
+from moot.lab.runs.sweep import TYPES, Axis, Row, measure, parse_axis, plan, without_effect
+
+WIDTH_MAX: Final = 120
+"""A table with more characters per line is transposed, if that makes it narrower."""
+
+
+def _complete_setting(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
+    return [f"{name}=" for name in TYPES if name.startswith(incomplete)]
+
+
+@click.command("sweep")
+@scenario_argument
+@click.option(
+    "--vary",
+    "axes",
+    multiple=True,
+    required=True,
+    type=parsed_by(parse_axis),
+    metavar="SETTING=VALUES",
+    shell_complete=_complete_setting,
+    help="A setting, with values such as 2..8 or 0%,10%; repeatable.",
+)
+@click.option("--seeds", type=click.IntRange(min=1), default=20, show_default=True, help="Runs for each combination.")
+@click.option("--figures", metavar="NAME,NAME", help="Measurements to show, such as detection.last.  [default: all]")
+@click.option(
+    "--print-config",
+    "row_number",
+    type=click.IntRange(min=1),
+    metavar="ROW",
+    help="Run nothing, and print this row's settings as a file for `moot agent --config`.",
+)
+@jobs_option
+@dask_option
+@json_option
+def sweep(
+    name: str,
+    axes: Sequence[Axis],
+    seeds: int,
+    figures: str | None,
+    row_number: int | None,
+    jobs: int,
+    dask: str | None,
+    as_json: bool,
+) -> int:
+    """Compare settings by simulating a scenario with each.
+
+    \b
+    moot lab sweep dark-host --vary profile=lan,wan --vary latency=1ms,80ms
+
+    \b
+    You can vary:
+      profile  local, lan or wan
+      latency  the network's one-way delay, such as 40ms or 40ms+-5ms
+      loss     the network's packet loss, such as 5%
+      size     the number of members
+      and protocol settings, such as probe_interval and suspicion_mult
+
+    Latency and loss last for the whole run, and the scenario's faults add to them.
+
+    The table has a row for each combination, with the medians of the checkers' measurements and of the traffic.
+    `--json` adds the minimum and the maximum. Ctrl-C prints the results so far. The exit code is 0 even if some runs
+    are not as expected.
+    """
+    scenario = check_simulated(runnable_scenario(name))
+    with usage_errors():
+        rows = plan(scenario, axes)
+    if row_number is not None:
+        return _print_config(rows, row_number, as_json=as_json)
+    _warn_of_added_faults(scenario, [axis.name for axis in axes])
+    wanted = figures.split(",") if figures else []
+    try:
+        _simulate(rows, seeds, text.printable(name), jobs, dask)
+    except KeyboardInterrupt:
+        finished = _seeds_of(rows)
+        echo(f"moot: interrupted after {finished} of {text.count(seeds, 'seed')}", err=True)
+        if finished:
+            _print_results(rows, wanted, as_json=as_json)
+        raise
+    _print_results(rows, wanted, as_json=as_json)
+    return 0
+
+
+def _warn_of_added_faults(scenario: Scenario, varied: Sequence[str]) -> None:
+    operations = [operation for step in scenario.steps if isinstance(step, Step) for operation in step.do]
+    for name, kind in (("loss", Loss), ("latency", Delay)):
+        for operation in operations:
+            if name in varied and isinstance(operation, kind):
+                echo(f"note: the scenario's `{format_operation(operation)}` adds to each row's {name}", err=True)
+
+
+def _simulate(rows: Sequence[Row], seeds: int, title: str, jobs: int, dask: str | None) -> None:
+    """Add runs to the valid rows. All rows take turns, so that slow rows do not distort the estimated time."""
+    valid = [row for row in rows if row.setup]
+    tasks = [(row.setup, seed) for seed in range(1, seeds + 1) for row in rows if row.setup]
+    with workers(min(jobs, len(tasks)), dask) as executor:
+        turn = []
+        for run in map_with_progress(executor, measure, tasks, title):
+            turn.append(run)
+            if len(turn) == len(valid):  # after Ctrl-C, all rows still have the same seeds
+                for row, finished in zip(valid, turn, strict=True):
+                    row.runs.append(finished)
+                turn = []
+
+
+def _seeds_of(rows: Sequence[Row]) -> int:
+    return max(len(row.runs) for row in rows)
+
+
+def _print_results(rows: Sequence[Row], wanted: Sequence[str], *, as_json: bool) -> None:
+    """Print the `wanted` figures. If one was not measured, print all of them, and then raise UsageError."""
+    names = dict.fromkeys(name for row in rows for run in row.runs for name in run.figures)
+    measured = sorted(names, key=lambda name: name.startswith("traffic."))
+    unknown = [name for name in wanted if name not in measured]
+    columns = wanted if wanted and not unknown else measured
+    if as_json:
+        points = [_row_json(row, columns) for row in rows]
+        print_json({"seeds": _seeds_of(rows), "points": points, "without_effect": without_effect(rows)})
+    else:
+        _print_table(rows, columns)
+        _print_notes(rows)
+    if unknown:
+        raise click.UsageError(f"no run measured {unknown[0]}; choose --figures from {', '.join(measured)}")
+    if not as_json:
+        echo("Figures are medians. Times are in seconds, and traffic is per member and second.", err=True)
+        echo("For the agent's configuration of a row, add --print-config ROW to this command.", err=True)
+
+
+def _row_json(row: Row, columns: Sequence[str]) -> dict[str, object]:
+    head: dict[str, object] = {"row": row.number, "settings": row.settings}
+    if row.error:
+        return head | {"error": row.error}
+    figures = {name: figure for name, figure in row.figures().items() if name in columns}
+    return head | {"as_expected": row.as_expected, "problems": row.problems, "figures": figures}
+
+
+def _print_table(rows: Sequence[Row], columns: Sequence[str]) -> None:
+    table = [["row", *rows[0].settings, "as expected", *columns]]
+    for row in rows:
+        figures = row.figures()
+        outcome = "invalid" if row.error else f"{row.as_expected}/{len(row.runs)}"
+        settings = [format_setting(name, value) for name, value in row.settings.items()]
+        medians = [_format_median(figures.get(column)) for column in columns]
+        table.append([str(row.number), *settings, outcome, *medians])
+    transposed = [list(column) for column in zip(*table, strict=True)]
+    if _width(table) > WIDTH_MAX and _width(transposed) < _width(table):
+        table = transposed
+    print_table(table[0], table[1:])
+
+
+def _width(table: Sequence[Sequence[str]]) -> int:
+    return sum(max(map(len, column)) + 2 for column in zip(*table, strict=True))
+
+
+def _print_notes(rows: Sequence[Row]) -> None:
+    for row in rows:
+        problems = [f"{problem} in {text.count(runs, 'run')}" for problem, runs in row.problems.most_common()]
+        if row.error or problems:
+            echo(f"row {row.number}: {row.error or '; '.join(problems)}")
+    for name in without_effect(rows):
+        echo(f"{name} made no difference in any run, so this scenario cannot show which value is best")
+
+
+def _format_median(figure: dict[str, float | None] | None) -> str:
+    if figure is None:
+        return "-"
+    median = figure["median"]
+    if median is None:
+        return "never"
+    return f"{median:.0f}" if abs(median) >= 100 else f"{median:.3g}"
+
+
+def _print_config(rows: Sequence[Row], number: int, *, as_json: bool) -> int:
+    """Print a row's configuration. The exit code is 1 if it cannot give an agent all of the row's settings."""
+    if number > len(rows):
+        raise click.UsageError(f"there is no row {number}; this sweep has {text.count(len(rows), 'row')}")
+    row = rows[number - 1]
+    if row.setup is None:
+        raise click.UsageError(f"row {number} is invalid: {row.error}")
+    try:
+        block, differences = agent_block(row.setup.scenario.cluster)
+    except ConfigError as error:
+        raise click.ClickException(f"an agent would refuse the settings of row {number}: {error}") from None
+    if as_json:
+        print_json(block)
+    else:
+        settings = ", ".join(f"{name}={format_setting(name, value)}" for name, value in row.settings.items())
+        for comment in (f"{row.setup.scenario.name}, row {number}: {settings}", *differences):
+            echo(f"# {comment}")
+        click.echo(as_hcl(block))
+    for difference in differences:
+        echo(f"moot: {difference}", err=True)
+    return 1 if differences else 0

@@ -1,0 +1,230 @@
+"""Compares settings: each row of a sweep is one combination of values, which is simulated with several seeds."""
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import pairwise, product
+from math import inf
+from statistics import median
+from typing import Any, Final, NamedTuple, get_args
+
+import msgspec
+from msgspec import Struct
+from msgspec.structs import replace
+
+from moot.gossip.errors import ConfigError
+from moot.gossip.faults.model import LinkFault
+from moot.lab.model.amounts import decode_seconds, parse_share
+from moot.lab.model.history import History
+from moot.lab.model.history.records import SAMPLE_INTERVAL, Sample, Waited
+from moot.lab.model.operations.syntax import parse_delay
+from moot.lab.model.scenario import Scenario
+from moot.lab.model.spec import SETTING_TYPES, Profile, Setting
+from moot.lab.model.tables import suggestion
+from moot.lab.programs.moot.settings import protocol_of
+from moot.lab.runs.resize import resized
+from moot.lab.runs.results import INCONCLUSIVE, Result, Trial
+from moot.lab.runs.simulation import run_trial
+
+DERIVED: Final = ("packet_overhead", "validate_addresses")
+"""Each member computes these settings from its label and its keys."""
+TYPES: Final[Mapping[str, Any]] = {
+    "size": int,
+    "profile": Profile,
+    "loss": str,
+    "latency": str,
+    **{name: kind for name, kind in SETTING_TYPES.items() if name not in DERIVED},
+}
+"""The settings that a sweep can vary."""
+ROWS_MAX: Final = 10_000
+
+
+class Axis(NamedTuple):
+    """A setting and the values to try."""
+
+    name: str
+    values: list[Setting]
+
+
+class Setup(Struct, frozen=True):
+    """What a row simulates: a scenario, on a network with the loss and delay of `baseline`."""
+
+    scenario: Scenario
+    baseline: LinkFault | None
+
+
+class Measurement(Struct, frozen=True):
+    """A run's summary, which is cheaper to send between processes than its history.
+
+    `figures` are measurements such as `detection.last`. `problems` say why the run was not as expected.
+    """
+
+    as_expected: bool
+    figures: dict[str, float]
+    problems: tuple[str, ...]
+    digest: str
+
+
+class Row(Struct):
+    """A combination of settings and its runs. Rows are numbered from 1. An invalid row has an `error`, no `setup`."""
+
+    number: int
+    settings: dict[str, Setting]
+    setup: Setup | None = None
+    error: str = ""
+    runs: list[Measurement] = []
+
+    @property
+    def as_expected(self) -> int:
+        return sum(run.as_expected for run in self.runs)
+
+    @property
+    def problems(self) -> Counter[str]:
+        """How many runs had each problem."""
+        return Counter(problem for run in self.runs for problem in run.problems)
+
+    def figures(self) -> dict[str, dict[str, float | None]]:
+        """The minimum, median and maximum of each measurement. Infinite values become None."""
+        summaries = {}
+        for name in dict.fromkeys(name for run in self.runs for name in run.figures):
+            values = [run.figures[name] for run in self.runs if name in run.figures]
+            summary = {"min": min(values), "median": median(values), "max": max(values)}
+            summaries[name] = {key: value if value < inf else None for key, value in summary.items()}
+        return summaries
+
+
+# planning
+
+
+def parse_axis(text: str) -> Axis:
+    """Parse `size=8,16`, `suspicion_mult=2..8` or `loss=0%,10%`. Raises ConfigError."""
+    name, _, written = text.partition("=")
+    if name in DERIVED:
+        raise ConfigError(f"{name} cannot be varied, because each member computes it from its label and keys")
+    if name not in TYPES:
+        raise ConfigError(f"there is no setting {name!r}{suggestion(name, list(TYPES))}")
+    if not written:
+        raise ConfigError(f"{name} needs values; use a form such as suspicion_mult=2..8 or loss=0%,10%")
+    values = [_parse_value(name, value) for value in _expand(written)]
+    if len(set(values)) < len(values):
+        raise ConfigError(f"{name} has the same value twice")
+    return Axis(name, values)
+
+
+def _expand(written: str) -> list[str]:
+    low, _, high = written.partition("..")
+    if not (low.isdecimal() and high.isdecimal()):
+        return written.split(",")
+    if not 0 <= float(high) - float(low) < ROWS_MAX:
+        raise ConfigError(f"{written} must begin with the lower number, and have at most {ROWS_MAX} values")
+    return [str(number) for number in range(int(low), int(high) + 1)]
+
+
+def _parse_value(name: str, text: str) -> Setting:
+    if name in ("loss", "latency"):
+        _baseline({name: text})
+    try:
+        value: Setting = msgspec.convert(text, TYPES[name], strict=False, dec_hook=decode_seconds)
+    except msgspec.ValidationError as error:
+        hint = suggestion(text, get_args(TYPES[name]))
+        raise ConfigError(f"{name}={text}: {error}{hint}") from None
+    return value
+
+
+def plan(scenario: Scenario, axes: Sequence[Axis]) -> list[Row]:
+    """A row for each combination of values. Raises ConfigError if none is valid."""
+    names = [axis.name for axis in axes]
+    if repeated := [name for name in names if names.count(name) > 1]:
+        raise ConfigError(f"{repeated[0]} is varied twice; list all its values in one --vary")
+    rows: list[Row] = []
+    for number, values in enumerate(product(*(axis.values for axis in axes)), 1):
+        if number > ROWS_MAX:
+            raise ConfigError(f"a sweep can have at most {ROWS_MAX} rows; vary fewer values")
+        settings = dict(zip(names, values, strict=True))
+        try:
+            rows.append(Row(number, settings, _setup(scenario, settings)))
+        except ConfigError as error:
+            rows.append(Row(number, settings, error=str(error)))
+    if all(row.error for row in rows):
+        raise ConfigError(rows[0].error)
+    return rows
+
+
+def _setup(scenario: Scenario, settings: Mapping[str, Any]) -> Setup:
+    """Raises ConfigError if the settings are invalid, or do not fit the scenario."""
+    if "size" in settings:
+        scenario, _ = resized(scenario, settings["size"])
+    protocol = {name: value for name, value in settings.items() if name in SETTING_TYPES}
+    cluster = replace(
+        scenario.cluster,
+        profile=settings.get("profile", scenario.cluster.profile),
+        settings={**scenario.cluster.settings, **protocol},
+    )
+    protocol_of(cluster)
+    return Setup(replace(scenario, cluster=cluster), _baseline(settings))
+
+
+def _baseline(settings: Mapping[str, Any]) -> LinkFault | None:
+    """The network that `loss` and `latency` describe, or None if it is a perfect one. Raises ConfigError."""
+    delay = parse_delay(settings.get("latency", "0")).effect
+    baseline = replace(delay, loss=parse_share(settings.get("loss", "0")))
+    return None if baseline == LinkFault() else baseline
+
+
+# measuring
+
+
+def measure(task: tuple[Setup, int]) -> Measurement:
+    """Simulate a setup with a seed."""
+    setup, seed = task
+    result = run_trial(Trial(setup.scenario, seed), setup.baseline)
+    figures = {
+        f"{expect.name}.{name}": value
+        for expect, verdict in result.verdicts
+        if verdict.outcome not in INCONCLUSIVE  # a crash that was not judged must not look like a fast detection
+        for name, value in verdict.figures.items()
+    }
+    problems = tuple(dict.fromkeys(_problems(result)))
+    return Measurement(result.exit_code == 0, figures | _traffic(result.history), problems, result.digest)
+
+
+def _problems(result: Result) -> Iterator[str]:
+    if result.error:
+        yield result.error.splitlines()[0]
+    elif not result.verdicts:
+        yield "no expectations"
+    for expect, verdict in result.verdicts:
+        if not result.is_expected(expect, verdict):
+            reason = f" ({verdict.summary})" if verdict.outcome in INCONCLUSIVE else ""
+            yield f"{expect.name} {verdict.outcome}{reason}"
+
+
+def _traffic(history: History) -> dict[str, float]:
+    """What an average running member sent per second after the start-up. Empty if the run was too short."""
+    ready_at = next((wait.at for wait in history.of(Waited) if wait.is_startup), 0.0)
+    samples: dict[str, list[Sample]] = defaultdict(list)
+    for sample in history.of(Sample):
+        if sample.at >= ready_at:
+            samples[sample.agent].append(sample)
+    seconds = 0.0
+    sent_bytes = messages = 0
+    for series in samples.values():
+        for before, after in pairwise(series):
+            if after.at - before.at < 1.5 * SAMPLE_INTERVAL:  # a longer gap means that the member did not run
+                seconds += after.at - before.at
+                sent_bytes += (after.bytes or 0) - (before.bytes or 0)
+                messages += (after.messages or 0) - (before.messages or 0)
+    return {"traffic.bytes": sent_bytes / seconds, "traffic.messages": messages / seconds} if seconds else {}
+
+
+def without_effect(rows: Sequence[Row]) -> list[str]:
+    """The varied settings that changed nothing: rows that differ only in such a setting had identical runs."""
+    names = []
+    for name in rows[0].settings:
+        alike: dict[tuple[Setting, ...], list[Row]] = defaultdict(list)
+        for row in rows:
+            if row.runs:
+                alike[tuple(value for other, value in row.settings.items() if other != name)].append(row)
+        pairs = [pair for group in alike.values() for pair in pairwise(group)]
+        if pairs and all(first.runs == second.runs for first, second in pairs):
+            names.append(name)
+    return names

@@ -1,0 +1,165 @@
+"""`moot lab sweep`: each varied setting takes effect, and a row's configuration gives an agent its settings."""
+
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from moot.agent.config.files import load
+from moot.lab.model.spec import Setting
+from moot.lab.programs.moot.settings import CONFIG_KEYS, protocol_of
+from moot.lab.runs import library, search
+from moot.lab.runs.sweep import Measurement, Setup, measure, parse_axis, plan
+from tests.cli.commands import moot
+
+CRASH = """
+name = "crash"
+cluster = {size = 4}
+[[step]]
+do = ["loss 1%", "delay 1ms", "heal", "clear"]
+[[step]]
+after = "8s"
+do = ["cut 3", "kill 3"]
+[[step]]
+until = "3 failed"
+[[expect]]
+check = "detection"
+[[expect]]
+check = "accuracy"
+"""
+
+
+@pytest.fixture(autouse=True)
+def scenario_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    Path("crash.toml").write_text(CRASH)
+
+
+def sweep(*axes: str) -> list[str]:
+    """The command that varies these settings."""
+    return ["lab", "sweep", "crash", "--seeds", "2", "--jobs", "1", *(f"--vary={axis}" for axis in axes)]
+
+
+def points(*axes: str) -> list[dict[str, Any]]:
+    return list(json.loads(moot(*sweep(*axes), "--json").stdout)["points"])
+
+
+def test_each_combination_is_a_row_even_if_it_is_invalid() -> None:
+    done = moot(*sweep("size=2,5", "probe_interval=100ms,1s", "query_buffer=8,9"), "--figures", "detection.last")
+    head, *lines = done.stdout.splitlines()
+    assert done.returncode == 0
+    assert head.split() == ["row", "size", "probe_interval", "query_buffer", "as", "expected", "detection.last"]
+    assert [line.split()[4] for line in lines[:8]] == ["invalid"] * 6 + ["2/2"] * 2
+    assert lines[8].startswith("row 1: cannot resize to 2 members: step 2: `3` names a member")
+    assert lines[12].startswith("row 5: probe_timeout (0.2) must not exceed probe_interval")
+    assert [line.split()[0] for line in lines if "made no difference" in line] == ["query_buffer"]
+
+
+@pytest.mark.parametrize(
+    ("axis", "figure"),
+    [
+        ("suspicion_mult=2,6", "detection.last"),
+        ("profile=lan,wan", "detection.last"),
+        ("profile=wan,lan", "traffic.bytes"),
+        ("latency=0,700ms±5ms", "accuracy.false_suspicions"),
+        ("loss=0%,50%", "traffic.messages"),
+    ],
+)
+def test_a_setting_takes_effect_whatever_the_steps_do(axis: str, figure: str) -> None:
+    low, high = (point["figures"][figure]["median"] for point in points(axis))
+    assert low < high
+
+
+def test_an_idle_member_sends_a_ping_and_an_ack_per_probe_interval() -> None:
+    Path("crash.toml").write_text('name = "idle"\nsettle = "100s"\ncluster = {size = 3, profile = "lan"}')
+    (point,) = points("probe_interval=500ms")
+    assert point["figures"]["traffic.messages"]["median"] == pytest.approx(4, abs=0.4)
+    assert (point["as_expected"], point["problems"]) == (0, {"no expectations": 2})
+
+
+def test_a_crash_that_was_not_judged_has_no_detection_time() -> None:
+    Path("crash.toml").write_text(CRASH.replace('until = "3 failed"', 'after = "1s"\ndo = "event end"'))
+    (point,) = points("profile=wan")
+    assert "detection.last" not in point["figures"]
+    assert point["problems"] == {"detection unknown (too little time was left to judge a crash)": 2}
+
+
+@pytest.mark.parametrize(
+    ("text", "values"),
+    [
+        ("suspicion_mult=2..5", [2, 3, 4, 5]),
+        ("loss=0,10%", ["0", "10%"]),
+        ("probe_interval=500ms,1.5", [0.5, 1.5]),
+        ("buddy=true,false", [True, False]),
+    ],
+)
+def test_a_setting_is_varied_over_a_list_or_range(text: str, values: list[Setting]) -> None:
+    assert parse_axis(text) == (text.partition("=")[0], values)
+
+
+@pytest.mark.parametrize(
+    "axes",
+    [
+        *["size", "=1", "size=5..2..3", "size=5..2", "size=5,5", "size=2", "size=x", "size=5 size=6", "speed=1"],
+        *["loss=2", "latency=far", "profile=moon", "buddy=3", "packet_overhead=1,2"],
+    ],
+)
+def test_settings_that_cannot_take_effect_are_refused(axes: str) -> None:
+    done = moot(*sweep(*axes.split()))
+    assert (done.returncode, done.stdout) == (2, "")
+
+
+def test_progress_is_printed_in_lines_without_a_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(search, "PROGRESS_INTERVAL", 0.0)
+    assert "crash: 1 of 2 runs, about " in moot(*sweep("size=4")).stderr
+
+
+def test_ctrl_c_prints_the_seeds_that_all_rows_have_finished(monkeypatch: pytest.MonkeyPatch) -> None:
+    def interrupted_last(task: tuple[Setup, int]) -> Measurement:
+        setup, seed = task
+        if (setup.scenario.cluster.size, seed) == (5, 2):
+            raise KeyboardInterrupt
+        return measure(task)
+
+    monkeypatch.setattr("moot.cli.lab.sweep.measure", interrupted_last)
+    done = moot(*sweep("size=4,5"))
+    assert (done.returncode, done.stdout.count("1/1")) == (130, 2)
+    assert "interrupted after 1 of 2 seeds" in done.stderr
+
+
+@pytest.mark.parametrize(("pool", "file"), [("serf", "row.hcl"), ("nomad", "row.hcl"), ("serf", "row.json")])
+def test_an_agent_gets_the_settings_of_a_row_from_its_configuration(pool: str, file: str) -> None:
+    Path("crash.toml").write_text(
+        CRASH.replace("size = 4", f'size = 4, pool = "{pool}", settings.retransmit_mult = 7')
+    )
+    axes = [
+        *["profile=lan,wan", "probe_interval=1m30s", "probe_timeout=1234ms", "gossip_interval=0.3"],
+        *["push_pull_interval=7s", "suspicion_mult=9", "packet_size_max=900", "crash_evidence=off", "conflict=off"],
+        *["dead_node_reclaim_time=5s", "replay=true", "reconnect_timeout=1h", "tombstone_timeout=2h"],
+    ]
+    assert {axis.partition("=")[0] for axis in axes} == CONFIG_KEYS.keys() ^ {"profile", "retransmit_mult"}
+    done = moot(*sweep(*axes), "--print-config", "2", *(["--json"] if file.endswith("json") else []))
+    assert (done.returncode, done.stderr) == (0, "")
+    Path(file).write_text(done.stdout)
+    setup = plan(library.scenario("crash"), [parse_axis(axis) for axis in axes])[1].setup
+    assert setup is not None
+    config = load([Path(file)])
+    assert (config.protocol(), config.notices) == (protocol_of(setup.scenario.cluster), [])
+
+
+@pytest.mark.parametrize(
+    ("axis", "row", "code", "expected"),
+    [
+        ("buddy=true,false", 1, 0, ""),
+        ("buddy=true,false", 2, 1, "buddy has no configuration key: an agent uses true, not the simulated false"),
+        ("reconnect_timeout=30s", 1, 1, "reap_interval has no configuration key: an agent uses 3s"),
+        ("suspicion_mult=0", 1, 1, "moot.timing.suspicion_mult: must be a number from 1"),
+        ("size=2,5", 1, 2, "row 1 is invalid"),
+        ("size=2,5", 3, 2, "there is no row 3"),
+    ],
+)
+def test_settings_that_an_agent_cannot_get_are_named(axis: str, row: int, code: int, expected: str) -> None:
+    done = moot(*sweep(axis), "--print-config", str(row))
+    assert done.returncode == code
+    assert expected in done.stderr
