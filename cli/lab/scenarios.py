@@ -368,5 +368,6 @@ def check(files: tuple[str, ...]) -> int:
             echo(f"moot: {error}", err=True)
             exit_code = 1
         else:
-            echo(f"{name}: {scenario.name}, {size_of(scenario)}, {text.count(len(scenario.expects), 'expectation')}")
+            expectations = text.count(len(scenario.expects), "expectation")
+            echo(f"{library.source(name)}: {scenario.name}, {size_of(scenario)}, {expectations}")
     return exit_code

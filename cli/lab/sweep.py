@@ -83,6 +83,8 @@ def sweep(
     if row_number is not None:
         return _print_config(rows, row_number, as_json=as_json)
     _warn_of_added_faults(scenario, [axis.name for axis in axes])
+    for note in dict.fromkeys(note for row in rows if row.setup for note in row.setup.notes):
+        echo(f"note: {note}", err=True)
     wanted = figures.split(",") if figures else []
     try:
         _simulate(rows, seeds, text.printable(name), jobs, dask)

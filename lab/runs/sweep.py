@@ -50,6 +50,8 @@ class Setup(Struct, frozen=True):
 
     scenario: Scenario
     baseline: LinkFault | None
+    notes: list[str]
+    """What a new size has done to the scenario's partitions."""
 
 
 class Measurement(Struct, frozen=True):
@@ -125,8 +127,8 @@ def _parse_value(name: str, text: str) -> Setting:
     try:
         value: Setting = msgspec.convert(text, TYPES[name], strict=False, dec_hook=decode_seconds)
     except msgspec.ValidationError as error:
-        hint = suggestion(text, get_args(TYPES[name]))
-        raise ConfigError(f"{name}={text}: {error}{hint}") from None
+        hint = suggestion(text, get_args(TYPES[name])) or f": {error}"
+        raise ConfigError(f"{text!r} is not a value for {name}{hint}") from None
     return value
 
 
@@ -151,8 +153,7 @@ def plan(scenario: Scenario, axes: Sequence[Axis]) -> list[Row]:
 
 def _setup(scenario: Scenario, settings: Mapping[str, Any]) -> Setup:
     """Raises ConfigError if the settings are invalid, or do not fit the scenario."""
-    if "size" in settings:
-        scenario, _ = resized(scenario, settings["size"])
+    scenario, notes = resized(scenario, settings.get("size", scenario.cluster.size))
     protocol = {name: value for name, value in settings.items() if name in SETTING_TYPES}
     cluster = replace(
         scenario.cluster,
@@ -160,7 +161,7 @@ def _setup(scenario: Scenario, settings: Mapping[str, Any]) -> Setup:
         settings={**scenario.cluster.settings, **protocol},
     )
     protocol_of(cluster)
-    return Setup(replace(scenario, cluster=cluster), _baseline(settings))
+    return Setup(replace(scenario, cluster=cluster), _baseline(settings), notes)
 
 
 def _baseline(settings: Mapping[str, Any]) -> LinkFault | None:
