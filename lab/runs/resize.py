@@ -74,13 +74,14 @@ class _Resizer:
                 roster.add(roster.new_agents(resolved))
         if isinstance(operation, Partition):
             operation = self._partition(operation)
-            *others, last = (str(len(side)) for side in _sides(operation, self._new.members))
+            *others, last = (str(len(side)) for side in _sides(operation, self._new))
             sizes = f"{', '.join(others)} and {last}" if others else last
             self.notes.append(f"step {number}: `{format_operation(operation)}` has sides of {sizes} members")
         return operation
 
     def _check(self, selector: Selector) -> None:
         """Raises ConfigError if a selector would lose a member, or would mean another one."""
+        selector = self._old.with_agent_names(selector)
         for item in (item.removeprefix("!") for item in selector):
             if _selected((item,), self._old_names):
                 if not _selected((item,), self._new_names):
@@ -93,8 +94,8 @@ class _Resizer:
             raise ConfigError(f"`{format_selector(selector)}` would select no member; choose a larger size")
 
     def _partition(self, partition: Partition) -> Partition:
-        before = _sides(partition, self._old.members)
-        after = _sides(partition, self._new.members)
+        before = _sides(partition, self._old)
+        after = _sides(partition, self._new)
         if len(after) < len(before):
             raise ConfigError(f"`{format_operation(partition)}` would lose a side; choose a larger size")
         if len(after) == len(before):
@@ -119,9 +120,9 @@ def _selected(selector: Selector, names: Sequence[str]) -> Selector:
         return ()
 
 
-def _sides(partition: Partition, members: Sequence[str]) -> list[Selector]:
+def _sides(partition: Partition, roster: Roster) -> list[Selector]:
     """The members on each side. The last side has those that the partition does not name, if there are any."""
-    sides = [select(group, members) for group in partition.groups]
+    sides = [select(roster.with_agent_names(group), roster.members) for group in partition.groups]
     named = {name for side in sides for name in side}
-    unnamed = tuple(name for name in members if name not in named)
+    unnamed = tuple(name for name in roster.members if name not in named)
     return [*sides, unnamed] if unnamed else sides

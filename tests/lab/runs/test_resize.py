@@ -41,6 +41,7 @@ def test_steps_that_do_not_depend_on_the_size_are_kept() -> None:
     [
         (scenario("kill 1", "kill 5"), "step 2: `5` names a member that would not exist"),
         (scenario("force-leave moot-6"), "`moot-6` names a member that would not exist"),
+        (scenario("prune moot-6.global", cluster='size = 6\npool = "nomad"'), "would not exist"),
         (scenario("kill !1-4"), "would select no member"),
         (scenario("partition 1,2 3,4"), "would lose a side"),
         (scenario("add 1", "kill 7"), "`7` names an added member"),
