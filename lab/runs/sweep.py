@@ -46,12 +46,12 @@ class Axis(NamedTuple):
 
 
 class Setup(Struct, frozen=True):
-    """What a row simulates: a scenario, on a network with the loss and delay of `baseline`."""
+    """A row's scenario, on a network with the loss and delay of `baseline`."""
 
     scenario: Scenario
     baseline: LinkFault | None
     notes: list[str]
-    """What a new size has done to the scenario's partitions."""
+    """The sides of the scenario's partitions, if its size has changed."""
 
 
 class Measurement(Struct, frozen=True):
@@ -200,7 +200,7 @@ def _problems(result: Result) -> Iterator[str]:
 
 
 def _traffic(history: History) -> dict[str, float]:
-    """What an average running member sent per second after the start-up. Empty if the run was too short."""
+    """Traffic per running member and second, after the start-up. Empty if the run was too short."""
     ready_at = next((wait.at for wait in history.of(Waited) if wait.is_startup), 0.0)
     samples: dict[str, list[Sample]] = defaultdict(list)
     for sample in history.of(Sample):
