@@ -17,7 +17,8 @@ from moot.lab.model.errors import ClusterError, Refused
 from moot.lab.model.goals import Goal
 from moot.lab.model.history import History, decode_record
 from moot.lab.model.history.records import Command, Life
-from moot.lab.model.operations import Operation
+from moot.lab.model.operations import Fault, Operation
+from moot.lab.model.operations.faults import ActiveFaults
 from moot.lab.model.spec import ClusterSpec
 
 T = TypeVar("T")
@@ -115,6 +116,9 @@ class Cluster:
     def obstacles(self, goal: Goal) -> list[str]:
         """Sentences that say why a goal is not reached. The list is empty if it is reached."""
         return self._ask(control.GetObstacles(goal), list[str])
+
+    def faults(self) -> ActiveFaults:
+        return tuple(self._ask(control.GetFaults(), list[Fault]))
 
     def commands(self) -> list[Command]:
         """The records of all operations that have finished."""

@@ -66,6 +66,9 @@ class GetObstacles(_Request):
     goal: Goal
 
 
+class GetFaults(_Request): ...
+
+
 class GetHistory(_Request): ...
 
 
@@ -92,6 +95,7 @@ Request: TypeAlias = (
     | CheckSteps
     | WaitFor
     | GetObstacles
+    | GetFaults
     | GetHistory
     | GetCommands
     | OpenPage

@@ -74,7 +74,9 @@ class ControlServer:
             case control.WaitFor(goal, within, starting):
                 return await supervisor.wait(goal, within, starting=starting)
             case control.GetObstacles(goal):
-                return supervisor.interpreter.state().obstacles(supervisor.interpreter.roster.resolve_goal(goal))
+                return supervisor.interpreter.state().obstacles(goal)
+            case control.GetFaults():
+                return supervisor.interpreter.faults
             case control.GetHistory():
                 size = await supervisor.history.flush()
                 names = supervisor.interpreter.roster.members

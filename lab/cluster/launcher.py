@@ -129,8 +129,8 @@ class Launcher:
         return {name: process.why_unobservable for name, process in self._latest.items() if process.why_unobservable}
 
     def check_observed(self) -> None:
-        for reason in self.unobservable().values():
-            raise ClusterError(reason)
+        for name, reason in self.unobservable().items():
+            raise ClusterError(f"{name} cannot be observed: {reason}")
 
     # waiting
 

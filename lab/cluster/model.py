@@ -1,8 +1,15 @@
 """The data that a supervisor and its clients exchange about a cluster."""
 
+from collections.abc import Sequence
+from typing import Self
+
 from msgspec import Struct
 
 from moot.lab.model.backend import ProcessState
+from moot.lab.model.interpreter import Outcome
+from moot.lab.model.operations import Add, Leave, Operation, inverse
+from moot.lab.model.operations.keys import without_key
+from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.spec import ClusterSpec
 from moot.lab.model.views import Status
 
@@ -118,3 +125,15 @@ class OperationResult(Struct, kw_only=True):
     undo: str = ""
     """The operation that reverts this one, if any."""
     warnings: list[str] = []
+
+    @classmethod
+    def of(cls, operation: Operation, outcome: Outcome, faults: list[str], warnings: Sequence[str] = ()) -> Self:
+        undo = Leave(outcome.agents) if isinstance(operation, Add) else inverse(operation)
+        return cls(
+            did=format_operation(without_key(operation)),
+            agents=list(outcome.agents),
+            faults=faults,
+            result="" if outcome.reply is None else str(outcome.reply),
+            undo="" if undo is None else format_operation(undo),
+            warnings=list(warnings),
+        )

@@ -32,8 +32,7 @@ from moot.lab.model.history.records import Command, Record, Sample
 from moot.lab.model.interpreter import Interpreter
 from moot.lab.model.operations import Operation, Reply, Request
 from moot.lab.model.operations.faults import ActiveFaults
-from moot.lab.model.operations.keys import key_name, without_key
-from moot.lab.model.operations.syntax import format_operation
+from moot.lab.model.operations.keys import key_name
 from moot.lab.model.spec import AgentSpec, ClusterSpec
 from moot.lab.model.views import alive_in
 
@@ -105,7 +104,7 @@ class Supervisor:
             views=views,
             suspects={name: interpreter.current.suspects(name) for name in views},
             unobservable=self.launcher.unobservable(),
-            faults=self._fault_texts(),
+            faults=interpreter.fault_texts(),
             age=self._scheduler.now,
             busy=interpreter.is_busy,
         )
@@ -143,15 +142,7 @@ class Supervisor:
     async def do(self, operation: Operation) -> OperationResult:
         """Run an operation, and wait until it has finished. Raises GossipError."""
         outcome = await self.interpreter.run(operation)
-        undo = op.Leave(outcome.agents) if isinstance(operation, op.Add) else op.inverse(operation)
-        return OperationResult(
-            did=format_operation(without_key(operation)),
-            agents=list(outcome.agents),
-            faults=self._fault_texts(),
-            result="" if outcome.reply is None else str(outcome.reply),
-            undo="" if undo is None else format_operation(undo),
-            warnings=self.warnings(operation),
-        )
+        return OperationResult.of(operation, outcome, self.interpreter.fault_texts(), self.warnings(operation))
 
     def warnings(self, operation: Operation) -> list[str]:
         """Why an operation may have less effect than expected."""
@@ -188,11 +179,6 @@ class Supervisor:
 
     def _attached(self, names: Sequence[str]) -> list[ClusterAgent]:
         return [self.agents[name] for name in names if name in self.agents]
-
-    def _fault_texts(self) -> list[str]:
-        paused = self.interpreter.in_state(ProcessState.PAUSED, self.interpreter.roster.names)
-        pauses = [op.Pause((name,)) for name in paused]
-        return [format_operation(fault) for fault in (*self.interpreter.faults, *pauses)]
 
     def _record(self, record: Record) -> None:
         self.history.add(record)

@@ -2,7 +2,7 @@
 
 import dataclasses
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import PurePath
 from typing import Annotated, Any, Final, Literal, TypeAlias
 
@@ -31,6 +31,8 @@ SIZE_MAX: Final = 10_000
 PROCESSES_MAX: Final = 200
 """The maximum number of members in a cluster of processes."""
 CLIENTS_MAX: Final = 50
+DEFAULT_SIZE: Final = 3
+"""The number of members in `moot cluster up` and `moot.testing`."""
 LOCAL_SETTINGS: Final[Mapping[str, Setting]] = {"retransmit_mult": 4, "push_pull_interval": 5.0}
 """With memberlist's local profile, a member gossips an update to only two others. One member in five misses it, and
 waits up to 15 s for the next push/pull. These settings send more messages, which is cheap on one machine."""
@@ -73,6 +75,11 @@ class AgentSpec(Struct, frozen=True):
 def program_name(program: str) -> str:
     """The short name of a program: `ring` for the recipe `/src/ring.toml`."""
     return PurePath(program).stem
+
+
+def default_pool(programs: Iterable[str]) -> PoolKind:
+    """The kind of pool for `moot cluster up` and `moot.testing`: `nomad`, unless other programs take part."""
+    return "nomad" if all(program == "moot" for program in programs) else "serf"
 
 
 def is_recipe_file(program: str) -> bool:
@@ -192,6 +199,11 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
     def formed(self) -> Goal:
         """The goal that is reached once each initial pool has formed."""
         return Groups(len(self.pools)) if len(self.pools) > 1 else Agreed()
+
+    @property
+    def start_timeout(self) -> float:
+        """The seconds in which the agents must start and agree, in `moot cluster up` and `moot.testing`."""
+        return 30.0 + self.size
 
     def agents(self) -> list[AgentSpec]:
         """The initial agents: the members in order, and then the clients."""

@@ -13,7 +13,7 @@ from moot.lab.model.goals import Agreed, Goal, Groups, HasStatus
 from moot.lab.model.selectors import original_of, select_with_external
 from moot.lab.model.views import Status, Views, agreed, alive_in, groups
 
-OBSTACLES_MAX: Final = 8
+LINES_MAX: Final = 8
 NAMES_MAX: Final = 4
 """How many agents a sentence names. It counts the others."""
 _STATES: Final = {
@@ -56,9 +56,7 @@ class ClusterState:
         if unreadable := [name for name in self.views if name in self.unreadable]:
             found.append(f"the member list of {_some(unreadable)} cannot be read, so it may be out of date")
         found += self._differences(goal, self._views_for(goal)) if self.views else ["no agent with a view is running"]
-        if len(found) > OBSTACLES_MAX:
-            found[OBSTACLES_MAX - 1 :] = [f"and {len(found) - OBSTACLES_MAX + 1} more"]
-        return [printable(text) for text in found]
+        return _shortened(found)
 
     def _views_for(self, goal: Goal) -> Views:
         if len(self.viewless) == len(self.members):
@@ -116,6 +114,26 @@ class ClusterState:
         for observer in observers:
             by_status.setdefault(self.views[observer].get(name, Status.NONE), []).append(observer)
         return "; ".join(_opinion(agents, status) for status, agents in by_status.items())
+
+
+def describe_views(views: Views) -> list[str]:
+    """A line for each distinct view, such as `view of a, b: a, b alive; c failed`."""
+    observers: dict[frozenset[tuple[str, Status]], list[str]] = {}
+    for observer, view in views.items():
+        observers.setdefault(frozenset(view.items()), []).append(observer)
+    lines = []
+    for names in observers.values():
+        view = views[names[0]]
+        members = {status: sorted((name for name in view if view[name] is status), key=natural) for status in Status}
+        statuses = "; ".join(f"{_some(listed)} {status}" for status, listed in members.items() if listed)
+        lines.append(f"view of {_some(names)}: {statuses or 'empty'}")
+    return _shortened(lines)
+
+
+def _shortened(lines: list[str]) -> list[str]:
+    if len(lines) > LINES_MAX:
+        lines = [*lines[: LINES_MAX - 1], f"and {len(lines) - LINES_MAX + 1} more"]
+    return [printable(line) for line in lines]
 
 
 def _opinion(observers: Sequence[str], status: Status) -> str:

@@ -4,7 +4,7 @@ import traceback
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from math import inf
-from typing import Final
+from typing import Final, TypeVar
 
 from moot.gossip.errors import GossipError
 from moot.gossip.faults.model import LinkFault
@@ -12,12 +12,14 @@ from moot.lab.model.backend import ProcessState
 from moot.lab.model.goals import Goal
 from moot.lab.model.history import History
 from moot.lab.model.history.records import SAMPLE_INTERVAL, Ended
+from moot.lab.model.interpreter import Outcome
 from moot.lab.model.operations import Operation
 from moot.lab.model.scenario import Scenario
 from moot.lab.runs.results import Crash, Result, Trial, judge
 from moot.lab.runs.runner import POLL_INTERVAL, ScenarioRunner
 from moot.lab.runs.simulator import Simulator
 
+T = TypeVar("T")
 ENGINE_BUGS: Final = (AssertionError, ArithmeticError, AttributeError, LookupError, TypeError, ValueError)
 
 
@@ -71,10 +73,18 @@ class Simulation:
         """Check the members' invariants, record the end of the run, and return the history."""
         self._scheduler.close()
         self._simulator.check_invariants()
+        self.history_so_far().add(Ended(self.now))
+        return self.history
+
+    def history_so_far(self) -> History:
+        """The history, with the current members, metrics and keys."""
         self._simulator.sample()
         self.history.names = self.interpreter.roster.members
-        self.history.add(Ended(self.now))
         return self.history
+
+    def run(self, operation: Operation) -> Outcome:
+        """Let time pass until an operation has finished. Raises GossipError."""
+        return self._complete(partial(self.interpreter.run, operation))
 
     def state(self, name: str) -> ProcessState:
         return self._simulator.state(name)
@@ -114,21 +124,20 @@ class Simulation:
         self._complete(partial(self.interpreter.begin, operation, lenient=lenient))
         return ()
 
-    def _complete(self, task: Callable[[], Awaitable[None]]) -> None:
-        """Let time pass until a task has finished. Raises the task's GossipError."""
-        outcomes: list[GossipError | None] = []
+    def _complete(self, task: Callable[[], Awaitable[T]]) -> T:
+        """Let time pass until a task has finished, and return its result. Raises the task's GossipError."""
+        outcomes: list[T | GossipError] = []
 
         async def run_task() -> None:
             try:
-                await task()
+                outcomes.append(await task())
             except GossipError as error:
                 outcomes.append(error)
-            else:
-                outcomes.append(None)
 
         self._scheduler.spawn(run_task)
         self._scheduler.run_ready()
         while not outcomes:
             self.pass_time(self.now + POLL_INTERVAL)
-        if outcomes[0] is not None:
+        if isinstance(outcomes[0], GossipError):
             raise outcomes[0]
+        return outcomes[0]

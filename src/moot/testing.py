@@ -1,19 +1,63 @@
-"""Run clusters of real agents in your own tests. Requires the `testing` extra; see docs/testing.md for examples."""
+"""Run clusters of real or simulated agents in your own tests, and judge what happened with the lab's checkers.
 
-from moot.lab.model.errors import ClusterError
-from moot.lab.model.views import Views
-from moot.lab.testing import BlockingCluster, LocalCluster, NotReached
+Requires the `testing` extra; see docs/testing.md for examples.
+"""
+
 from moot.gossip.errors import ConfigError, GossipError
 from moot.http.client.api import ApiClient, ApiError
+from moot.lab.checks.convergence import Convergence
+from moot.lab.checks.failures import Accuracy, Completeness, Detection, Flaps
+from moot.lab.checks.membership import LeftStaysLeft, NeverFalls, Resurrection, Zombie
+from moot.lab.checks.services import Answered, Commands, Delivery, Exits, KeyCoverage, Reached
+from moot.lab.checks.traffic import Quiet
+from moot.lab.checks.values import SameValue
+from moot.lab.checks.verdicts import Verdict
+from moot.lab.cluster.model import OperationResult
+from moot.lab.model.errors import ClusterError
+from moot.lab.model.history import History
+from moot.lab.model.views import Views
+from moot.lab.testing.asynchronous import LocalCluster
+from moot.lab.testing.base import BaseCluster, CheckFailed, NotReached
+from moot.lab.testing.options import ClusterOptions, Group, Settings, SimulatedGroup, SimulatedOptions
+from moot.lab.testing.processes import BlockingCluster
+from moot.lab.testing.simulated import SimulatedCluster
 
 __all__ = [
+    "Accuracy",
+    "Answered",
     "ApiClient",
     "ApiError",
+    "BaseCluster",
     "BlockingCluster",
+    "CheckFailed",
     "ClusterError",
+    "ClusterOptions",
+    "Commands",
+    "Completeness",
     "ConfigError",
+    "Convergence",
+    "Delivery",
+    "Detection",
+    "Exits",
+    "Flaps",
     "GossipError",
+    "Group",
+    "History",
+    "KeyCoverage",
+    "LeftStaysLeft",
     "LocalCluster",
+    "NeverFalls",
     "NotReached",
+    "OperationResult",
+    "Quiet",
+    "Reached",
+    "Resurrection",
+    "SameValue",
+    "Settings",
+    "SimulatedCluster",
+    "SimulatedGroup",
+    "SimulatedOptions",
+    "Verdict",
     "Views",
+    "Zombie",
 ]

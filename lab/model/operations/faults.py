@@ -3,7 +3,8 @@
 A member fault is listed once for each member, so that it can end for each of them separately.
 """
 
-from collections.abc import Hashable, Iterable
+from collections.abc import Collection, Hashable, Iterable
+from functools import reduce
 from typing import Final, TypeAlias, assert_never
 
 from msgspec.structs import replace
@@ -40,6 +41,23 @@ def apply(active: ActiveFaults, operation: Fault | op.Heal | op.Clear) -> Active
         case _:
             assert_never(operation)
     return tuple(places.values())
+
+
+def steps_to_end(active: ActiveFaults, own: Collection[Fault], replaced: Iterable[Fault]) -> list[Fault | op.Heal]:
+    """The operations that end those of `own` that are still active, and no other fault.
+
+    If one of them took the place of a fault in `replaced`, that fault returns.
+    """
+    earlier = {_place(fault): fault for fault in replaced}
+    steps: list[Fault | op.Heal] = []
+    for fault in active:
+        if fault in own:
+            step = earlier.get(_place(fault)) or inverse(fault)
+            assert isinstance(step, Fault | op.Heal)
+            steps.append(step)
+    remaining = reduce(apply, steps, active)
+    # `heal cut` also ends a total loss on the same links
+    return steps + [fault for fault in active if fault not in own and fault not in remaining]
 
 
 def effects(active: Iterable[Fault]) -> Faults:

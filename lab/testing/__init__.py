@@ -1,0 +1,1 @@
+"""Clusters for users' tests, of real agents or of simulated ones. The module `moot.testing` exports them."""

@@ -1,0 +1,97 @@
+"""A test cluster of real agents for trio and asyncio."""
+
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from functools import partial
+from typing import ParamSpec, Self, TypeVar, Unpack, overload
+
+try:
+    import anyio
+    from anyio import to_thread
+except ModuleNotFoundError as error:
+    raise ModuleNotFoundError("moot.testing needs anyio: pip install 'moot[testing]'", name=error.name) from None
+
+from moot.lab.checks.checker import Checker
+from moot.lab.checks.own import OwnChecker
+from moot.lab.checks.verdicts import Verdict
+from moot.lab.cluster.model import OperationResult
+from moot.lab.model.history import History
+from moot.lab.model.views import Views
+from moot.lab.testing.base import WITHIN, Condition
+from moot.lab.testing.options import ClusterOptions
+from moot.lab.testing.processes import BlockingCluster
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+class LocalCluster:
+    """A BlockingCluster for async tests: `async with LocalCluster(5) as c: await c.do("kill 3")`.
+
+    It takes the same arguments. `blocking` gives access to agents, clients and logs.
+    """
+
+    def __init__(self, size: int | None = None, **options: Unpack[ClusterOptions]) -> None:
+        self.blocking = BlockingCluster(size, **options)
+
+    @classmethod
+    def of(cls, blocking: BlockingCluster) -> "LocalCluster":
+        """Wrap a cluster that has started."""
+        cluster = cls.__new__(cls)
+        cluster.blocking = blocking
+        return cluster
+
+    async def __aenter__(self) -> Self:
+        await _shielded(self.blocking.__enter__)
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await _shielded(self.blocking.__exit__)
+
+    async def do(self, operation: str) -> OperationResult:
+        """Async version of `BlockingCluster.do`."""
+        return await to_thread.run_sync(self.blocking.do, operation)
+
+    @asynccontextmanager
+    async def fault(self, operation: str) -> AsyncIterator[OperationResult]:
+        """Async version of `BlockingCluster.fault`. It also undoes the operation if the block is cancelled."""
+        block = self.blocking.fault(operation)
+        result = await _shielded(block.__enter__)
+        try:
+            yield result
+        finally:
+            await _shielded(partial(block.__exit__, None, None, None))
+
+    async def sleep(self, seconds: float) -> None:
+        """Let the cluster run for this long."""
+        await anyio.sleep(seconds)
+
+    async def views(self) -> Views:
+        """Async version of `BlockingCluster.views`."""
+        return await to_thread.run_sync(self.blocking.views)
+
+    async def history(self) -> History:
+        """Async version of `BlockingCluster.history`."""
+        return await to_thread.run_sync(self.blocking.history)
+
+    async def until(self, condition: Condition, within: float = WITHIN) -> float:
+        """Async, cancellable version of `BlockingCluster.until`."""
+        __tracebackhide__ = True
+        return await to_thread.run_sync(self.blocking.until, condition, within, abandon_on_cancel=True)
+
+    @overload
+    async def check(self, checker: Checker, /) -> Verdict: ...
+    @overload
+    async def check(self, checker: OwnChecker[P], /, *args: P.args, **kwargs: P.kwargs) -> Verdict: ...
+    async def check(self, checker: Checker | OwnChecker[...], /, *args: object, **kwargs: object) -> Verdict:
+        """Async, cancellable version of `BlockingCluster.check`."""
+        __tracebackhide__ = True
+        check: Callable[..., Verdict] = self.blocking.check
+        return await to_thread.run_sync(partial(check, checker, *args, **kwargs), abandon_on_cancel=True)
+
+
+async def _shielded(function: Callable[[], T]) -> T:
+    """Run a function in a thread, even in a cancelled scope, so that no agents or faults are left behind."""
+    with anyio.CancelScope(shield=True):
+        result = await to_thread.run_sync(function)
+    return result  # mypy assumes that the scope can swallow an exception

@@ -1,0 +1,155 @@
+"""The keyword arguments of test clusters. They have the names and the defaults of `moot cluster up`."""
+
+import base64
+import secrets
+from collections.abc import Collection, Mapping, Sequence
+from pathlib import Path
+from typing import Literal, Required, TypeAlias, TypedDict
+
+from msgspec.structs import replace
+
+from moot.gossip.serf.pools import PoolKind
+from moot.lab.model.spec import DEFAULT_SIZE, ClusterSpec, NetworkKind, Profile, default_pool
+from moot.lab.model.spec_file import read_cluster
+from moot.lab.model.tables import TomlValue, suggestion
+
+Duration: TypeAlias = float | str
+"""A number of seconds, or text such as `200ms`."""
+
+
+class Settings(TypedDict, total=False):
+    """Protocol settings for moot's agents, as in `[cluster.settings]`. `moot.gossip.config` describes them."""
+
+    probe_interval: Duration
+    probe_timeout: Duration
+    indirect_checks: int
+    stream_pings: bool
+    suspicion_mult: int
+    suspicion_max_timeout_mult: int
+    awareness_max: int
+    lha_probe: bool
+    lha_suspicion: bool
+    buddy: bool
+    retransmit_mult: int
+    gossip_interval: Duration
+    gossip_nodes: int
+    gossip_burst: int
+    gossip_to_the_dead_time: Duration
+    push_pull_interval: Duration
+    extra_push_pulls_max: int
+    stream_timeout: Duration
+    dead_node_reclaim_time: Duration
+    packet_size_max: int
+    packet_overhead: int
+    join_parallel_max: int
+    crash_evidence: Literal["off", "suspect", "fail"]
+    crash_evidence_intervals: int
+    validate_addresses: bool
+    broadcast_timeout: Duration
+    leave_propagate_delay: Duration
+    reap_interval: Duration
+    reconnect_interval: Duration
+    reconnect_timeout: Duration
+    tombstone_timeout: Duration
+    recent_intent_timeout: Duration
+    prune_memory: Duration
+    relist_timeout: Duration
+    queue_check_interval: Duration
+    queue_depth_warning: int
+    queue_depth_max: int
+    event_buffer: int
+    query_buffer: int
+    flap_timeout: Duration
+    query_timeout_mult: int
+    user_event_size_max: int
+    query_size_max: int
+    query_response_size_max: int
+    conflict: Literal["off", "warn", "exit"]
+    replay: bool
+    reply_rate: float
+    reply_burst: int
+
+
+class SimulatedGroup(TypedDict, total=False):
+    """Members that are named `NAME-1` and so on, as in a `[[cluster.group]]` table."""
+
+    name: Required[str]
+    size: int
+    region: str
+
+
+class Group(SimulatedGroup, total=False):
+    """A group of real agents, which can have its own program and configuration file."""
+
+    program: str | Path
+    config: str | Path
+
+
+class _CommonOptions(TypedDict, total=False):
+    profile: Profile
+    """The protocol's timing. The default is `local`."""
+    pool: PoolKind
+    """The default is `nomad` if all members are moot agents, and otherwise `serf`."""
+    encrypt: bool
+    """Encrypt all gossip. Real agents then also require an access token."""
+    label: str
+    tags: Mapping[str, str]
+    settings: Settings
+    timeout: float
+    """The seconds that the agents have to start and agree. The default is 30, plus 1 for each member."""
+
+
+class SimulatedOptions(_CommonOptions, total=False):
+    """The keyword arguments of `SimulatedCluster`, besides `seed`."""
+
+    group: Sequence[SimulatedGroup]
+    """Replaces `size`."""
+
+
+class ClusterOptions(_CommonOptions, total=False):
+    """The keyword arguments of `BlockingCluster` and `LocalCluster`. Paths are relative to the working directory."""
+
+    group: Sequence[Group]
+    """Replaces `size` and `program`."""
+    program: str | Path
+    """`moot` (the default), `serf`, a built-in recipe such as `consul`, or the path of a recipe."""
+    network: NetworkKind
+    """The default is `loopback` if all members are moot agents, and otherwise `namespaces`."""
+    real_serf: int
+    """How many of the agents, counted from the end, run the serf binary."""
+
+
+def check_names(owner: str, options: Collection[str], known: Collection[str]) -> None:
+    """Raise TypeError for an unknown keyword argument. A type checker cannot see those of a pytest marker."""
+    for name in options:
+        if name in known:
+            continue
+        if name in ClusterOptions.__annotations__:
+            raise TypeError(f"{owner} has no argument {name!r}, which needs real agents; use BlockingCluster")
+        raise TypeError(f"{owner} has no argument {name!r}{suggestion(name, list(known))}")
+
+
+def spec_of(size: int | None, options: ClusterOptions | SimulatedOptions) -> ClusterSpec:
+    """The cluster that the arguments describe. Raises ConfigError."""
+    table = {key: _plain(value) for key, value in options.items() if key != "timeout"}
+    if size is not None or "group" not in table:
+        table["size"] = DEFAULT_SIZE if size is None else size
+    if table.pop("encrypt", False):
+        table["keys"] = [base64.b64encode(secrets.token_bytes(32)).decode()]
+    if "real_serf" in table:
+        table["serf"] = table.pop("real_serf")
+    spec = read_cluster(TomlValue(table), Path())
+    return replace(spec, pool=options.get("pool") or default_pool(spec.programs)).for_interactive_use()
+
+
+def _plain(value: object) -> object:
+    """A value as it would be in a TOML file."""
+    match value:
+        case Path():
+            return str(value)
+        case Mapping():
+            return {key: _plain(item) for key, item in value.items()}
+        case list() | tuple():
+            return [_plain(item) for item in value]
+        case _:
+            return value

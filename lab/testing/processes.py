@@ -1,0 +1,116 @@
+"""A test cluster of real agents. They are processes, which never outlive the test process."""
+
+import time
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Unpack
+
+from moot.gossip.errors import ConfigError
+from moot.http.client.api import ApiClient
+from moot.lab.cluster.client import Cluster
+from moot.lab.cluster.model import ClusterAgent, OperationResult
+from moot.lab.model.backend import ProcessState
+from moot.lab.model.errors import ClusterError
+from moot.lab.model.goals import Goal
+from moot.lab.model.history import History
+from moot.lab.model.operations import Operation
+from moot.lab.model.operations.faults import ActiveFaults
+from moot.lab.model.selectors import parse_selector, select
+from moot.lab.model.views import Views
+from moot.lab.testing.base import BaseCluster
+from moot.lab.testing.options import ClusterOptions, check_names, spec_of
+
+
+class BlockingCluster(BaseCluster):
+    """A cluster of real agents, 3 by default: `with BlockingCluster(5) as cluster: cluster.do("kill 3")`.
+
+    `ClusterOptions` describes the keyword arguments. Raises ConfigError if they are invalid.
+    """
+
+    def __init__(self, size: int | None = None, **options: Unpack[ClusterOptions]) -> None:
+        check_names("a cluster of real agents", options, ClusterOptions.__annotations__)
+        super().__init__(spec_of(size, options), options.get("timeout"))
+        self._spec.check_for_processes()
+        self._started: Cluster | None = None
+
+    @property
+    def cluster(self) -> Cluster:
+        """The connection to the supervisor. Its `name` selects this cluster in commands such as `moot ui`."""
+        if self._started is None:
+            raise ClusterError("the cluster is not running; use it inside a `with` block")
+        return self._started
+
+    @property
+    def agents(self) -> Sequence[ClusterAgent]:
+        """All agents with their addresses and processes, including those that have exited."""
+        return self.cluster.status().agents
+
+    def agent(self, member: str | int) -> ClusterAgent:
+        """Look up an agent by name or by its 1-based number. Raises ConfigError."""
+        agents = {agent.name: agent for agent in self.agents}
+        names = select(parse_selector(str(member)), list(agents))
+        if len(names) != 1:
+            raise ConfigError(f"{member} must select exactly one agent")
+        return agents[names[0]]
+
+    def client(self, member: str | int, *, timeout: float = 10.0) -> ApiClient:
+        """A client for an agent's HTTP API. Raises ConfigError for a program that has none."""
+        agent = self.agent(member)
+        if not agent.url:
+            raise ConfigError(f"{agent.name} runs {agent.program}, which has no HTTP API")
+        return ApiClient(agent.url, token=self.token(member), timeout=timeout)
+
+    def token(self, member: str | int = 1) -> str:
+        """The access token for a running agent's HTTP API or RPC. It is empty unless the cluster is encrypted."""
+        return self.cluster.token_for(self.agent(member).rpc)
+
+    def log(self, member: str | int) -> str:
+        """The log of an agent."""
+        path = Path(self.cluster.status().directory) / f"{self.agent(member).name}.log"
+        return path.read_text(errors="replace")
+
+    @property
+    def now(self) -> float:
+        return self.cluster.status().age
+
+    def sleep(self, seconds: float) -> None:
+        time.sleep(seconds)
+
+    def views(self) -> Views:
+        return self.cluster.status().views
+
+    def _start(self) -> None:
+        self._started = Cluster.start(self._spec, "testing", numbered=True, measure_http=True)
+        self._started.start_agents(self._timeout)
+
+    def _end(self) -> None:
+        if self._started is not None:
+            self._started.end()
+            self._started = None
+
+    def _await_formed(self, within: float) -> bool:
+        return self.cluster.wait(self._spec.formed, within, starting=True) is not None
+
+    def _await(self, goal: Goal, within: float) -> bool:
+        return self.cluster.wait(goal, within) is not None
+
+    def _obstacles(self, goal: Goal) -> Sequence[str]:
+        return self.cluster.obstacles(goal)
+
+    def _run(self, operation: Operation) -> OperationResult:
+        return self.cluster.do(operation)
+
+    def _faults(self) -> ActiveFaults:
+        return self.cluster.faults()
+
+    def _processes(self) -> Mapping[str, ProcessState]:
+        return {agent.name: agent.state for agent in self.agents}
+
+    def _history(self) -> History:
+        return self.cluster.history()
+
+    def _notes(self) -> list[str]:
+        unobservable = self.cluster.status().unobservable
+        return [
+            f"{name} cannot be observed, so its view may be out of date: {why}" for name, why in unobservable.items()
+        ]
