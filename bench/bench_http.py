@@ -11,7 +11,9 @@ from urllib.parse import urlsplit
 
 from bench.peer.machine import cpu_seconds
 from bench.peer.table import summary
-from moot.testing import BlockingCluster
+from moot.lab.cluster.client import Cluster
+from moot.lab.model.goals import Agreed
+from moot.lab.model.spec import ClusterSpec
 
 CONNECTIONS = 8
 ROUNDS = 1000
@@ -34,8 +36,10 @@ def responses_per_cpu_second(url: str, pid: int) -> float:
 
 
 if __name__ == "__main__":
-    with BlockingCluster(100, pool="nomad", profile="lan") as cluster:
+    with Cluster.start(ClusterSpec(size=100, pool="nomad", profile="lan"), "bench", numbered=True) as cluster:
+        cluster.start_agents()
+        assert cluster.wait(Agreed(), 120.0) is not None
         time.sleep(5)  # wait until the gossip about the joins has ended
-        agent = cluster.agents[0]
+        agent = cluster.status().agents[0]
         rates = [responses_per_cpu_second(agent.url, agent.pid) for _ in range(5)]
     print(f"{summary(rates)} responses per CPU second")

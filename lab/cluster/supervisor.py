@@ -26,7 +26,7 @@ from moot.lab.cluster.support import Support
 from moot.lab.model import operations as op
 from moot.lab.model.backend import REQUEST_TIMEOUT, ProcessState, Signal, Startup
 from moot.lab.model.coverage import Coverage, Observable
-from moot.lab.model.errors import ClusterError
+from moot.lab.model.errors import ClusterError, Refused
 from moot.lab.model.goals import Goal
 from moot.lab.model.history.records import Command, Record, Sample
 from moot.lab.model.interpreter import Interpreter
@@ -104,7 +104,7 @@ class Supervisor:
             views=views,
             suspects={name: interpreter.current.suspects(name) for name in views},
             unobservable=self.launcher.unobservable(),
-            faults=interpreter.fault_texts(),
+            faults=interpreter.state().fault_texts,
             age=self._scheduler.now,
             busy=interpreter.is_busy,
         )
@@ -141,8 +141,11 @@ class Supervisor:
 
     async def do(self, operation: Operation) -> OperationResult:
         """Run an operation, and wait until it has finished. Raises GossipError."""
+        external = self.interpreter.state().external.intersection(op.names_in(operation))
+        if external and not isinstance(operation, op.ForceLeave | op.Prune | op.Join):
+            raise Refused(f"{min(external)} was not started by this cluster, so `{operation.verb}` cannot select it")
         outcome = await self.interpreter.run(operation)
-        return OperationResult.of(operation, outcome, self.interpreter.fault_texts(), self.warnings(operation))
+        return OperationResult.of(operation, outcome, self.interpreter.state().fault_texts, self.warnings(operation))
 
     def warnings(self, operation: Operation) -> list[str]:
         """Why an operation may have less effect than expected."""
@@ -162,7 +165,6 @@ class Supervisor:
         """
         if starting and not self.interpreter.has_views:
             return 0.0
-        goal = self.interpreter.roster.resolve_goal(goal)
         began = trio.current_time()
         self.launcher.check_observed()
         while not self.interpreter.state().is_reached(goal):

@@ -36,7 +36,6 @@ from moot.lab.model.operations import Operation, Reply
 from moot.lab.model.operations.faults import ActiveFaults, apply
 from moot.lab.model.operations.keys import without_key
 from moot.lab.model.pools import Pools
-from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.roster import Roster
 from moot.lab.model.selectors import CLONE, original_of
 from moot.lab.model.spec import ClusterSpec
@@ -115,11 +114,6 @@ class Interpreter:
         running = self.in_state(ProcessState.RUNNING, self.roster.members)
         return {name: self.current.view(name) for name in running if self._has_view(name)}
 
-    def fault_texts(self) -> list[str]:
-        """The active faults and pauses, written as operations."""
-        pauses = [op.Pause((name,)) for name in self.in_state(ProcessState.PAUSED, self.roster.names)]
-        return [format_operation(fault) for fault in (*self.faults, *pauses)]
-
     def state(self) -> ClusterState:
         """The current state, which says whether a goal is reached."""
         return ClusterState(
@@ -129,6 +123,8 @@ class Interpreter:
             external=self.current.ever_listed.difference(self.roster.names),
             viewless={name for name in self.roster.members if not self._has_view(name)},
             unreadable=self.current.unreadable,
+            faults=self.faults,
+            agent_names=self.roster.by_member,
         )
 
     @property

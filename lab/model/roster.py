@@ -37,7 +37,7 @@ class Roster:
         """The names of the members. Clones come last, so that `moot-4` is always number 4."""
         self.names: list[str] = []
         """The names of all agents: the members, and then the clients."""
-        self._by_member: dict[str, str] = {}
+        self.by_member: dict[str, str] = {}
         self.by_host: dict[str, str] = {}
         """The agent that last started at each IP address."""
         self.add(spec.agents())
@@ -45,7 +45,7 @@ class Roster:
     def add(self, agents: Iterable[AgentSpec]) -> None:
         for agent in agents:
             self.agents[agent.name] = agent
-            self._by_member.setdefault(self._member_name(agent), original_of(agent.name))
+            self.by_member.setdefault(self._member_name(agent), original_of(agent.name))
         members = [name for name, agent in self.agents.items() if agent.is_member]
         self.members = sorted(members, key=lambda name: CLONE in name)
         self.names = [*self.members, *(name for name, agent in self.agents.items() if not agent.is_member)]
@@ -85,7 +85,7 @@ class Roster:
 
     def agent_name(self, member: str) -> str:
         """The agent with this name in the pool. A member that the cluster did not start keeps its name."""
-        return self._by_member.get(member, member)
+        return self.by_member.get(member, member)
 
     def member_name(self, agent: str) -> str:
         """The inverse of `agent_name`."""
@@ -93,7 +93,7 @@ class Roster:
 
     def with_agent_names(self, selector: Selector) -> Selector:
         """Apply `agent_name` to the items of a selector."""
-        return with_agent_names(selector, self._by_member)
+        return with_agent_names(selector, self.by_member)
 
     def resolve(self, operation: Operation) -> Operation:
         """Replace the selectors of an operation with names.

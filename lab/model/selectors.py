@@ -98,7 +98,10 @@ def select_with_external(selector: Selector, names: Sequence[str]) -> Selector:
     """Like `select`, but keep the plain names that are not in `names`, which may be external members."""
     external = tuple(item for item in selector if _is_plain_name(item) and not _matches_any((item,), names))
     rest = tuple(item for item in selector if item not in external)
-    return (*(select(rest, names) if rest else ()), *external)
+    selected = (*(select(rest, names) if rest else ()), *external)
+    if not selected:
+        raise ConfigError(f"{format_selector(selector)} selects no member")
+    return selected
 
 
 def _is_plain_name(item: str) -> bool:

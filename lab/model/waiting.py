@@ -1,8 +1,10 @@
 """Whether a cluster has reached a goal, and if it has not, what stands in the way."""
 
 from collections.abc import Iterator, Mapping, Sequence, Set
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final, assert_never
+
+from msgspec.structs import replace
 
 from moot.gossip.faults.model import FORGED_NAMES
 from moot.gossip.text import count, natural, printable
@@ -10,7 +12,10 @@ from moot.lab.model import goals
 from moot.lab.model.backend import ProcessState
 from moot.lab.model.errors import Unsupported
 from moot.lab.model.goals import Agreed, Goal, Groups, HasStatus
-from moot.lab.model.selectors import original_of, select_with_external
+from moot.lab.model.operations import Pause
+from moot.lab.model.operations.faults import ActiveFaults
+from moot.lab.model.operations.syntax import format_operation
+from moot.lab.model.selectors import original_of, select_with_external, with_agent_names
 from moot.lab.model.views import Status, Views, agreed, alive_in, groups
 
 LINES_MAX: Final = 8
@@ -26,8 +31,11 @@ _STATES: Final = {
 
 @dataclass(frozen=True, kw_only=True)
 class ClusterState:
-    """What goals depend on, at one moment. Its methods raise ConfigError for a selector that matches no member, and
-    Unsupported if no member has a view."""
+    """The views, processes and faults of a cluster at one moment.
+
+    The methods raise ConfigError for a number or pattern that selects no member, and Unsupported if no member has a
+    view.
+    """
 
     views: Views
     """The views of the members that are running and not paused."""
@@ -40,10 +48,19 @@ class ClusterState:
     """The members whose programs reveal no member list."""
     unreadable: Set[str] = frozenset()
     """The members whose lists cannot be read at the moment."""
+    faults: ActiveFaults = ()
+    agent_names: Mapping[str, str] = field(default_factory=dict)
+    """The agent for each name in the pool, such as `moot-3.global`."""
+
+    @property
+    def fault_texts(self) -> list[str]:
+        """The active faults and pauses, written as operations."""
+        pauses = [Pause((name,)) for name, state in self.processes.items() if state is ProcessState.PAUSED]
+        return [format_operation(fault) for fault in (*self.faults, *pauses)]
 
     def is_reached(self, goal: Goal) -> bool:
         """Whether all agents have started, and the goal holds."""
-        holds = goals.is_reached(goal, self._views_for(goal), self.members, self.external)
+        holds = goals.is_reached(self._renamed(goal), self._views_for(goal), self.members, self.external)
         return holds and ProcessState.NEW not in self.processes.values()
 
     def obstacles(self, goal: Goal) -> list[str]:
@@ -55,8 +72,16 @@ class ClusterState:
             found.append(f"still starting: {_some(starting)}")
         if unreadable := [name for name in self.views if name in self.unreadable]:
             found.append(f"the member list of {_some(unreadable)} cannot be read, so it may be out of date")
-        found += self._differences(goal, self._views_for(goal)) if self.views else ["no agent with a view is running"]
+        if self.views:
+            found += self._differences(self._renamed(goal), self._views_for(goal))
+        else:
+            found.append("no agent with a view is running")
         return _shortened(found)
+
+    def _renamed(self, goal: Goal) -> Goal:
+        if not isinstance(goal, HasStatus):
+            return goal
+        return replace(goal, members=with_agent_names(goal.members, self.agent_names))
 
     def _views_for(self, goal: Goal) -> Views:
         if len(self.viewless) == len(self.members):

@@ -19,7 +19,7 @@ from moot.lab.model.operations import Operation, Resume, Start, inverse
 from moot.lab.model.operations.keys import without_key
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.scenario import Scenario, Step, Wait
-from moot.lab.model.selectors import select
+from moot.lab.model.selectors import select, select_with_external
 from moot.lab.runs.variations import expand_random_steps
 
 POLL_INTERVAL: Final = 0.1
@@ -108,7 +108,7 @@ class ScenarioRunner:
         driver = self._driver
         text = "ready" if is_startup else format_goal(goal)
         if isinstance(goal, HasStatus):
-            goal = replace(goal, members=select(goal.members, driver.names))
+            goal = replace(goal, members=select_with_external(goal.members, driver.names))
         began = driver.now
         deadline = round(began + within, TIME_DIGITS)  # rounded so that the simulated clock can reach it exactly
         self._progress(f"waiting until {text}, {format_duration(within)} at most")

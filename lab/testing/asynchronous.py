@@ -94,4 +94,4 @@ async def _shielded(function: Callable[[], T]) -> T:
     """Run a function in a thread, even in a cancelled scope, so that no agents or faults are left behind."""
     with anyio.CancelScope(shield=True):
         result = await to_thread.run_sync(function)
-    return result  # mypy assumes that the scope can swallow an exception
+    return result

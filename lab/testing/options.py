@@ -76,6 +76,8 @@ class SimulatedGroup(TypedDict, total=False):
     name: Required[str]
     size: int
     region: str
+    datacenter: str
+    tags: Mapping[str, str]
 
 
 class Group(SimulatedGroup, total=False):
@@ -92,6 +94,10 @@ class _CommonOptions(TypedDict, total=False):
     """The default is `nomad` if all members are moot agents, and otherwise `serf`."""
     encrypt: bool
     """Encrypt all gossip. Real agents then also require an access token."""
+    join: bool
+    """If false, each member starts as a pool of its own. The default is true."""
+    region: str
+    datacenter: str
     label: str
     tags: Mapping[str, str]
     settings: Settings
@@ -103,14 +109,16 @@ class SimulatedOptions(_CommonOptions, total=False):
     """The keyword arguments of `SimulatedCluster`, besides `seed`."""
 
     group: Sequence[SimulatedGroup]
-    """Replaces `size`."""
+    """Replaces `size`, `region` and `datacenter`."""
 
 
 class ClusterOptions(_CommonOptions, total=False):
     """The keyword arguments of `BlockingCluster` and `LocalCluster`. Paths are relative to the working directory."""
 
     group: Sequence[Group]
-    """Replaces `size` and `program`."""
+    """Replaces `size`, `region`, `datacenter`, `program` and `config`."""
+    config: str | Path
+    """A configuration file for each agent."""
     program: str | Path
     """`moot` (the default), `serf`, a built-in recipe such as `consul`, or the path of a recipe."""
     network: NetworkKind

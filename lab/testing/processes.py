@@ -15,7 +15,7 @@ from moot.lab.model.goals import Goal
 from moot.lab.model.history import History
 from moot.lab.model.operations import Operation
 from moot.lab.model.operations.faults import ActiveFaults
-from moot.lab.model.selectors import parse_selector, select
+from moot.lab.model.selectors import parse_selector, select, with_agent_names
 from moot.lab.model.views import Views
 from moot.lab.testing.base import BaseCluster
 from moot.lab.testing.options import ClusterOptions, check_names, spec_of
@@ -48,7 +48,8 @@ class BlockingCluster(BaseCluster):
     def agent(self, member: str | int) -> ClusterAgent:
         """Look up an agent by name or by its 1-based number. Raises ConfigError."""
         agents = {agent.name: agent for agent in self.agents}
-        names = select(parse_selector(str(member)), list(agents))
+        by_member = {agent.member: agent.name for agent in reversed(agents.values())}  # originals replace clones
+        names = select(with_agent_names(parse_selector(str(member)), by_member), list(agents))
         if len(names) != 1:
             raise ConfigError(f"{member} must select exactly one agent")
         return agents[names[0]]

@@ -75,7 +75,7 @@ class SimulatedCluster(BaseCluster):
 
     def _run(self, operation: Operation) -> OperationResult:
         outcome = self._simulation.run(operation)
-        return OperationResult.of(operation, outcome, self._simulation.interpreter.fault_texts())
+        return OperationResult.of(operation, outcome, self._simulation.interpreter.state().fault_texts)
 
     def _faults(self) -> ActiveFaults:
         return self._simulation.interpreter.faults

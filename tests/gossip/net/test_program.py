@@ -71,7 +71,7 @@ def test_a_pool_that_refuses_the_member_raises_an_error(library: str, own_runtim
             enter(library, "api-1", join=[address])
         with pytest.raises(NameTaken):
             enter(library, "moot-1.global", join=[address], pool="nomad")
-    with BlockingCluster(1, encrypt=True) as encrypted, pytest.raises(JoinRefused, match="check `keys`"):
+    with BlockingCluster(1, pool="serf", encrypt=True) as encrypted, pytest.raises(JoinRefused, match="check `keys`"):
         enter(library, "api-1", join=[encrypted.agents[0].gossip])
 
 

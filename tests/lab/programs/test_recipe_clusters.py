@@ -172,7 +172,7 @@ def until_one_leader(cluster: BlockingCluster) -> None:
 @pytest.mark.parametrize("program", ["nomad", "consul"])
 def test_nomad_and_consul_elect_a_leader_and_take_writes(program: str) -> None:
     require_tool(program, f"HashiCorp's {program}")
-    with BlockingCluster(4, program=program) as cluster:
+    with BlockingCluster(4, program=program, timeout=60) as cluster:
         until_one_leader(cluster)
         cluster.do("call write hello by 2")
         assert cluster.do("join 1 2").result == "joined 1 of 1"
@@ -193,7 +193,7 @@ def test_nomad_and_consul_elect_a_leader_and_take_writes(program: str) -> None:
 def test_alertmanager_notices_a_crash_and_gossips_silences() -> None:
     if not shutil.which("alertmanager"):
         require_tool("prometheus-alertmanager", "Debian's package prometheus-alertmanager")
-    with BlockingCluster(3, program="alertmanager") as cluster:
+    with BlockingCluster(3, program="alertmanager", timeout=60) as cluster:
         cluster.do("call silence disk by 1")
         cluster.until(lambda _: b"disk" in urlopen(f"{cluster.agent(2).url}/api/v2/silences").read())
         cluster.do("kill 3")

@@ -1,4 +1,4 @@
-"""`moot.testing`: the examples of its page run, and failures say what is wrong."""
+"""`moot.testing` with real agents: the examples of its page run, and failures say what is wrong."""
 
 import re
 import subprocess
@@ -11,11 +11,12 @@ import pytest
 import trio
 import yaml
 
+import moot
 from moot.testing import BlockingCluster, ClusterError, ConfigError, LocalCluster, NotReached
 from tests.conftest import python_examples
 
 pytestmark = pytest.mark.live
-PAGE = Path(__file__).parents[2] / "docs" / "testing.md"
+PAGE = Path(__file__).parents[3] / "docs" / "testing.md"
 (JOB,) = re.findall(r"^```yaml\n(.*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)
 
 
@@ -24,7 +25,9 @@ def three(tmp_path_factory: pytest.TempPathFactory) -> Iterator[BlockingCluster]
     """Three agents. Each test leaves all running and without faults."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("XDG_RUNTIME_DIR", str(tmp_path_factory.mktemp("testing")))
-        with BlockingCluster(3, tags={"rack": "7"}, encrypt=True) as cluster:
+        with BlockingCluster(
+            3, tags={"rack": "7"}, encrypt=True, region="eu", datacenter="fra", timeout=60
+        ) as cluster:
             yield cluster
 
 
@@ -37,7 +40,7 @@ def test_the_examples_of_the_page_run_unchanged(tmp_path: Path) -> None:
         job["steps"][-1]["run"], shell=True, cwd=tmp_path, capture_output=True, text=True, check=False
     )
     assert done.returncode == 0, done.stdout
-    assert "5 passed" in done.stdout  # the anyio test runs on both trio and asyncio
+    assert "10 passed" in done.stdout  # the anyio tests run on both trio and asyncio
 
 
 def test_the_plugin_is_found_and_costs_nothing_until_it_is_used() -> None:
@@ -53,12 +56,13 @@ def test_agents_have_addresses_tags_and_logs(three: BlockingCluster) -> None:
     names = [agent.name for agent in three.agents]
     assert names == ["moot-1", "moot-2", "moot-3"]
     three.until(lambda views: views == dict.fromkeys(names, dict.fromkeys(names, "alive")))
-    assert three.client("moot-1").self_()["member"]["Tags"]["rack"] == "7"
+    tags = three.client("moot-1.eu").self_()["member"]["Tags"]
+    assert (tags["rack"], tags["region"], tags["dc"]) == ("7", "eu", "fra")
     assert "moot agent started" in three.log(3)
 
 
-def test_a_timeout_shows_the_views_and_faults(three: BlockingCluster) -> None:
-    with pytest.raises(NotReached, match=r"`2 left`\n  moot-1: \{.*\}\n  moot-2: .*\n  moot-3: .*\n  faults: none"):
+def test_a_timeout_names_the_obstacle(three: BlockingCluster) -> None:
+    with pytest.raises(NotReached, match=r"(?s)`2.* left`\n  moot-2 is running, and .*\n  faults: none"):
         three.until("2 left", within=0.2)
     with pytest.raises(NotReached, match="the condition"):
         three.until(lambda views: len(views) == 4, within=0.2)
@@ -93,6 +97,25 @@ async def test_an_async_test_may_be_cancelled(three: BlockingCluster) -> None:
         await cluster.until("2 left")
     assert scope.cancelled_caught
     await cluster.until("agreed")
+
+
+async def test_a_cancelled_block_undoes_its_fault(three: BlockingCluster) -> None:
+    cluster = LocalCluster.of(three)
+    async with cluster.fault("delay 1ms"):
+        with trio.CancelScope() as scope:
+            async with cluster.fault("delay 2ms"):
+                scope.cancel()
+                await trio.sleep_forever()
+        assert three.cluster.status().faults == ["delay 1ms"]
+    assert three.cluster.status().faults == []
+
+
+async def test_faults_cannot_select_an_external_member(own_runtime_dir: Path) -> None:
+    async with LocalCluster(1, timeout=60) as cluster:
+        async with moot.member("api-1", join=[cluster.blocking.agent(1).gossip], pool="nomad"):
+            await cluster.until("api-1 alive")
+            with pytest.raises(ClusterError, match="api-1 was not started by this cluster"):
+                await cluster.do("cut api-1")
 
 
 def test_a_cancelled_start_leaves_nothing(own_runtime_dir: Path) -> None:

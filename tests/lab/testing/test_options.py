@@ -1,0 +1,70 @@
+"""The arguments of test clusters: their types, their defaults and their errors."""
+
+from pathlib import Path
+from typing import NoReturn
+
+import msgspec
+import pytest
+from click.testing import CliRunner
+
+from moot.cli.lab.cluster import up
+from moot.lab.cluster.client import Cluster
+from moot.lab.model import spec
+from moot.lab.model.spec import SETTING_TYPES, ClusterSpec
+from moot.testing import BlockingCluster, ClusterOptions, ConfigError, Group, LocalCluster, Settings, SimulatedCluster
+
+
+class Started(Exception):
+    """Carries the spec of a cluster instead of starting it."""
+
+
+@pytest.mark.usefixtures("own_runtime_dir")
+@pytest.mark.parametrize(
+    ("arguments", "size", "options"),
+    [
+        ("", None, {}),
+        ("5 --profile lan --pool serf", 5, {"profile": "lan", "pool": "serf"}),
+        ("--program consul", None, {"program": "consul"}),
+        ("3 --with-serf 2", 5, {"real_serf": 2}),
+        (
+            "--region eu --dc fra --tag a=b --no-join --config a.hcl",
+            None,
+            {"region": "eu", "datacenter": "fra", "tags": {"a": "b"}, "join": False, "config": Path("a.hcl")},
+        ),
+    ],
+)
+def test_the_defaults_are_those_of_the_command_line(
+    arguments: str, size: int | None, options: ClusterOptions, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    def start(spec: ClusterSpec, *_args: object, **_kwargs: object) -> NoReturn:
+        raise Started(spec)
+
+    monkeypatch.setattr(Cluster, "start", start)
+    monkeypatch.chdir(tmp_path)
+    Path("a.hcl").touch()
+    with pytest.raises(Started) as from_command:
+        CliRunner().invoke(up, arguments, catch_exceptions=False)
+    with pytest.raises(Started) as from_test, BlockingCluster(size, **options):
+        pass
+    assert from_test.value.args == from_command.value.args
+
+
+def test_the_types_have_all_settings_and_all_keys_of_a_group() -> None:
+    assert Settings.__annotations__.keys() == SETTING_TYPES.keys()
+    assert Group.__annotations__.keys() == {field.name for field in msgspec.structs.fields(spec.Group)}
+
+
+def test_a_wrong_argument_is_an_error_for_mypy_and_at_run_time() -> None:
+    """mypy reports each of these comments as unused if it accepts the line."""
+    with pytest.raises(TypeError, match="did you mean profile"):
+        BlockingCluster(profil="lan")  # type: ignore[call-arg]  # misspelt
+    with pytest.raises(TypeError, match="did you mean encrypt"):
+        LocalCluster(encrypted=True)  # type: ignore[call-arg]  # misspelt
+    with pytest.raises(ConfigError, match="did you mean lan"):
+        LocalCluster(profile="lam")  # type: ignore[arg-type]  # misspelt
+    with pytest.raises(ConfigError, match="did you mean probe_interval"):
+        LocalCluster(settings={"probe_intervall": 1})  # type: ignore[arg-type]  # misspelt
+    with pytest.raises(TypeError, match="'program', which needs real agents"):
+        SimulatedCluster(program="consul")  # type: ignore[call-arg]  # only for real agents
+    with pytest.raises(TypeError, match="'program', which needs real agents"):
+        SimulatedCluster(group=[{"name": "a", "program": "serf"}])  # type: ignore[typeddict-unknown-key]  # as above

@@ -1,0 +1,181 @@
+"""The methods that all test clusters share, shown on the simulated one."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+from moot import testing
+from moot.lab import Run, Verdict, checker, holds, violated
+from moot.lab.checks.registry import CHECKERS
+from moot.lab.model.history import load
+from moot.testing import (
+    Accuracy,
+    CheckFailed,
+    ClusterError,
+    Completeness,
+    ConfigError,
+    Convergence,
+    KeyCoverage,
+    NotReached,
+    SameValue,
+    SimulatedCluster,
+)
+
+PAGE = Path(__file__).parents[3] / "docs" / "testing.md"
+
+
+@pytest.fixture
+def cluster(moot_simulated_cluster: SimulatedCluster) -> SimulatedCluster:
+    return moot_simulated_cluster
+
+
+def faults(cluster: SimulatedCluster) -> set[str]:
+    return set(cluster.do("event look").faults)
+
+
+def test_the_seed_determines_the_history() -> None:
+    def digest(seed: int) -> str:
+        with SimulatedCluster(5, seed=seed) as cluster:
+            cluster.do("kill 2")
+            cluster.until("moot-2.global failed")
+            return load(cluster.history().dump()).digest()
+
+    assert digest(1) == digest(1) != digest(2)
+
+
+def test_a_cluster_works_only_inside_its_block() -> None:
+    with pytest.raises(ClusterError, match="inside a `with` block"):
+        SimulatedCluster().views()
+
+
+def test_a_start_that_times_out_names_the_obstacle() -> None:
+    with pytest.raises(ClusterError, match=r"do not agree after 0 s\n  moot-\d+ is running, but"):
+        SimulatedCluster(30, timeout=0).__enter__()
+
+
+@pytest.mark.moot(3, join=False)
+def test_members_can_start_alone(cluster: SimulatedCluster) -> None:
+    assert cluster.until("groups 3") == 0
+    cluster.do("join 2,3 1")
+    cluster.until("agreed")
+
+
+def test_a_timeout_reads_as_on_the_page(cluster: SimulatedCluster) -> None:
+    (documented,) = re.findall(r"^```text\n(.*?)\n```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)
+    cluster.do("pause 3")
+    began = cluster.now
+    with pytest.raises(NotReached) as error:
+        cluster.until("agreed", within=1)
+    assert str(error.value) == f"{documented}\n  simulated with seed 1"
+    assert cluster.now - began == pytest.approx(1)
+
+
+@pytest.mark.parametrize("goal", ["4 failed", "1,!1 failed"])
+def test_a_goal_must_select_a_member(cluster: SimulatedCluster, goal: str) -> None:
+    with pytest.raises(ConfigError, match="no member"):
+        cluster.until(goal)
+
+
+# faults
+
+
+@pytest.mark.parametrize(
+    ("earlier", "own"),
+    [
+        ("cut 2", "cut 3"),
+        ("cut 2", "cut 2"),
+        ("loss 100% 2", "cut 2"),
+        ("loss 10%", "loss 50%"),
+        ("partition 2", "partition 3"),
+        ("slow 2 1ms", "slow 2,3 5ms"),
+        ("clock 2 +1s", "clock 2,3 +1h"),
+        ("disk-full 2", "disk-full all"),
+        ("pause 2", "pause 2,3"),
+    ],
+)
+def test_a_block_that_raises_undoes_only_its_own_fault(cluster: SimulatedCluster, earlier: str, own: str) -> None:
+    before = set(cluster.do(earlier).faults)
+    with pytest.raises(ZeroDivisionError), cluster.fault(own):
+        raise ZeroDivisionError
+    assert faults(cluster) == before
+
+
+def test_a_fault_that_the_block_has_added_stays(cluster: SimulatedCluster) -> None:
+    with cluster.fault("partition 2"):
+        after = set(cluster.do("partition 3").faults)
+    assert faults(cluster) == after
+
+
+def test_overlapping_blocks_leave_no_fault(cluster: SimulatedCluster) -> None:
+    first, second = cluster.fault("loss 10%"), cluster.fault("loss 20%")
+    first.__enter__()
+    with second:
+        first.__exit__(None, None, None)
+        assert faults(cluster) == {"loss 20%"}
+    assert faults(cluster) == set()
+
+
+@pytest.mark.parametrize("verb", ["kill", "leave"])
+def test_members_that_are_still_down_start_again(cluster: SimulatedCluster, verb: str) -> None:
+    with cluster.fault(f"{verb} 2,3"):
+        cluster.do("start 2")
+        assert list(cluster.views()) == ["moot-1", "moot-2"]
+    assert list(cluster.views()) == ["moot-1", "moot-2", "moot-3"]
+
+
+@pytest.mark.parametrize("operation", ["force-leave 2", "add 1", "restart 2", "heal"])
+def test_an_operation_without_an_undo_is_refused(cluster: SimulatedCluster, operation: str) -> None:
+    before = len(cluster.history().records)
+    with pytest.raises(ConfigError, match="cannot be undone"), cluster.fault(operation):
+        pass
+    assert len(cluster.history().records) == before + 3  # each history has a new sample of each member
+
+
+# checkers
+
+
+def test_a_check_continues_until_it_is_decided(cluster: SimulatedCluster) -> None:
+    cluster.do("pause 3")
+    assert cluster.check(Convergence()).figures["slowest"] > 1
+
+
+def test_a_violation_shows_its_evidence(cluster: SimulatedCluster) -> None:
+    cluster.do("cut 3")
+    cluster.do("kill 3")
+    with pytest.raises(CheckFailed, match=r"completeness: violated: 2 views .*\n  at [\d.]+ s: moot-1 sees moot-3"):
+        cluster.check(Completeness(within=0.5))
+
+
+def test_only_a_verdict_that_holds_passes(cluster: SimulatedCluster) -> None:
+    for check, outcome in [(Completeness(), "unknown"), (SameValue(), "not applicable")]:
+        with pytest.raises(CheckFailed) as error:
+            cluster.check(check)
+        assert error.value.verdict.outcome == outcome
+
+
+@pytest.mark.moot(encrypt=True)
+def test_a_check_sees_the_latest_keys(cluster: SimulatedCluster) -> None:
+    cluster.do("key install second")
+    cluster.check(KeyCoverage())
+
+
+def test_an_own_checker_gets_its_arguments(cluster: SimulatedCluster) -> None:
+    @checker
+    def small(run: Run, *, most: int) -> Verdict:
+        return holds("few members") if len(run.history.names) <= most else violated("too many members")
+
+    cluster.check(small, most=3)
+    cluster.do("add 1")
+    with pytest.raises(CheckFailed, match="small: violated: too many members"):
+        cluster.check(small, most=3)
+
+
+@pytest.mark.parametrize("wrong", ["accuracy", Accuracy, len])
+def test_a_value_that_is_no_checker_is_refused(cluster: SimulatedCluster, wrong: Accuracy) -> None:
+    with pytest.raises(TypeError, match="check takes"):
+        cluster.check(wrong)
+
+
+def test_all_checkers_are_exported() -> None:
+    assert {kind.__name__ for kind in CHECKERS.values()} <= set(testing.__all__)
