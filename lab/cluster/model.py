@@ -1,17 +1,19 @@
 """The data that a supervisor and its clients exchange about a cluster."""
 
 from collections.abc import Sequence
-from typing import Self
+from typing import TYPE_CHECKING, Self
 
 from msgspec import Struct
 
 from moot.lab.model.backend import ProcessState
-from moot.lab.model.interpreter import Outcome
 from moot.lab.model.operations import Add, Leave, Operation, inverse
 from moot.lab.model.operations.keys import without_key
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.spec import ClusterSpec
 from moot.lab.model.views import Status
+
+if TYPE_CHECKING:  # commands that only talk to a supervisor do not load the interpreter
+    from moot.lab.model.interpreter import Outcome
 
 
 class ClusterAgent(Struct):
@@ -127,7 +129,7 @@ class OperationResult(Struct, kw_only=True):
     warnings: list[str] = []
 
     @classmethod
-    def of(cls, operation: Operation, outcome: Outcome, faults: list[str], warnings: Sequence[str] = ()) -> Self:
+    def of(cls, operation: Operation, outcome: "Outcome", faults: list[str], warnings: Sequence[str] = ()) -> Self:
         undo = Leave(outcome.agents) if isinstance(operation, Add) else inverse(operation)
         return cls(
             did=format_operation(without_key(operation)),

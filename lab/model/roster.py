@@ -38,6 +38,7 @@ class Roster:
         self.names: list[str] = []
         """The names of all agents: the members, and then the clients."""
         self.by_member: dict[str, str] = {}
+        """The agent for each name in the pool."""
         self.by_host: dict[str, str] = {}
         """The agent that last started at each IP address."""
         self.add(spec.agents())

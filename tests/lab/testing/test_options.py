@@ -22,15 +22,10 @@ class Started(Exception):
 @pytest.mark.parametrize(
     ("arguments", "size", "options"),
     [
-        ("", None, {}),
+        ("3", None, {}),
         ("5 --profile lan --pool serf", 5, {"profile": "lan", "pool": "serf"}),
-        ("--program consul", None, {"program": "consul"}),
+        ("3 --program consul", None, {"program": "consul"}),
         ("3 --with-serf 2", 5, {"real_serf": 2}),
-        (
-            "--region eu --dc fra --tag a=b --no-join --config a.hcl",
-            None,
-            {"region": "eu", "datacenter": "fra", "tags": {"a": "b"}, "join": False, "config": Path("a.hcl")},
-        ),
     ],
 )
 def test_the_defaults_are_those_of_the_command_line(

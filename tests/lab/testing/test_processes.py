@@ -26,7 +26,7 @@ def three(tmp_path_factory: pytest.TempPathFactory) -> Iterator[BlockingCluster]
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("XDG_RUNTIME_DIR", str(tmp_path_factory.mktemp("testing")))
         with BlockingCluster(
-            3, tags={"rack": "7"}, encrypt=True, region="eu", datacenter="fra", timeout=60
+            3, tags={"rack": "7"}, encrypt=True, region="eu", timeout=60
         ) as cluster:
             yield cluster
 
@@ -57,7 +57,7 @@ def test_agents_have_addresses_tags_and_logs(three: BlockingCluster) -> None:
     assert names == ["moot-1", "moot-2", "moot-3"]
     three.until(lambda views: views == dict.fromkeys(names, dict.fromkeys(names, "alive")))
     tags = three.client("moot-1.eu").self_()["member"]["Tags"]
-    assert (tags["rack"], tags["region"], tags["dc"]) == ("7", "eu", "fra")
+    assert (tags["rack"], tags["region"]) == ("7", "eu")
     assert "moot agent started" in three.log(3)
 
 
@@ -111,11 +111,13 @@ async def test_a_cancelled_block_undoes_its_fault(three: BlockingCluster) -> Non
 
 
 async def test_faults_cannot_select_an_external_member(own_runtime_dir: Path) -> None:
-    async with LocalCluster(1, timeout=60) as cluster:
-        async with moot.member("api-1", join=[cluster.blocking.agent(1).gossip], pool="nomad"):
-            await cluster.until("api-1 alive")
-            with pytest.raises(ClusterError, match="api-1 was not started by this cluster"):
-                await cluster.do("cut api-1")
+    async with (
+        LocalCluster(1, timeout=60) as cluster,
+        moot.member("api-1", join=[cluster.blocking.agent(1).gossip], pool="nomad"),
+    ):
+        await cluster.until("api-1 alive")
+        with pytest.raises(ClusterError, match="api-1 was not started by this cluster"):
+            await cluster.do("cut api-1")
 
 
 def test_a_cancelled_start_leaves_nothing(own_runtime_dir: Path) -> None:

@@ -136,7 +136,8 @@ def test_an_operation_without_an_undo_is_refused(cluster: SimulatedCluster, oper
 
 
 def test_a_check_continues_until_it_is_decided(cluster: SimulatedCluster) -> None:
-    cluster.do("pause 3")
+    cluster.do("cut 3")
+    cluster.do("kill 3")
     assert cluster.check(Convergence()).figures["slowest"] > 1
 
 
