@@ -141,7 +141,7 @@ class Supervisor:
 
     async def do(self, operation: Operation) -> OperationResult:
         """Run an operation, and wait until it has finished. Raises GossipError."""
-        external = self.interpreter.state().external.intersection(op.names_in(operation))
+        external = self.interpreter.state().external & set(op.names_in(operation))
         if external and not isinstance(operation, op.ForceLeave | op.Prune | op.Join):
             raise Refused(f"{min(external)} was not started by this cluster, so `{operation.verb}` cannot select it")
         outcome = await self.interpreter.run(operation)

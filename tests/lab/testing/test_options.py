@@ -58,7 +58,7 @@ def test_a_wrong_argument_is_an_error_for_mypy_and_at_run_time() -> None:
     with pytest.raises(ConfigError, match="did you mean lan"):
         LocalCluster(profile="lam")  # type: ignore[arg-type]  # misspelt
     with pytest.raises(ConfigError, match="did you mean probe_interval"):
-        LocalCluster(settings={"probe_intervall": 1})  # type: ignore[arg-type]  # misspelt
+        LocalCluster(settings={"probe_intervall": 1})  # type: ignore[typeddict-unknown-key]  # misspelt
     with pytest.raises(TypeError, match="'program', which needs real agents"):
         SimulatedCluster(program="consul")  # type: ignore[call-arg]  # only for real agents
     with pytest.raises(TypeError, match="'program', which needs real agents"):

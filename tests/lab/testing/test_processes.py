@@ -25,9 +25,7 @@ def three(tmp_path_factory: pytest.TempPathFactory) -> Iterator[BlockingCluster]
     """Three agents. Each test leaves all running and without faults."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("XDG_RUNTIME_DIR", str(tmp_path_factory.mktemp("testing")))
-        with BlockingCluster(
-            3, tags={"rack": "7"}, encrypt=True, region="eu", timeout=60
-        ) as cluster:
+        with BlockingCluster(3, tags={"rack": "7"}, encrypt=True, region="eu", timeout=60) as cluster:
             yield cluster
 
 
