@@ -64,8 +64,9 @@ def test_remote_agents() -> None:
 
 ROOT = Path(__file__).parents[3]
 PACKAGES = ("src", "agent", "cli", "gossip", "http", "lab")  # src has links to the others
-LINKED = re.compile(r'(?:src="|href="|from "moot/)([^":]+)"')
-"""Files that a page or a module loads. The import map puts all modules in one folder."""
+LINKED = re.compile(r'(?:src|href)="([^":]+)"')
+IMPORTED = re.compile(r'from "moot/([^"]+)"')
+"""The modules that a module loads. The import map puts `moot/` at the folder of app.js."""
 
 
 @pytest.mark.live
@@ -97,6 +98,9 @@ def test_an_installed_wheel_runs_clusters_and_serves_the_live_page(own_runtime_d
         link = waiting.pop()
         with urlopen(link, timeout=10) as response:
             loaded[link] = response.read().decode()
-        waiting += {urljoin(link, name) for name in LINKED.findall(loaded[link])} - {*loaded, *waiting}
+        app = next((other for other in loaded if other.endswith("/app.js")), "")
+        links = {urljoin(link, name) for name in LINKED.findall(loaded[link])}
+        links |= {urljoin(app, name) for name in IMPORTED.findall(loaded[link])}
+        waiting += links - {*loaded, *waiting}
     assets = {path.name for path in (ROOT / "lab/page/assets").rglob("*") if path.suffix in (".js", ".css")}
     assert {name.rpartition("/")[2] for name in loaded} == {"", *assets}
