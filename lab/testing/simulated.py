@@ -19,7 +19,7 @@ from moot.lab.testing.options import SimulatedGroup, SimulatedOptions, check_nam
 
 
 class SimulatedCluster(BaseCluster):
-    """A cluster of simulated agents, 3 by default: `with SimulatedCluster(200, seed=7) as cluster: ...`.
+    """A cluster of simulated agents, 3 by default: `with SimulatedCluster(50, seed=7) as cluster: ...`.
 
     The agents run moot's protocol code in virtual time, which passes only during this cluster's methods. The same
     seed and the same calls give the same history. The agents have no sockets, HTTP API or logs, so other programs
