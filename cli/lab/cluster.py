@@ -39,7 +39,7 @@ from moot.lab.model.errors import ClusterError
 from moot.lab.model.goals import Agreed
 from moot.lab.model.operations import Add
 from moot.lab.model.selectors import parse_selector, select
-from moot.lab.model.spec import CLIENTS_MAX, PROCESSES_MAX, SERF_PROGRAMS, ClusterSpec, NetworkKind
+from moot.lab.model.spec import CLIENTS_MAX, PROCESSES_MAX, SERF_PROGRAMS, ClusterSpec, NetworkKind, default_pool
 from moot.lab.model.spec_file import load_cluster
 from moot.lab.model.views import alive_in
 
@@ -232,13 +232,13 @@ def _refuse_options(names: Collection[str]) -> None:
 def _spec_of(
     size: int, name: str, program: str | None, pool: PoolKind | None, with_serf: int, encrypt: bool, **fields: Any
 ) -> ClusterSpec:
-    is_only_moot = program in (None, "moot") and not with_serf
+    programs = [program or "moot", "serf"] if with_serf else [program or "moot"]
     return ClusterSpec(
         size=size + with_serf,
         prefix=name,
         program=program or "moot",
         serf=with_serf,
-        pool=pool or ("nomad" if is_only_moot else "serf"),
+        pool=pool or default_pool(programs),
         keys=(new_key(),) if encrypt else (),
         **fields,
     )
@@ -247,7 +247,7 @@ def _spec_of(
 def _await_ready(cluster: Cluster, timeout: float | None, *, quiet: bool) -> float:
     """Start the agents, wait until they agree, and return the elapsed seconds. Raises ClusterError."""
     began = time.monotonic()
-    within = timeout or 30.0 + cluster.status().spec.size
+    within = timeout or cluster.status().spec.start_timeout
     cluster.start_agents(within)
     size = len(cluster.status().members)
     show_progress = sys.stderr.isatty() and not quiet

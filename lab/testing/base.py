@@ -1,4 +1,4 @@
-"""What a test can do with any cluster, whether its agents are real or simulated."""
+"""The methods that all test clusters share, whether their agents are real or simulated."""
 
 import threading
 from abc import ABC, abstractmethod
@@ -55,7 +55,7 @@ class CheckFailed(AssertionError):
 
 @dataclass(eq=False)
 class _Injection:
-    """What the operation of a `fault` block has changed."""
+    """The changes that the operation of a `fault` block has made."""
 
     undo: Operation
     faults: list[op.Fault]

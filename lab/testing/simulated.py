@@ -3,6 +3,8 @@
 from collections.abc import Mapping, Sequence
 from typing import Unpack
 
+from msgspec.structs import replace
+
 from moot.lab.cluster.model import OperationResult
 from moot.lab.model.backend import ProcessState
 from moot.lab.model.errors import ClusterError
@@ -84,7 +86,7 @@ class SimulatedCluster(BaseCluster):
         return self._simulation.interpreter.state().processes
 
     def _history(self) -> History:
-        return self._simulation.history_so_far()
+        return replace(self._simulation.history_so_far(), scenario="")  # no scenario file describes this run
 
     def _notes(self) -> list[str]:
         return [f"simulated with seed {self.seed}"]
