@@ -87,11 +87,12 @@ lint: env
 	$(BIN)/ruff format --check .
 	$(BIN)/lint-imports
 	$(BIN)/mypy
-	$(BIN)/mypy tests bench
+	$(BIN)/mypy tests bench examples/cache examples/shards examples/workers
 
-# regenerate the tables of configuration keys and metrics, and the output of simulated runs, in docs/
+# regenerate the tables of configuration keys and metrics, the Python reference, and the output of simulated runs, in docs/
 docs: env
-	$(BIN)/python -m pytest -q tests/test_docs.py tests/deploy/test_deploy.py tests/cli/lab/test_swim_page.py -k "table_of_metrics or is_generated or simulated" --rewrite
+	$(BIN)/python -m pytest -q tests/test_docs.py tests/deploy/test_deploy.py tests/cli/lab/test_swim_page.py \
+	    tests/gossip/library/test_pages.py -k "table_of_metrics or is_generated or simulated" --rewrite
 
 # resolve the versions that requirements.lock pins, for every supported Python at once
 lock:

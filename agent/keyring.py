@@ -24,6 +24,7 @@ from moot.gossip.net.node import Node
 from moot.gossip.serf.events import KeyReport
 from moot.gossip.serf.members import MemberStatus
 from moot.gossip.serf.sent_queries import key_report
+from moot.gossip.wire.keyring import decode_key
 from moot.http import schema
 from moot.http.errors import UnsafeKeyChange
 from moot.http.schema import Key, KeyChange, KeyHolder, KeyListing, Status
@@ -31,19 +32,6 @@ from moot.http.schema import Key, KeyChange, KeyHolder, KeyListing, Status
 ATTEMPTS: Final = 3
 """How many times to send an operation if some live member does not answer."""
 UNENCRYPTED: Final = "this pool is not fully encrypted, so keys cannot be listed or changed; see docs/security.md"
-
-
-def decode_key(text: str) -> bytes:
-    """Decode a base64 gossip key. Raises ValueError, whose message never contains the key."""
-    try:
-        key = b64decode(text, validate=True)
-    except ValueError:
-        raise ValueError("Invalid encryption key: it is not base64; `moot keygen` prints a valid one") from None
-    if len(key) not in (16, 24, 32):
-        raise ValueError(
-            f"Invalid encryption key: it has {len(key)} bytes, not 16, 24 or 32; `moot keygen` prints a valid one"
-        )
-    return key
 
 
 def key_id(key: bytes) -> str:

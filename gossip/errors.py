@@ -8,11 +8,8 @@ class GossipError(Exception):
     """Base class of the errors that moot raises on purpose."""
 
 
-class ConfigError(GossipError, ValueError):
-    """An invalid setting. The message names the setting and the problem.
-
-    This class derives from ValueError so that msgspec adds the setting's location to the message.
-    """
+class ConfigError(GossipError, ValueError):  # msgspec adds the setting's location to the message of a ValueError
+    """An invalid setting. The message names the setting and the problem."""
 
 
 class WireError(GossipError):
@@ -44,7 +41,7 @@ class KeyringError(GossipError):
 
 
 class CommandError(GossipError):
-    """The command is not allowed in the current state, for example a join after a leave."""
+    """A command is invalid, has timed out, or is not allowed in the current state, such as a join after a leave."""
 
 
 class TooLarge(GossipError):
@@ -66,9 +63,17 @@ class LeaveUnderWay(CommandError):
         super().__init__("Leave already in progress")
 
 
-class JoinRefused(GossipError):
-    """The pool does not admit the member. The message gives the reason and a remedy."""
+class JoinFailed(GossipError):
+    """No member could be joined at any of the addresses. The message gives the reason for each of them."""
+
+
+class JoinRefused(JoinFailed):
+    """The member cannot be part of the pool, so retrying would not help. The message says why."""
 
 
 class NameTaken(GossipError):
-    """The pool already has a member with this node's name."""
+    """The pool already has a live member with this name."""
+
+
+class NotRunning(GossipError):
+    """The member was used after it had left, or in a forked process."""

@@ -15,13 +15,13 @@ from msgspec import Struct
 from moot.agent.config.syntax import Flag, Number, Secret, Text, TextList, TextMap
 from moot.agent.config.templates import expand_templates
 from moot.agent.event_handlers import parse_handler
-from moot.agent.keyring import decode_key
 from moot.agent.logs import LEVELS, MODULES
 from moot.gossip.durations import go_duration, parse_duration
 from moot.gossip.errors import ConfigError
 from moot.gossip.net.interfaces import Ip
 from moot.gossip.net.targets import host_of
 from moot.gossip.record import Address
+from moot.gossip.wire.keyring import decode_key
 from moot.http.hosts import host_pattern
 
 INTERVAL_MIN: Final = 0.01

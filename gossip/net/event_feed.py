@@ -67,52 +67,76 @@ class ErrorReports:
             self._publish(event)
 
 
+class Subscription:
+    """An asynchronous iterator over one reader's events. EventsLost replaces those that did not fit its buffer."""
+
+    def __init__(self, buffer: int) -> None:
+        self._send, self._receive = trio.open_memory_channel[NodeEvent](buffer)
+        self._lost = 0
+        """The number of events that were dropped after the last one in the buffer."""
+
+    def put(self, event: NodeEvent) -> bool:
+        """Add an event. Returns False if it was dropped."""
+        try:
+            if self._lost:
+                self._send.send_nowait(EventsLost(self._lost))
+                self._lost = 0
+            self._send.send_nowait(event)
+        except trio.WouldBlock:
+            self._lost += 1
+            return False
+        return True
+
+    def end(self) -> None:
+        """End the iteration after the buffered events."""
+        self._send.close()
+
+    def __aiter__(self) -> "Subscription":
+        return self
+
+    async def __anext__(self) -> NodeEvent:
+        if self._lost and not self._receive.statistics().current_buffer_used:
+            lost, self._lost = self._lost, 0
+            return EventsLost(lost)
+        return await anext(self._receive)
+
+
 class EventFeed:
     """Publishes events without waiting: a reader whose buffer is full receives EventsLost instead of the events."""
 
     def __init__(self, counters: Counters) -> None:
         self._counters = counters
-        self._lost: dict[trio.MemorySendChannel[NodeEvent], int] = {}
-        """The number of events that each subscriber has lost since the last one that it received."""
+        self._subscriptions: set[Subscription] = set()
         self._closed = False
         self.listeners: list[Callable[[NodeEvent], object]] = []
         """Callbacks that receive every event. They must not block or raise exceptions."""
 
     @contextmanager
-    def subscribe(self, buffer: int = BUFFER) -> Iterator[trio.MemoryReceiveChannel[NodeEvent]]:
-        """Open a channel of all future events. The channel ends when the `with` block ends or the feed closes."""
-        send, receive = trio.open_memory_channel[NodeEvent](buffer)
-        with send:  # closing `receive` would raise an exception in a task that is still reading
-            if self._closed:
-                send.close()
-            else:
-                self._lost[send] = 0
-            try:
-                yield receive
-            finally:
-                self._lost.pop(send, None)
+    def subscribe(self, buffer: int = BUFFER) -> Iterator[Subscription]:
+        """Subscribe to all future events, until the `with` block ends or the feed closes."""
+        subscription = Subscription(buffer)
+        if self._closed:
+            subscription.end()
+        else:
+            self._subscriptions.add(subscription)
+        try:
+            yield subscription
+        finally:
+            self._subscriptions.discard(subscription)
+            subscription.end()
 
     def publish(self, event: NodeEvent) -> None:
         for listener in self.listeners:
             listener(event)
-        for channel, lost in self._lost.items():
-            try:
-                if lost:
-                    channel.send_nowait(EventsLost(lost))
-                    self._lost[channel] = 0
-                channel.send_nowait(event)
-            except trio.WouldBlock:
-                self._lost[channel] += 1
+        for subscription in self._subscriptions:
+            if not subscription.put(event):
                 self._counters.events_lost += 1
-            except trio.BrokenResourceError:
-                continue  # the reader closed the channel; `subscribe` will remove it
 
     def close(self) -> None:
-        """Close all channels. Readers still receive the buffered events."""
+        """End all subscriptions. Readers still receive the buffered events."""
         self._closed = True
-        for channel in self._lost:
-            channel.close()
-        self._lost.clear()
+        while self._subscriptions:
+            self._subscriptions.pop().end()
 
 
 Reply: TypeAlias = QueryAcked | QueryAnswered

@@ -30,6 +30,7 @@ from moot.gossip.net.event_feed import (
     NodeEvent,
     PeerUnreadable,
     SnapshotNote,
+    Subscription,
 )
 from moot.gossip.net.interfaces import advertised, is_this_host
 from moot.gossip.net.machine import Machine
@@ -147,6 +148,10 @@ class Node:
         return self._serf
 
     @property
+    def is_running(self) -> bool:
+        return self._running
+
+    @property
     def bind_address(self) -> Address:
         """The address that the sockets are bound to. Port 0 is replaced by the port that the kernel assigned."""
         if self._transport is None:
@@ -199,10 +204,10 @@ class Node:
         """The node's knowledge of a member, besides its entry in `members`."""
         return self.serf.inspect(name)
 
-    def subscribe(self, buffer: int = BUFFER) -> AbstractContextManager[trio.MemoryReceiveChannel[NodeEvent]]:
-        """Open a channel of future events. A reader that falls `buffer` events behind receives EventsLost.
+    def subscribe(self, buffer: int = BUFFER) -> AbstractContextManager[Subscription]:
+        """Subscribe to future events. A reader that falls `buffer` events behind receives EventsLost.
 
-        Subscribe before calling `run` to receive all events. The channel closes when the node stops.
+        Subscribe before calling `run` to receive all events. The subscription ends when the node stops.
         """
         return self._feed.subscribe(buffer)
 

@@ -223,6 +223,11 @@ class Transport:
         self._udp.close()
         self._listener.socket.close()
 
+    def close_inherited(self) -> None:
+        """Close a forked process's copies of the sockets. This does not affect the parent, or its event loop."""
+        self._udp.close()
+        self._tcp.close()
+
 
 def refused_packets(udp: socket.socket) -> Iterator[Address]:
     """Read the error queue and yield the destinations of packets that were refused because the port is closed.

@@ -106,7 +106,8 @@ class CoordinateClient:
 
     def coordinate_of(self, name: str) -> Coordinate | None:
         """The last coordinate received from a member, or None."""
-        return decode_coordinate(self._probed[name][0]) if name in self._probed else None
+        probed = self._probed.get(name)  # a single lookup, because programs call this from other threads
+        return decode_coordinate(probed[0]) if probed else None
 
     def forget(self, name: str) -> None:
         """Drop a member's data. Must be called when the member is reaped, because nothing else removes the data."""

@@ -238,6 +238,11 @@ class Serf(Delegate):
         """Whether no other member is listed as alive."""
         return not any(member.status is MemberStatus.ALIVE and member.name != self.name for member in self.table)
 
+    @property
+    def is_name_in_doubt(self) -> bool:
+        """Whether a join has found another member with this name, which has not turned out to be gone."""
+        return self._name_check.is_in_doubt
+
     def member(self, name: str) -> SerfMember | None:
         return self.table.get(name)
 

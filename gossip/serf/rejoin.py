@@ -110,6 +110,8 @@ class NameCheck:
         self._context = context
         self._accepted = False
         """Whether the agent has joined a pool without a name conflict."""
+        self.is_in_doubt = False
+        """Whether a member with the agent's name is being pinged, or has answered."""
 
     def check(self, members: Collection[Member], *, joining: bool) -> None:
         """Look for a name conflict in a push/pull. `joining` is true during a join that the program requested."""
@@ -119,12 +121,14 @@ class NameCheck:
         same = [member for member in members if member.name == me.name and member.is_live]
         if same and same[0].address.plain != me.address.plain:
             if joining:
+                self.is_in_doubt = True
                 self._context.swim.ping_member(same[0], partial(self._on_ping_end, same[0]))
         else:
             self._accepted = len(members) > len(same)  # joining our own address does not count
 
     def _on_ping_end(self, other: Member, now: float, reply: StreamResult) -> None:
         """Report a conflict if the other member answered. Otherwise announce this member, replacing the old entry."""
+        self.is_in_doubt = isinstance(reply, Ack)
         if self._context.swim.leaving:
             return
         if not isinstance(reply, Ack):

@@ -3,6 +3,7 @@
 `cryptography` is imported only when the first keyring is created, which saves 6 MB of memory in unencrypted pools.
 """
 
+from base64 import b64decode
 from collections.abc import Callable, Sequence
 from itertools import islice
 from typing import TYPE_CHECKING, Final
@@ -18,6 +19,19 @@ TAG_SIZE: Final = 16
 BLOCK_SIZE: Final = 16
 OVERHEAD: Final = {0: 1 + NONCE_SIZE + BLOCK_SIZE + TAG_SIZE, 1: 1 + NONCE_SIZE + TAG_SIZE}
 """Maximum number of bytes that encryption adds, by version: 45 with padding, 29 without."""
+
+
+def decode_key(text: str) -> bytes:
+    """Decode a base64 gossip key. Raises ValueError, whose message never contains the key."""
+    try:
+        key = b64decode(text, validate=True)
+    except ValueError:
+        raise ValueError("Invalid encryption key: it is not base64; `moot keygen` prints a valid one") from None
+    if len(key) not in KEY_SIZES:
+        raise ValueError(
+            f"Invalid encryption key: it has {len(key)} bytes, not 16, 24 or 32; `moot keygen` prints a valid one"
+        )
+    return key
 
 
 class Keyring:

@@ -1,17 +1,66 @@
-"""moot: a gossip-pool agent that speaks memberlist and Serf, serves Nomad's agent API, and includes a chaos lab."""
+"""moot: a gossip-pool agent that speaks memberlist and Serf, serves Nomad's agent API, and includes a chaos lab.
 
-from typing import TYPE_CHECKING, Any
+This module exports everything that a program needs to be a member of a pool. Start with `member`:
 
-if TYPE_CHECKING:
-    from moot.gossip.net.program import member as member
+    async with moot.member("api-1", join=["10.0.0.1"]) as me:
+        async for event in me.watch():
+            print(event.change, event.member.name)
+"""
+
+from importlib import import_module
+from typing import TYPE_CHECKING
 
 __version__ = "0.1.0"
+__all__ = [
+    "member",
+    "Membership",
+    "AsyncHandle",
+    "BlockingHandle",
+    "AsyncStream",
+    "BlockingStream",
+    "Member",
+    "Status",
+    "MemberEvent",
+    "Change",
+    "UserEvent",
+    "EventsLost",
+    "Query",
+    "GossipError",
+    "ConfigError",
+    "JoinFailed",
+    "JoinRefused",
+    "NameTaken",
+    "CommandError",
+    "MessageTooLarge",
+    "NotRunning",
+]
 
+if TYPE_CHECKING:
+    from moot.gossip.errors import (
+        CommandError,
+        ConfigError,
+        GossipError,
+        JoinFailed,
+        JoinRefused,
+        MessageTooLarge,
+        NameTaken,
+        NotRunning,
+    )
+    from moot.gossip.library.handles import AsyncHandle, BlockingHandle
+    from moot.gossip.library.membership import Membership, member
+    from moot.gossip.library.streams import AsyncStream, BlockingStream
+    from moot.gossip.library.values import Change, EventsLost, Member, MemberEvent, Query, Status, UserEvent
+else:  # hidden from type checkers, which would otherwise accept any misspelled name
+    _MODULES = ("errors", "library.values", "library.streams", "library.handles", "library.membership")
+    """The modules that define the names, from the cheapest to import to the most expensive."""
 
-def __getattr__(name: str) -> Any:
-    """Import `moot.member` lazily, so that importing the package does not load trio."""
-    if name == "member":
-        from moot.gossip.net.program import member
+    def __getattr__(name):
+        """Import the exported names lazily, because every command imports this package."""
+        if name not in __all__:
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        modules = (import_module(f"moot.gossip.{module}") for module in _MODULES)
+        globals()[name] = next(getattr(module, name) for module in modules if hasattr(module, name))
+        return globals()[name]
 
-        return member
-    raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    def __dir__():
+        return sorted({*globals(), *__all__})

@@ -51,7 +51,7 @@ def test_members_join_and_force_leave() -> None:
 async def test_members_lists_the_programs_in_a_pool() -> None:
     with Pool() as pool:
         agent = pool.start("n1", 1)
-        async with moot.member("api-1", join=[agent.started["gossip"]], pool="nomad"):
+        async with moot.member("api-1", join=[agent.started["gossip"]], pool="nomad", port=0):
             assert await trio.to_thread.run_sync(statuses, agent) == {"n1.global": "alive", "api-1": "alive"}
 
 

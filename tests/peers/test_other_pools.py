@@ -4,7 +4,6 @@ import pytest
 import trio
 
 import moot
-from moot.gossip.errors import JoinRefused
 from tests.cli.commands import ask
 from tests.peers.programs import Peer, Site
 from tests.support.agents import KEY, run_agent
@@ -43,13 +42,13 @@ def peers_of(alertmanager: Peer) -> set[str]:
 
 def test_alertmanagers_still_join_each_other_after_moot_has_tried() -> None:
     async def join_as_a_program(seed: str) -> None:
-        async with moot.member("api-1", join=[seed]):
+        async with moot.member("api-1", join=[seed], port=0):
             pytest.fail("the block has started")
 
     with Site() as site:
         first = site.alertmanager(1)
         seed = f"{first.host}:9094"
-        with pytest.raises(JoinRefused, match="memberlist without Serf"):
+        with pytest.raises(moot.JoinRefused, match="memberlist without Serf"):
             trio.run(join_as_a_program, seed)
         with run_agent("--pool", "serf", "--retry-join", seed, "--retry-interval", "50ms") as agent:
             agent.wait_for("not joined", 5)

@@ -30,7 +30,7 @@ async def test_a_slow_reader_learns_how_many_events_it_lost() -> None:
     with feed.subscribe(2) as slow, feed.subscribe() as quick:
         for event in EVENTS[:5]:
             feed.publish(event)
-        assert [slow.receive_nowait(), slow.receive_nowait()] == EVENTS[:2]
+        assert [await anext(slow), await anext(slow)] == EVENTS[:2]
         feed.publish(EVENTS[5])
         feed.close()
         assert [event async for event in slow] == [EventsLost(3), EVENTS[5]]
@@ -40,12 +40,22 @@ async def test_a_slow_reader_learns_how_many_events_it_lost() -> None:
         assert [event async for event in late] == []
 
 
-async def test_a_reader_that_closes_its_channel_early_does_no_harm() -> None:
+async def test_a_loss_is_reported_even_if_no_event_follows() -> None:
+    feed = EventFeed(Counters())
+    with feed.subscribe(2) as reading, feed.subscribe(2) as late:
+        for event in EVENTS[:5]:
+            feed.publish(event)
+        assert [await anext(reading) for _ in range(3)] == [*EVENTS[:2], EventsLost(3)]
+        feed.close()
+        assert [event async for event in late] == [*EVENTS[:2], EventsLost(3)]
+
+
+async def test_a_reader_that_stops_early_does_no_harm() -> None:
     feed = EventFeed(Counters())
     with feed.subscribe() as events:
-        events.close()
         feed.publish(EVENTS[0])
     feed.publish(EVENTS[1])
+    assert [event async for event in events] == EVENTS[:1]
 
 
 async def test_each_error_is_reported_once_a_minute_and_only_a_few_in_all(autojump_clock: MockClock) -> None:

@@ -1,0 +1,47 @@
+"""Logs the problems that a program cannot see in the member list."""
+
+import logging
+
+import trio
+
+from moot.gossip.net.event_feed import NodeEvent, PeerUnreadable, SnapshotNote, StreamRefused
+from moot.gossip.rate_limit import per_subject
+from moot.gossip.swim.events import MergeRefused, NameConflict, Paused, StreamPingOnly
+from moot.gossip.text import printable
+
+REPEAT_AFTER = 60.0
+"""Minimum number of seconds between two warnings of the same kind, because peers can cause any number of them."""
+
+log = logging.getLogger("moot")
+
+
+class ProblemLog:
+    """A listener that logs a warning for each event that reveals a problem."""
+
+    def __init__(self, name: str) -> None:
+        self._name = name
+        self._limiter_for = per_subject(1 / REPEAT_AFTER, 1)
+
+    def __call__(self, event: NodeEvent) -> None:
+        problem = _describe(event)
+        if problem and (isinstance(event, SnapshotNote) or self._limiter_for(type(event)).allow(trio.current_time())):
+            log.warning("%s: %s", self._name, printable(problem))
+
+
+def _describe(event: NodeEvent) -> str | None:
+    match event:
+        case SnapshotNote(text):
+            return text
+        case Paused(seconds):
+            return f"could not run for {seconds:.1f} s; the process was paused, or C code held the interpreter lock"
+        case PeerUnreadable(peer):
+            return f"cannot decrypt the messages of {peer.host}; check `keys`"
+        case StreamRefused(peer, reason):
+            return f"refused a connection from {peer.host}: {reason}"
+        case MergeRefused(peer, reason):
+            return f"refused to merge with the pool of {peer.host}: {reason}"
+        case NameConflict(known, received):
+            return f"the members at {known.address} and {received.address} are both named {known.name}"
+        case StreamPingOnly(member):
+            return f"{member.name} responds over TCP but not over UDP; is UDP blocked?"
+    return None
