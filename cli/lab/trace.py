@@ -24,6 +24,7 @@ from moot.lab.model.goals import format_goal
 from moot.lab.model.history.records import (
     FaultBegan,
     FaultEnded,
+    Introduced,
     Life,
     LifeEvent,
     Record,
@@ -246,6 +247,9 @@ def _events(records: Iterable[Record]) -> Iterator[Event]:
                 yield Event(at, agent, what.value)
             case Refuted(at, agent, incarnation):
                 yield Event(at, agent, f"refuted, incarnation {incarnation}")
+            case Introduced(at, members):
+                views |= {agent: dict.fromkeys(members, Status.ALIVE.value) for agent in members}
+                yield Event(at, "", f"{count(len(members), 'member')} got a list of each other")
             case Seen(at, observer, subject):
                 view = views.setdefault(observer, {})
                 before = view.get(subject, Status.NONE.value)

@@ -19,12 +19,12 @@ from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.core import Serf
 from moot.gossip.serf.events import CommandDone, Event, NameInUse
 from moot.gossip.serf.pools import MINIMAL_SERVER_TAGS, PoolKind
+from moot.gossip.serf.snapshot import Restored
 from moot.gossip.sim.host import Disk, Done, Host
 from moot.gossip.sim.joining import Joiner
 from moot.gossip.sim.network import Network
 from moot.gossip.swim.core import Swim
 from moot.gossip.swim.delegate import Delegate
-from moot.gossip.swim.events import MemberJoined
 from moot.gossip.swim.members import NameIndex
 from moot.gossip.wire.keyring import NONCE_SIZE, Keyring
 
@@ -148,19 +148,30 @@ class SimCluster:
         """Start all members with complete member lists and validated addresses, and clear the history."""
         for name in self.names:
             self.start(name)
-        first, *others = self.hosts.values()
-        for other in others:
-            member = other.swim.me
-            first.swim.members.put(self.now, member)
-            if isinstance(first.core, Serf):
-                first.core.on_event(self.now, MemberJoined(member))
-        first.swim.members.copy_to([other.swim.members for other in others])
-        if isinstance(first.core, Serf):
-            first.core.table.copy_to([other.core.table for other in others if isinstance(other.core, Serf)])
-        ips = frozenset(host.address.ip for host in self.hosts.values())
-        for host in self.hosts.values():
-            host.swim.gossip.validation.assume_valid(ips)
+        self.introduce(self.names)
         self.history.clear()
+
+    def introduce(self, names: Sequence[str]) -> None:
+        """Make a pool of members that have just started, without joins, gossip or events.
+
+        As in a pool that has run for a while, they have validated each other's addresses, and their snapshots list
+        each other. Members that join later are validated as usual.
+        """
+        first, *others = hosts = [self.hosts[name] for name in names]
+        for other in others:
+            first.swim.members.put(self.now, other.swim.me)
+        first.swim.members.copy_to([other.swim.members for other in others])
+        if self._serf is not None:
+            for other in others:
+                first.serf.table.put(other.serf.table[other.member])
+            first.serf.table.copy_to([other.serf.table for other in others])
+        ips = frozenset(host.address.ip for host in hosts)
+        snapshot = Restored(alive={host.member: host.address for host in hosts})
+        for host in hosts:
+            host.swim.gossip.validation.assume_valid(ips)
+            host.swim.gossip.withdraw(self.now, host.member)
+            if host.disk:
+                host.disk.overwrite(snapshot)
 
     def assign_address(self, name: str) -> None:
         """Assign an unused address to a member. The address takes effect at the next start."""

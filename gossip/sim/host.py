@@ -37,6 +37,11 @@ class Disk:
         self._is_incomplete = False
         return restored
 
+    def overwrite(self, snapshot: Restored) -> None:
+        """Replace the snapshot."""
+        self.recorder = SnapshotRecorder(snapshot)
+        self.content = self.recorder.content()
+
     def append(self, lines: bytes, *, is_full: bool) -> None:
         """Append lines from `recorder`. If earlier writes failed on a full disk, rewrite the whole snapshot."""
         if is_full:

@@ -194,6 +194,11 @@ class Gossip:
             if done is not None:
                 done(now)
 
+    def withdraw(self, now: float, about: str) -> None:
+        """Stop gossiping about a member."""
+        self.queue.drop(now, about)
+        self._late_copies.drop(about)
+
     def enqueue(
         self, now: float, queue: BroadcastQueue[P], message: P, name: str | None, done: Action | None
     ) -> bool:

@@ -55,6 +55,10 @@ class LateCopies:
         if len(self._copies) > COPIES_MAX:
             self._copies.popitem(last=False)
 
+    def drop(self, about: str) -> None:
+        """Cancel the copy about a member, if there is one."""
+        self._copies.pop(about, None)
+
     def postpone(self, now: float) -> None:
         """Hold the copies back briefly, because gossip has a backlog and needs the bandwidth and the peers' CPU."""
         self._postponed_until = now + 2 * self._state.config.gossip_interval

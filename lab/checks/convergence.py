@@ -103,7 +103,7 @@ class Convergence(AgreementChecker):
         observers = {agent for agent in run.observers if agent in connected}
         member_of = {life.agent: life.member for life in run.lifetimes if life.covers(at)}
         running = {member_of[agent] for agent in connected}
-        down = {subject for _, subject in run.views} - set(member_of.values()) - _external(run)
+        down = run.subjects() - set(member_of.values()) - _external(run)
         statuses = {
             subject: {observer: run.status(observer, subject, at) for observer in observers}
             for subject in running | down
@@ -137,7 +137,7 @@ class Convergence(AgreementChecker):
 
 def _external(run: Timeline) -> set[str]:
     """The real members that the cluster did not start. The history does not say when they were running."""
-    return {subject for _, subject in run.views}.difference(run.lives_by_member, run.history.names, FORGED_NAMES)
+    return run.subjects().difference(run.lives_by_member, run.history.names, FORGED_NAMES)
 
 
 def _disturbances(run: Timeline) -> dict[float, Record]:

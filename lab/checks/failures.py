@@ -57,8 +57,12 @@ def _decided_at(run: Timeline, window: float) -> float | None:
 
 def _was_isolated(run: Timeline, agent: str, since: float, until: float) -> bool:
     """Whether an agent could reach none of the others at some time in the interval."""
-    others = run.running(until) - {agent}
-    return bool(others) and any(others <= period.cuts(agent).unreached for period in run.periods(since, until))
+
+    def others() -> Iterator[str]:  # lazy, because the first one is usually within reach
+        return (life.agent for life in run.lifetimes if life.covers(until) and life.agent != agent)
+
+    periods = run.periods(since, until)
+    return any(others()) and any(all(period.is_cut(agent, other) for other in others()) for period in periods)
 
 
 class Completeness(Checker):
@@ -179,7 +183,7 @@ class Accuracy(Checker):
         return [Observable.MEMBERS] if self.suspicions is None else [Observable.MEMBERS, Observable.SUSPICIONS]
 
     def judge(self, run: Timeline) -> Verdict:
-        watched = sum(observer != subject for observer, subject in run.views)
+        watched = run.view_count()
         if not watched:
             return unknown("no agent observed another one")
         false = [

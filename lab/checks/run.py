@@ -19,6 +19,7 @@ from moot.lab.model.history.records import (
     Command,
     FaultBegan,
     FaultEnded,
+    Introduced,
     Life,
     LifeEvent,
     Record,
@@ -121,7 +122,7 @@ class Run:
     def states(self) -> Iterator[State]:
         """Yield all states in order. A new one begins whenever a process, view, value or fault changes."""
         tracker = _Tracker(self._timeline, self._usage)
-        kinds = (Life, Seen, Value, FaultBegan, FaultEnded)
+        kinds = (Life, Introduced, Seen, Value, FaultBegan, FaultEnded)
         changes = (record for record in self.history.records if isinstance(record, kinds))
         began = self.ready
         for at, records in groupby(changes, key=attrgetter("at")):
@@ -232,6 +233,8 @@ class _Tracker:
                 self._views[observer] = {**self._views.get(observer, {}), record.subject: record.status}
                 if record.status is Status.NONE:
                     del self._views[observer][record.subject]
+            case Introduced(members=members):
+                self._views |= dict.fromkeys(members, dict.fromkeys(members, Status.ALIVE))
             case Value(agent=agent):
                 self._values[agent] = {**self._values.get(agent, {}), record.name: record.value or ""}
                 if record.value is None:

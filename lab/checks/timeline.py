@@ -17,6 +17,7 @@ from moot.lab.model.history.records import (
     Command,
     FaultBegan,
     FaultEnded,
+    Introduced,
     Life,
     LifeEvent,
     Refuted,
@@ -100,12 +101,13 @@ class Period:
         if agent not in self._cuts:
             others = [other for other in self._agents if other != agent] if self.has_cuts else []
             self._cuts[agent] = Cuts(
-                unreached=frozenset(other for other in others if self._is_cut(agent, other)),
-                unheard=frozenset(other for other in others if self._is_cut(other, agent)),
+                unreached=frozenset(other for other in others if self.is_cut(agent, other)),
+                unheard=frozenset(other for other in others if self.is_cut(other, agent)),
             )
         return self._cuts[agent]
 
-    def _is_cut(self, source: str, to: str) -> bool:
+    def is_cut(self, source: str, to: str) -> bool:
+        """Whether neither UDP nor TCP gets from one agent to another."""
         return self.faults.is_cut(source, to, "packet") and self.faults.is_cut(source, to, "stream")
 
 
@@ -117,7 +119,11 @@ class Timeline:
         self.end = max((record.at for record in history.records), default=0.0)
         self.changes = history.of(Seen)
         self.views: dict[tuple[str, str], list[Seen]] = {}
-        """The view changes for each (observer, subject) pair. When the observer restarts, the status becomes NONE."""
+        """The view changes for each (observer, subject) pair. When the observer restarts, the status becomes NONE.
+
+        Pairs that were introduced to each other are left out if their view never changes."""
+        self._introductions: dict[str, Introduced] = {}
+        """The list of members with which each observer started, if it had one."""
         self.lives: dict[str, list[Lifetime]] = {}
         self.pauses: dict[str, list[Span]] = {}
         self.faults: list[tuple[Span, Fault]] = []
@@ -152,6 +158,8 @@ class Timeline:
             match record:
                 case Seen():
                     self._read_seen(record)
+                case Introduced():
+                    self._introductions |= dict.fromkeys(record.members, record)
                 case Life(agent=agent) if agent not in self._clients:
                     self._read_life(record)
                 case Refuted(agent=agent):
@@ -164,7 +172,7 @@ class Timeline:
         self.faults.sort(key=lambda entry: entry[0].began)
 
     def _read_seen(self, seen: Seen) -> None:
-        changes = self.views.setdefault((seen.observer, seen.subject), [])
+        changes = self.views[seen.observer, seen.subject] = self._changes(seen.observer, seen.subject)
         if changes and changes[-1].status is Status.ALIVE and self._is_unexplained_removal(seen):
             self._dropped.add(seen)
         changes.append(seen)
@@ -184,8 +192,9 @@ class Timeline:
         lives = self.lives.setdefault(record.agent, [])
         pauses = self.pauses.setdefault(record.agent, [])
         if record.what is LifeEvent.STARTED:
-            for subject in self._subjects.get(record.agent, ()):
-                self.views[record.agent, subject].append(Seen(record.at, record.agent, subject, Status.NONE))
+            for subject in self._subjects_of(record.agent):
+                changes = self.views[record.agent, subject] = self._changes(record.agent, subject)
+                changes.append(Seen(record.at, record.agent, subject, Status.NONE))
             lives.append(Lifetime(record.agent, record.member or record.agent, record.at))
             self.coverage[record.agent] = record.coverage
         elif record.what is LifeEvent.PAUSED:
@@ -221,6 +230,9 @@ class Timeline:
         narrowed.observers = self.supplying(needs)
         ignored = set(self.observers).difference(narrowed.observers) | self._clients
         narrowed.views = {pair: changes for pair, changes in self.views.items() if pair[0] not in ignored}
+        narrowed._introductions = {
+            name: record for name, record in self._introductions.items() if name not in ignored
+        }
         return narrowed
 
     @property
@@ -255,9 +267,32 @@ class Timeline:
 
     # views
 
+    def _changes(self, observer: str, subject: str) -> list[Seen]:
+        """The changes of one view, including the introduction."""
+        if changes := self.views.get((observer, subject)):
+            return changes
+        introduced = self._introductions.get(observer)
+        return [introduced.seen(observer, subject)] if introduced and subject in introduced.members else []
+
+    def _subjects_of(self, observer: str) -> set[str]:
+        introduced = self._introductions.get(observer)
+        return self._subjects.get(observer, set()).union(introduced.members if introduced else ())
+
+    def subjects(self) -> set[str]:
+        """The members that any observer has listed."""
+        return {subject for _, subject in self.views}.union(self._introductions)
+
+    def view_count(self) -> int:
+        """The number of pairs of an observer and another member that it has listed."""
+        introduced = {observer: record.members for observer, record in self._introductions.items()}
+        others = sum(
+            observer != subject and subject not in introduced.get(observer, ()) for observer, subject in self.views
+        )
+        return others + sum(len(members) - 1 for members in introduced.values())
+
     def view(self, observer: str, subject: str, at: float) -> Seen:
         """An observer's view of a subject at the given time. An observer that is down lists no member."""
-        views = self.views.get((observer, subject), [])
+        views = self._changes(observer, subject)
         earlier = bisect_right(views, at, key=attrgetter("at"))
         if earlier and self.life_at(observer, at):
             return views[earlier - 1]
@@ -276,7 +311,7 @@ class Timeline:
         """The first time in the interval at which the observer sees the subject in one of `statuses`, or `inf`."""
         if self.status(observer, subject, since) in statuses:
             return since
-        views = self.views.get((observer, subject), [])
+        views = self._changes(observer, subject)
         later = views[bisect_right(views, since, key=attrgetter("at")) :]
         return next((seen.at for seen in later if seen.at < until and seen.status in statuses), inf)
 

@@ -9,7 +9,7 @@ import trio
 
 from moot.lab.model.errors import ClusterError
 from moot.lab.model.history import History, encode_record
-from moot.lab.model.history.records import FaultBegan, FaultEnded, Life, LifeEvent, Record, Seen, Value
+from moot.lab.model.history.records import FaultBegan, FaultEnded, Introduced, Life, LifeEvent, Record, Seen, Value
 
 RECENT_MAX: Final = 200_000
 """When there are more records than this in memory, the older half is compacted."""
@@ -116,6 +116,8 @@ def _compact(records: Sequence[Record]) -> list[Record]:
         match record:
             case Seen():
                 latest[record.observer, record.subject] = record
+            case Introduced():
+                latest["introduced", *record.members] = record
             case Life():
                 latest[record.agent, record.what is LifeEvent.STARTED] = record
             case Value():

@@ -11,7 +11,7 @@ from moot.lab.model.coverage import Coverage
 from moot.lab.model.errors import Unsupported
 from moot.lab.model.operations import Operation, PoolRequest, Reply, Request
 from moot.lab.model.operations.faults import ActiveFaults
-from moot.lab.model.spec import AgentSpec
+from moot.lab.model.spec import AgentSpec, ClusterSpec
 
 REQUEST_TIMEOUT: Final = 120.0
 """How long a member may take to carry out a request, in seconds."""
@@ -40,6 +40,9 @@ class Startup(Struct, frozen=True):
 
     The other fields are for programs that keep their own state in place of a snapshot. They discard it only if `wipe`
     is true, which the operation must ask for. If `peers` is empty because of a snapshot, they join `fallback_peers`.
+
+    If `introduced` is set, the agent does not join `peers`. It starts with a list of these members, which include the
+    agent itself and start in the same call. They count as validated, and nobody gossips about them.
     """
 
     name: str
@@ -48,6 +51,17 @@ class Startup(Struct, frozen=True):
     keys_from: str | None = None
     wipe: bool = False
     fallback_peers: tuple[str, ...] = ()
+    introduced: tuple[str, ...] = ()
+
+
+def first_startups(spec: ClusterSpec) -> list[Startup]:
+    """How the initial members start. Each joins the first member of its pool, or gets a list of the pool."""
+    startups = []
+    for pool in spec.pools:
+        introduced = pool if spec.starts_from_list else ()
+        startups.append(Startup(pool[0], introduced=introduced))
+        startups += [Startup(name, pool[:1], introduced=introduced) for name in pool[1:]]
+    return startups
 
 
 class Backend(Protocol):

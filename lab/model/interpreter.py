@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError, GossipError
 from moot.lab.model import operations as op
-from moot.lab.model.backend import Backend, ProcessState, Scheduler, Signal, Startup, supported
+from moot.lab.model.backend import Backend, ProcessState, Scheduler, Signal, Startup, first_startups, supported
 from moot.lab.model.coverage import Observable
 from moot.lab.model.errors import ClusterError, Refused
 from moot.lab.model.history.observer import CurrentViews
@@ -26,6 +26,7 @@ from moot.lab.model.history.records import (
     EventSent,
     FaultBegan,
     FaultEnded,
+    Introduced,
     Life,
     LifeEvent,
     Record,
@@ -175,6 +176,8 @@ class Interpreter:
             record = replace(record, subject=agent_name(record.subject), accuser=agent_name(record.accuser))
             if record.subject in self.roster.agents:
                 self.pools.merge(record.observer, record.subject)
+        elif isinstance(record, Introduced):
+            record = replace(record, members={agent_name(name): at for name, at in record.members.items()})
         elif isinstance(record, Refuted):
             record = replace(record, accuser=agent_name(record.accuser))
         if isinstance(record, Seen | EventDelivered) and record.sender:
@@ -189,14 +192,12 @@ class Interpreter:
     # running operations
 
     async def start_cluster(self) -> None:
-        """Start all agents. Each member joins the first member of its initial pool. Raises GossipError."""
+        """Start all agents. Raises GossipError."""
         if self._starts:
             raise Refused("the cluster has already started")
         for agent in self.roster.agents.values():
             await self._backend.attach(agent)
-        startups = []
-        for first, *others in self._spec.pools:
-            startups += [Startup(first), *(Startup(name, (first,)) for name in others)]
+        startups = first_startups(self._spec)
         servers = tuple(self.roster.members[:PEERS_MAX])
         startups += [Startup(name, servers) for name, agent in self.roster.agents.items() if not agent.is_member]
         await self._backend.start(startups)

@@ -31,6 +31,8 @@ SIZE_MAX: Final = 10_000
 PROCESSES_MAX: Final = 200
 """The maximum number of members in a cluster of processes."""
 CLIENTS_MAX: Final = 50
+JOINS_MAX: Final = 30
+"""Larger clusters of moot agents start from a list of members, unless they ask for joins."""
 DEFAULT_SIZE: Final = 3
 """The number of members in `moot cluster up` and `moot.testing`."""
 LOCAL_SETTINGS: Final[Mapping[str, Setting]] = {"retransmit_mult": 4, "push_pull_interval": 5.0}
@@ -115,6 +117,9 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
     tags: Mapping[str, str] = field(default_factory=dict)
     join: bool = True
     """If false, each member starts as a pool of its own."""
+    start: Literal["joins", "list"] | None = None
+    """How the initial pools form. With `joins`, each member joins the first one, and gossip does the rest. With
+    `list`, each member starts with a list of its pool, which is much faster. None decides by the size."""
     islands: tuple[Selector, ...] = ()
     """Groups of members that start as separate pools. The remaining members form another pool."""
     labels: tuple[str, ...] = ()
@@ -141,6 +146,10 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
             raise InvalidField("clients", "only nomad pools have clients")
         if self.islands and not self.join:
             raise InvalidField("join", "cannot be false if there are islands, whose members join each other")
+        if self.start == "list" and self.programs != ["moot"]:
+            raise InvalidField("start", "only moot agents can start from a list of members; other programs must join")
+        if self.start and not self.join:
+            raise InvalidField("start", "has no effect if `join` is false; remove one of them")
         if self.labels and len(self.labels) != len(self.islands):
             raise InvalidField("labels", "must have one label per island")
         in_islands = [name for island in self.islands for name in select(island, self.names)]
@@ -194,6 +203,13 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
         islands = [select(island, self.names) for island in self.islands]
         rest = tuple(name for name in self.names if not any(name in island for island in islands))
         return [pool for pool in (*islands, rest) if pool]
+
+    @property
+    def starts_from_list(self) -> bool:
+        """Whether the initial members know each other from the start, instead of joining."""
+        if self.start is None:
+            return self.join and self.size > JOINS_MAX and self.programs == ["moot"]
+        return self.start == "list"
 
     @property
     def formed(self) -> Goal:
@@ -250,6 +266,8 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
             raise ConfigError(
                 f"a cluster can have at most {PROCESSES_MAX} members; use the simulator for larger pools"
             )
+        if self.start == "list":
+            raise ConfigError("only simulated members can start from a list; remove `start`, or use the simulator")
         if "serf" in self.programs and (self.pool != "serf" or self.label or self.labels):
             raise ConfigError("real serf agents need a serf pool without labels (--pool serf)")
 

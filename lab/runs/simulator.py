@@ -24,7 +24,7 @@ from moot.lab.model.backend import REQUEST_TIMEOUT, ProcessState, Signal, Startu
 from moot.lab.model.coverage import MOOT, Coverage
 from moot.lab.model.errors import ClusterError, Unsupported
 from moot.lab.model.history.observer import Observer
-from moot.lab.model.history.records import Record, Sample
+from moot.lab.model.history.records import Introduced, Record, Sample
 from moot.lab.model.interpreter import Interpreter
 from moot.lab.model.operations.faults import ActiveFaults, check_without_ip_packets, effects, flooded
 from moot.lab.model.operations.keys import key_of
@@ -35,6 +35,8 @@ from moot.lab.runs.virtual_time import VirtualScheduler
 
 BOOT_SPREAD: Final = 1.0
 """The first processes start at random times within this many seconds."""
+CHECKED_MAX: Final = 100
+"""The most members whose invariants are checked after a run. Checking all would take longer than a large run."""
 ATTACKER: Final = Address(bytes((10, 255, 255, 254)), 7946)
 
 
@@ -114,9 +116,12 @@ class Simulator:
             self.cluster.add(agent.name, member=self.member_name(agent), tags=tags, label=agent.label)
 
     async def start(self, startups: Sequence[Startup]) -> None:
-        if self.cluster.starts:
+        if self.cluster.starts or startups[0].introduced:
             for startup in startups:
                 self._start(startup)
+            for startup in startups:
+                if startup.introduced and startup.name == startup.introduced[0]:
+                    self._introduce(startup.introduced)
             return
         stagger = self.cluster.random("lab boot")
         for startup in startups:
@@ -184,9 +189,13 @@ class Simulator:
                 self._observers[name].on_keys(now, host.keyring.keys)
 
     def check_invariants(self) -> None:
-        """Assert that each member's tables are consistent, and that its recorded view is its actual view."""
+        """Assert that each member's tables are consistent, and that its recorded view is its actual view.
+
+        In a large cluster, this checks a random sample of the members.
+        """
         agent_name = self.interpreter.roster.agent_name
-        for name, host in self.cluster.hosts.items():
+        hosts = list(self.cluster.hosts.items())
+        for name, host in self.cluster.random("invariants").sample(hosts, min(len(hosts), CHECKED_MAX)):
             host.serf.check_invariants()
             listed = {agent_name(member.name): Status(member.status.value) for member in host.serf.members()}
             recorded = self.interpreter.current.view(name)
@@ -208,7 +217,15 @@ class Simulator:
             cluster.set_keys(name, cluster.keyrings[startup.keys_from].keys)
         self._observers[name] = Observer(name, self.interpreter.observe)
         self.interpreter.on_starting(name, str(cluster.addresses[name]))
-        cluster.start(name, startup.peers, UNTIL_JOINED)
+        cluster.start(name, () if startup.introduced else startup.peers, UNTIL_JOINED)
+
+    def _introduce(self, names: Sequence[str]) -> None:
+        self.cluster.introduce(names)
+        hosts = [self.cluster.hosts[name] for name in names]
+        introduced = Introduced(self.cluster.now, {host.member: str(host.address) for host in hosts})
+        for name in names:
+            self._observers[name].on_introduced(introduced)
+        self.interpreter.observe(introduced)
 
     def _end(self, name: str) -> None:
         self.cluster.faults.paused.discard(name)

@@ -8,7 +8,17 @@ from msgspec.structs import replace
 
 from moot.gossip.serf.events import Event, MemberChange, MemberEvent, MemberLeaving, UserEventReceived
 from moot.gossip.swim import events as swim
-from moot.lab.model.history.records import EventDelivered, KeyState, Life, LifeEvent, Listing, Record, Refuted, Seen
+from moot.lab.model.history.records import (
+    EventDelivered,
+    Introduced,
+    KeyState,
+    Life,
+    LifeEvent,
+    Listing,
+    Record,
+    Refuted,
+    Seen,
+)
 from moot.lab.model.views import Status
 
 R = TypeVar("R", Seen, EventDelivered)
@@ -26,25 +36,32 @@ class Observer:
         self._add = add
         self._listed: dict[str, Seen] = {}
         """The last record about each member that the agent lists."""
+        self._introduced = Introduced(0.0, {})
+        self._removed: set[str] = set()
+        """The introduced members that the agent has removed at some time."""
         self._keys: tuple[str, ...] | None = None
+
+    def on_introduced(self, introduced: Introduced) -> None:
+        """Note that the agent lists these members, without events. The caller records this once for all of them."""
+        self._introduced = introduced
 
     def on_event(self, at: float, event: Event) -> None:
         """Record an event of the agent's engine. Events with no matching record type are ignored."""
         match event:
             case MemberEvent():
                 self._on_member_event(at, event)
-            case MemberLeaving(member=member) if last := self._listed.get(member.name):
+            case MemberLeaving(member=member) if last := self._last(member.name):
                 incarnation = max(member.record.incarnation, last.incarnation or 0)
                 changed = replace(last, at=at, status=Status(member.status.value), accuser="", confirmed=0)
                 self._see(replace(changed, incarnation=incarnation, ltime=member.ltime), event.origin)
             # SWIM keeps probing a pruned member, but that is not part of the view, which no longer lists it.
-            case swim.MemberSuspected(member=member, source=accuser) if last := self._listed.get(member.name):
+            case swim.MemberSuspected(member=member, source=accuser) if last := self._last(member.name):
                 changed = replace(last, at=at, suspected=True, incarnation=member.incarnation)
                 self._see(replace(changed, accuser=accuser, confirmed=0), event.origin)
-            case swim.SuspicionLifted(member=member) if last := self._listed.get(member.name):
+            case swim.SuspicionLifted(member=member) if last := self._last(member.name):
                 changed = replace(last, at=at, suspected=False, incarnation=member.incarnation)
                 self._see(replace(changed, accuser="", confirmed=0), event.origin)
-            case swim.SuspicionExpired(member=member, confirmed=confirmed) if last := self._listed.get(member.name):
+            case swim.SuspicionExpired(member=member, confirmed=confirmed) if last := self._last(member.name):
                 changed = replace(last, at=at, suspected=True, incarnation=member.incarnation)
                 self._see(replace(changed, confirmed=confirmed), None)
             case swim.Refutation(incarnation=incarnation, source=accuser):
@@ -74,7 +91,7 @@ class Observer:
             accuser=event.source,
             address=str(member.address),
         )
-        last = self._listed.get(member.name)
+        last = self._last(member.name)
         if last is not None and status is Status.FAILED:
             seen = replace(seen, accuser=event.source or last.accuser, confirmed=last.confirmed)
         elif last is not None and status in (Status.LEFT, Status.NONE):
@@ -82,9 +99,19 @@ class Observer:
             seen = replace(seen, incarnation=max(member.record.incarnation, last.incarnation or 0))
         self._see(seen, event.origin)
 
+    def _last(self, name: str) -> Seen | None:
+        """The last record about a member, or None if the agent does not list it."""
+        if name in self._listed:
+            return self._listed[name]
+        if name in self._introduced.members and name not in self._removed:
+            return self._introduced.seen(self._name, name)
+        return None
+
     def _see(self, seen: Seen, origin: swim.Origin | None) -> None:
         if seen.status is Status.NONE:
             self._listed.pop(seen.subject, None)
+            if seen.subject in self._introduced.members:
+                self._removed.add(seen.subject)
         else:
             self._listed[seen.subject] = seen
         self._add(_with_sender(seen, origin))
@@ -123,6 +150,11 @@ class CurrentViews:
                 self.suspects(record.observer).add(record.subject)
             else:
                 self.suspects(record.observer).discard(record.subject)
+        elif isinstance(record, Introduced):
+            self.ever_listed.update(record.members)
+            view = dict.fromkeys(record.members, Status.ALIVE)
+            for observer in record.members:
+                self.view(observer).update(view)
         elif isinstance(record, Listing):
             if record.is_readable:
                 self.unreadable.discard(record.agent)

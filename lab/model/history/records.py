@@ -53,6 +53,19 @@ class Seen(_Record, frozen=True, tag="seen"):
     transport: Transport | None = None
 
 
+class Introduced(_Record, frozen=True, tag="introduced"):
+    """These agents, which have just started, got a list of each other. `members` has their gossip addresses.
+
+    This stands for one Seen record for each pair of them, which would be millions in a large pool.
+    """
+
+    members: dict[str, str]
+
+    def seen(self, observer: str, subject: str) -> Seen:
+        """The record for one pair. Raises KeyError if the subject is not in the list."""
+        return Seen(self.at, observer, subject, Status.ALIVE, incarnation=1, ltime=0, address=self.members[subject])
+
+
 class LifeEvent(enum.StrEnum):
     """The changes of an agent's process."""
 
@@ -211,6 +224,7 @@ class Ended(_Record, frozen=True, tag="ended"):
 
 Record: TypeAlias = (
     Seen
+    | Introduced
     | Life
     | FaultBegan
     | FaultEnded

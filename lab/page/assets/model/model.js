@@ -74,6 +74,10 @@ export class Model {
 
   add(lines) {
     for (const line of lines) {
+      if (line.t === "introduced") {
+        this.introduce(line);
+        continue;
+      }
       if (line.is_client) this.clients.add(line.agent);
       if (this.clients.has(line.agent)) continue;
       if (line.t === "sample" || line.t === "http") {
@@ -96,6 +100,14 @@ export class Model {
       if (this.records.length % Math.max(COPY_EVERY, (this.names.length ** 2) >> 3) === 0) {
         this.copies.push(this.now.copy());
       }
+    }
+  }
+
+  // Members that start with a list of each other see each other as alive.
+  introduce({ at, members }) {
+    const names = Object.keys(members);
+    for (const observer of names) {
+      this.add(names.map((subject) => ({ t: "seen", at, observer, subject, status: "alive", incarnation: 1 })));
     }
   }
 
