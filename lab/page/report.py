@@ -1,11 +1,12 @@
 """Lab reports: a page for each run, an index, and JUnit XML for CI."""
 
+import json
 import re
 import shlex
 from collections.abc import Iterator, Sequence
 from html import escape
 from pathlib import Path
-from typing import Final
+from typing import Final, Literal, NamedTuple
 from xml.etree import ElementTree as Xml
 
 from moot.gossip.errors import ConfigError
@@ -34,6 +35,14 @@ TABLE: Final = """<!doctype html>
 NOT_XML: Final = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
 
 
+class Headline(NamedTuple):
+    """The verdict at the top of a run's page. The mark "open" stands for a run that is inconclusive."""
+
+    mark: Literal["good", "bad", "open"]
+    summary: str
+    details: str
+
+
 def write_report(runs: Sequence[Result], directory: Path) -> Path:
     """Write a report into a folder, creating it if necessary, and return the page to open. Raises ConfigError."""
     names = run_names((result.scenario.name, result.history.source, result.history.seed) for result in runs)
@@ -44,7 +53,7 @@ def write_report(runs: Sequence[Result], directory: Path) -> Path:
         for result, name, replay in zip(runs, names, replays, strict=True):
             _write(directory / f"{name}.toml", dump(result.scenario))
             if _has_page(result):
-                lines = list(result.history.dump())
+                lines = _lines(result)
                 _write(directory / f"{name}.jsonl", "".join(f"{line}\n" for line in lines))
                 logs = log_lines(result.history.began, result.logs)
                 title = printable(result.scenario.name)
@@ -58,6 +67,24 @@ def write_report(runs: Sequence[Result], directory: Path) -> Path:
     except OSError as error:
         raise ConfigError(f"cannot write the report: {error.filename}: {error.strerror}") from None
     return directory / "index.html"
+
+
+def _lines(result: Result) -> list[str]:
+    """The lines of a run's history. The header also has the headline, so that `moot ui` can show it too."""
+    _, *records = result.history.dump()
+    return [json.dumps(result.history.header() | {"headline": _headline(result)._asdict()}), *records]
+
+
+def _headline(result: Result) -> Headline:
+    if result.is_aborted:
+        return Headline("open", "Not finished", printable(result.error.splitlines()[0]))
+    wrong = [pair for pair in result.verdicts if not result.is_expected(*pair)]
+    details = ", ".join(
+        printable(f"{expect.name}: {verdict.outcome.value}") for expect, verdict in wrong or result.verdicts
+    )
+    if result.as_expected:
+        return Headline("good", "As expected", details)
+    return Headline("bad" if result.exit_code == 1 else "open", "Not as expected", details)
 
 
 def _has_page(result: Result) -> bool:

@@ -1,21 +1,21 @@
 // The page: holds the selection, follows the history, and redraws on changes.
-import { readAloud } from "moot/panels/accessibility.js";
+import { MatrixView } from "moot/draw/matrix.js";
+import { PoolView } from "moot/draw/pool.js";
+import { TimelineView } from "moot/draw/timeline.js";
 import { listen } from "moot/input/input.js";
 import { render } from "moot/lit.js";
-import { MatrixView } from "moot/draw/matrix.js";
 import { Model } from "moot/model/model.js";
-import { memberPanel } from "moot/panels/member.js";
-import { actionBar, cellSentence, failure, keysDialog, playerBar, statusLine, viewsBar } from "moot/panels/panels.js";
 import { Player } from "moot/model/player.js";
-import { PoolView } from "moot/draw/pool.js";
 import { Source } from "moot/model/source.js";
-import { story } from "moot/panels/story.js";
-import { TimelineView } from "moot/draw/timeline.js";
+import { readAloud } from "moot/panels/accessibility.js";
+import { failure, keysDialog, renderPanels } from "moot/panels/panels.js";
 
 const TEXT_INTERVAL = 100; // minimum milliseconds between text updates
 const TEXT_MAX_AGE = 500; // keeps "3 s ago" current
 const ANNOUNCE_AFTER = 2000; // so that brief states are not read aloud
 const FETCH_INTERVAL = 1000;
+const QUIET = 0.5; // seconds without records, after which late ones are sorted in
+const REORDER_MAX = 50_000; // records; more would take too long to sort
 
 const part = (id) => document.getElementById(id);
 const canvas = (id) => part(id).querySelector("canvas");
@@ -55,6 +55,7 @@ class Page {
       drag: null,
       cell: null,
       byGroup: false,
+      enlarged: null, // "pool" or "views"
       showsFigures: false,
       undo: [],
       error: "",
@@ -77,9 +78,14 @@ class Page {
       this.connected = connected;
       this.change();
     };
-    await this.source
-      .follow(position, { onRecords, onConnected, onTime: (now) => this.player.syncClock(now) })
-      .catch(() => onConnected(false));
+    const onTime = (now) => {
+      const { model } = this;
+      this.player.syncClock(now);
+      if (!model.hasLateRecords || now - model.end < QUIET || model.records.length > REORDER_MAX) return;
+      model.reorder();
+      this.relayout();
+    };
+    await this.source.follow(position, { onRecords, onConnected, onTime }).catch(() => onConnected(false));
   }
 
   can(feature) {
@@ -103,18 +109,15 @@ class Page {
     this.state = model.at(player.cursor);
     const { from, to } = player.range;
     const key = `${this.state.applied} ${this.layout} ${this.selected}`;
-    pool.draw({ ...this, speed: player.isPlaying ? player.speed : Number(player.live && player.isAtEnd), key });
-    this.matrix.draw({ ...this, key });
-    this.timeline.draw({
-      ...this,
-      from,
-      to,
-      end: player.end,
-      key: `${model.records.length} ${this.layout} ${this.selected}`,
-    });
+    const speed = player.isPlaying ? player.speed : Number(player.live && player.isAtEnd);
+    if (this.enlarged !== "views") pool.draw({ ...this, speed, traced: player.traced, key });
+    if (this.enlarged !== "pool") this.matrix.draw({ ...this, key });
+    const timelineKey = `${model.records.length} ${this.layout} ${this.selected}`;
+    if (!this.enlarged) this.timeline.draw({ ...this, from, to, end: player.end, key: timelineKey });
     const age = time - this.textAt;
     if (age > TEXT_MAX_AGE || ((this.isChanged || player.isPlaying) && age > TEXT_INTERVAL)) this.renderText(time);
-    if (player.live || player.isPlaying || player.zoomed || pool.isMoving || this.isChanged) {
+    const isPoolMoving = pool.isMoving && this.enlarged !== "views";
+    if (player.live || player.isPlaying || player.zoomed || isPoolMoving || this.isChanged) {
       this.isRequested = true;
       requestAnimationFrame((next) => this.draw(next));
     }
@@ -126,13 +129,7 @@ class Page {
     if (this.log && !this.player.live) {
       this.log.text = this.source.logBefore(this.model.names[this.log.member], this.now);
     }
-    render(statusLine(this), part("status"));
-    render(actionBar(this), part("actions"));
-    render(viewsBar(this), part("views-bar"));
-    render(cellSentence(this), part("cell"));
-    render(playerBar(this), part("player"));
-    render(memberPanel(this), part("member"));
-    render(story(this), part("news"));
+    renderPanels(this);
     this.scrollStory();
     const log = part("log");
     if (log && log.textContent.length !== this.logLength) log.scrollTop = log.scrollHeight;
@@ -201,6 +198,12 @@ class Page {
     this.relayout();
   }
 
+  toggleEnlarged(panel) {
+    this.enlarged = this.enlarged ? null : panel;
+    this.renderText(this.textAt); // the canvases get their new sizes before they are drawn
+    this.relayout();
+  }
+
   sortByGroup() {
     this.byGroup = !this.byGroup;
     this.relayout();
@@ -251,6 +254,7 @@ class Page {
 
   replay(from, to) {
     this.player.show(from, to);
+    part("pool").scrollIntoView({ block: "nearest" }); // on a narrow screen
     this.change();
   }
 

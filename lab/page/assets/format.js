@@ -46,7 +46,7 @@ function join(names) {
 
 // List up to three members by name. Longer lists become "a, b and 5 more".
 export function someNames(model, members) {
-  const names = [...members].map((member) => model.label(member));
+  const names = [...members].sort((a, b) => a - b).map((member) => model.label(member));
   return join(names.length > 3 ? [...names.slice(0, 2), `${names.length - 2} more`] : names);
 }
 

@@ -98,7 +98,7 @@ async def test_commands_are_shown_with_their_effects(browser: Chromium, tmp_path
         news = await text(browser, "#news")
         assert "kill 7,8,9 there is no member 7" in news
         assert "0 responses: no member handles this query" in news
-        assert "kill d No view has changed. 0:10 kill c x c failed" in news
+        assert "kill d This has changed no view. 0:10 kill c x c failed" in news
         assert "was killed" not in news
         assert news.count("loss 7%") == 1
         actions = await browser.run("return (await import('moot/input/actions.js')).actionsFor(page.model, [1])")

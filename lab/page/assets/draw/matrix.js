@@ -1,8 +1,8 @@
 // Who sees whom: a row is an observer, a column a member.
-import { SYMBOLS, clear, colours, drawText, fitText } from "moot/draw/paint.js";
-import { DOWN, STOPPED } from "moot/model/state.js";
+import { SYMBOLS, clear, colours, drawTag, drawText, fitText, labelStep } from "moot/draw/paint.js";
+import { DOWN, PAUSED } from "moot/model/state.js";
 
-const NAMED_MAX = 32; // with more rows than this, names are omitted
+const NAMED_MIN = 11; // pixels; lower rows have numbers instead of names
 const DOT = 6; // pixels; smaller cells are drawn as one image
 const LETTERS = "ABCDEFGH";
 
@@ -23,29 +23,27 @@ export class MatrixView {
     const rows = byGroup ? sorted(model.observers, groups) : model.observers;
     const columns = byGroup ? sorted(model.members, groups) : model.members;
     this.grid = this.layOut(c, model, rows, columns, width, height);
+    if (!rows.length) return;
     if (this.grid.size < DOT) this.drawImage(c, state);
     else rows.forEach((observer, row) => this.drawRow(c, state, observer, row));
-    if (rows.length <= NAMED_MAX) this.drawNames(c, model, state, selected, cell);
     if (groups.length > 1) this.drawGroups(c, groups);
     if (cell) this.drawCursor(c, cell);
+    this.drawLabels(c, model, state, cell ? [cell.observer] : selected, cell ? [cell.subject] : selected);
   }
 
   layOut(c, model, rows, columns, width, height) {
     const { font } = colours();
-    const named = rows.length <= NAMED_MAX;
-    const right = 26;
+    const [top, right] = [20, 22];
+    const isNamed = Math.min(height - top, 0.65 * width) / rows.length >= NAMED_MIN;
     c.font = font(12, 650);
-    const names = rows.map((agent) => fitText(c, model.label(agent), width * 0.3));
-    const nameWidth = named ? Math.max(...names.map((name) => c.measureText(name).width), 0) + 14 : 4;
-    const top = named ? 22 : 4;
-    const size = Math.max(
-      1,
-      Math.min(54, (width - nameWidth - right) / columns.length, (height - top - 4) / rows.length),
-    );
+    const name = (agent) => (isNamed ? fitText(c, model.label(agent), width * 0.3) : numberOf(model, agent));
+    const names = rows.map(name);
+    const nameWidth = Math.max(...names.map((name) => c.measureText(name).width), 0) + 14;
+    const size = Math.min(54, (width - nameWidth - right) / columns.length, (height - top - 4) / rows.length);
     const spareWidth = width - nameWidth - right - size * columns.length;
     const spareHeight = height - top - size * rows.length;
     const left = nameWidth + Math.max(0, spareWidth / 2);
-    return { left, top: top + Math.max(0, spareHeight / 3), size, rows, columns, names };
+    return { left, top: top + Math.max(0, spareHeight / 3), size, rows, columns, names, isNamed };
   }
 
   drawRow(c, state, observer, row) {
@@ -61,7 +59,7 @@ export class MatrixView {
     columns.forEach((subject, column) => {
       const code = state.status(observer, subject);
       const x = left + size * column;
-      c.globalAlpha = process === STOPPED ? 0.45 : 1;
+      c.globalAlpha = process === PAUSED ? 0.45 : 1;
       c.fillStyle = process === DOWN ? palette.dead : palette.pattern[code];
       c.beginPath();
       c.roundRect(x + gap / 2, y + gap / 2, size - gap, size - gap, corner);
@@ -82,7 +80,7 @@ export class MatrixView {
     const pixels = this.image.getContext("2d");
     const data = pixels.createImageData(columns.length, rows.length);
     const bytes = new Uint32Array(data.data.buffer);
-    const down = pixel(pixels, palette.down);
+    const down = pixel(pixels, palette.band);
     const fills = palette.fill.map((colour) => pixel(pixels, colour));
     let index = 0;
     for (const observer of rows) {
@@ -91,49 +89,69 @@ export class MatrixView {
       for (const subject of columns) bytes[index++] = isDown ? down : fills[state.cells[start + subject]];
     }
     pixels.putImageData(data, 0, 0);
-    c.imageSmoothingEnabled = false;
+    c.imageSmoothingEnabled = size * c.getTransform().a < 1; // or else whole rows would be left out
     c.drawImage(this.image, left, top, size * columns.length, size * rows.length);
   }
 
-  drawNames(c, model, state, selected, cell) {
-    const palette = colours();
-    const { left, top, size, rows, columns, names } = this.grid;
+  // Label as many rows and columns as fit, and always the marked ones.
+  drawLabels(c, model, state, markedRows, markedColumns) {
+    const { accent, faint, text, card, font } = colours();
+    const { left, top, size, rows, columns, names, isNamed } = this.grid;
+    const middle = (index) => size * (index + 0.5);
+    const mark = (label, x, y) => drawTag(c, label, x, y, { colour: accent, background: card });
+    const isCovered = (index, all, marked, pixels) =>
+      marked.some((agent) => Math.abs(all.indexOf(agent) - index) * size < pixels);
+    const rowStep = isNamed ? 1 : labelStep(size, 16);
     rows.forEach((agent, row) => {
-      const isMarked = selected.includes(agent) || cell?.observer === agent;
-      c.font = palette.font(Math.min(12, size), isMarked ? 650 : 500);
-      const colour = isMarked ? palette.accent : state.processes[agent] === DOWN ? palette.faint : palette.text;
-      drawText(c, names[row], left - 9, top + size * (row + 0.5), colour, { align: "right" });
+      const isMarked = isNamed && markedRows.includes(agent);
+      if ((row + 1) % rowStep || (!isNamed && isCovered(row, rows, markedRows, 14))) return;
+      c.font = font(isNamed ? Math.min(12, size) : 11, isMarked ? 650 : 500);
+      const colour = isMarked ? accent : !isNamed || state.processes[agent] === DOWN ? faint : text;
+      drawText(c, names[row], left - 7, top + middle(row), colour, { align: "right" });
     });
+    const columnStep = labelStep(size, columns.length < 100 ? 17 : 27);
     columns.forEach((member, column) => {
-      const isMarked = selected.includes(member) || cell?.subject === member;
-      const number = model.agents.indexOf(member) + 1;
-      if (size < 15 && number % 5 && !isMarked) return; // only every fifth number fits
-      c.font = palette.font(11, isMarked ? 700 : 500);
-      drawText(c, number, left + size * (column + 0.5), top - 11, isMarked ? palette.accent : palette.faint);
+      const isMarked = columnStep === 1 && markedColumns.includes(member);
+      if ((column + 1) % columnStep || (columnStep > 1 && isCovered(column, columns, markedColumns, 24))) return;
+      c.font = font(11, isMarked ? 700 : 500);
+      drawText(c, numberOf(model, member), left + middle(column), top - 10, isMarked ? accent : faint);
     });
+    for (const agent of isNamed ? [] : markedRows.filter((agent) => rows.includes(agent))) {
+      mark(numberOf(model, agent), left - 18, top + middle(rows.indexOf(agent)));
+    }
+    for (const member of columnStep === 1 ? [] : markedColumns.filter((member) => columns.includes(member))) {
+      mark(numberOf(model, member), left + middle(columns.indexOf(member)), top - 10);
+    }
   }
 
-  // Draw a letter after each row. Agents that see the same members as alive get the same letter.
+  // Draw a letter after each row, or a coloured bar if the rows are too low. Agents that see the same members as
+  // alive get the same one.
   drawGroups(c, groups) {
     const { font, sides } = colours();
     const { left, top, size, rows, columns } = this.grid;
-    if (size < 9) return;
-    const x = left + size * columns.length + 8;
+    const x = left + size * columns.length + 6;
     c.font = font(11, 700);
     groups.forEach((group, number) => {
+      c.fillStyle = sides[number % sides.length];
       for (const agent of group) {
-        const y = top + size * (rows.indexOf(agent) + 0.5);
-        drawText(c, LETTERS[number] || "…", x, y, sides[number % 4], { align: "left" });
+        const y = top + size * rows.indexOf(agent);
+        if (size >= 9) drawText(c, LETTERS[number] || "…", x, y + size / 2, c.fillStyle, { align: "left" });
+        else if (number < sides.length) c.fillRect(x, y, 5, size + 0.3);
       }
     });
   }
 
+  // Outline a cell, and lead the eye to its labels.
   drawCursor(c, { observer, subject }) {
     const { left, top, size, rows, columns } = this.grid;
-    c.lineWidth = 2;
-    c.strokeStyle = colours().accent;
     const x = left + size * columns.indexOf(subject);
     const y = top + size * rows.indexOf(observer);
+    c.fillStyle = c.strokeStyle = colours().accent;
+    c.globalAlpha = size < NAMED_MIN ? 0.4 : 0;
+    c.fillRect(left, y, x - left, size);
+    c.fillRect(x, top, size, y - top);
+    c.globalAlpha = 1;
+    c.lineWidth = 2;
     c.strokeRect(x - 0.5, y - 0.5, size + 1, size + 1);
   }
 
@@ -143,6 +161,10 @@ export class MatrixView {
     const subject = columns[Math.floor((x - left) / size)];
     return observer === undefined || subject === undefined ? null : { observer, subject };
   }
+}
+
+function numberOf(model, agent) {
+  return String(model.agents.indexOf(agent) + 1);
 }
 
 // Sort by group, so that a partition appears as blocks.

@@ -129,6 +129,27 @@ export function drawText(c, text, x, y, colour, { align = "center", baseline = "
   c.fillText(text, x, y);
 }
 
+// Draw text in a rounded box around a point, or as near to it as the canvas allows.
+export function drawTag(c, text, x, y, { colour, background }) {
+  const scale = c.getTransform().a;
+  const [width, height] = [c.canvas.width / scale, c.canvas.height / scale];
+  c.font = colours().font(11, 600);
+  const label = fitText(c, text, Math.min(260, width - 16));
+  const half = c.measureText(label).width / 2 + 6;
+  const middle = Math.max(half + 1, Math.min(width - half - 1, x));
+  const level = Math.max(9.5, Math.min(height - 9.5, y));
+  c.beginPath();
+  c.roundRect(middle - half, level - 8.5, 2 * half, 17, 8.5);
+  fillPath(c, background);
+  strokePath(c, colour, 1);
+  drawText(c, label, middle, level + 0.5, colour);
+}
+
+// How many rows or columns of a size in pixels to count between labels that need `space`.
+export function labelStep(size, space) {
+  return [1, 2, 5, 10, 20, 50, 100].find((step) => step * size >= space) ?? 200;
+}
+
 // Truncate text to a width, with an ellipsis.
 export function fitText(c, text, width) {
   if (text.length < 4 || c.measureText(text).width <= width) return text;

@@ -1,7 +1,18 @@
 // Time from left to right: faults, actions, the number of groups, and how the others saw each member.
 import { drawFigures } from "moot/draw/figures.js";
-import { circle, clear, colours, drawText, fillPath, fitText, polyline, strokePath } from "moot/draw/paint.js";
-import { DOWN, DRAW_ORDER, STOPPED, lastBefore, sum } from "moot/model/state.js";
+import {
+  circle,
+  clear,
+  colours,
+  drawTag,
+  drawText,
+  fillPath,
+  fitText,
+  labelStep,
+  polyline,
+  strokePath,
+} from "moot/draw/paint.js";
+import { ALIVE, DOWN, DRAW_ORDER, NONE, PAUSED, lastBefore, sum } from "moot/model/state.js";
 import { drawValues } from "moot/draw/values.js";
 import { clock, shortText } from "moot/format.js";
 
@@ -13,6 +24,8 @@ const AXIS = 22; // pixels
 const FAULT = 19;
 const FAULTS_MAX = 3; // rows
 const RIGHT = 14;
+const NAMED_MIN = 9; // lower rows have numbers instead of names
+const THINNEST = 2; // a status other than alive is at least this high, even in a lower row
 
 export class TimelineView {
   constructor(canvas) {
@@ -85,11 +98,34 @@ export class TimelineView {
     top = drawValues(c, this, model, end, top);
     if (showsFigures) top = drawFigures(c, this, model, top);
     const agents = model.agents;
-    const row = Math.max(1, Math.min(44, (height - top - 2) / Math.max(1, agents.length)));
+    const row = Math.min(44, Math.max(20, height - top - 6) / Math.max(1, agents.length));
     this.rows = { top, height: row, agents };
-    agents.forEach((agent, index) =>
-      this.drawAgent(c, model, agent, end, top + index * row, selected.includes(agent)),
-    );
+    const thin = []; // bars that are higher than their rows, and so are drawn last
+    agents.forEach((agent, index) => this.drawAgent(c, model, agent, end, top + index * row, thin));
+    for (const [fill, ...box] of thin) {
+      c.fillStyle = fill;
+      c.fillRect(...box);
+    }
+    this.drawNames(c, model, selected);
+  }
+
+  // Name each row, or number as many as fit and name the selected ones.
+  drawNames(c, model, selected) {
+    const { text, accent, card, font } = colours();
+    const { top, height: row, agents } = this.rows;
+    const middle = (index) => top + row * (index + 0.5);
+    agents.forEach((agent, index) => {
+      const isSelected = selected.includes(agent);
+      if (row >= NAMED_MIN) {
+        c.font = font(row < 14 ? 9.5 : 12, isSelected ? 650 : 500);
+        const name = fitText(c, model.label(agent), this.left - 14);
+        drawText(c, name, this.left - 10, middle(index), isSelected ? accent : text, { align: "right" });
+      } else if ((index + 1) % labelStep(row, 15) === 0) this.drawLabel(c, index + 1, middle(index));
+    });
+    for (const agent of row < NAMED_MIN ? selected : []) {
+      const y = middle(agents.indexOf(agent));
+      drawTag(c, model.label(agent), this.left / 2, y, { colour: accent, background: card });
+    }
   }
 
   drawLabel(c, text, y) {
@@ -175,23 +211,18 @@ export class TimelineView {
     c.globalAlpha = 1;
   }
 
-  drawAgent(c, model, agent, end, y, isSelected) {
-    const { text, accent, font, fill, pattern } = colours();
+  drawAgent(c, model, agent, end, y, thin) {
+    const { fill, pattern } = colours();
     const row = this.rows.height;
-    if (row >= 9) {
-      c.font = font(row < 14 ? 9.5 : 12, isSelected ? 650 : 500);
-      const name = fitText(c, model.label(agent), this.left - 14);
-      drawText(c, name, this.left - 10, y + row / 2, isSelected ? accent : text, { align: "right" });
-    }
     const gap = row > 18 ? 3 : 0;
     const life = row > 18 ? 2 : row > 6 ? 1 : 0;
     const height = row - gap - life - (row > 18 ? 3 : row > 4 ? 1 : 0);
-    this.drawSeen(c, model.seen[model.memberOf[agent]], end, y + gap, height, row > 6 ? pattern : fill);
+    this.drawSeen(c, model.seen[model.memberOf[agent]], end, y + gap, height, row > 6 ? pattern : fill, thin);
     if (life) this.drawLife(c, model.lives[agent], end, y + gap + height + (row > 18 ? 1 : 0), life);
   }
 
   // How the others saw a member, as stacked bars. Changes within one pixel are drawn as one.
-  drawSeen(c, series, end, y, height, fills) {
+  drawSeen(c, series, end, y, height, fills, thin) {
     let x = -1;
     for (
       let index = Math.max(0, lastBefore(series, this.from));
@@ -209,21 +240,24 @@ export class TimelineView {
         if (!counts[code]) continue;
         const part = (height * counts[code]) / others;
         c.fillStyle = fills[code];
-        c.fillRect(x, top, Math.max(1, right - x), part);
+        c.fillRect(x, top, Math.max(1, right - x), height < THINNEST ? part + 0.5 : part);
+        if (height < THINNEST && code !== ALIVE && code !== NONE && counts[code] === others) {
+          thin.push([fills[code], x, y, Math.max(1, right - x), THINNEST]);
+        }
         top += part;
       }
     }
   }
 
-  // Draw a line while the process runs, and dots while it is stopped.
+  // Draw a line while the process runs, and dots while it is paused.
   drawLife(c, lives, end, y, height) {
     const { text, bad } = colours();
     lives.forEach(({ at, process }, index) => {
       const x = this.x(at);
       const right = this.x(Math.min(lives[index + 1]?.at ?? end, end));
       if (process === DOWN || at > end) return;
-      c.fillStyle = process === STOPPED ? bad : text;
-      if (process !== STOPPED) c.fillRect(x, y, right - x, height);
+      c.fillStyle = process === PAUSED ? bad : text;
+      if (process !== PAUSED) c.fillRect(x, y, right - x, height);
       else for (let dot = x; dot < right; dot += 6) c.fillRect(dot, y, Math.min(3, right - dot), height + 1);
     });
   }

@@ -1,5 +1,5 @@
 // Actions: each button and shortcut key runs an operation of `moot chaos`.
-import { DOWN, RUNNING, STOPPED } from "moot/model/state.js";
+import { DOWN, NONE, RUNNING, PAUSED, isAlive } from "moot/model/state.js";
 
 // `size` is the number of agents that the operation needs.
 export const QUESTIONS = [
@@ -28,8 +28,8 @@ export function actionsFor(model, selected) {
   const percent = rounded(100 * (lastUsed(model, "loss", "share") ?? 0.3));
   const milliseconds = rounded(1000 * (lastUsed(model, "slow", "delay") ?? 0.5));
   return [
-    { key: "k", label: "Kill", operation: `kill ${targets}`, enabled: any(RUNNING) || any(STOPPED) },
-    any(STOPPED)
+    { key: "k", label: "Kill", operation: `kill ${targets}`, enabled: any(RUNNING) || any(PAUSED) },
+    any(PAUSED)
       ? { key: "s", label: "Resume", operation: `resume ${targets}`, enabled: true }
       : { key: "s", label: "Pause", operation: `pause ${targets}`, enabled: any(RUNNING) },
     {
@@ -41,18 +41,48 @@ export function actionsFor(model, selected) {
     { key: "o", label: `Drop ${percent} %`, operation: `loss ${percent}% ${targets}`, enabled: true },
     { key: "w", label: "Slow", operation: `slow ${targets} ${milliseconds}ms`, enabled: true },
     any(DOWN)
-      ? { key: "f", label: "Force-leave", operation: `force-leave ${targets}`, enabled: selected.length === 1 }
-      : { key: "l", label: "Leave", operation: `leave ${targets}`, enabled: any(RUNNING) },
-    any(DOWN)
       ? { key: "r", label: "Start", operation: `start ${targets}`, enabled: true }
       : { key: "r", label: "Restart", operation: `restart ${targets}`, enabled: true },
+    { key: "j", label: "Join", isFirstRequest: true, ...joinFor(model, selected) },
+    { key: "l", label: "Leave", operation: `leave ${targets}`, enabled: any(RUNNING) },
+    { key: "f", label: "Force-leave", ...removalOf(model, "force-leave", selected) },
+    { key: "n", label: "Prune", ...removalOf(model, "prune", selected) },
   ];
+}
+
+// One agent joins the largest group that it is not connected to. Of several, the others join the last one.
+export function joinFor(model, selected) {
+  const state = model.now;
+  const [agent] = selected;
+  const isApart = (other) => !isAlive(state.status(agent, other)) || !isAlive(state.status(other, agent));
+  const others = state.groups().flat().filter((other) => other !== agent);
+  const target = selected.length > 1 ? selected.at(-1) : others.find(isApart);
+  const joining = selected.filter((other) => other !== target);
+  if (!joining.every((other) => state.processes[other] === RUNNING)) {
+    return { operation: "join", enabled: false, hint: "Only a running agent can join." };
+  }
+  if (target === undefined) {
+    return { operation: "join", enabled: false, hint: "It is already in one pool with all running agents." };
+  }
+  return { operation: `join ${model.selector(joining)} ${model.selector([target])}`, enabled: true };
+}
+
+// A force-leave or a prune. The request goes to another agent that lists the member.
+export function removalOf(model, verb, selected) {
+  const state = model.now;
+  const [member] = selected;
+  const running = model.agents.filter((agent) => state.processes[agent] === RUNNING);
+  const by = running.find((agent) => agent !== member && state.status(agent, member) !== NONE);
+  if (selected.length > 1) return { operation: verb, enabled: false, hint: "Select only one member." };
+  if (by === undefined) return { operation: verb, enabled: false, hint: "No other running agent lists it." };
+  const suffix = by === running[0] ? "" : ` by ${model.selector([by])}`;
+  return { operation: `${verb} ${model.selector(selected)}${suffix}`, enabled: true };
 }
 
 export const KEYS = [
   ["1 … 9, arrows", "select a member; with Shift, select several"],
   ["Esc", "clear the selection"],
-  ["k  s  p  o  w  l  f  r", "act on the selected members, like the buttons below the pool"],
+  ["k s p o w r j l f n", "act on the selected members, like the buttons below the pool"],
   ["a", "add a member"],
   ["c", "clear all faults"],
   ["u", "undo the last action"],

@@ -40,7 +40,8 @@ export function listenToDrags(page) {
 // The operation that puts members where they are dropped, and its label. Both are empty if nothing would change.
 function partitionAfter({ model, state, pool }, agents, x, y) {
   const sides = model.sides(state);
-  const target = pool.areas.findIndex((area) => Math.hypot(x - area.x, y - area.y) < area.radius);
+  const area = pool.areas.find((area) => Math.hypot(x - area.x, y - area.y) < area.radius);
+  const target = sides.findIndex((side) => side.includes(area?.agents[0]));
   if (target >= 0 && agents.every((agent) => sides[target].includes(agent))) return NO_CHANGE;
   const changed = sides.map((side, number) => {
     const rest = side.filter((agent) => !agents.includes(agent));

@@ -1,4 +1,5 @@
 // Model: reads a history, and provides the pool's state at any time and the timeline's data.
+import { isPartition, sidesOf } from "moot/model/faults.js";
 import { News } from "moot/model/news.js";
 import { DOWN, PoolState, RUNNING, codeOf, isAlive, lastBefore } from "moot/model/state.js";
 import { Values } from "moot/model/values.js";
@@ -16,14 +17,23 @@ export class Model {
     this.agents = []; // agent numbers, in the order that the command line uses
     this.memberOf = []; // by agent: its member number, which agents with the same name share
     this.clients = new Set(); // the names of agents that are not members; they have no views, and are not shown
+    this.samples = []; // by agent: its metrics over time
+    this.clear();
+    for (const name of names) this.number(name);
+  }
+
+  // Forget the records and everything that follows from them.
+  clear() {
     this.records = [];
+    this.hasLateRecords = false; // whether `reorder` would change anything
     this.now = new PoolState();
+    this.now.grow(this.names.length);
     this.copies = [this.now.copy()];
     this.cached = this.now;
     this.end = 0;
     this.news = new News(this);
-    this.seen = []; // by member: observers per status, over time
-    this.lives = []; // by agent: process changes
+    this.seen = this.names.map(() => []); // by member: observers per status, over time
+    this.lives = this.names.map(() => []); // by agent: process changes
     this.faults = []; // all faults so far, with the times at which they began and ended
     this.commands = [];
     this.viewCounts = [{ at: 0, count: 0 }]; // the number of groups, over time
@@ -31,8 +41,6 @@ export class Model {
     this.addresses = []; // by agent
     this.coverages = []; // by agent: its program, and what that reveals; undefined for moot
     this.values = new Values(this);
-    this.samples = []; // by agent: its metrics over time
-    for (const name of names) this.number(name);
   }
 
   number(name) {
@@ -84,22 +92,7 @@ export class Model {
         this.noteSample(this.number(line.agent), line.t === "http" ? { at: line.at, http: line.seconds } : line);
         continue;
       }
-      const record = this.resolve(line);
-      this.end = Math.max(this.end, record.at);
-      const before = record.t === "seen" ? this.now.status(record.observer, record.subject) : 0;
-      const view = record.t === "seen" ? this.now.views[record.observer] : 0;
-      this.records.push(record);
-      this.now.apply(record);
-      this.news.add(record, before);
-      if (record.t === "seen") this.noteView(record, view);
-      else if (record.t === "life") this.noteLife(record);
-      else if (record.t === "fault-began") this.faults.push({ ...record.fault, began: record.at, ended: Infinity });
-      else if (record.t === "fault-ended") this.endFault(record);
-      else if (record.t === "value") this.values.add(record);
-      else if (record.t === "command") this.commands.push(record);
-      if (this.records.length % Math.max(COPY_EVERY, (this.names.length ** 2) >> 3) === 0) {
-        this.copies.push(this.now.copy());
-      }
+      this.append(this.resolve(line));
     }
   }
 
@@ -111,24 +104,52 @@ export class Model {
     }
   }
 
+  // Agents can report some milliseconds late. Such a record counts from the time of the newest one, until `reorder`.
+  append(record) {
+    record.at = this.end = Math.max(this.end, record.happened);
+    this.hasLateRecords ||= record.at > record.happened;
+    const before = record.t === "seen" ? this.now.status(record.observer, record.subject) : 0;
+    const view = record.t === "seen" ? this.now.views[record.observer] : 0;
+    this.records.push(record);
+    this.now.apply(record);
+    this.news.add(record, before);
+    if (record.t === "seen") this.noteView(record, view);
+    else if (record.t === "life") this.noteLife(record);
+    else if (record.t === "fault-began") this.faults.push({ ...record.fault, began: record.at, ended: Infinity });
+    else if (record.t === "fault-ended") this.endFault(record);
+    else if (record.t === "value") this.values.add(record);
+    else if (record.t === "command") this.commands.push(record);
+    if (this.records.length % Math.max(COPY_EVERY, (this.names.length ** 2) >> 3) === 0) {
+      this.copies.push(this.now.copy());
+    }
+  }
+
+  // Give late records their true times, so that a replay shows messages in the right order.
+  reorder() {
+    const records = this.records.toSorted((a, b) => a.happened - b.happened);
+    this.clear();
+    for (const record of records) this.append(record);
+  }
+
   // Convert a line of the history to a record, with numbers in place of names.
   resolve(line) {
-    const at = Math.max(line.at, this.end); // agents can report some milliseconds late
+    const happened = Math.max(0, line.at);
+    const sender = line.sender ? this.number(line.sender) : null;
     if (line.t === "seen") {
-      const observer = this.number(line.observer);
-      const subject = this.number(line.subject);
-      const accuser = line.accuser ? this.number(line.accuser) : null;
       return {
         t: "seen",
-        at,
-        observer,
-        subject,
-        accuser,
+        at: happened,
+        happened,
+        observer: this.number(line.observer),
+        subject: this.number(line.subject),
+        accuser: line.accuser ? this.number(line.accuser) : null,
+        sender,
+        transport: line.transport,
         code: codeOf(line),
         incarnation: line.incarnation || 0,
       };
     }
-    const record = { ...line, at };
+    const record = { ...line, happened, sender };
     if (line.t === "command") return { ...record, began: line.at - (line.seconds ?? 0) };
     if (line.t === "fault-began" || line.t === "fault-ended") return { ...record, fault: faultOf(line) };
     if (!line.agent) return record;
@@ -224,20 +245,13 @@ export class Model {
   // The sides of the active partition, or all agents as the only side.
   sides(state) {
     const partition = state.faults.findLast(isPartition);
-    if (!partition) return [this.agents];
-    const sides = partition.operation.groups.map((group) => this.named(group));
-    const rest = this.agents.filter((agent) => !sides.some((side) => side.includes(agent)));
-    return [...sides, rest].filter((side) => side.length);
+    return partition ? sidesOf(this, partition) : [this.agents];
   }
 
   // The agents with these names. Unknown names are skipped.
   named(names = []) {
     return names.filter((name) => this.numbers.has(name)).map((name) => this.numbers.get(name));
   }
-}
-
-export function isPartition({ operation }) {
-  return operation.verb === "partition";
 }
 
 // A fault from its first or last record. Both give the same `key`.

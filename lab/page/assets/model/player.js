@@ -17,6 +17,7 @@ export class Player {
     this.speed = 1;
     this.isPlaying = false;
     this.replay = null; // from, to: the period being replayed
+    this.replayed = null; // the same, but it remains when the replay is over
     this.span = live ? LIVE_SPAN : Math.max(0.1, model.end);
     this.right = Infinity; // end of the visible range
     this.zoomed = null; // the previous range, and when the zoom began
@@ -39,6 +40,14 @@ export class Player {
     return this.cursor === Infinity;
   }
 
+  // The period whose messages are drawn as arrows, or null: that of a replay, or the last moments in slow motion.
+  get traced() {
+    const { replayed, cursor, speed } = this;
+    if (replayed && replayed.from <= cursor && cursor <= replayed.to) return replayed;
+    if (speed >= 1 || this.isAtEnd) return null;
+    return { from: cursor - speed * REPLAY_SECONDS, to: cursor };
+  }
+
   advance(seconds) {
     if (!this.isPlaying) return;
     this.cursor += seconds * this.speed;
@@ -49,7 +58,7 @@ export class Player {
   toEnd(cursor = Infinity) {
     if (this.replay) this.zoom();
     Object.assign(this, { cursor, isPlaying: false, speed: 1, replay: null });
-    if (cursor === Infinity) this.right = Infinity;
+    if (cursor === Infinity) Object.assign(this, { right: Infinity, replayed: null });
   }
 
   seek(time) {
@@ -81,6 +90,7 @@ export class Player {
     const lasted = Math.max(0.002, to - from);
     this.zoom();
     this.replay = { from: Math.max(0, from - lasted * 0.15), to: to + lasted * 0.35 };
+    this.replayed = this.replay;
     this.cursor = this.replay.from;
     this.speed = (this.replay.to - this.replay.from) / REPLAY_SECONDS;
     this.isPlaying = true;

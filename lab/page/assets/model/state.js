@@ -18,7 +18,7 @@ export function isAlive(code) {
 export const DRAW_ORDER = [ALIVE, LEAVING, LEFT, NONE, SUSPECT, FAILED];
 
 // Process states. UNKNOWN applies before an agent starts, and to members whose process is not observed.
-export const [UNKNOWN, RUNNING, STOPPED, DOWN] = [0, 1, 2, 3];
+export const [UNKNOWN, RUNNING, PAUSED, DOWN] = [0, 1, 2, 3];
 
 // A number for each member. The XOR of the numbers of the members that an observer sees as alive identifies that
 // set, and costs O(1) to update (Zobrist hashing).
@@ -120,8 +120,8 @@ export class PoolState {
       this.cells.fill(NONE, agent * this.capacity, (agent + 1) * this.capacity); // a new agent knows no members yet
       this.views[agent] = 0;
       this.viewless[agent] = Number(!reveals(coverage, "members"));
-    } else if (what === "paused" && before === RUNNING) this.processes[agent] = STOPPED;
-    else if (what === "resumed" && before === STOPPED) this.processes[agent] = RUNNING;
+    } else if (what === "paused" && before === RUNNING) this.processes[agent] = PAUSED;
+    else if (what === "resumed" && before === PAUSED) this.processes[agent] = RUNNING;
     else if (["left", "killed", "ended"].includes(what) && before) this.processes[agent] = DOWN;
     this.recount();
   }

@@ -10,9 +10,9 @@ export function underlined(label, key) {
 }
 
 // A button that runs an operation. Alt-click copies the operation to the input line instead.
-export function operationButton(page, { label, operation, key = "", enabled = true, main = false }) {
+export function operationButton(page, { label, operation, key = "", enabled = true, main = false, hint }) {
   const unsupported = page.details[page.selected.at(-1)]?.unsupported?.[operation.split(" ")[0]];
-  const title = unsupported ?? `moot chaos ${operation}${key && `   (${key})`}`;
+  const title = unsupported ?? (enabled ? undefined : hint) ?? `moot chaos ${operation}${key && `   (${key})`}`;
   const click = (event) => (event.altKey ? page.edit(operation) : page.run(operation));
   return html`<button
     class="button ${main ? "main" : ""}"

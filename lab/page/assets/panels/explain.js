@@ -1,7 +1,8 @@
 // Explains the state of one member at a given time. Pure functions of the model.
-import { isPartition } from "moot/model/model.js";
+import { joinFor, removalOf } from "moot/input/actions.js";
+import { isPartition } from "moot/model/faults.js";
 import { FRESH } from "moot/model/news.js";
-import { ALIVE, DOWN, FAILED, LEAVING, LEFT, RUNNING, STOPPED, SUSPECT, sum } from "moot/model/state.js";
+import { ALIVE, DOWN, FAILED, LEAVING, LEFT, NONE, RUNNING, PAUSED, SUSPECT, sum } from "moot/model/state.js";
 import { SITUATIONS } from "moot/tables.js";
 import { ago, allNames, duration } from "moot/format.js";
 
@@ -26,7 +27,7 @@ export function explainMember(model, state, member, now) {
     };
   else if (!model.observers.length) found = explainProcess(about, process);
   else if (process === DOWN) found = explainEnded(about);
-  else if (process === STOPPED) found = explainStopped(about);
+  else if (process === PAUSED) found = explainPaused(about);
   else if (counts[FAILED] || counts[SUSPECT]) found = explainAccused(about, faults);
   else found = explainRunning(about);
   return { ...found, faults };
@@ -59,23 +60,28 @@ function explainEnded({ model, member, name, now, counts, life }) {
 
   const unaware = counts[ALIVE] + counts[SUSPECT];
   if (counts[LEFT] || counts[LEAVING]) {
+    if (life.what !== "left") sentences.push("Since then, it has been marked as left.");
     sentences.push("The others remember it for a while, so that late news cannot revive it.");
-    return { sentences, offers: [start, { label: "Prune", operation: `prune ${name}` }] };
+    return { sentences, offers: [start, { label: "Prune", ...removalOf(model, "prune", [member]) }] };
   }
   if (unaware) {
     const members = unaware === 1 ? "One member does" : `${unaware} members do`;
     sentences.push(`${members} not know yet. Detection takes time: members ping their peers one at a time.`);
   } else if (counts[FAILED]) {
     sentences.push(SITUATIONS.failed.advice);
-    return { sentences, offers: [start, { label: "Force-leave", operation: `force-leave ${name}` }] };
+    return { sentences, offers: [start, { label: "Force-leave", ...removalOf(model, "force-leave", [member]) }] };
   } else sentences.push("The others do not list it.");
   return { sentences, offers: [start] };
 }
 
-function explainStopped({ name, now, counts, life }) {
+function explainPaused({ name, now, counts, life }) {
   const sentences = [`It was paused ${ago(now - life.at)}: its process exists, but is not running.`];
   if (counts[FAILED]) {
     sentences.push("To the others this looks like a crash. Once resumed, it will refute the failure.");
+  } else if (counts[LEAVING] || counts[LEFT]) {
+    sentences.push("The others see it as leaving or left. It cannot refute that while it is paused.");
+  } else if (counts[NONE] && counts[NONE] === sum(counts)) {
+    sentences.push("The others do not list it.");
   } else if (counts[SUSPECT]) {
     sentences.push("It does not answer pings, so the others suspect it.");
   } else sentences.push("The others have not noticed yet. They soon will, because it does not answer pings.");
@@ -132,7 +138,7 @@ function explainRunning({ model, state, member, name, now, counts, others, life 
   const gone = counts[LEFT] + counts[LEAVING];
   if (life.what === "leaving") sentences.push("It is leaving: it notifies the others, and then its process ends.");
   else if (gone) {
-    sentences.push(`It is running, but ${gone} of ${others} others see it as left.`);
+    sentences.push(`It is running, but ${gone} of ${others} others see it as ${counts[LEFT] ? "left" : "leaving"}.`);
     const news = model.news.last(now, (item) => item.subject === member && item.code === LEFT);
     const seesLeft = (agent) => state.processes[agent] === RUNNING && state.status(agent, member) === LEFT;
     const other = model.agents.filter(seesLeft).slice(0, 1);
@@ -141,18 +147,19 @@ function explainRunning({ model, state, member, name, now, counts, others, life 
       offers.push({ label: "Join now", operation: `join ${name} ${model.selector(other)}` });
     } else sentences.push("It will refute this as soon as it receives the news.");
   } else if (!others) sentences.push("No other member is running.");
-  else if (counts[ALIVE] < others)
-    sentences.push(`It is running, and ${counts[ALIVE]} of ${others} others see it alive so far.`);
-  else if (others === 1) sentences.push("It is running, and the other member sees it alive.");
+  else if (counts[ALIVE] < others) {
+    const isAlone = counts[NONE] === others;
+    if (isAlone) sentences.push("It is running, but no other agent lists it. One join makes it part of their pool.");
+    else sentences.push(`It is running, and ${counts[ALIVE]} of ${others} others see it alive so far.`);
+    offers.push({ label: "Join now", ...joinFor(model, [member]) });
+  } else if (others === 1) sentences.push("It is running, and the other member sees it alive.");
   else sentences.push(`It is running, and all ${others} others see it alive.`);
 
   const refuted = refutations(model, member, now).at(-1);
-  if (!refuted) return { sentences, offers };
-  const isForced = ({ at, operation }) =>
-    at <= now && now - at < RECENT && operation.verb === "force-leave" && operation.member[0] === model.names[member];
-  if (model.commands.some(isForced)) {
-    sentences.push(`It ${explain("forced")}`);
-  } else sentences.push(`It refuted a suspicion ${ago(now - refuted.at)}.`);
+  const isReturn = ({ subject, before, code }) => subject === member && before === LEAVING && code === ALIVE;
+  const stayed = model.news.between(Math.max(life.at, now - RECENT), now).findLast(isReturn);
+  if (stayed && !(refuted?.at > stayed.at + FRESH)) sentences.push(`It ${explain("forced")}`);
+  else if (refuted) sentences.push(`It refuted a suspicion ${ago(now - refuted.at)}.`);
   return { sentences, offers };
 }
 
@@ -162,8 +169,8 @@ function explain(situation) {
 }
 
 function refutations(model, member, now) {
-  const isRecent = ({ kind, agent, at }) => kind === "refuted" && agent === member && at <= now && now - at < RECENT;
-  return model.news.items.filter(isRecent);
+  const isRecent = ({ subject, at }) => subject === member && at <= now && now - at < RECENT;
+  return model.news.refutations.filter(isRecent);
 }
 
 // Running members that one agent reported as suspect within the last minute.

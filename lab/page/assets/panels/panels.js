@@ -1,15 +1,44 @@
 // Panels: the text and buttons around the canvases. `page` is the Page from app.js.
+import { clock, describeChange, printable, shortText } from "moot/format.js";
 import { KEYS, actionsFor } from "moot/input/actions.js";
-import { operationButton, underlined } from "moot/panels/controls.js";
-import { explainPool } from "moot/panels/status.js";
-import { html, nothing } from "moot/lit.js";
+import { html, nothing, render } from "moot/lit.js";
 import { DOWN, NONE, STATUSES } from "moot/model/state.js";
+import { operationButton, underlined } from "moot/panels/controls.js";
+import { legend } from "moot/panels/legend.js";
+import { memberPanel } from "moot/panels/member.js";
+import { explainPool } from "moot/panels/status.js";
+import { story } from "moot/panels/story.js";
 import { VERBS } from "moot/tables.js";
-import { clock, printable, shortText } from "moot/format.js";
 
 const MARKS = { good: "✓", bad: "✗", open: "…" };
 
-export function statusLine(page) {
+export function renderPanels(page) {
+  const panels = {
+    status: statusLine,
+    "pool-bar": poolBar,
+    "views-bar": viewsBar,
+    cell: cellSentence,
+    actions: actionBar,
+    legend,
+    player: playerBar,
+    member: memberPanel,
+    news: story,
+  };
+  for (const [id, panel] of Object.entries(panels)) render(panel(page), document.getElementById(id));
+  const main = document.querySelector("main");
+  if (page.enlarged) main.dataset.enlarged = page.enlarged;
+  else delete main.dataset.enlarged;
+}
+
+// A report's verdict; see `Headline` in report.py.
+function headline({ mark, summary, details }) {
+  return html`<p class="headline">
+    <i class="mark ${mark}" aria-hidden="true">${MARKS[mark]}</i><b>${summary}</b
+    ><span title=${details}>${details}</span>
+  </p>`;
+}
+
+function statusLine(page) {
   const { header, model, state, now } = page;
   const { mark, summary, details, offer } = explainPool(model, state, now);
   const scenario = header.scenario === "moot" ? "" : printable(header.scenario); // omit the default cluster name
@@ -19,10 +48,12 @@ export function statusLine(page) {
   const clearAll = operationButton(page, { label: "Clear all", operation: "clear", key: "c" });
   const ended = html`<span class="fault error">The cluster has ended. This is its last state.</span>`;
   return html`<p class="name">moot ${name}</p>
+    ${header.headline ? headline(header.headline) : nothing}
     <p class="verdict">
+      ${header.headline ? html`<time>At ${clock(now)}</time>` : nothing}
       <i class="mark ${mark}" aria-hidden="true">${MARKS[mark]}</i><b>${summary}</b
       ><span title=${details}>${details}</span>
-      ${offer && page.can("process") ? operationButton(page, offer) : nothing}
+      ${offer && page.can("process") && page.player.isAtEnd ? operationButton(page, offer) : nothing}
     </p>
     <div class="faults">
       ${page.connected ? nothing : ended} ${state.faults.map((fault) => activeFault(page, fault))}
@@ -47,25 +78,56 @@ function runChoice(page) {
   </select>`;
 }
 
-export function actionBar(page) {
+function actionBar(page) {
   const { model, selected } = page;
-  if (!page.can("process"))
-    return html`<p class="hint">${selected.length ? nothing : "Click a member for an explanation."}</p>`;
-  if (!selected.length) return html`<p class="hint">Click a member to act on it, or drag it out of the pool.</p>`;
-  return actionsFor(model, selected).map((action) => operationButton(page, action));
+  const hint = (text) => html`<p class="hint">${text}</p>`;
+  if (page.player.traced) return hint(lastMessage(page));
+  if (!page.can("process")) return hint("Point at a member for its name, and click it for an explanation.");
+  if (!selected.length) return hint("Click a member to act on it, or drag it out of the pool.");
+  const button = (action) =>
+    html`${action.isFirstRequest ? html`<span class="apart"></span>` : nothing}${operationButton(page, action)}`;
+  return actionsFor(model, selected).map(button);
 }
 
-export function viewsBar(page) {
+// The latest arrow in words. If a member is selected or pointed at, the latest arrow to that member.
+function lastMessage({ model, player, now, hovered, selected }) {
+  const focus = hovered ?? selected.at(-1);
+  const changes = model.news.between(player.traced.from, now);
+  const change = changes.findLast(({ observer }) => focus === undefined || observer === focus);
+  if (!change) return "Each arrow is a message that changed a view. Point at a member to see how it got the news.";
+  const { kind, observer, subject, code, before, name, sender, transport } = change;
+  const news =
+    kind === "event"
+      ? `event ${printable(name)}`
+      : `${model.label(subject)} ${before === NONE ? `is ${STATUSES[code]}` : describeChange(code, 1, false)}`;
+  if (sender === null) return `${model.label(observer)}, without a message from a known sender: ${news}`;
+  return `${model.label(sender)} to ${model.label(observer)}, by ${transport === "stream" ? "TCP" : "UDP"}: ${news}`;
+}
+
+function enlargeButton(page, panel) {
+  return html`<button class="link" @click=${() => page.toggleEnlarged(panel)}>
+    ${page.enlarged ? "Show all panels" : "Enlarge"}
+  </button>`;
+}
+
+function poolBar(page) {
+  return html`<div class="bar">
+    <h2 id="pool-title">Pool</h2>
+    ${enlargeButton(page, "pool")}
+  </div>`;
+}
+
+function viewsBar(page) {
   const sort = html`<button class="link" aria-pressed=${page.byGroup} @click=${() => page.sortByGroup()}>
     ${page.byGroup ? "Sort by number" : "Sort by group"}
   </button>`;
   return html`<div class="bar">
     <h2 id="views-title">Who sees whom</h2>
-    ${page.model.agents.length > 16 ? sort : nothing}
+    ${page.model.agents.length > 16 ? sort : nothing} ${enlargeButton(page, "views")}
   </div>`;
 }
 
-export function cellSentence({ model, state, cell }) {
+function cellSentence({ model, state, cell }) {
   if (!model.observers.length && model.coverages.length) return "No agent reports a member list.";
   if (!cell) return "Each row shows what one agent sees.";
   const observer = model.label(cell.observer);
@@ -83,7 +145,7 @@ function describePace({ isPlaying, speed }) {
   return `, ${times} times ${speed < 1 ? "slower" : "faster"}`;
 }
 
-export function playerBar(page) {
+function playerBar(page) {
   const { player, now } = page;
   const { from, to } = player.range;
   const decimals = Math.max(1, Math.min(4, Math.ceil(1.5 - Math.log10(to - from))));

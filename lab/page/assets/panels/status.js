@@ -1,6 +1,17 @@
 // The status line: whether the pool has agreed at a given time. Pure functions of the model.
 import { FRESH } from "moot/model/news.js";
-import { DOWN, FAILED, LEAVING, LEFT, RUNNING, STATUSES, STOPPED, SUSPECT, isAlive } from "moot/model/state.js";
+import {
+  DOWN,
+  FAILED,
+  LEAVING,
+  LEFT,
+  NONE,
+  RUNNING,
+  STATUSES,
+  PAUSED,
+  SUSPECT,
+  isAlive,
+} from "moot/model/state.js";
 import { ago, allNames, count, describeChange, ranges } from "moot/format.js";
 
 const GROUPS_MAX = 3; // groups to list
@@ -22,6 +33,7 @@ export function explainPool(model, state, now) {
   const arePools = groups.every((group) => model.isPool(state, group));
   if (arePools && groups.length === 1) return explainAgreement(model, state, groups[0]);
   if (groups.length === 1) return explainSameView(model, state, now, groups[0]);
+  if (arePools && areStrangers(state, groups)) return explainSeparate(model, groups);
   if (arePools && areSides(model, state, groups)) return explainSplit(model, groups);
   return explainSpreading(model, state, now, groups.flat()) ?? explainDisagreement(model, groups);
 }
@@ -37,7 +49,7 @@ function explainSameView(model, state, now, running) {
   const summary = running.length === 1 ? "One agent is responding" : `${allOf(running)} see the same members`;
   const details = describeView(model, state, running);
   const seesAlive = (member) => isAlive(state.status(running[0], member));
-  const isOut = (member) => [DOWN, STOPPED].includes(state.processes[member]);
+  const isOut = (member) => [DOWN, PAUSED].includes(state.processes[member]);
   const late = model.members.find((member) => isOut(member) && seesAlive(member));
   if (late === undefined) {
     // if they see each other as alive, the only difference is in members whose processes the page cannot observe
@@ -75,6 +87,24 @@ function areSides(model, state, groups) {
   return groups.every(isSide);
 }
 
+// Whether no group lists a member of another.
+function areStrangers(state, groups) {
+  const lists = (group, other) => other.some((member) => state.status(group[0], member) !== NONE);
+  return groups.every((group) => groups.every((other) => other === group || !lists(group, other)));
+}
+
+function explainSeparate(model, groups) {
+  const [[target], ...others] = groups;
+  const joining = model.selector(others.map(([agent]) => agent));
+  const offer = { label: "Join all", operation: `join ${joining} ${model.selector([target])}` };
+  if (groups[0].length === 1) {
+    return { mark: "open", summary: `${groups.length} separate agents`, details: "none has joined another", offer };
+  }
+  const pools = groups.toSorted(([a], [b]) => a - b).map((group) => ranges(model, group));
+  const details = `${pools.join(" | ")}: they do not list each other`;
+  return { mark: "open", summary: `${groups.length} separate pools`, details, offer };
+}
+
 function explainSplit(model, groups) {
   const sides = groups.toSorted(([a], [b]) => a - b).map((group) => ranges(model, group));
   const other = groups.length === 2 ? "the other" : "the others";
@@ -90,7 +120,7 @@ function explainSpreading(model, state, now, running) {
     return { mark: "open", summary, details: "and knows no members yet" };
   }
   const knowing = (item) => item.receipts.filter((receipt) => receipt.at <= now).length;
-  const isSpreading = (item) => item.kind === "status" && now - item.at < FRESH && knowing(item) < item.of;
+  const isSpreading = (item) => now - item.at < FRESH && knowing(item) < item.of;
   const news = model.news.last(now, isSpreading);
   if (!news) return null;
   const change = describeChange(news.code, 1, news.joined);

@@ -1,8 +1,9 @@
-// The "What happened" panel. Each section shows an action and the news that followed; the newest comes first.
+// The "What happened" panel. Each section shows an operation and the changes that it caused, the newest first.
 import { badge } from "moot/panels/controls.js";
 import { html, nothing } from "moot/lit.js";
-import { ALIVE } from "moot/model/state.js";
-import { clock, describeChange, duration, printable, shortText, someNames } from "moot/format.js";
+import { currentSections } from "moot/model/sections.js";
+import { ALIVE, lastBefore } from "moot/model/state.js";
+import { clock, count, describeChange, duration, printable, shortText, someNames } from "moot/format.js";
 
 const SECTIONS_MAX = 60;
 const SLOW_MOTION_MAX = 2; // seconds; news that took longer to spread needs no slow motion
@@ -18,7 +19,7 @@ const CHANGES = {
 
 export function story(page) {
   const { model } = page;
-  const sections = model.news.sections().slice(-SECTIONS_MAX).reverse();
+  const sections = currentSections(model).slice(-SECTIONS_MAX).reverse();
   const save = html`<button class="link" title="Download a file for moot lab run" @click=${() => page.saveScenario()}>
     Save as scenario
   </button>`;
@@ -39,48 +40,71 @@ function when(page, time) {
 }
 
 function sectionItem(page, { began, cause, rows }) {
-  const title = cause ? describeCause(page.model, cause) : rows[0].joined ? "The pool forms" : "Changes";
   const hasEffect = rows.length || cause.reply || cause.error;
-  const unseen = html`<p class="row"><span></span><small>No view has changed.</small></p>`;
+  const unseen = html`<p class="row"><span></span><small>This has changed no view.</small></p>`;
   return html`<li class=${began > page.now ? "later" : "earlier"}>
-    <h3>${when(page, began)}<span>${title}</span></h3>
+    <h3>${when(page, began)}<span>${describeCause(page.model, cause)}</span></h3>
     ${rows.map((row) => newsRow(page, row))} ${hasEffect ? nothing : unseen}
   </li>`;
 }
 
-function describeCause(model, { kind, display, error, reply, agent, what }) {
+function describeCause(model, cause) {
+  if (!cause) return model.isRemote ? "Changes" : "Other changes";
+  const { kind, display, agent, what } = cause;
+  if (kind === "forming") return "The pool forms";
   if (kind === "life" && model.isRemote) {
     return `${model.label(agent)} ${what === "started" ? "is responding" : "has stopped responding"}`;
   }
   if (kind === "life") return `${model.label(agent)} ${CHANGES[what]}`;
   const code = html`<code>${shortText(model, display)}</code>`;
-  if (kind === "healed") return html`${code} is over`;
-  if (error) return html`${code}<small class="error">${printable(error)}</small>`;
-  const isSilent = reply?.responses === 0;
-  const why = isSilent ? ": no member handles this query, or the responses came too late" : "";
-  return reply ? html`${code}<small>${printable(display.reply)}${why}</small>` : code;
+  return kind === "healed" ? html`${code} is over` : html`${code}${directNote(cause)}${outcome(cause)}`;
+}
+
+function directNote({ is_direct: isDirect, operation }) {
+  if (!isDirect) return nothing;
+  const [agent] = operation.by ?? operation.members;
+  return html`<small class="direct">a request that came directly to ${printable(agent)}</small>`;
+}
+
+function outcome({ error, reply, display }) {
+  if (error) return html`<small class="error">${printable(error)}</small>`;
+  const why = reply?.responses === 0 ? ": no member handles this query, or the responses came too late" : "";
+  return reply ? html`<small>${printable(display.reply)}${why}</small>` : nothing;
 }
 
 function newsRow(page, row) {
   const { model, now } = page;
-  const known = row.receipts.filter((receipt) => receipt.at <= now).length;
   const lasted = row.last - row.began;
-  const spread = known > 1 ? `, within ${duration(lasted)}` : "";
-  let reach = "";
-  if (known && row.kind === "event") reach = `${known} of ${row.of} received it${spread}`;
-  else if (known)
-    reach = (row.subjects.size === 1 ? `${known} of ${row.of} know` : `${known} views changed`) + spread;
+  const canReplay = row.changes.length > 1 || row.changes.some(({ sender }) => sender !== null);
   const replay = html`<button class="link" @click=${() => page.replay(row.began, row.last)}>
     ${lasted < SLOW_MOTION_MAX ? "Replay slowly" : "Replay"}
   </button>`;
   return html`<div class="row ${row.began > now ? "later" : ""}">
     <span></span>${badge(row.code ?? ALIVE)}
-    <p>${describeNews(model, row)} <small>${reach} ${row.receipts.length > 1 ? replay : nothing}</small></p>
+    <p>${describeNews(model, row)} <small>${describeReach(row, now)} ${canReplay ? replay : nothing}</small></p>
   </div>`;
 }
 
-function describeNews(model, { kind, code, subjects, joined, name, payload }) {
-  if (kind === "event") return html`event ${printable(name)} ${payload && html`<code>${printable(payload)}</code>`}`;
-  const change = kind === "refuted" ? "refuted a suspicion" : describeChange(code, subjects.size, joined);
-  return `${someNames(model, subjects)} ${change}`;
+// How far a row's news has spread at `now`.
+function describeReach({ wording, changes, subjects, observers, began, of }, now) {
+  const known = lastBefore(changes, now) + 1;
+  if (!known) return "";
+  const spread = known > 1 ? `, within ${duration(changes[known - 1].at - began)}` : "";
+  const total = Math.max(of, observers.size);
+  if (wording === "event") return `${known} of ${total} received it${spread}`;
+  const isOnePiece = wording !== "learned" && subjects.size === 1 && observers.size === changes.length;
+  if (!isOnePiece) return count(known, "change") + spread;
+  // the remaining agents may know for another reason, such as a partition
+  return `${known} of ${total} ${observers.size < total ? "views changed" : "know"}${spread}`;
+}
+
+function describeNews(model, { wording, code, subjects, observers, name, payload }) {
+  if (wording === "event") {
+    return html`event ${printable(name)} ${payload && html`<code>${printable(payload)}</code>`}`;
+  }
+  const names = someNames(model, subjects);
+  if (wording === "learned") return `${someNames(model, observers)} learned of ${names}`;
+  if (wording === "refuted") return `${names} refuted a suspicion`;
+  if (wording === "stayed") return `${names} refuted this, and stays alive`;
+  return `${names} ${describeChange(code, subjects.size, wording === "joined")}`;
 }

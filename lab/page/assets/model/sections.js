@@ -1,0 +1,78 @@
+// The sections of "What happened": each has a cause, and rows with the changes that it has led to.
+import { CauseFinder } from "moot/model/causes.js";
+import { FRESH } from "moot/model/news.js";
+import { ALIVE, LEAVING, NONE, lastBefore } from "moot/model/state.js";
+import { Triggers } from "moot/model/triggers.js";
+
+const TIME_SHARE = 0.2; // of the page's time, at most
+const MERGE_WINDOW = 60; // seconds; after a longer gap, the same change gets a new row
+
+const computed = new WeakMap(); // by `model.records`: the last result, and when it may be computed again
+
+// The result of `sectionsOf`. While a large pool keeps changing it lags behind, so that the page stays responsive.
+export function currentSections(model) {
+  const { records } = model;
+  const began = performance.now();
+  const last = computed.get(records);
+  if (last && (last.count === records.length || began < last.restsUntil)) return last.sections;
+  const sections = sectionsOf(model);
+  const restsUntil = began + (performance.now() - began) / TIME_SHARE;
+  computed.set(records, { sections, count: records.length, restsUntil });
+  return sections;
+}
+
+// All sections, the oldest first. Changes that no operation explains are in sections whose `cause` is undefined.
+export function sectionsOf(model) {
+  const triggers = new Triggers(model);
+  const finder = new CauseFinder(model, triggers);
+  const byCause = new Map(triggers.causes.map((cause) => [cause, { began: cause.began, cause, rows: [] }]));
+  const starts = triggers.causes.map(({ began }) => ({ at: began })).sort((a, b) => a.at - b.at);
+  const unexplained = new Map(); // by the index of the last cause before them
+  for (const change of [...model.news.changes, ...unseenRefutations(model)].sort((a, b) => a.at - b.at)) {
+    const cause = finder.find(change);
+    const period = lastBefore(starts, change.at);
+    if (!cause && !unexplained.has(period)) unexplained.set(period, { began: change.at, rows: [] });
+    addChange(cause ? byCause.get(cause) : unexplained.get(period), change);
+  }
+  const sections = [...byCause.values(), ...unexplained.values()];
+  return sections.filter(isWorthShowing).sort((a, b) => a.began - b.began);
+}
+
+// The refutations that do not already show as a member that is alive again.
+function unseenRefutations({ news }) {
+  const isReturn = ({ code, before }) => code === ALIVE && before !== NONE;
+  const returns = Map.groupBy(news.changes.filter(isReturn), ({ subject }) => subject);
+  return news.refutations.filter(({ at, subject }) => {
+    const changes = returns.get(subject) ?? [];
+    return !(changes[lastBefore(changes, at + FRESH)]?.at > at - FRESH);
+  });
+}
+
+// How a change reads. "learned" is an agent that joins a pool and gets to know the members that it already has.
+function wordingOf({ kind, code, before, subject }, cause) {
+  if (kind !== "status") return kind;
+  if (code === ALIVE && before === LEAVING && cause?.operation?.member) return "stayed";
+  if (code !== ALIVE || before !== NONE || cause?.operation?.member) return "status";
+  return cause?.newcomers && !cause.newcomers.has(subject) ? "learned" : "joined";
+}
+
+// Members that undergo the same change share a row.
+function addChange({ cause, rows }, change) {
+  const { at, code, name, payload, ltime, subject, observer, of } = change;
+  const wording = wordingOf(change, cause);
+  const isSame = (row) => row.wording === wording && row.code === code && row.name === name && row.ltime === ltime;
+  let row = rows.findLast(isSame);
+  if (!row || at - row.last > MERGE_WINDOW) {
+    row = { wording, code, name, payload, ltime, began: at, subjects: new Set(), observers: new Set(), changes: [] };
+    rows.push(row);
+  }
+  Object.assign(row, { last: at, of });
+  row.subjects.add(subject);
+  if (wording === "refuted") return; // a refutation changes no view
+  row.observers.add(observer);
+  row.changes.push(change);
+}
+
+function isWorthShowing(section) {
+  return section.rows.length || (section.cause && section.cause.kind !== "forming");
+}

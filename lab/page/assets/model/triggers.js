@@ -1,0 +1,79 @@
+// Triggers: what was done to the pool, and the section of "What happened" that each of these things belongs to.
+//
+// A trigger has a time, `at`, and a `cause`. The cause is the command that it was part of. Without a command, it is
+// the trigger's own process change or fault, or the start of the cluster. Each cause is the title of one section.
+import { isHarmful, isPartition, reachOf } from "moot/model/faults.js";
+
+const COMMAND_SLACK = 0.25; // seconds by which the records of a command's effects can lie outside the command
+
+export class Triggers {
+  constructor(model) {
+    this.model = model;
+    this.commands = model.commands.map((command) => ({ ...command, kind: "command", newcomers: new Set() }));
+    this.forming = { kind: "forming", began: 0, newcomers: new Set() };
+    this.causes = [this.forming, ...this.commands];
+    this.faults = model.faults.map((fault) => this.ofFault(fault)).filter(({ fault }) => isHarmful(fault));
+    const disturbances = model.lives.flat().filter(({ what }) => what !== "started");
+    const firsts = [model.commands[0]?.began, model.faults[0]?.began, ...disturbances.map(({ at }) => at)];
+    this.formingUntil = Math.min(...firsts.filter((at) => at !== undefined));
+    this.lives = model.lives.map((_, agent) => this.ofLives(agent)); // by agent
+    this.joins = this.withVerbs("join").filter((join) => this.hasConnected(join));
+    this.removals = Map.groupBy(this.withVerbs("force-leave", "prune"), ({ operation }) =>
+      model.numbers.get(operation.member[0]),
+    );
+  }
+
+  withVerbs(...verbs) {
+    return this.commands.filter(({ operation }) => verbs.includes(operation.verb));
+  }
+
+  // The command that was running at a time and passes `test`. If there is none, add `otherwise` as a new cause.
+  causeAt(at, test, otherwise) {
+    const within = (slack) => (command) => command.began - slack <= at && at <= command.at + slack && test(command);
+    const command = this.commands.findLast(within(1e-5)) ?? this.commands.findLast(within(COMMAND_SLACK));
+    if (!command) this.causes.push(otherwise);
+    return command ?? otherwise;
+  }
+
+  ofFault(fault) {
+    const { began, ended, display, operation } = fault;
+    const begins = (command) => command.display.text === display.text;
+    const ends = (command) => ["heal", "clear", operation.verb].includes(command.operation.verb) && !begins(command);
+    const start = { at: began, cause: this.causeAt(began, begins, { kind: "fault", began, display }) };
+    const end = { at: ended };
+    if (ended < Infinity) end.cause = this.causeAt(ended, ends, { kind: "healed", began: ended, display });
+    return { fault, start, end, isPartition: isPartition(fault), ...reachOf(this.model, fault) };
+  }
+
+  ofLives(agent) {
+    const name = this.model.names[agent];
+    const triggers = [];
+    for (const { at, what } of this.model.lives[agent]) {
+      const previous = triggers.at(-1);
+      const changes = ({ operation: { verb }, display }) => {
+        if (verb === "add" || verb === "clone") return !previous;
+        if (verb === "clear") return what === "resumed";
+        return display.changes_processes && display.names?.includes(name);
+      };
+      let cause;
+      if (!previous && at <= this.formingUntil && !this.isAdded(at)) cause = this.forming;
+      else if (what === "left" && previous?.what === "leaving") cause = previous.cause;
+      else cause = this.causeAt(at, changes, { kind: "life", began: at, agent, what, newcomers: new Set() });
+      if (what === "started") cause.newcomers.add(this.model.memberOf[agent]);
+      triggers.push({ at, what, cause });
+    }
+    return triggers;
+  }
+
+  isAdded(at) {
+    return this.withVerbs("add", "clone").some(({ began }) => began <= at + 1e-5);
+  }
+
+  // Whether a join brought its members together with others. A join within one pool explains nothing.
+  hasConnected(join) {
+    const members = (join.newcomers = new Set(this.model.named(join.operation.members)));
+    const isNews = ({ kind, observer, subject }) =>
+      kind === "status" && (members.has(observer) || members.has(subject));
+    return this.model.news.between(join.began - 1e-5, join.at + 1).some(isNews);
+  }
+}
