@@ -82,6 +82,25 @@ async def test_keys_kill_and_revive_an_agent_and_other_operations_appear(browser
     assert "3 alive, dash-3 failed" in await text(browser, ".verdict")
 
 
+@pytest.mark.slow
+@pytest.mark.usefixtures("own_runtime_dir")
+async def test_keys_join_separate_agents_and_a_running_member_refutes_a_force_leave(browser: Chromium) -> None:
+    with run_cluster(size=1, name="dash") as cluster:
+        await trio.to_thread.run_sync(cluster.do, parse_operation("add 1 alone"))
+        await browser.open(cluster.page())
+        await shows(browser, ".verdict", "2 separate agents")
+        await browser.key("2")
+        await browser.key("j")
+        await shows(browser, "#news", "dash-2 joined")
+        await shows(browser, ".verdict", "Both agents agree")
+        # dash-1 can learn of dash-2 only from the connection that dash-2 has opened
+        first = "page.model.news.changes.find(({ observer }) => observer === 0)"
+        assert await browser.run(f"return [{first}.sender, {first}.transport]") == [1, "stream"]
+        await browser.key("f")
+        await shows(browser, "#news", "dash-2 refuted this, and stays alive")
+        assert browser.events(ERROR_EVENTS) == []
+
+
 async def test_the_address_with_the_token_works_in_a_tab_that_was_refused(
     browser: Chromium, cluster: Cluster
 ) -> None:

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from moot.cli.pool.diagnoses import PORT_ANSWERS, Facts, find_problems
 from moot.http.client.nomad import Member
@@ -13,6 +14,7 @@ from moot.lab.model.history import History
 from moot.lab.model.history.records import Command, FaultBegan, Life, LifeEvent, Record, Refuted, Seen, Value
 from moot.lab.model.operations import Fault, Responded
 from moot.lab.model.operations.syntax import parse_operation
+from moot.lab.model.scenario import Expect
 from moot.lab.model.views import Status
 from moot.lab.page.bundle import asset_files
 from moot.lab.page.report import write_report
@@ -51,7 +53,7 @@ async def test_a_report_is_one_file_and_keys_move_through_time(browser: Chromium
         await browser.key("ArrowRight")
         if await text(browser, ".verdict b") == "Split into 2 pools":
             break
-    await until(browser, "document.querySelector('.verdict').innerText.startsWith('✗')")
+    await until(browser, "document.querySelector('.verdict .mark.bad')")
     await browser.key("2")
     await until(browser, "document.querySelector('#member h1')?.innerText === 'moot-2'")
     assert "A partition separates them" in await text(browser, "#member")
@@ -63,6 +65,18 @@ async def test_a_report_is_one_file_and_keys_move_through_time(browser: Chromium
     modules = asset_files(".js")  # the browser reports each data: URL as a request
     assert len(browser.events({"Network.requestWillBeSent"})) == 1 + len(modules)
     assert await browser.run("return performance.getEntriesByType('resource').length") == 0
+
+
+async def test_the_verdict_is_the_headline_even_if_the_agents_agree(browser: Chromium, tmp_path: Path) -> None:
+    scenario = replace(
+        library.scenario("partition-heals"), expects=(Expect(check="convergence", bounds={"within": 0.001}),)
+    )
+    file = write_report([simulation.run(scenario, 1)], tmp_path)
+    await browser.open(file.as_uri())
+    await shows(browser, ".verdict", "All 6 agents agree")
+    header = await text(browser, "header")
+    assert "✗ Not as expected convergence: violated At " in header
+    assert "✓" not in header
 
 
 async def test_a_folder_of_runs_is_served_and_news_replays_slowly(browser: Chromium, tmp_path: Path) -> None:
@@ -103,6 +117,26 @@ async def test_commands_are_shown_with_their_effects(browser: Chromium, tmp_path
         assert news.count("loss 7%") == 1
         actions = await browser.run("return (await import('moot/input/actions.js')).actionsFor(page.model, [1])")
         assert {"loss 7% b", "slow b 500ms"} <= {action["operation"] for action in actions}
+
+
+async def test_requests_go_to_agents_that_can_carry_them_out(browser: Chromium, tmp_path: Path) -> None:
+    """a and b are a pool that lists c as failed, and d has joined nothing."""
+    apart = [saw(5, one, other, "none") for name in "abc" for one, other in ((name, "d"), ("d", name))]
+    run = history(apart, crash(10, "c"), saw(11, "a", "c", "failed"), saw(11, "b", "c", "failed"), names=NAMES)
+    script = """
+        const { actionsFor } = await import("moot/input/actions.js");
+        const requests = (selected) => actionsFor(page.model, selected).filter(({ key }) => "jfn".includes(key));
+        const offered = (selected) => requests(selected).filter(({ enabled }) => enabled);
+        return [[0], [2], [3], [3, 1]].map((selected) => offered(selected).map(({ operation }) => operation));
+    """
+    async with recorded(browser, tmp_path, run=run):
+        await shows(browser, ".verdict", "2 separate pools")
+        assert await browser.run(script) == [
+            ["join a d", "force-leave a by b", "prune a by b"],
+            ["force-leave c", "prune c"],
+            ["join d a"],
+            ["join d b"],
+        ]
 
 
 async def test_an_agreement_names_the_differences_that_remain(browser: Chromium, tmp_path: Path) -> None:
