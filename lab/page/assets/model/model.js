@@ -1,7 +1,7 @@
 // Model: reads a history, and provides the pool's state at any time and the timeline's data.
 import { isPartition, sidesOf } from "moot/model/faults.js";
 import { News } from "moot/model/news.js";
-import { DOWN, PoolState, RUNNING, codeOf, isAlive, lastBefore } from "moot/model/state.js";
+import { ALIVE, DOWN, PoolState, RUNNING, codeOf, isAlive, lastBefore } from "moot/model/state.js";
 import { Values } from "moot/model/values.js";
 import { printable, ranges } from "moot/format.js";
 
@@ -96,11 +96,13 @@ export class Model {
     }
   }
 
-  // Members that start with a list of each other see each other as alive.
+  // Members that start with a list of each other see each other as alive. That is not news.
   introduce({ at, members }) {
-    const names = Object.keys(members);
-    for (const observer of names) {
-      this.add(names.map((subject) => ({ t: "seen", at, observer, subject, status: "alive", incarnation: 1 })));
+    const agents = Object.keys(members).map((name) => this.number(name));
+    for (const observer of agents) {
+      for (const subject of agents) {
+        this.append({ t: "seen", at, happened: at, observer, subject, code: ALIVE, incarnation: 1, isGiven: true });
+      }
     }
   }
 
@@ -112,7 +114,7 @@ export class Model {
     const view = record.t === "seen" ? this.now.views[record.observer] : 0;
     this.records.push(record);
     this.now.apply(record);
-    this.news.add(record, before);
+    if (!record.isGiven) this.news.add(record, before);
     if (record.t === "seen") this.noteView(record, view);
     else if (record.t === "life") this.noteLife(record);
     else if (record.t === "fault-began") this.faults.push({ ...record.fault, began: record.at, ended: Infinity });

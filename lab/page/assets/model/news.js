@@ -50,13 +50,14 @@ export class News {
   addReceipt(key, change) {
     const { at, observer, subject, code, before, accuser, of } = change;
     let item = this.open.get(key);
-    if (!item || at - item.last > OLD_NEWS || item.receipts.some((receipt) => receipt.observer === observer)) {
-      item = { at, subject, code, accuser, joined: before === NONE, receipts: [] };
+    if (!item || at - item.last > OLD_NEWS || item.observers.has(observer)) {
+      item = { at, subject, code, accuser, joined: before === NONE, receipts: [], observers: new Set() };
       this.open.set(key, item);
       this.items.push(item);
     }
     Object.assign(item, { last: at, of });
     item.receipts.push(change);
+    item.observers.add(observer);
   }
 
   // The changes from `since` to `until`, including both.
