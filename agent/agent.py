@@ -246,17 +246,17 @@ class Agent:
     async def _leave_with_timeout(self) -> None:
         with trio.move_on_after(LEAVE_TIMEOUT):
             try:
-                await self.leave()
+                await self.leave(client="a signal")
             except LeaveUnderWay:
                 await self._ended.wait()  # an API request started the leave, and will stop the agent
             except CommandError as error:
                 self._log.error("could not leave gracefully", reason=error)
         self.end(1)
 
-    async def leave(self) -> None:
+    async def leave(self, *, client: str) -> None:
         """Leave the pool and stop. If the leave cannot be announced, raise CommandError and keep running."""
         if self.member is not None:
-            await self.member.node.leave()
+            await self.member.requests.leave(client=client)
         self.end(0)
 
     async def _reload(self) -> None:

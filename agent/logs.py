@@ -254,7 +254,7 @@ class EventLog:
                 if accuser == self._own_name:  # the claim came from a push/pull, or is this agent's own stale message
                     log.warn("refuted a claim that this agent is dead or has changed", incarnation=incarnation)
                 else:
-                    log.warn("refuted a claim that this agent is dead", accuser=accuser, incarnation=incarnation)
+                    log.warn("refuted a suspicion or a claim of failure", accuser=accuser, incarnation=incarnation)
             case ProbeFailed(member):
                 log.debug("no answer to a probe", name=member.name, address=member.address)
             case CrashProven(member):

@@ -10,6 +10,7 @@ from typing import Final
 import trio
 
 from moot.agent.address_watch import AddressWatch
+from moot.agent.client_requests import ClientRequests
 from moot.agent.config.identity import ignored_keyring, listen_error, node_settings, overruled_key, reloaded_tags
 from moot.agent.config.settings import NOMAD_TAGS, Config
 from moot.agent.event_handlers import Delivery, Handlers
@@ -96,6 +97,7 @@ class PoolMember:
             self._secrets,
         )
         self.joining = Joiner(self.node, self._log)
+        self.requests = ClientRequests(self.node, self._log)
         self.address_watch = AddressWatch()
         """Watches the gossip addresses once the node has started."""
         self._node_scope = trio.CancelScope()
@@ -144,6 +146,7 @@ class PoolMember:
         server = RpcServer(
             ServedAgent(
                 node=self.node,
+                requests=self.requests,
                 delivery=self._delivery,
                 log=self._logs.logger("agent.ipc"),
                 log_history=LogHistory(self._logs),

@@ -1,4 +1,4 @@
-"""Helpers for all commands: common options, the API client, member names, output and signals."""
+"""Helpers for all commands: common options, the API client, output and signals."""
 
 import contextlib
 import json
@@ -6,7 +6,7 @@ import os
 import re
 import signal
 import sys
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial, wraps
 from shutil import get_terminal_size
 from textwrap import wrap
@@ -15,14 +15,14 @@ from typing import TYPE_CHECKING, Final, get_args
 
 import click
 
+from moot.cli.names import find_agent, resolve_address
 from moot.gossip.credentials import redacted
 from moot.gossip.durations import parse_duration
 from moot.gossip.errors import ConfigError, GossipError
 from moot.gossip.text import printable
-from moot.http.client.api import DEFAULT_URL, ApiClient, ApiError, Product
-from moot.http.client.environment import TOKEN_VARIABLES, with_standard_port
+from moot.http.client.api import ApiClient, ApiError, Product
+from moot.http.client.environment import TOKEN_VARIABLES
 from moot.http.client.inspection import member_list
-from moot.http.client.nomad import Member
 from moot.lab.cluster.access import connect, reachable_clusters
 
 if TYPE_CHECKING:
@@ -35,7 +35,9 @@ READ_TIMEOUT: Final = 10.0
 COLOURS: Final = {"alive": "green", "suspect": "yellow", "leaving": "yellow", "left": "bright_black", "failed": "red"}
 STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
-address_option = click.option("--address", metavar="URL", help="The agent to ask; see `moot --help`.")
+address_option = click.option(
+    "--address", metavar="URL|AGENT", help="The agent to ask: a URL, or a local agent such as 3; see `moot --help`."
+)
 json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 
 
@@ -97,6 +99,7 @@ def inspected(address: str | None, timeout: float = READ_TIMEOUT) -> Iterator[Ap
         address, source = find_agent()
         if source == "MOOT_ADDR" and os.environ.get("NOMAD_ADDR", address) != address:
             click.echo(f"agent: {redacted(address)} (MOOT_ADDR, which overrides NOMAD_ADDR)", err=True)
+    address = resolve_address(address)
     with api_errors("moot"):
         try:
             client = connect(address, timeout)
@@ -137,61 +140,13 @@ def api_errors(product: Product) -> Iterator[None]:
         raise click.ClickException(printable(f"{error}{hints.get(error.status, '')}")) from error
 
 
-def find_agent() -> tuple[str, str]:
-    """The default for `--address`, and where it came from. Raises ConfigError."""
-    if address := os.environ.get("MOOT_ADDR"):
-        return address, "MOOT_ADDR"
-    if address := os.environ.get("NOMAD_ADDR"):
-        return with_standard_port(address), "NOMAD_ADDR"
-    if running := reachable_clusters():
-        from moot.lab.cluster.client import find  # imported on demand, because it loads msgspec
-
-        if len(running) > 1:
-            advice = 'choose one with eval "$(moot cluster env --name NAME)"'
-            raise ConfigError(f"several clusters are running ({', '.join(running)}); {advice}")
-        for agent in find().status().members:
-            if agent.url and agent.state == "running":
-                return agent.url, f"cluster {running[0]}"
-    if address := os.environ.get("CONSUL_HTTP_ADDR"):
-        return with_standard_port(address), "CONSUL_HTTP_ADDR"
-    return DEFAULT_URL, ""
-
-
-def names_of(member: Member) -> list[str]:
-    """A member's full name and, in a Nomad pool, also its name without the region."""
-    full = member["Name"]
-    region = member["Tags"].get("region")
-    return [full, full.removesuffix(f".{region}")] if region else [full]
-
-
-def full_names(client: ApiClient, names: Iterable[str]) -> list[str]:
-    """The full names of members. The region may be omitted from unambiguous names. Raises ClickException."""
-    listed = member_list(client)
-    return [full_name(listed.node, listed.members, name) for name in names]
-
-
-def full_name(observer: str, members: Collection[Member], name: str) -> str:
-    """Resolve a name, with or without its region, to a member's full name. Raises ClickException."""
-    matches = [member["Name"] for member in members if name in names_of(member)]
-    if name in matches:
-        return name
-    if len(matches) == 1:
-        return matches[0]
-    from difflib import get_close_matches
-
-    known = {alias: member["Name"] for member in members for alias in names_of(member)}
-    at_address = [member["Name"] for member in members if member["Addr"] in (name, name.rpartition(":")[0])]
-    close = matches or at_address or [known[alias] for alias in get_close_matches(name, known, n=1)]
-    hint = f"did you mean {' or '.join(close)}?" if close else "`moot members` lists all members"
-    raise click.ClickException(printable(f"{observer} knows no member {name}; {hint}"))
-
-
 def complete_member(ctx: click.Context, _param: click.Parameter, incomplete: str) -> "list[CompletionItem]":
     """Offer member names for shell completion, if the agent responds within a second."""
     from click.shell_completion import CompletionItem
 
     with contextlib.suppress(ApiError, ConfigError, ValueError):
-        members = member_list(connect(ctx.params.get("address") or find_agent()[0], timeout=1.0)).members
+        address = resolve_address(ctx.params.get("address") or find_agent()[0])
+        members = member_list(connect(address, timeout=1.0)).members
         return [
             CompletionItem(member["Name"], help=member["Status"])
             for member in members

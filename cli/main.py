@@ -18,6 +18,23 @@ from moot.gossip.errors import GossipError
 from moot.gossip.text import printable_lines
 
 INTERRUPTED = 130
+DESTRUCTIVE = frozenset(
+    {
+        "kill",
+        "leave",
+        "force-leave",
+        "prune",
+        "restart",
+        "move",
+        "stop",
+        "down",
+        "remove",
+        "--prune",
+        "--force",
+        "--all",
+    }
+)
+"""The commands and options that end processes or discard state. They are never suggested after a typo."""
 
 COMMANDS: dict[str, tuple[str, str]] = {
     "agent": ("agent", "Run an agent."),
@@ -84,11 +101,12 @@ def load_command(name: str) -> click.Command:
 def cli() -> None:
     """A gossip-pool agent that speaks memberlist and Serf and serves Nomad's agent API.
 
-    Start with `moot demo`, or with `moot cluster up 3 --detach` and `moot members`.
+    Start with `moot demo`, or with `moot cluster up --detach` and `moot members`.
 
-    Commands that call an agent take its HTTP address from --address URL, MOOT_ADDR, NOMAD_ADDR or the running local
-    cluster; the default is http://127.0.0.1:4646. MOOT_TOKEN is the access token. NOMAD_CACERT and the other
-    TLS variables work as in Nomad.
+    Commands that call an agent take its HTTP address from --address, MOOT_ADDR, the local cluster in MOOT_CLUSTER,
+    NOMAD_ADDR or the only local cluster; the default is http://127.0.0.1:4646. An agent of a local cluster can also
+    be given by its number or name, as in --address 3. MOOT_TOKEN is the access token. NOMAD_CACERT and the other TLS
+    variables work as in Nomad.
 
     `moot members`, `moot why` and `moot ui --address` also read from real Nomad and Consul, and never change them.
     They use NOMAD_TOKEN, CONSUL_HTTP_ADDR, CONSUL_HTTP_TOKEN and the TLS variables of each.
@@ -116,6 +134,8 @@ def run(arguments: Sequence[str] | None = None) -> int:
         error.show()
         return error.exit_code
     except click.UsageError as error:
+        if isinstance(error, click.NoSuchCommand | click.NoSuchOption) and error.possibilities:
+            error.possibilities[:] = [name for name in error.possibilities if name not in DESTRUCTIVE]
         command = error.ctx.command_path if error.ctx else "moot"
         return _fail(f"{error.format_message()}\nTry `{command} --help`.", error.exit_code)
     except (click.Abort, KeyboardInterrupt):

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from typing import Any, Protocol, TypeVar
 
 from moot.gossip.net.node import Node
+from moot.gossip.net.targets import JoinOutcome
 from moot.gossip.serf.pools import PoolKind
 from moot.http.event_ring import EventRing
 from moot.http.schema import AgentState, Change, KeyChange, KeyListing, KeyOperation
@@ -63,19 +64,28 @@ class ApiAgent(Protocol):
     def stats(self) -> dict[str, dict[str, str]]: ...
     def nomad_config(self) -> dict[str, object]: ...
     def summary(self) -> AgentState: ...
-    async def leave(self) -> None: ...
+    async def leave(self, *, client: str) -> None: ...
 
 
 class ApiPool(Protocol):
-    """The events, keys and tags of a server: `moot.agent.pool_member.PoolMember`."""
+    """The events, keys, membership and tags of a server: `moot.agent.pool_member.PoolMember`."""
 
     events: EventRing
 
     @property
     def keys(self) -> "Keys": ...
     @property
+    def requests(self) -> "Requests": ...
+    @property
     def changes(self) -> Mapping[str, Change]: ...
     async def set_tags(self, tags: Mapping[str, str]) -> None: ...
+
+
+class Requests(Protocol):
+    """Changes the membership on behalf of a client: `moot.agent.client_requests.ClientRequests`."""
+
+    async def join(self, targets: Sequence[str], *, client: str) -> list[JoinOutcome]: ...
+    async def force_leave(self, name: str, *, prune: bool, client: str) -> None: ...
 
 
 class Keys(Protocol):

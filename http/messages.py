@@ -66,6 +66,10 @@ class Request:
     """Whether the connection uses TLS."""
     keep_alive: bool = True
 
+    @property
+    def user_agent(self) -> str:
+        return self.headers.get("user-agent", "unknown")
+
 
 Send = Callable[[bytes], Awaitable[None]]
 """A function that sends one chunk of a response body, waiting if the client is slow to read."""

@@ -94,7 +94,6 @@ DESCRIPTIONS: Final[Mapping[Situation, Description]] = {
     Situation.FORCED: Description(
         state="still running, so it refuted a force-leave",
         advice="Stop that agent first, or ask it to leave.",
-        command="moot leave --address {host}",
     ),
     Situation.REFUTING: Description(
         state="repeatedly refuting suspicions",

@@ -7,6 +7,7 @@ output has the cluster's name once the control socket is ready, or a failure. Th
 input closes, unless a client has detached it.
 """
 
+import contextlib
 import os
 import resource
 import secrets
@@ -19,11 +20,12 @@ from typing import Final
 import trio
 
 from moot.gossip.errors import ConfigError, GossipError
-from moot.lab.cluster import directory
+from moot.lab.cluster import archive, directory
 from moot.lab.cluster.control import Failure, NewCluster, Response
 from moot.lab.cluster.control_server import ControlServer
 from moot.lab.cluster.lines import decode_line, encode_line
 from moot.lab.cluster.network import Network
+from moot.lab.cluster.network.addresses import AddressAllocator
 from moot.lab.cluster.network.loopback import Loopback
 from moot.lab.cluster.network.namespaces.network import Namespaces
 from moot.lab.cluster.network.namespaces.permission import enter_user_namespace
@@ -31,11 +33,13 @@ from moot.lab.cluster.network.namespaces.switch_process import SwitchProcess
 from moot.lab.cluster.processes.fork_server import start_fork_server
 from moot.lab.cluster.program import Program
 from moot.lab.cluster.scheduler import TrioScheduler
+from moot.lab.cluster.shutdown import Shutdown
 from moot.lab.cluster.supervisor import Supervisor
 from moot.lab.model.errors import ClusterError
 from moot.lab.page.live import LivePage
 from moot.lab.programs.files import ClusterFiles
 from moot.lab.programs.moot import MootProgram
+from moot.lab.programs.moot.group_file import with_group_files
 from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.programs.recipe.model import Recipe
 from moot.lab.programs.recipe.program import RecipeProgram
@@ -44,8 +48,6 @@ from moot.lab.programs.serf import SerfProgram
 
 SETTINGS_PREFIX: Final = "MOOT_"
 """Environment variables with this prefix configure an agent. The agents of a cluster do not inherit them."""
-RECIPE_FOLDERS: Final = "agents"
-"""The folder in a cluster's directory that has a folder for each agent of a recipe."""
 
 
 def create_supervisor(
@@ -54,11 +56,12 @@ def create_supervisor(
     fork_server: socket.socket,
     switch: SwitchProcess | None,
     scheduler: TrioScheduler,
+    token: str,
 ) -> Supervisor:
     """Raises GossipError."""
-    spec = request.spec
-    token = secrets.token_hex(16) if spec.keys else ""
-    network: Network = Loopback(scheduler) if switch is None else Namespaces(switch, scheduler)
+    spec = request.spec if request.stopped is None else request.stopped.original
+    addresses = _allocate_addresses(request)
+    network: Network = Loopback(addresses, scheduler) if switch is None else Namespaces(switch, addresses, scheduler)
     files = ClusterFiles(path, spec.keys)
 
     loaded: dict[str, Program] = {}
@@ -77,20 +80,37 @@ def create_supervisor(
             return SerfProgram(spec, files, network, scheduler, token=token)
         recipe = load_recipe(name)
         check_together(loaded, [recipe])
-        check_recipe(recipe, name, spec)
+        check_recipe(recipe, spec)
         recipes.append(recipe)
-        return RecipeProgram(recipe, spec, path / RECIPE_FOLDERS, network, scheduler, lambda: supervisor)
+        return RecipeProgram(recipe, spec, files.folder, network, scheduler, lambda: supervisor)
 
     supervisor = Supervisor(
-        spec,
+        request.spec,
         path,
         programs=programs,
         network=network,
         fork_server=fork_server,
         scheduler=scheduler,
         token=token,
+        not_started=() if request.stopped is None else request.stopped.exited,
     )
     return supervisor
+
+
+def _allocate_addresses(request: NewCluster) -> AddressAllocator:
+    if request.stopped is not None:
+        return AddressAllocator(former=request.stopped.endpoints)
+    avoid = []
+    for name in directory.stopped_clusters():
+        with contextlib.suppress(ConfigError):  # a damaged cluster cannot start again anyway
+            avoid += [endpoint.host for endpoint in archive.load_stopped(name).endpoints.values()]
+    return AddressAllocator(avoid=avoid)
+
+
+def _token_for(request: NewCluster) -> str:
+    if request.stopped is not None:
+        return request.stopped.token
+    return secrets.token_hex(16) if request.spec.keys else ""
 
 
 async def supervise(
@@ -101,20 +121,24 @@ async def supervise(
     with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM, signal.SIGHUP) as signals:
         async with trio.open_nursery() as nursery:
             scheduler = TrioScheduler(nursery)
+            token = _token_for(request)
             try:
-                supervisor = create_supervisor(request, path, fork_server, switch, scheduler)
+                if request.stopped is None:
+                    request.spec = with_group_files(request.spec)
+                supervisor = create_supervisor(request, path, fork_server, switch, scheduler, token)
             except GossipError as error:
                 directory.release(path)
                 _respond(Response(failure=Failure("failed", str(error))))
                 return
-            server = ControlServer(supervisor, LivePage(supervisor, scheduler).open)
+            shutdown = Shutdown(supervisor, request, token)
+            server = ControlServer(supervisor, shutdown, LivePage(supervisor, scheduler).open)
             nursery.start_soon(_run_until_failure, supervisor, nursery.cancel_scope)
             nursery.start_soon(server.shut_down_on_eof)
             clients = trio.SocketListener(trio.socket.from_stdlib_socket(listener))
             nursery.start_soon(trio.serve_listeners, server.serve, [clients])
             _respond(Response(path.name))
             await anext(signals)
-            await supervisor.stop()
+            await shutdown.finish()
             directory.release(path)  # skipped after a crash, so that clients can read the supervisor's log
             nursery.cancel_scope.cancel()
 
@@ -154,15 +178,21 @@ def main() -> None:
         del os.environ[name]
     try:
         request = decode_line(line, NewCluster)
-        path, listener = directory.claim(request.name, numbered=request.numbered)
+        path, listener = directory.claim(
+            request.name, numbered=request.numbered, was_stopped=request.stopped is not None
+        )
     except (GossipError, ValueError) as error:
         _respond(Response(failure=Failure("failed", str(error))))
         return
     log = os.open(path / directory.LOG, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
     os.dup2(log, 2)
     try:
+        if request.stopped is not None:
+            archive.restore(path)
+            with contextlib.suppress(OSError):  # only relative paths need it
+                os.chdir(request.stopped.working_directory)
         switch = _prepare_network(request)
-    except GossipError as error:
+    except (GossipError, OSError) as error:
         directory.release(path)
         _respond(Response(failure=Failure("failed", str(error))))
         return

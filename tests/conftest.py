@@ -68,6 +68,13 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     gc.freeze()  # Otherwise every full garbage collection scans all modules and test items.
 
 
+@pytest.fixture(scope="session", autouse=True)
+def _apart_from_the_users_clusters(tmp_path_factory: pytest.TempPathFactory) -> None:
+    """Tests must neither see the user's stopped clusters, nor replace their last runs."""
+    os.environ["XDG_STATE_HOME"] = str(tmp_path_factory.mktemp("state"))
+    os.environ.pop("MOOT_CLUSTER", None)
+
+
 @pytest.fixture(scope="session")
 def serf_binary() -> str:
     """The path of the real serf agent."""

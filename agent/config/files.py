@@ -8,7 +8,7 @@ import functools
 import json
 import socket
 import stat
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from ipaddress import ip_address
 from pathlib import Path
 from typing import Any, Final, TypeAlias
@@ -45,10 +45,12 @@ def load(
     *,
     dev: bool = False,
     environment: Mapping[str, str] | None = None,
+    ignored: Collection[str] = (),
 ) -> Config:
     """Load the configuration. Keys in `options` are command-line flags or dotted configuration keys.
 
-    Raises ConfigError, whose message names the source, the key and the allowed values.
+    The dotted keys in `ignored` have no effect in files. Raises ConfigError, whose message names the source, the key
+    and the allowed values.
     """
     files = [file for path in paths for file in config_files(path)]
     sources = _Sources()
@@ -56,6 +58,8 @@ def load(
         sources.add("--dev", DEV)
     for file in files:
         sources.add(str(file), _read_tree(file))
+    for key in ignored:
+        sources.values.pop(key, None)
     sources.add_environment(environment or {})
     sources.add_options(options or {})
     sources.add_secret_files()
@@ -77,6 +81,15 @@ def load(
     if "bind_addr" not in given:
         _bind_all_interfaces(config)
     return config
+
+
+def read_files(paths: Sequence[Path]) -> dict[str, Any]:
+    """The parsed values that files and directories set, by dotted key, without any defaults. Raises ConfigError."""
+    sources = _Sources()
+    for path in paths:
+        for file in config_files(path):
+            sources.add(str(file), _read_tree(file))
+    return sources.values
 
 
 class _Sources:

@@ -18,6 +18,7 @@ from typing import Final, TypeAlias, TypeVar
 import msgpack
 import trio
 
+from moot.agent.client_requests import ClientRequests
 from moot.agent.event_handlers import Delivery, Event, EventFilter, parse_filter
 from moot.agent.go_formats import rpc_member, runtime, serf_stats
 from moot.agent.logs import Log, Logs, reaches
@@ -108,6 +109,7 @@ class ServedAgent:
     """
 
     node: Node
+    requests: ClientRequests
     delivery: Delivery
     log: Log
     log_history: LogHistory
@@ -217,7 +219,8 @@ class Session:
             case "leave":
                 return await self._leave(seq)
             case "force-leave":
-                await node.force_leave(text(arguments, b"Node"), prune=flag(arguments, b"Prune"))
+                name = text(arguments, b"Node")
+                await self._agent.requests.force_leave(name, prune=flag(arguments, b"Prune"), client=self._client)
             case "tags":
                 removed = list_of(arguments.get(b"DeleteTags"), text_of)
                 kept = {name: value for name, value in node.tags.items() if name not in removed}
@@ -294,7 +297,7 @@ class Session:
     async def _join(self, arguments: Fields) -> int:
         """Join, and return the number of successes. Raises CommandError if every address failed."""
         addresses = list_of(arguments.get(b"Existing"), text_of)
-        outcomes = await self._agent.node.join(addresses, replay=flag(arguments, b"Replay"))
+        outcomes = await self._agent.requests.join(addresses, client=self._client, replay=flag(arguments, b"Replay"))
         errors = [outcome.error for outcome in outcomes if outcome.error is not None]
         if errors and len(errors) == len(outcomes):
             raise CommandError(multi_error(errors))
@@ -304,7 +307,7 @@ class Session:
         """Leave the pool, respond, and stop the agent. Unlike Serf, keep running if the leave fails."""
         self._agent.log.info("leaving at a client's request", client=self._client)
         with trio.CancelScope(shield=True):  # a leave cannot be undone, so finish it even if the client disconnects
-            await self._agent.node.leave()
+            await self._agent.requests.leave(client=self._client)
         try:
             await self._respond(seq)
             await self._connection.flush()

@@ -4,16 +4,22 @@ import shlex
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from pathlib import Path
 from typing import Any
 
 import click
 import msgspec
+from msgspec.structs import replace
 
 from moot.cli.console import DURATION, echo, exit_on_signal, json_option, parsed_by, print_json, usage_errors
+from moot.cli.lab.cluster.description import with_config_file
 from moot.cli.lab.options import complete_agent, name_option
+from moot.gossip.errors import ConfigError
 from moot.lab.cluster.client import Cluster, find
+from moot.lab.cluster.model import OperationResult
 from moot.lab.model import operations as op
-from moot.lab.model.operations.syntax import VERBS, parse_operation
+from moot.lab.model.operations.syntax import ALIASES, VERBS, parse_operation
 from moot.lab.model.selectors import Selector, parse_selector
 from moot.lab.model.spec_file import locate_recipe
 
@@ -41,13 +47,16 @@ def chaos() -> None:
     """
 
 
-def _add_verb(verb: str) -> None:
+def _add_verb(command_name: str) -> None:
+    verb = ALIASES.get(command_name, command_name)
     help_text = VERBS[verb].help
     settings: dict[str, Any] = {"ignore_unknown_options": True}
     if verb == "clock":
         settings["help_option_names"] = ["--help"]  # no -h, which would clash with `clock 3 -1h`
 
-    @chaos.command(verb, help=help_text, short_help=help_text, context_settings=settings)
+    @chaos.command(
+        command_name, help=help_text, short_help=help_text, hidden=command_name in ALIASES, context_settings=settings
+    )
     @click.argument(
         "arguments", nargs=-1, metavar=VERBS[verb].arguments, type=click.UNPROCESSED, shell_complete=complete_agent
     )
@@ -56,25 +65,54 @@ def _add_verb(verb: str) -> None:
     def run(arguments: tuple[str, ...], name: str | None, as_json: bool) -> None:
         with usage_errors():
             operation = locate_recipe(parse_operation(" ".join([verb, *arguments])))
-        outcome = find(name).do(operation)
+        cluster = find(name)
+        if isinstance(operation, op.LinkOperation | op.Heal):
+            _refuse_redirection(cluster)
+        if isinstance(operation, op.Add):
+            operation = with_config_file(operation, cluster.status().spec)
+        outcome = cluster.do(operation)
         for warning in outcome.warnings:
             echo(f"warning: {warning}", err=True)
         if as_json:
             print_json(msgspec.to_builtins(outcome))
-            return
-        if type(operation) in DONE:
-            click.echo(DONE[type(operation)].format(", ".join(outcome.agents)))
-        elif isinstance(operation, op.Fault | op.Heal | op.Clear):
-            echo(f"faults: {'; '.join(outcome.faults)}" if outcome.faults else "no faults")
         else:
-            echo(f"{outcome.did}: {outcome.result or 'done'}")
-        if outcome.undo:
-            undo_command = shlex.join(["moot", "chaos", *outcome.undo.split(), *(["--name", name] if name else [])])
-            echo(f"undo: {undo_command}")
+            _print_outcome(operation, outcome, name)
+        if outcome.problem:
+            raise click.ClickException(outcome.problem)
 
 
-for _verb in VERBS:
-    _add_verb(_verb)
+def _print_outcome(operation: op.Operation, outcome: OperationResult, name: str | None) -> None:
+    if type(operation) in DONE:
+        click.echo(DONE[type(operation)].format(", ".join(outcome.agents)))
+    elif isinstance(operation, op.Fault | op.Heal | op.Clear):
+        echo(f"faults: {'; '.join(outcome.faults)}" if outcome.faults else "no faults")
+    elif isinstance(operation, op.ForceLeave | op.Prune):
+        echo(outcome.result)
+    else:
+        echo(f"{outcome.did}: {outcome.result or 'done'}")
+    if outcome.undo:
+        undo_command = shlex.join(["moot", "chaos", *outcome.undo.split(), *(["--name", name] if name else [])])
+        echo(f"undo: {undo_command}")
+
+
+def _refuse_redirection(cluster: Cluster) -> None:
+    """Raises UsageError if the shell has taken an arrow for a redirection, and so opened a file named after members.
+
+    Without quotes, `loss 10% 1>2` would affect all links, and its output would go to the file `2`.
+    """
+    status = cluster.status()
+    for link in Path("/proc/self/fd").glob("*"):
+        with suppress(OSError, ConfigError):
+            file = link.readlink()
+            if file.parent == Path.cwd() and status.select(parse_selector(file.name)):
+                raise click.UsageError(
+                    f"nothing was changed, because the shell took the arrow for a redirection to the file "
+                    f"{file.name}; quote it, as in '1>2'"
+                )
+
+
+for _name in (*VERBS, *ALIASES):
+    _add_verb(_name)
 
 
 @chaos.command("random", context_settings={"show_default": True})
@@ -109,8 +147,14 @@ def random_faults(seed: int, lasts: float, every: float, faults: str, members: S
     kinds = tuple(kind.strip() for kind in faults.split(","))
     with usage_errors():
         check_kinds(kinds)
-        step = RandomFaults(faults=kinds, lasts=lasts, every=every, members=members)
-    cluster, began = find(name), time.monotonic()
+        step = RandomFaults(faults=kinds, lasts=lasts, every=every)
+    cluster = find(name)
+    with usage_errors():
+        chosen = tuple(agent.name for agent in cluster.status().select(members) if agent.is_member)
+    if not chosen:
+        raise click.UsageError("--members selects no member")
+    step = replace(step, members=chosen)
+    began = time.monotonic()
     dead = _dead(cluster)
 
     def report(line: str) -> None:

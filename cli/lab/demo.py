@@ -8,7 +8,7 @@ import click
 
 from moot.agent.serf_rpc.client import RpcClient
 from moot.cli.console import exit_on_signal, print_table
-from moot.cli.lab.cluster_tables import table
+from moot.cli.lab.cluster.tables import table
 from moot.gossip.errors import GossipError
 from moot.http.client.api import ApiClient, ApiError
 from moot.lab.cluster.client import Cluster

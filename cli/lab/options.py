@@ -8,13 +8,13 @@ from click.shell_completion import CompletionItem
 from moot.cli.console import parsed_by
 from moot.gossip.errors import ConfigError
 from moot.lab.cluster.client import find
-from moot.lab.cluster.directory import check_name, running_clusters
+from moot.lab.cluster.directory import check_name, running_clusters, stopped_clusters
 from moot.lab.model.errors import ClusterError
 from moot.lab.model.spec_file import locate_program
 
 
 def _complete_cluster(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
-    return [name for name in running_clusters() if name.startswith(incomplete)]
+    return [name for name in sorted({*running_clusters(), *stopped_clusters()}) if name.startswith(incomplete)]
 
 
 name_option = click.option(
@@ -22,7 +22,7 @@ name_option = click.option(
     metavar="NAME",
     type=parsed_by(check_name),
     shell_complete=_complete_cluster,
-    help="The cluster to use, if several are running.",
+    help="The cluster to use.  [default: MOOT_CLUSTER, or the only one]",
 )
 
 

@@ -9,6 +9,8 @@ import click
 import trio
 
 from moot.cli.console import echo, inspected, json_option, print_json
+from moot.cli.lab.options import name_option
+from moot.cli.names import resolve_address
 from moot.http.client.api import Unreachable
 from moot.http.client.inspection import member_list
 from moot.lab.cluster.client import find
@@ -19,8 +21,10 @@ from moot.lab.page.server import Page, listen
 
 @click.command("ui")
 @click.argument("path", required=False, type=click.Path(exists=True, path_type=Path), metavar="[FILE|FOLDER]")
-@click.option("--name", metavar="NAME", help="The cluster to show, if several are running.")
-@click.option("--address", "addresses", metavar="URL", multiple=True, help="Follow this agent instead; repeatable.")
+@name_option
+@click.option(
+    "--address", "addresses", metavar="URL|AGENT", multiple=True, help="Follow this agent instead; repeatable."
+)
 @click.option("--port", type=click.IntRange(1, 65_535), help="Port to serve on.  [default: 4640 or next free]")
 @click.option("--open", "in_browser", is_flag=True, help="Open the page in the browser.")
 @json_option
@@ -38,6 +42,7 @@ def ui(
     if path is not None:
         trio.run(_serve, RecordedRuns(find_histories(path)), port or 0, in_browser, as_json)
     elif addresses:
+        addresses = [resolve_address(address) for address in addresses]
         trio.run(_serve, RemotePool(addresses, _observers(addresses)), port or 0, in_browser, as_json)
     else:
         _show(find(name).page(port or 0), in_browser, as_json)

@@ -13,13 +13,13 @@ from moot.cli.console import (
     complete_member,
     connected,
     echo,
-    full_names,
     json_option,
     pairs_of,
     print_json,
     print_table,
     print_wrapped,
 )
+from moot.cli.names import full_names
 from moot.gossip.text import count, natural, printable
 from moot.http.client.api import ApiClient
 from moot.http.schema import Contact, MemberView

@@ -240,7 +240,7 @@ def _duplicates(facts: Facts) -> Iterator[Problem]:
 
 
 def _accusations(facts: Facts) -> Iterator[Problem]:
-    """Find members that were wrongly suspected or forced to leave, and members that wrongly suspect others."""
+    """Find members that were wrongly suspected, and members that wrongly suspect others."""
     kinds: dict[str, list[EventKind]] = defaultdict(list)
     accusers: dict[str, set[str]] = defaultdict(set)
     alive = sorted({facts.observer, *facts.with_status("alive")})
@@ -262,9 +262,6 @@ def _accusations(facts: Facts) -> Iterator[Problem]:
         if times >= REFUTATION_THRESHOLD and name not in explained:
             by = abridge(sorted(accusers[name])) or "others"
             yield Problem(Situation.REFUTING, [name], f"it refuted {times} suspicions raised by {by}")
-    for name in alive:
-        if EventKind.STAYING in kinds[name]:
-            yield Problem(Situation.FORCED, [name], "it was marked as leaving, but is alive again")
 
 
 def abridge(items: Sequence[str]) -> str:

@@ -15,16 +15,15 @@ from moot.cli.console import (
     client_options,
     complete_member,
     echo,
-    full_names,
     input_of,
     inspected,
     json_option,
     json_text,
-    names_of,
     pairs_of,
     parsed_by,
     print_json,
 )
+from moot.cli.names import cluster_agent, full_names, names_of
 from moot.gossip.durations import parse_duration
 from moot.gossip.text import count, printable
 from moot.http.client.api import ApiClient, EventFollower, Unreachable
@@ -98,6 +97,9 @@ def events(
         since = "start"
     known = member_list(client).members if members else []
     full = {name: member["Name"] for member in known for name in names_of(member)}
+    full |= {
+        name: agent.member for name in members if name not in full and (agent := cluster_agent(client.url, name))
+    }
     query = [("kind", kind) for kind in kinds]
     query += [("member", full.get(name, name)) for name in members]  # allow unknown names, which may join later
     if since.endswith(("s", "m", "h")):

@@ -11,11 +11,11 @@ from moot.cli.console import (
     echo,
     inspected,
     json_option,
-    names_of,
     pairs_of,
     print_json,
     print_table,
 )
+from moot.cli.names import cluster_agent, names_of
 from moot.gossip.text import address_of, tag_text
 from moot.http.client.inspection import member_list
 from moot.http.client.nomad import Member
@@ -59,6 +59,8 @@ def members(
     """
     with inspected(address) as client:
         listed = member_list(client)
+    if agent := cluster_agent(client.url, name.pattern):
+        name = re.compile(re.escape(agent.member))
     observer = {"name": listed.node, "region": listed.region, "datacenter": listed.datacenter, "address": client.url}
     matches = [
         member

@@ -8,9 +8,9 @@ from moot.cli.console import (
     client_options,
     complete_member,
     echo,
-    full_name,
     print_json,
 )
+from moot.cli.names import cluster_agent, full_name
 from moot.gossip.text import printable
 from moot.http.client.api import ApiClient
 from moot.http.client.inspection import member_list
@@ -20,11 +20,14 @@ from moot.http.client.inspection import member_list
 @click.argument("targets", metavar="ADDR...", nargs=-1, required=True)
 @client_options(changes=True)
 def join(targets: Sequence[str], client: ApiClient, as_json: bool) -> None:
-    """Make an agent join the pool of the agent at ADDR, which is HOST[:PORT].
+    """Make an agent join the pool of the agent at ADDR, which is HOST[:PORT], or a local agent such as 3.
 
     PORT is a gossip port, and defaults to the joining agent's own. The exit code is 1 if every address fails.
     """
-    report = client.join_each(targets)
+    agents = [cluster_agent(client.url, target) for target in targets]
+    report = client.join_each(
+        [agent.gossip if agent else target for target, agent in zip(targets, agents, strict=True)]
+    )
     if as_json:
         print_json(report)
     lines = []
@@ -60,7 +63,7 @@ def force_leave(names: Sequence[str], prune: bool, force: bool, client: ApiClien
     refute it, so pruning a live member needs --force. The exit code is 1 if any named member has not left.
     """
     listed = member_list(client)
-    names = [full_name(listed.node, listed.members, name) for name in names]
+    names = [full_name(client.url, listed.node, listed.members, name, to_remove=True) for name in names]
     alive = [member["Name"] for member in listed.members if member["Name"] in names and member["Status"] == "alive"]
     if prune and alive and not force:
         raise click.ClickException(

@@ -14,12 +14,12 @@ from moot.cli.console import (
     address_option,
     complete_member,
     echo,
-    full_name,
     inspected,
     json_option,
     print_json,
     print_wrapped,
 )
+from moot.cli.names import full_name
 from moot.cli.pool.diagnoses import PORT_ANSWERS, Facts, Problem, abridge, find_problems
 from moot.gossip.errors import GossipError
 from moot.gossip.text import count, printable
@@ -56,8 +56,9 @@ def why(member: str | None, address: str | None, as_json: bool) -> int:
     port. The exit code is 1 if a problem is found, and 2 if the agent cannot be queried.
     """
     try:
-        facts = _with_ports(_ask(address))
-        name = full_name(facts.observer, facts.members.values(), member) if member else ""
+        facts, asked = _ask(address)
+        facts = _with_ports(facts)
+        name = full_name(asked, facts.observer, facts.members.values(), member) if member else ""
     except (click.ClickException, GossipError) as error:
         raise AgentUnavailable(str(error)) from None
     unchecked = _unchecked(facts)
@@ -98,15 +99,16 @@ def _print(facts: Facts, problems: Sequence[Problem], unchecked: Sequence[str]) 
         print_wrapped("  ", printable(line))
 
 
-def _ask(address: str | None) -> Facts:
-    """Ask an agent of any product about its pool. Raises ClickException."""
+def _ask(address: str | None) -> tuple[Facts, str]:
+    """Ask an agent of any product about its pool. Also returns the agent's address. Raises ClickException."""
     try:
         with inspected(address) as client:
-            return _ask_moot(client, address or "") if client.product == "moot" else _ask_nomad_or_consul(client)
+            facts = _ask_moot(client, address or "") if client.product == "moot" else _ask_nomad_or_consul(client)
+            return facts, client.url
     except click.ClickException as error:
         cause = error.__cause__  # serf has no HTTP API, so try its RPC if the port speaks something else
         if isinstance(cause, Unreachable) and cause.is_other_protocol and cause.url.startswith("http://"):
-            return _ask_serf(cause.url.removeprefix("http://"), cause)
+            return _ask_serf(cause.url.removeprefix("http://"), cause), cause.url
         raise
 
 

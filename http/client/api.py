@@ -115,6 +115,7 @@ class ApiClient:
         timeout: float = 10.0,
         tls: "ssl.SSLContext | None" = None,
         server_name: str = "",
+        user_agent: str = "moot",
     ) -> None:
         parts = urlsplit(url if "://" in url else f"http://{url}")
         try:
@@ -140,7 +141,11 @@ class ApiClient:
         self._prefix = quote(parts.path.rstrip("/"), safe="/%")
         authority = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
         self.url = f"{parts.scheme}://{authority}{self._prefix}"
-        self._headers = {"Host": re.sub("%[^]]*", "", authority), "Accept": "application/json", "User-Agent": "moot"}
+        self._headers = {
+            "Host": re.sub("%[^]]*", "", authority),
+            "Accept": "application/json",
+            "User-Agent": user_agent,
+        }
         if token:
             self._headers["X-Consul-Token" if product == "consul" else "X-Nomad-Token"] = token
 

@@ -212,7 +212,7 @@ class AgentApi:
         """Join a pool. The status is 200 even if no address could be joined."""
         addresses = read_values(request, "address", "missing address to join")
         try:
-            outcomes = await self._agent.node.join(addresses)
+            outcomes = await self._agent.pool.requests.join(addresses, client=request.user_agent)
         except CommandError as error:
             return JoinResponse(num_joined=0, error=str(error))
         errors = [outcome.error for outcome in outcomes if outcome.error is not None]
@@ -225,7 +225,7 @@ class AgentApi:
         if not name:
             raise HttpError(400, "missing node to force leave")
         prune = read_bool(request.query.first("prune"), "invalid prune value")
-        await self._agent.node.force_leave(name, prune=prune)
+        await self._agent.pool.requests.force_leave(name, prune=prune, client=request.user_agent)
 
     async def servers(self, request: Request) -> list[str] | None:
         """List a client agent's servers. PUT replaces them, keeping only the new addresses that respond to a ping."""

@@ -65,12 +65,13 @@ class MootApi:
 
     async def leave(self, request: Request) -> schema.Left:
         """Leave the pool and exit. Responds once the leave has been gossiped."""
-        await self._agent.leave()
+        await self._agent.leave(client=request.user_agent)
         return schema.Left(self._agent.identity.gossip_name)
 
     async def join(self, request: Request) -> schema.JoinReport:
         """Join a pool, and report the result for each address."""
-        outcomes = await self._agent.node.join(read_values(request, "address", "missing address to join"))
+        addresses = read_values(request, "address", "missing address to join")
+        outcomes = await self._agent.pool.requests.join(addresses, client=request.user_agent)
         results = [
             schema.JoinResult(
                 address=outcome.target,
@@ -90,14 +91,14 @@ class MootApi:
         results: dict[str, schema.ForceLeaveResult] = {}
 
         async def force_one(name: str) -> None:
-            results[name] = await self._force_leave(name, prune)
+            results[name] = await self._force_leave(name, prune, request.user_agent)
 
         async with trio.open_nursery() as nursery:
             for name in names:
                 nursery.start_soon(force_one, name)
         return schema.ForceLeaveReport(self._agent.identity.gossip_name, [results[name] for name in names])
 
-    async def _force_leave(self, name: str, prune: bool) -> schema.ForceLeaveResult:
+    async def _force_leave(self, name: str, prune: bool, client: str) -> schema.ForceLeaveResult:
         wanted = {"gone"} if prune else {"left", "gone"}
         before = after = self._status(name)
         note = ""
@@ -110,7 +111,7 @@ class MootApi:
             note = "no member of that name is known here, so nothing was sent"
         else:
             try:
-                await self._agent.node.force_leave(name, prune=prune)
+                await self._agent.pool.requests.force_leave(name, prune=prune, client=client)
             except CommandError as error:
                 note = f"{error}; the force-leave may still have reached some members"
             patience = REFUTE_TIME if before in ("alive", "leaving") else 0.0

@@ -12,11 +12,11 @@ from moot.gossip.errors import ConfigError
 from moot.lab.cluster import control, directory
 from moot.lab.cluster.control import Response
 from moot.lab.cluster.lines import decode_line, encode_line
-from moot.lab.cluster.model import ClusterStatus, OperationResult
+from moot.lab.cluster.model import ClusterStatus, HistoryLocation, OperationResult, StoppedCluster
 from moot.lab.model.errors import ClusterError, Refused
 from moot.lab.model.goals import Goal
-from moot.lab.model.history import History, decode_record
-from moot.lab.model.history.records import Command, Life
+from moot.lab.model.history import History
+from moot.lab.model.history.records import Command
 from moot.lab.model.operations import Fault, Operation
 from moot.lab.model.operations.faults import ActiveFaults
 from moot.lab.model.spec import ClusterSpec
@@ -43,15 +43,28 @@ class Cluster:
         numbered: bool = False,
         measure_http: bool = False,
         capture: Path | None = None,
+        keeps_run: bool = False,
     ) -> "Cluster":
         """Start a new cluster's supervisor, which exits when the calling process exits. Call `start_agents` next.
 
         If the name is taken and `numbered` is true, the cluster is called `NAME-2` and so on. With `measure_http`,
         the history includes the agents' HTTP response times. `capture` is a pcap file for all packets between the
-        agents, which needs namespaces. Raises ConfigError or ClusterError.
+        agents, which needs namespaces. With `keeps_run`, the logs and the history outlive the cluster; see `archive`.
+        Raises ConfigError or ClusterError.
         """
         spec.check_for_processes()
-        request = control.NewCluster(spec, name, numbered, measure_http, None if capture is None else str(capture))
+        pcap = None if capture is None else str(capture)
+        return cls._launch(control.NewCluster(spec, name, numbered, measure_http, pcap, keeps_run))
+
+    @classmethod
+    def start_again(cls, name: str, stopped: StoppedCluster) -> "Cluster":
+        """Like `start`, for a stopped cluster. Its saved state stays untouched until `detach`."""
+        return cls._launch(
+            control.NewCluster(stopped.spec, name, numbered=False, measure_http=False, stopped=stopped)
+        )
+
+    @classmethod
+    def _launch(cls, request: control.NewCluster) -> "Cluster":
         supervisor = subprocess.Popen(SERVER, stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True)
         assert supervisor.stdin is not None
         assert supervisor.stdout is not None
@@ -129,20 +142,12 @@ class Cluster:
         return self._ask(control.OpenPage(port), str)
 
     def history(self) -> History:
-        """All records so far. Client agents are omitted, because checkers would mistake them for missing members."""
-        location = self._ask(control.GetHistory(), control.HistoryLocation)
+        """All records so far. Raises ClusterError."""
+        location = self._ask(control.GetHistory(), HistoryLocation)
         try:
-            with Path(location.path).open("rb") as file:
-                lines = file.read(location.size).splitlines()
+            return location.read(directory.clusters_directory() / self.name)
         except FileNotFoundError:
             raise ClusterError(f"cluster {self.name} has ended") from None
-        records = [
-            record
-            for record in map(decode_record, lines)
-            if not isinstance(record, Life) or record.agent in location.names
-        ]
-        records.sort(key=lambda record: record.at)  # busy agents report late
-        return History(location.names, source="processes", began=location.began, records=records)
 
     def detach(self) -> None:
         """Keep the cluster running after this process ends."""
@@ -151,6 +156,14 @@ class Cluster:
             for pipe in filter(None, (self._supervisor.stdin, self._supervisor.stdout)):
                 pipe.close()
             self._supervisor = None
+
+    def stop(self) -> None:
+        """End all processes, and save the state for `start_again`. Raises ClusterError if that is not possible."""
+        try:
+            self._send(control.SaveState(), type(None))
+        except ClusterError:  # after a success, the supervisor exits without a response
+            if self.name not in directory.stopped_clusters() or self.name in directory.running_clusters():
+                raise
 
     def end(self) -> None:
         """Shut down the cluster, and wait for its processes to exit. Safe to call more than once."""
@@ -202,12 +215,30 @@ class Cluster:
 
 
 def find(name: str | None = None) -> Cluster:
-    """Find a running cluster. The name may be omitted if only one is running. Raises ConfigError."""
+    """Find a running cluster. The default is the one in MOOT_CLUSTER, or else the only one. Raises ConfigError."""
     running = directory.running_clusters()
-    if name is None and len(running) > 1:
-        raise ConfigError(f"{len(running)} clusters are running; choose one with --name: {', '.join(running)}")
-    if name not in (None, *running) or not running:
-        which = "no cluster" if name is None else f"no cluster {name}"
-        named = "" if name in (None, "moot") else f" --name {name}"
-        raise ConfigError(f"{which} is running; `moot cluster up 3{named}` starts one")
-    return Cluster(name or running[0])
+    chosen = choose(name, running)
+    if chosen is not None and chosen in running:
+        return Cluster(chosen)
+    stopped = directory.stopped_clusters()
+    shown = chosen or next(iter(stopped), directory.DEFAULT_NAME)
+    named = directory.name_suffix(shown)
+    if shown in stopped:
+        raise ConfigError(f"cluster {shown} is stopped; `moot cluster start{named}` starts it again")
+    which = "no cluster" if chosen is None else f"no cluster {chosen}"
+    source = f" ({directory.CLUSTER_VARIABLE} selects it)" if chosen and not name else ""
+    raise ConfigError(f"{which} is running{source}; `moot cluster up{named}` starts one")
+
+
+def choose(name: str | None, candidates: Sequence[str], state: str = "running") -> str | None:
+    """The given name, or else the one in MOOT_CLUSTER, or else the only candidate; None if there is no candidate.
+
+    Raises ConfigError if there are several. `state` describes them.
+    """
+    if chosen := name or directory.selected_cluster():
+        return chosen
+    if len(candidates) > 1:
+        raise ConfigError(
+            f"{len(candidates)} clusters are {state}; choose one with --name or MOOT_CLUSTER: {', '.join(candidates)}"
+        )
+    return next(iter(candidates), None)

@@ -4,6 +4,7 @@ from typing import Generic, Literal, TypeAlias, TypeVar
 
 from msgspec import Struct
 
+from moot.lab.cluster.model import StoppedCluster
 from moot.lab.model.goals import Goal
 from moot.lab.model.operations import Operation
 from moot.lab.model.spec import ClusterSpec
@@ -22,6 +23,10 @@ class NewCluster(Struct):
     """Record the HTTP response time of each agent every second."""
     capture: str | None = None
     """The path of a pcap file for all packets between the agents."""
+    keeps_run: bool = False
+    """Keep the logs and the history when the cluster ends. A detached cluster always does."""
+    stopped: StoppedCluster | None = None
+    """Start this stopped cluster again. `spec` is its `spec`."""
 
 
 class _Request(Struct, tag=True, tag_field="call"): ...
@@ -82,6 +87,10 @@ class OpenPage(_Request):
 class Detach(_Request): ...
 
 
+class SaveState(_Request):
+    """End the agents, and save their state for the next start. Once that has succeeded, the supervisor exits."""
+
+
 class ShutDown(_Request): ...
 
 
@@ -100,21 +109,13 @@ Request: TypeAlias = (
     | GetCommands
     | OpenPage
     | Detach
+    | SaveState
     | ShutDown
 )
 
 
 class Envelope(Struct):
     request: Request
-
-
-class HistoryLocation(Struct):
-    """The response to GetHistory: the first `size` bytes of the file at `path` are the records so far."""
-
-    path: str
-    size: int
-    names: list[str]
-    began: float
 
 
 class HostLocation(Struct):

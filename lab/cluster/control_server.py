@@ -13,6 +13,7 @@ from moot.gossip.errors import GossipError
 from moot.lab.cluster import control
 from moot.lab.cluster.control import Failure, Response
 from moot.lab.cluster.lines import decode_line, encode_line, read_lines
+from moot.lab.cluster.shutdown import Shutdown
 from moot.lab.cluster.supervisor import Supervisor
 from moot.lab.model.errors import ClusterError, Refused
 
@@ -20,10 +21,12 @@ from moot.lab.model.errors import ClusterError, Refused
 class ControlServer:
     """`open_page` starts the live page on a port, unless it is running already, and returns its URL."""
 
-    def __init__(self, supervisor: Supervisor, open_page: Callable[[int], Awaitable[str]]) -> None:
+    def __init__(
+        self, supervisor: Supervisor, shutdown: Shutdown, open_page: Callable[[int], Awaitable[str]]
+    ) -> None:
         self._supervisor = supervisor
         self._open_page = open_page
-        self._is_detached = False
+        self._shutdown = shutdown
 
     async def serve(self, stream: trio.SocketStream) -> None:
         """Handle a connection's requests in order until the client disconnects."""
@@ -38,7 +41,7 @@ class ControlServer:
         async with trio.lowlevel.FdStream(os.dup(0)) as stream:
             while await stream.receive_some():
                 continue
-        if not self._is_detached:
+        if not self._shutdown.is_detached:
             signal.raise_signal(signal.SIGTERM)
 
     async def _respond(self, line: bytes) -> bytes:
@@ -78,21 +81,26 @@ class ControlServer:
             case control.GetFaults():
                 return supervisor.interpreter.faults
             case control.GetHistory():
-                size = await supervisor.history.flush()
-                names = supervisor.interpreter.roster.members
-                return control.HistoryLocation(str(supervisor.history.path), size, names, supervisor.recent.began_at)
+                return await supervisor.flush_history()
             case control.GetCommands():
                 return supervisor.commands
             case control.OpenPage(port):
                 return await self._open_page(port)
             case control.Detach():
-                self._is_detached = True
+                await self._shutdown.detach()
+            case control.SaveState():
+                await self._shutdown.stop()
+                await _exit()
             case control.ShutDown():
-                signal.raise_signal(signal.SIGTERM)
-                await trio.sleep_forever()  # the client waits for the connection to close
+                await _exit()
             case _:
                 assert_never(request)
         return None
+
+
+async def _exit() -> None:
+    signal.raise_signal(signal.SIGTERM)
+    await trio.sleep_forever()  # the client waits for the connection to close
 
 
 def _decode(line: bytes) -> control.Request:

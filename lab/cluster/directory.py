@@ -2,6 +2,8 @@
 
 The directory contains the supervisor's socket, and the logs, snapshots and keyrings of the agents. If nothing is
 listening on the socket, the supervisor was killed, and the next moot command removes the directory.
+
+That directory does not survive a reboot. What must remain is copied to the state directory; see `archive`.
 """
 
 import fcntl
@@ -19,9 +21,14 @@ from pathlib import Path
 from moot.gossip.errors import ConfigError
 
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,39}")
+DEFAULT_NAME = "moot"
 SOCKET = "supervisor.sock"
 LOG = "supervisor.log"
 """The supervisor's error log, which is kept after a crash."""
+HISTORY = "history.jsonl"
+STOPPED = "stopped.json"
+"""This file marks a stopped cluster in the state directory."""
+CLUSTER_VARIABLE = "MOOT_CLUSTER"
 IP_PREFIXES = ("127.77.", "127.78.")
 """How the addresses of all cluster agents begin."""
 
@@ -40,6 +47,33 @@ def clusters_directory() -> Path:
     return path
 
 
+def state_directory() -> Path:
+    """The directory for clusters that have stopped or ended. It may not exist yet."""
+    return Path(os.environ.get("XDG_STATE_HOME") or os.path.expanduser("~/.local/state"), "moot").absolute()
+
+
+def stopped_clusters() -> list[str]:
+    """The names of the clusters that `moot cluster start` can start."""
+    try:
+        names = sorted(os.listdir(state_directory()))
+    except OSError:
+        return []
+    return [name for name in names if NAME.fullmatch(name) and os.path.exists(state_directory() / name / STOPPED)]
+
+
+def selected_cluster() -> str | None:
+    """The name of the cluster that MOOT_CLUSTER selects, if it is set. Raises ConfigError."""
+    name = os.environ.get(CLUSTER_VARIABLE) or None
+    if name is not None and not NAME.fullmatch(name):
+        raise ConfigError(f"{CLUSTER_VARIABLE}: {name!r} is not the name of a cluster; see `moot cluster status`")
+    return name
+
+
+def name_suffix(name: str) -> str:
+    """The text that selects a cluster in a suggested command."""
+    return "" if name == (selected_cluster() or DEFAULT_NAME) else f" --name {name}"
+
+
 def check_name(name: str) -> str:
     """Return a cluster name unchanged, or raise ConfigError if it is invalid."""
     if not NAME.fullmatch(name):
@@ -49,20 +83,27 @@ def check_name(name: str) -> str:
 
 def running_clusters() -> list[str]:
     """The names of the running clusters. Removes the directories of killed supervisors."""
-    with _locked() as directory:
+    with locked(clusters_directory()) as directory:
         return [path.name for path in sorted(directory.iterdir()) if NAME.fullmatch(path.name) and _is_running(path)]
 
 
-def claim(name: str, *, numbered: bool) -> tuple[Path, socket.socket]:
+def claim(name: str, *, numbered: bool, was_stopped: bool = False) -> tuple[Path, socket.socket]:
     """Create the directory of a new cluster, and its listening socket.
 
     If the name is taken, tries `NAME-2`, `NAME-3` and so on if `numbered` is true, and otherwise raises ConfigError.
+    A stopped cluster keeps its name, and claims it again with `was_stopped`.
     """
     check_name(name)
-    with _locked() as directory:
+    with locked(clusters_directory()) as directory:
         path = directory / name
         numbers = itertools.count(2)
-        while path.exists() and _is_running(path):
+        stopped = [] if was_stopped else stopped_clusters()
+        while (is_running := path.exists() and _is_running(path)) or path.name in stopped:
+            if not numbered and not is_running:
+                raise ConfigError(
+                    f"cluster {name} is stopped; start it with `moot cluster start --name {name}`, discard it with "
+                    f"`moot cluster down --name {name}`, or choose another --name"
+                )
             if not numbered:
                 end = f"shut it down with `moot cluster down --name {name}`"
                 raise ConfigError(f"cluster {name} is running; {end}, or choose another --name")
@@ -77,14 +118,13 @@ def claim(name: str, *, numbered: bool) -> tuple[Path, socket.socket]:
 
 def release(path: Path) -> None:
     """Remove the directory of a cluster. Call this only once, because a new cluster may then reuse the path."""
-    with _locked():
+    with locked(clusters_directory()):
         shutil.rmtree(path, ignore_errors=True)
 
 
 @contextmanager
-def _locked() -> Iterator[Path]:
-    """Lock and yield the clusters directory, so that no other command creates or removes a cluster."""
-    path = clusters_directory()
+def locked(path: Path) -> Iterator[Path]:
+    """Lock and yield a directory of clusters, so that no other command creates or removes one."""
     lock = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         fcntl.flock(lock, fcntl.LOCK_EX)

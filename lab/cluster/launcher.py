@@ -86,7 +86,7 @@ class Launcher:
             if self._is_stopping:
                 raise ClusterError("the cluster is shutting down")
             log = self.log_path(agent)
-            log_start = await trio.to_thread.run_sync(_end_of, log) if agent.name in self._latest else 0
+            log_start = await trio.to_thread.run_sync(_end_of, log)
             launch = await prepare()
             await self._network.admit(agent)
             self._listener.on_starting(agent)
@@ -201,7 +201,7 @@ class Launcher:
             raise await self._explained(f"{agent.name} {describe_exit(process.exit_code)}{advice}", process)
 
     async def _explained(self, problem: str, process: _Process) -> ClusterError:
-        """Add all that helps to find the cause, because the log is removed with the cluster."""
+        """Add all that helps to find the cause, because the log may be removed with the cluster."""
         agent = process.agent
         lines = [problem]
         if not agent.has_ended and self._network.namespace(agent) is not None:

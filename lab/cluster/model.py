@@ -1,19 +1,32 @@
 """The data that a supervisor and its clients exchange about a cluster."""
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Self
+from pathlib import Path
+from typing import TYPE_CHECKING, NamedTuple, Self
 
 from msgspec import Struct
 
+from moot.lab.cluster.directory import HISTORY
 from moot.lab.model.backend import ProcessState
+from moot.lab.model.goals import Agreed, Goal, Groups
+from moot.lab.model.history import History, decode_record
+from moot.lab.model.history.records import Life
 from moot.lab.model.operations import Add, Leave, Operation, inverse
 from moot.lab.model.operations.keys import without_key
 from moot.lab.model.operations.syntax import format_operation
+from moot.lab.model.selectors import Selector, select, with_agent_names
 from moot.lab.model.spec import ClusterSpec
 from moot.lab.model.views import Status
 
 if TYPE_CHECKING:  # commands that only talk to a supervisor do not load the interpreter
     from moot.lab.model.interpreter import Outcome
+
+
+class Endpoint(NamedTuple):
+    """An agent's IP address, and its ports by name."""
+
+    host: str
+    ports: dict[str, int]
 
 
 class ClusterAgent(Struct):
@@ -104,6 +117,10 @@ class ClusterStatus(Struct, kw_only=True):
     """Seconds since the cluster started."""
     busy: bool
     """Whether any operation is still in progress."""
+    pools: list[Selector] = []
+    """The members, divided into those that have ever been joined; see `Pools`."""
+    not_started: list[str] = []
+    """The agents that did not start with the others, because they had exited before the cluster was stopped."""
 
     @property
     def members(self) -> list[ClusterAgent]:
@@ -112,6 +129,57 @@ class ClusterStatus(Struct, kw_only=True):
     @property
     def encrypted(self) -> bool:
         return bool(self.spec.keys)
+
+    @property
+    def settled(self) -> Goal:
+        """The goal that is reached once each pool with a running member has agreed."""
+        running = {agent.name for agent in self.members if not agent.has_ended}
+        count = sum(not running.isdisjoint(pool) for pool in self.pools)
+        return Groups(count) if count > 1 else Agreed()
+
+    def select(self, selector: Selector) -> list[ClusterAgent]:
+        """The agents with these numbers, names, or names in the pool. Raises ConfigError."""
+        by_name = {agent.name: agent for agent in self.agents}
+        by_member = {agent.member: agent.name for agent in reversed(self.agents)}  # originals precede their clones
+        return [by_name[name] for name in select(with_agent_names(selector, by_member), list(by_name))]
+
+
+class HistoryLocation(Struct):
+    """The first `size` bytes of the history file in a cluster's directory are the records so far.
+
+    `names` and `began` are as in `History`.
+    """
+
+    size: int
+    names: list[str]
+    began: float
+
+    def read(self, folder: Path) -> History:
+        """Client agents are omitted, because checkers would mistake them for missing members. Raises OSError."""
+        with (folder / HISTORY).open("rb") as file:
+            lines = file.read(self.size).splitlines()
+        records = [
+            record
+            for record in map(decode_record, lines)
+            if not isinstance(record, Life) or record.agent in self.names
+        ]
+        records.sort(key=lambda record: record.at)  # busy agents report late
+        return History(self.names, source="processes", began=self.began, records=records)
+
+
+class StoppedCluster(Struct, kw_only=True):
+    """All that a stopped cluster needs to start again, besides the files of its agents."""
+
+    original: ClusterSpec
+    """The cluster as it was created. Programs derive roles from it, such as which members are Consul's servers."""
+    spec: ClusterSpec
+    """The cluster as it was stopped, with all members that had been added, but without clones."""
+    endpoints: dict[str, Endpoint]
+    exited: list[str]
+    """The agents that had exited, and do not start with the others."""
+    token: str
+    working_directory: str
+    """Configuration files may have relative paths."""
 
 
 class OperationResult(Struct, kw_only=True):
@@ -124,6 +192,8 @@ class OperationResult(Struct, kw_only=True):
     faults: list[str] = []
     """All faults that are active now."""
     result: str = ""
+    problem: str = ""
+    """Why a request that was carried out has missed its aim, as when a member refutes a force-leave."""
     undo: str = ""
     """The operation that reverts this one, if any."""
     warnings: list[str] = []

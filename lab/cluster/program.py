@@ -9,7 +9,7 @@ from moot.lab.model.backend import Startup
 from moot.lab.model.coverage import Coverage
 from moot.lab.model.history.records import Record
 from moot.lab.model.operations import Operation, Reply, Request
-from moot.lab.model.spec import AgentSpec
+from moot.lab.model.spec import AgentSpec, Group
 
 Report: TypeAlias = Callable[[Record], None]
 """Receives what an agent observes. Times are on the machine's monotonic clock, and names are those in the pool."""
@@ -36,6 +36,9 @@ class Program(Protocol):
 
     def member_name(self, agent: AgentSpec) -> str:
         """The name under which the pool lists an agent."""
+
+    def check_group(self, group: Group) -> None:
+        """Raise ConfigError if the program cannot honor a group's region, datacenter, configuration or tags."""
 
     def check(self, operation: Operation) -> None:
         """Raise Unsupported if an operation cannot take effect.

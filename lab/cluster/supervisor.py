@@ -15,8 +15,10 @@ import trio
 from msgspec.structs import replace
 
 from moot.lab.cluster.control import HostLocation
+from moot.lab.cluster.directory import HISTORY
+from moot.lab.cluster.force_leave import ForceLeaveWatch
 from moot.lab.cluster.launcher import Launcher
-from moot.lab.cluster.model import ClusterAgent, ClusterStatus, OperationResult
+from moot.lab.cluster.model import ClusterAgent, ClusterStatus, HistoryLocation, OperationResult
 from moot.lab.cluster.network import Network
 from moot.lab.cluster.processes.fork_server import ProcessChange
 from moot.lab.cluster.program import Program
@@ -33,6 +35,7 @@ from moot.lab.model.interpreter import Interpreter
 from moot.lab.model.operations import Operation, Reply, Request
 from moot.lab.model.operations.faults import ActiveFaults
 from moot.lab.model.operations.keys import key_name
+from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.spec import AgentSpec, ClusterSpec
 from moot.lab.model.views import alive_in
 
@@ -46,6 +49,7 @@ class Supervisor:
     """A cluster in `directory`. `programs` returns the program with a name or path, or raises ConfigError.
 
     `fork_server` is the control socket from `start_fork_server`. `token` protects the agents' APIs; it may be empty.
+    The agents in `not_started` get an address, but stay down until an operation starts them.
     """
 
     def __init__(
@@ -58,18 +62,21 @@ class Supervisor:
         fork_server: socket.socket,
         scheduler: TrioScheduler,
         token: str,
+        not_started: Sequence[str] = (),
     ) -> None:
         self.directory = directory
         self.agents: dict[str, ClusterAgent] = {}
         self.recent = RecentRecords(scheduler.began)
-        self.history = HistoryFile(directory / "history.jsonl")
+        self.history = HistoryFile(directory / HISTORY)
         self.commands: list[Command] = []
         self._spec = spec
         self._programs = programs
         self._network = network
         self._scheduler = scheduler
         self._token = token
+        self._not_started = list(not_started)
         self.support = Support(spec, programs, network)
+        self.support.check_groups()
         self.launcher = Launcher(directory, network, fork_server, scheduler, self)
         self.interpreter = Interpreter(spec, self, scheduler, self._record)
         self._processes = self.launcher.processes
@@ -107,7 +114,14 @@ class Supervisor:
             faults=interpreter.state().fault_texts,
             age=self._scheduler.now,
             busy=interpreter.is_busy,
+            pools=interpreter.pools.split(interpreter.roster.members),
+            not_started=self._not_started,
         )
+
+    async def flush_history(self) -> HistoryLocation:
+        """Write all records so far to the history file. Raises ClusterError if any record is lost."""
+        size = await self.history.flush()
+        return HistoryLocation(size, self.interpreter.roster.members, self.recent.began_at)
 
     def token_for(self, address: str) -> str:
         """The access token of the agent that listens at an HTTP or RPC address, written as `ip:port`.
@@ -135,17 +149,33 @@ class Supervisor:
         """Start all agents, and wait up to `within` seconds until they are listening. Raises GossipError."""
         with trio.move_on_after(within) as scope:
             await self.interpreter.start_cluster()
-            await self.launcher.wait_until_serving(self.members)
+            await self.launcher.wait_until_serving([agent for agent in self._started() if agent.is_member])
         if scope.cancelled_caught:
-            raise await self.launcher.not_ready(list(self.agents.values()), within)
+            raise await self.launcher.not_ready(self._started(), within)
 
     async def do(self, operation: Operation) -> OperationResult:
         """Run an operation, and wait until it has finished. Raises GossipError."""
+        if isinstance(operation, op.ForceLeave | op.Prune):
+            return await self._force_leave(operation)
         external = self.interpreter.state().external & set(op.names_in(operation))
-        if external and not isinstance(operation, op.ForceLeave | op.Prune | op.Join):
+        if external and not isinstance(operation, op.Join):
             raise Refused(f"{min(external)} was not started by this cluster, so `{operation.verb}` cannot select it")
         outcome = await self.interpreter.run(operation)
         return OperationResult.of(operation, outcome, self.interpreter.state().fault_texts, self.warnings(operation))
+
+    async def _force_leave(self, operation: op.ForceLeave | op.Prune) -> OperationResult:
+        """Also waits for the effect, because a live member refutes the request."""
+        interpreter = self.interpreter
+        result = OperationResult(did=format_operation(operation), faults=interpreter.state().fault_texts)
+        request = interpreter.resolve(operation)
+        assert isinstance(request, op.ForceLeave | op.Prune)
+        if interpreter.views().keys().isdisjoint(request.by):
+            await interpreter.run(request)
+            return replace(result, result=f"{result.did}: sent, but no member list shows its effect")
+        watch = ForceLeaveWatch(request, interpreter, self.recent)
+        await interpreter.run(watch.request)
+        await watch.wait(self.coverage(watch.request.by[0]).interval)
+        return replace(result, result=watch.summary, problem=watch.problem)
 
     def warnings(self, operation: Operation) -> list[str]:
         """Why an operation may have less effect than expected."""
@@ -170,11 +200,14 @@ class Supervisor:
         while not self.interpreter.state().is_reached(goal):
             self.launcher.check_observed()
             if starting:
-                await self.launcher.check_running(list(self.agents.values()))
+                await self.launcher.check_running(self._started())
             if trio.current_time() - began >= within:
                 return None
             await trio.sleep(POLL_INTERVAL)
         return trio.current_time() - began
+
+    def _started(self) -> list[ClusterAgent]:
+        return [agent for name, agent in self.agents.items() if name not in self._not_started]
 
     def _program_of(self, name: str) -> Program:
         return self._programs(self.interpreter.roster.agents[name].program)
@@ -202,7 +235,21 @@ class Supervisor:
 
     def on_record(self, record: Record) -> None:
         """Take a record whose time is on the machine's monotonic clock."""
+        if isinstance(record, Command):
+            record = self._with_agent_names(record)
         self.interpreter.observe(replace(record, at=round(record.at - self._scheduler.began, 6)))
+
+    def _with_agent_names(self, command: Command) -> Command:
+        """Translate the addresses and member names of a request that went straight to an agent."""
+        match operation := command.operation:
+            case op.Join(members, targets):
+                names = {agent.gossip: agent.name for agent in self.members}
+                return replace(command, operation=op.Join(members, tuple(names.get(to, to) for to in targets)))
+            case op.ForceLeave(member) | op.Prune(member):
+                member = self.interpreter.roster.with_agent_names(member)
+                return replace(command, operation=replace(operation, member=member))
+            case _:
+                return command
 
     def on_unobservable(self, agent: ClusterAgent, error: ClusterError) -> None:
         self.history.mark_incomplete(f"{agent.name} could not be observed: {error}")
@@ -243,7 +290,10 @@ class Supervisor:
 
     async def attach(self, agent: AgentSpec) -> None:
         endpoint = await self._network.attach(agent.name, self._programs(agent.program).ports)
+        is_first_address = agent.name not in self.agents
         self.agents[agent.name] = self.support.describe(agent, endpoint)
+        if is_first_address and agent.name in self._not_started:
+            self.agents[agent.name].state = ProcessState.ENDED
 
     async def start(self, startups: Sequence[Startup]) -> None:
         """Agents that others are going to join start first, so that these joins succeed at once."""

@@ -6,8 +6,8 @@ from functools import partial
 from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
-from moot.lab.cluster.model import ClusterAgent
-from moot.lab.cluster.network import Endpoint, Network
+from moot.lab.cluster.model import ClusterAgent, Endpoint
+from moot.lab.cluster.network import Network
 from moot.lab.cluster.program import Program
 from moot.lab.model import operations as op
 from moot.lab.model.backend import supported
@@ -53,6 +53,11 @@ class Support:
             return replace(coverage, observables=(*coverage.observables, Observable.TRAFFIC))
         return coverage
 
+    def check_groups(self) -> None:
+        """Raises ConfigError if a program cannot honor the description of its initial members."""
+        for group in self._spec.all_groups:
+            self._programs(group.program).check_group(group)
+
     def check(self, operation: Operation, roster: Roster, active: ActiveFaults = ()) -> None:
         """Raises Unsupported if a resolved operation cannot take effect."""
         if isinstance(operation, op.Fault):
@@ -72,7 +77,9 @@ class Support:
         if len(roster.members) + operation.count > PROCESSES_MAX:
             raise Unsupported(f"a cluster can have at most {PROCESSES_MAX} members")
         try:
-            self._programs(roster.group_for(operation).program).check(operation)
+            group = roster.group_for(operation)
+            self._programs(group.program).check(operation)
+            self._programs(group.program).check_group(group)
         except ConfigError as error:
             raise Unsupported(str(error)) from None
         members = [*self._members(roster), *map(self.describe, roster.new_agents(operation))]

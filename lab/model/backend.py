@@ -1,7 +1,7 @@
 """The interfaces through which the interpreter runs operations. The supervisor and the simulator implement them."""
 
 import enum
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import Final, Protocol
 
 from msgspec import Struct
@@ -54,10 +54,13 @@ class Startup(Struct, frozen=True):
     introduced: tuple[str, ...] = ()
 
 
-def first_startups(spec: ClusterSpec) -> list[Startup]:
+def first_startups(spec: ClusterSpec, absent: Collection[str] = ()) -> list[Startup]:
     """How the initial members start. Each joins the first member of its pool, or gets a list of the pool."""
     startups = []
-    for pool in spec.pools:
+    for members in spec.pools:
+        pool = tuple(name for name in members if name not in absent)
+        if not pool:
+            continue
         introduced = pool if spec.starts_from_list else ()
         startups.append(Startup(pool[0], introduced=introduced))
         startups += [Startup(name, pool[:1], introduced=introduced) for name in pool[1:]]

@@ -1,4 +1,4 @@
-"""The meaning of each operation, for both backends: its preconditions, its steps, and the records that it writes.
+"""The meaning of each operation, for both backends: its steps, and the records that it writes.
 
 Operations on the same member run one after another, in the order in which they were given. A request such as `leave`
 only waits its turn to begin, so that `kill` or `pause` can interrupt it.
@@ -37,6 +37,7 @@ from moot.lab.model.operations import Operation, Reply
 from moot.lab.model.operations.faults import ActiveFaults, apply
 from moot.lab.model.operations.keys import without_key
 from moot.lab.model.pools import Pools
+from moot.lab.model.preconditions import checked
 from moot.lab.model.roster import Roster
 from moot.lab.model.selectors import CLONE, original_of
 from moot.lab.model.spec import ClusterSpec
@@ -180,6 +181,14 @@ class Interpreter:
             record = replace(record, members={agent_name(name): at for name, at in record.members.items()})
         elif isinstance(record, Refuted):
             record = replace(record, accuser=agent_name(record.accuser))
+        elif isinstance(record, Life):  # a request that went straight to the agent has made it leave
+            if self._has_ended(record.agent):
+                return
+            self._leaving.add(record.agent)
+            self._left.add(record.agent)
+        elif isinstance(record, Command) and isinstance(record.operation, op.Leave) and record.error:
+            self._leaving.difference_update(record.operation.members)
+            self._scheduler.notify()
         if isinstance(record, Seen | EventDelivered) and record.sender:
             sender = self.roster.by_host.get(record.sender, "")
             record = replace(record, sender=sender, transport=record.transport if sender else None)
@@ -192,14 +201,15 @@ class Interpreter:
     # running operations
 
     async def start_cluster(self) -> None:
-        """Start all agents. Raises GossipError."""
+        """Start all agents, except those that the backend reports as ended. Raises GossipError."""
         if self._starts:
             raise Refused("the cluster has already started")
         for agent in self.roster.agents.values():
             await self._backend.attach(agent)
-        startups = first_startups(self._spec)
-        servers = tuple(self.roster.members[:PEERS_MAX])
-        startups += [Startup(name, servers) for name, agent in self.roster.agents.items() if not agent.is_member]
+        startups = first_startups(self._spec, absent=self.in_state(ProcessState.ENDED, self.roster.members))
+        servers = tuple(self.in_state(ProcessState.NEW, self.roster.members)[:PEERS_MAX])
+        clients = [name for name, agent in self.roster.agents.items() if not agent.is_member]
+        startups += [Startup(name, servers) for name in self.in_state(ProcessState.NEW, clients)]
         await self._backend.start(startups)
 
     async def run(self, operation: Operation) -> Outcome:
@@ -222,12 +232,16 @@ class Interpreter:
         if job.error is not None and not job.has_begun:
             raise job.error
 
-    def _submit(self, operation: Operation) -> _Job:
+    def resolve(self, operation: Operation) -> Operation:
+        """Resolve an operation's selectors. Raises Refused if that fails, or if the backend does not support it."""
         try:
             resolved = self.roster.resolve(operation)
         except ConfigError as error:
             raise Refused(str(error)) from None
-        resolved = supported(resolved, self._backend.check)
+        return supported(resolved, self._backend.check)
+
+    def _submit(self, operation: Operation) -> _Job:
+        resolved = self.resolve(operation)
         job = _Job(resolved, self._claims(resolved))
         self._jobs.append(job)
         self._scheduler.spawn(partial(self._run_job, job))
@@ -265,7 +279,9 @@ class Interpreter:
 
     async def _carry_out(self, job: _Job) -> None:
         async with self._turn(job):
-            job.operation = self._checked(job.operation)
+            if isinstance(job.operation, op.Fault | op.Add):
+                self._backend.check(job.operation)  # the members or the faults may have changed while it waited
+            job.operation = checked(job.operation, self._backend.state, self._leaving)
             began = self._scheduler.now
             try:
                 await self._dispatch(job)
@@ -308,39 +324,6 @@ class Interpreter:
         finally:
             job.claims = set()
             self._scheduler.notify()
-
-    # preconditions
-
-    def _checked(self, operation: Operation) -> Operation:
-        """Raises Refused if a member is in the wrong state. Narrows `by` to the member that will get the request."""
-        if isinstance(operation, op.Fault | op.Add):
-            self._backend.check(operation)  # the members or the faults may have changed while the operation waited
-        match operation:
-            case op.Kill(members) | op.Pause(members) | op.Resume(members):
-                self._require(members, ProcessState.RUNNING, ProcessState.PAUSED)
-            case op.Start(members):
-                self._require(members, ProcessState.ENDED)
-            case op.Leave(members) | op.Join(members):
-                self._require(members, ProcessState.RUNNING)
-                if leaving := [name for name in members if name in self._leaving]:
-                    raise Refused(f"{leaving[0]} is leaving")
-            case op.PoolRequest():
-                running = self.in_state(ProcessState.RUNNING, operation.by)
-                if not running:
-                    raise Refused("none of the selected agents is running")
-                return replace(operation, by=(min(running, key=lambda name: name in self._leaving),))
-        return operation
-
-    def _require(self, names: Sequence[str], *allowed: ProcessState) -> None:
-        for name in names:
-            state = self._backend.state(name)
-            if state in allowed:
-                continue
-            if state is ProcessState.RUNNING:
-                raise Refused(f"{name} is running; use `restart`")
-            if state is ProcessState.PAUSED:
-                raise Refused(f"{name} is paused; resume it with `resume {name}`")
-            raise Refused(f"{name} is not running")
 
     # effects
 

@@ -1,5 +1,6 @@
 """The agents of a cluster, their numbers, and what the selectors of an operation mean."""
 
+import itertools
 from collections.abc import Callable, Iterable, Sequence
 from typing import assert_never
 
@@ -10,6 +11,7 @@ from moot.lab.model import operations as op
 from moot.lab.model.errors import Refused
 from moot.lab.model.goals import Goal, HasStatus
 from moot.lab.model.operations import Operation, map_selectors
+from moot.lab.model.pools import Pools
 from moot.lab.model.selectors import (
     ALL,
     CLONE,
@@ -83,6 +85,26 @@ class Roster:
         if not matches and self._spec.groups:
             matches = [group for group in groups if group.name == program]
         return matches[0] if matches else Group(name=groups[0].name, program=program)
+
+    def as_spec(self, pools: Pools) -> ClusterSpec:
+        """A cluster that begins with today's members, in today's pools. Clones are omitted."""
+        members = [self.agents[name] for name in self.members if CLONE not in name]
+        runs = itertools.groupby(members, key=lambda agent: agent.group)
+        islands = pools.split([agent.name for agent in members])
+        labels = tuple(self.agents[island[0]].label for island in islands) if self._spec.labels else ()
+        join = self._spec.join or len(islands) < len(members)
+        return replace(
+            self._spec,
+            groups=tuple(replace(group, size=len(list(run))) for group, run in runs),
+            program="moot",
+            region=None,
+            datacenter=None,
+            config=None,
+            serf=0,
+            join=join,
+            islands=tuple(islands) if join and (labels or len(islands) > 1) else (),
+            labels=labels,
+        )
 
     def agent_name(self, member: str) -> str:
         """The agent with this name in the pool. A member that the cluster did not start keeps its name."""

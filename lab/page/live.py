@@ -52,17 +52,23 @@ class LivePage:
         self._supervisor = supervisor
         self._scheduler = scheduler
         self._opening = trio.Lock()
-        self._url = ""
+        self._page: Page | None = None
+        self._urls: dict[int, str] = {}
+        """The URL at each port."""
 
     async def open(self, port: int) -> str:
-        """Start serving the page if necessary, and return its URL. Raises OSError."""
+        """Return the page's URL at a port, and start serving it there if necessary. Raises OSError.
+
+        Port 0 selects the port that was opened first, or a free one.
+        """
         async with self._opening:
-            if not self._url:
-                page = Page(self._handlers())
-                server, address = await listen(page, port=port)
+            if port not in self._urls:
+                self._page = self._page or Page(self._handlers())
+                server, address = await listen(self._page, port=port)
                 self._scheduler.spawn(server.serve)
-                self._url = f"http://{address}/#{page.token}"
-        return self._url
+                self._urls[address.port] = f"http://{address}/#{self._page.token}"
+                self._urls.setdefault(0, self._urls[address.port])
+        return self._urls[port]
 
     def _handlers(self) -> dict[tuple[str, str], Handler]:
         return {

@@ -1,6 +1,8 @@
-"""The snapshots and keyrings of a cluster's agents, which moot and Serf write in the same formats."""
+"""The files of a cluster's agents. moot and Serf write snapshots and keyrings in the same formats."""
 
+import shutil
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 
 import trio
@@ -18,6 +20,10 @@ class ClusterFiles:
         self.directory = directory
         self._keys = [key_of(word) for word in keys]
 
+    def folder(self, name: str) -> Path:
+        """The folder for an agent's other files."""
+        return self.directory / "agents" / name
+
     def snapshot(self, name: str) -> Path:
         return self.directory / f"{name}.snapshot"
 
@@ -26,6 +32,8 @@ class ClusterFiles:
 
     async def prepare(self, agent: ClusterAgent, startup: Startup) -> None:
         """Discard a member's snapshot if it starts fresh, and give it keys unless it has some. Raises OSError."""
+        if startup.wipe:
+            await trio.to_thread.run_sync(partial(shutil.rmtree, self.folder(agent.name), ignore_errors=True))
         if agent.is_member and (startup.fresh or self._keys):
             await trio.to_thread.run_sync(self._prepare, startup)
 

@@ -1,15 +1,26 @@
 """Turns what was done to a running cluster into a scenario."""
 
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
 from typing import Final
 
 from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
 from moot.lab.cluster.model import ClusterStatus
-from moot.lab.model.goals import Agreed
 from moot.lab.model.history.records import Command
-from moot.lab.model.operations import Clear, Custom, Heal, KeyRequest, SendEvent, SendQuery, names_in
+from moot.lab.model.operations import (
+    Add,
+    Clear,
+    Custom,
+    Heal,
+    Join,
+    KeyRequest,
+    Kill,
+    Operation,
+    SendEvent,
+    SendQuery,
+    names_in,
+)
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.scenario import Expect, Scenario, Step, Wait
 from moot.lab.runs.library import recipes_of
@@ -31,21 +42,34 @@ def scenario_of(status: ClusterStatus, commands: Sequence[Command]) -> Scenario:
         raise ConfigError("no operations have been run on this cluster yet; try `moot chaos kill 1`")
     members = {agent.name for agent in status.members}
     steps = []
+    if absent := tuple(name for name in status.not_started if name in members):
+        steps.append(Step(do=(Kill(absent),), at=0.0))
     story = "Recorded from a cluster."
     for command in done:
-        if members.issuperset(names_in(command.operation)):
-            steps.append(Step(do=(command.operation,), at=round(command.began - done[0].began, 1)))
-        else:
-            story += f" Omitted: {format_operation(command.operation)}."
+        if operation := _within(members, command.operation):
+            steps.append(Step(do=(operation,), at=round(command.began - done[0].began, 1)))
+        if operation != command.operation:
+            story += f" Omitted{' in part' if operation else ''}: {format_operation(command.operation)}."
     is_disturbed = any(not isinstance(step.do[0], _HARMLESS) for step in steps)
+    # `convergence` expects a single pool, however long the agents were left apart on purpose
+    were_apart = len(status.spec.pools) > 1 or any(isinstance(step.do[0], Add) and step.do[0].alone for step in steps)
     scenario = Scenario(
         name=status.name,
         story=story,
         cluster=replace(status.spec, clients=0),
-        steps=(*steps, Wait(until=Agreed())),
-        expects=(Expect(check="convergence" if is_disturbed else "accuracy"),),
+        steps=(*steps, Wait(until=status.settled)),
+        expects=(Expect(check="convergence" if is_disturbed and not were_apart else "accuracy"),),
         settle=SETTLE,
     )
     if set(status.spec.programs).issubset(recipes_of(scenario)):  # settings do not affect recipes
         return replace(scenario, cluster=replace(scenario.cluster, settings={}))
     return scenario
+
+
+def _within(members: Set[str], operation: Operation) -> Operation | None:
+    """The part of a resolved operation that concerns only these members, if there is one."""
+    if isinstance(operation, Join):
+        targets = tuple(target for target in operation.targets if target in members)
+        is_useful = bool(targets) and (set(targets) != set(operation.members) or len(operation.members) > 1)
+        return Join(operation.members, targets) if is_useful else None
+    return operation if members.issuperset(names_in(operation)) else None

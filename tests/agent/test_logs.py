@@ -179,7 +179,10 @@ async def test_every_event_that_matters_is_one_line() -> None:
     [
         (MemberLeaving(member(MemberStatus.LEAVING)), "[DEBUG] serf: member is leaving: name=web"),
         (MemberLeaving(member()), "[DEBUG] serf: member is no longer leaving: name=web"),
-        (Refutation(7, "db"), "[WARN]  serf: refuted a claim that this agent is dead: accuser=db incarnation=7"),
+        (
+            Refutation(7, "db"),
+            "[WARN]  serf: refuted a suspicion or a claim of failure: accuser=db incarnation=7",
+        ),
         (
             Refutation(7, "me"),
             "[WARN]  serf: refuted a claim that this agent is dead or has changed: incarnation=7",

@@ -3,12 +3,15 @@
 from base64 import b64encode
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from io import StringIO
 from types import SimpleNamespace
 from typing import Any, cast
 
 from msgspec.structs import replace
 
+from moot.agent.client_requests import ClientRequests
 from moot.agent.keyring import PoolKeys
+from moot.agent.logs import Logs
 from moot.gossip.counters import Counters, RpcCounters
 from moot.gossip.errors import CommandError
 from moot.gossip.messages.member import Member, Status
@@ -110,7 +113,7 @@ class FakeNode:
         if self.refusal:
             raise self.refusal
 
-    async def join(self, addresses: Sequence[str]) -> list[JoinOutcome]:
+    async def join(self, addresses: Sequence[str], *, replay: bool) -> list[JoinOutcome]:
         self._record("join", *addresses)
         return [JoinOutcome(given, Address.parse("127.0.0.1", 4648), None) for given in addresses]
 
@@ -146,9 +149,10 @@ class FakeApiAgent:
     def __init__(self, identity: Identity, table: Sequence[SerfMember] = (), servers: Sequence[str] = ()) -> None:
         self.identity = identity
         self.fake = FakeNode(table, OLD)
-        self.node = cast(Node, self.fake)
-        keys = PoolKeys(self.node)
-        self.pool: Any = SimpleNamespace(events=EventRing(RUN), changes={}, keys=keys)
+        self.written = StringIO()
+        """The agent's own log."""
+        self.pool: Any = SimpleNamespace(events=EventRing(RUN), changes={}, keys=PoolKeys(cast(Node, self.fake)))
+        self.use(cast(Node, self.fake))
         self.client: Any = SimpleNamespace(servers=list(servers), problem="") if servers else None
         self.rpc: Any = SimpleNamespace(call_any=None)
         self.api = ApiSettings()
@@ -163,6 +167,11 @@ class FakeApiAgent:
         self.log_lines = {"info": 3}
         self.dropped_log_lines = 0
         self.followers: list[tuple[Callable[[str], None], str, bool]] = []
+
+    def use(self, node: Node) -> None:
+        self.node = node
+        log = Logs(level="info", as_json=False, stream=self.written).logger("agent")
+        self.pool.requests = ClientRequests(node, log)
 
     def follow_log(self, sink: Callable[[str], None], *, level: str, as_json: bool) -> Callable[[], None]:
         follower = (sink, level, as_json)
@@ -200,7 +209,7 @@ class FakeApiAgent:
             counters={},
         )
 
-    async def leave(self) -> None:
+    async def leave(self, *, client: str) -> None:
         self.has_left = True
 
 

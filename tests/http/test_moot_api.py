@@ -195,7 +195,8 @@ async def test_a_force_leave_without_effect_is_explained(
 
 async def test_a_join_has_a_result_for_every_address(agent: FakeApiAgent, live: RunningServer) -> None:
     async with open_pool(settings_of("s1")) as pool:
-        agent.node, own = pool["s1"], str(pool["s1"].address)
+        agent.use(pool["s1"])
+        own = str(pool["s1"].address)
         _, body = await put(live, f"join?address={own}&address=/x&address=/y", None)
     assert (body["joined"], [result["status"] for result in body["results"]]) == (1, ["joined", "failed", "failed"])
     assert body["results"][0] == {"address": own, "ip": "127.41.0.1", "status": "joined", "error": "", "kind": None}

@@ -13,6 +13,7 @@ import msgpack
 import trio
 import trio.testing
 
+from moot.agent.client_requests import ClientRequests
 from moot.agent.event_handlers import Delivery, Event, EventFilter
 from moot.agent.logs import Log, Logs
 from moot.agent.serf_rpc.session import LogHistory, ServedAgent, Session
@@ -72,11 +73,12 @@ class FakeAgent:
     def __init__(self) -> None:
         self.calls: list[tuple[Any, ...]] = []
         self.refusals: dict[str, list[str]] = {}
+        self.serf = SerfDriver().serf
         self.settings = SimpleNamespace(name="a1")
         self.listing: Sequence[SerfMember] = ()
         self.outcomes: Sequence[JoinOutcome] = (JoinOutcome("a", ADDRESS, None),)
         self.reports: list[KeyReport] = []
-        self.statistics = SerfDriver().serf.stats()
+        self.statistics = self.serf.stats()
         self.tags: Mapping[str, str] = {}
         self.handlers: Mapping[str, str] = {}
         self.coordinates: dict[str, Coordinate] = {}
@@ -96,6 +98,7 @@ class FakeAgent:
         """The log that monitors show."""
         self.served = ServedAgent(
             node=cast(Node, self),
+            requests=ClientRequests(cast(Node, self), logs.logger("requests")),
             delivery=cast(Delivery, self),
             log=self.log,
             log_history=LogHistory(logs),
@@ -109,6 +112,9 @@ class FakeAgent:
         waiting = self.refusals.get(name)
         if waiting and (text := waiting.pop(0)):
             raise CommandError(text)
+
+    def member(self, name: str) -> SerfMember | None:
+        return next((member for member in self.listing if member.name == name), None)
 
     def members(self) -> Sequence[SerfMember]:
         return self.listing

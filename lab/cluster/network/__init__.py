@@ -4,21 +4,14 @@ import socket
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from subprocess import CompletedProcess
-from typing import NamedTuple, Protocol
+from typing import Protocol
 
 import trio
 
-from moot.lab.cluster.model import ClusterAgent
+from moot.lab.cluster.model import ClusterAgent, Endpoint
 from moot.lab.model.history.records import Sample
 from moot.lab.model.operations import Fault
 from moot.lab.model.operations.faults import ActiveFaults
-
-
-class Endpoint(NamedTuple):
-    """An agent's IP address, and its ports by name."""
-
-    host: str
-    ports: dict[str, int]
 
 
 class Network(Protocol):

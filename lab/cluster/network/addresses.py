@@ -1,13 +1,12 @@
 """Finds free addresses in 127.0.0.0/8 for a cluster."""
 
-import contextlib
 import socket
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Final
 
 from moot.gossip.errors import ConfigError
 from moot.lab.cluster.directory import IP_PREFIXES
-from moot.lab.cluster.network import Endpoint
+from moot.lab.cluster.model import Endpoint
 
 NETWORKS: Final = [f"{prefix}{number}" for prefix in IP_PREFIXES for number in range(250)]
 FALLBACK_OFFSET: Final = 20_000
@@ -20,15 +19,33 @@ CLAIM_HOST: Final = 254
 
 
 class AddressAllocator:
-    """Reserves an unused 127.x.y.0/24 network, and gives each agent an address in it. Raises ConfigError."""
+    """Reserves an unused 127.x.y.0/24 network, and gives each agent an address in it. Raises ConfigError.
 
-    def __init__(self) -> None:
-        self._network, self._claim = _claim_network()
-        self._numbers = iter(range(1, ATTACKER_HOST))
+    The agents of a cluster that was stopped get their `former` addresses, which are in their snapshots. The networks
+    of the addresses in `avoid` are left to other such clusters.
+    """
+
+    def __init__(self, former: Mapping[str, Endpoint] | None = None, avoid: Collection[str] = ()) -> None:
+        self._former = dict(former or {})
+        hosts = [endpoint.host for endpoint in self._former.values()]
+        if hosts:
+            self._network = _network_of(hosts[0])
+            claim = _claim(self._network)
+            if claim is None:
+                raise ConfigError(f"another cluster is using the addresses {self._network}.0/24; shut it down first")
+            self._claim = claim
+        else:
+            self._network, self._claim = _claim_any_network({_network_of(host) for host in avoid})
+        last = max((int(host.rpartition(".")[2]) for host in hosts), default=0)
+        self._numbers = iter(range(last + 1, ATTACKER_HOST))
         self.attacker = f"{self._network}.{ATTACKER_HOST}"
 
-    def next(self, ports: Mapping[str, int]) -> Endpoint:
+    def next(self, name: str, ports: Mapping[str, int]) -> Endpoint:
         """The next address at which these ports are free, or else their fallbacks. Raises ConfigError."""
+        if former := self._former.pop(name, None):
+            if taken := [port for port in former.ports.values() if not is_free(former.host, port)]:
+                raise ConfigError(f"{name} needs port {taken[0]} again, but another program is using it")
+            return former
         spare = f"{self._network}.{CLAIM_HOST}"  # no agent listens there, so only a wildcard can have its ports
         if not all(is_free(spare, port) for port in ports.values()):
             ports = {name: (port + FALLBACK_OFFSET) % 65_536 for name, port in ports.items()}
@@ -41,14 +58,26 @@ class AddressAllocator:
         raise ConfigError("this cluster has no free address left")
 
 
-def _claim_network() -> tuple[str, socket.socket]:
+def _network_of(host: str) -> str:
+    return host.rpartition(".")[0]
+
+
+def _claim(network: str) -> socket.socket | None:
+    """The socket that reserves a network, or None if another cluster has it."""
+    claim = socket.socket()
+    try:
+        claim.bind((f"{network}.{CLAIM_HOST}", CLAIM_PORT))
+    except OSError:
+        claim.close()
+        return None
+    return claim
+
+
+def _claim_any_network(avoid: Collection[str]) -> tuple[str, socket.socket]:
     """Return an unused network, and the socket that reserves it. Raises ConfigError."""
     for network in NETWORKS:
-        claim = socket.socket()
-        with contextlib.suppress(OSError):
-            claim.bind((f"{network}.{CLAIM_HOST}", CLAIM_PORT))
+        if network not in avoid and (claim := _claim(network)):
             return network, claim
-        claim.close()
     raise ConfigError("no free addresses in 127.0.0.0/8")
 
 

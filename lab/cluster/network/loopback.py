@@ -11,8 +11,7 @@ from subprocess import CompletedProcess
 
 import trio
 
-from moot.lab.cluster.model import ClusterAgent
-from moot.lab.cluster.network import Endpoint
+from moot.lab.cluster.model import ClusterAgent, Endpoint
 from moot.lab.cluster.network.addresses import AddressAllocator
 from moot.lab.cluster.network.commands import finish_command, start_command
 from moot.lab.cluster.network.feed import FaultFeed
@@ -28,13 +27,13 @@ from moot.lab.model.selectors import ALL
 
 
 class Loopback:
-    """Implements `Network`. Raises ConfigError if no addresses are free."""
+    """Implements `Network`."""
 
     counts_traffic = False
 
-    def __init__(self, scheduler: Scheduler) -> None:
+    def __init__(self, addresses: AddressAllocator, scheduler: Scheduler) -> None:
         self._scheduler = scheduler
-        self._addresses = AddressAllocator()
+        self._addresses = addresses
         self._feed = FaultFeed(scheduler)
         self._victims: list[ClusterAgent] = []
         self._is_flooding = False
@@ -56,7 +55,7 @@ class Loopback:
                 )
 
     async def attach(self, name: str, ports: Mapping[str, int]) -> Endpoint:
-        return self._addresses.next(ports)
+        return self._addresses.next(name, ports)
 
     async def admit(self, agent: ClusterAgent) -> None:
         """Agents listen on the machine itself."""

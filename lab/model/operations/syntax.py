@@ -215,8 +215,10 @@ class Verb(NamedTuple):
 
 VERBS: Final[dict[str, Verb]] = {
     "kill": Verb("MEMBERS", "Kill agents (SIGKILL).", lambda args: op.Kill(args.members())),
-    "pause": Verb("MEMBERS", "Pause agents (SIGSTOP).", lambda args: op.Pause(args.members())),
-    "resume": Verb("MEMBERS", "Resume paused agents (SIGCONT).", lambda args: op.Resume(args.members())),
+    "pause": Verb("MEMBERS", "Pause agents (SIGSTOP). Also called `stop`.", lambda args: op.Pause(args.members())),
+    "resume": Verb(
+        "MEMBERS", "Resume paused agents (SIGCONT). Also called `cont`.", lambda args: op.Resume(args.members())
+    ),
     "start": Verb(
         "MEMBERS [via MEMBERS] [fresh]",
         "Start agents that have exited. `via` names members to join; `fresh` discards the saved state.",
@@ -302,7 +304,7 @@ VERBS: Final[dict[str, Verb]] = {
     "join": Verb("MEMBERS TARGETS", "Make agents join TARGETS, which are members or addresses.", _read_join),
     "force-leave": Verb(
         "MEMBER [by MEMBER]",
-        "Mark a failed member as left.",
+        "Mark a failed member as left. A live member refutes that.",
         lambda args: op.ForceLeave(args.members(), by=args.by()),
     ),
     "prune": Verb(

@@ -24,9 +24,10 @@ from moot.lab.model.operations.keys import key_of
 from moot.lab.model.selectors import original_of
 from moot.lab.model.spec import AgentSpec, ClusterSpec, Group
 from moot.lab.programs.files import ClusterFiles
+from moot.lab.programs.moot.group_file import check_group
 from moot.lab.programs.moot.process import LISTENING, MAY_JOIN, AgentArguments, run_agent
 from moot.lab.programs.moot.requests import probe_http, send_request
-from moot.lab.programs.moot.settings import pool_options
+from moot.lab.programs.moot.settings import location_options, pool_options
 from moot.lab.programs.threads import in_thread
 
 
@@ -61,6 +62,9 @@ class MootProgram:
     def member_name(self, agent: AgentSpec) -> str:
         return self._spec.member_name(agent)
 
+    def check_group(self, group: Group) -> None:
+        check_group(self._spec, group)
+
     def check(self, operation: Operation) -> None:
         check_not_custom(operation, "moot")
 
@@ -70,7 +74,7 @@ class MootProgram:
         await self._files.prepare(agent, startup)
         options = self._options(agent, spec.group, peers)
         to_join = [peer.gossip for peer in peers] if agent.is_member else []
-        arguments = encode_line(AgentArguments(agent.name, self._spec, spec.group.config, options, to_join)).decode()
+        arguments = encode_line(AgentArguments(agent.name, self._spec, spec.group, options, to_join)).decode()
         ours, theirs = socket.socketpair()
         stream = trio.SocketStream(trio.socket.from_stdlib_socket(ours))
         connection = self._connections[agent.name] = _Connection(stream, trio.Event())
@@ -121,8 +125,8 @@ class MootProgram:
     def _options(self, agent: ClusterAgent, group: Group, peers: Sequence[ClusterAgent]) -> dict[str, Any]:
         options: dict[str, Any] = {
             "name": original_of(agent.name),
-            "region": group.region or "global",
-            "data_dir": "",  # the members of a group must not share one
+            **location_options(group),
+            "data_dir": str(self._files.folder(agent.name)),
             "bind_addr": agent.host,
             "ports.http": agent.http_port,
             "ports.rpc": agent.rpc_port,
@@ -132,7 +136,7 @@ class MootProgram:
         if not agent.is_member:
             servers = [peer.rpc for peer in peers]
             return options | {"server.enabled": False, "client.enabled": True, "client.servers": servers}
-        options |= pool_options(self._spec)
+        options |= pool_options(self._spec, group)
         options |= {"moot.label": agent.label, "moot.snapshot": str(self._files.snapshot(agent.name))}
         if self._spec.keys:
             options["server.encrypt"] = b64encode(key_of(self._spec.keys[0])).decode()

@@ -8,14 +8,13 @@ import contextlib
 import socket
 import time
 from collections.abc import Sequence
-from pathlib import Path
 from typing import Any, Final
 
 import trio
 from msgspec import Struct
 
 from moot.agent.agent import Agent
-from moot.agent.config.files import load
+from moot.agent.client_requests import RequestEvent
 from moot.agent.logs import Logs
 from moot.agent.output import run_with_queued_output
 from moot.gossip.errors import CommandError, GossipError
@@ -29,7 +28,10 @@ from moot.lab.cluster.network.feed import follow_faults
 from moot.lab.model.history import encode_record
 from moot.lab.model.history.observer import Observer
 from moot.lab.model.history.records import SAMPLE_INTERVAL, Record, Sample
-from moot.lab.model.spec import ClusterSpec
+from moot.lab.model.spec import ClusterSpec, Group
+from moot.lab.programs.moot.direct_requests import record_of
+from moot.lab.programs.moot.group_file import load_config
+from moot.lab.programs.moot.settings import protocol_of
 
 LISTENING: Final = b"listening"
 MAY_JOIN: Final = b"\n"
@@ -40,11 +42,11 @@ BATCH_TIME: Final = 0.005
 
 
 class AgentArguments(Struct):
-    """`options` overrides the keys of the file `config`, and `peers` are the addresses that it joins."""
+    """`options` overrides the keys of the group's file, and `peers` are the addresses that it joins."""
 
     name: str
     spec: ClusterSpec
-    config: str | None
+    group: Group
     options: dict[str, Any]
     peers: list[str]
 
@@ -56,9 +58,9 @@ def run_agent(argument: str, descriptors: Sequence[int]) -> int:
 
     def run() -> int:
         injector = FaultInjector(arguments.name)
-        config = load([Path(arguments.config)] if arguments.config else [], arguments.options)
+        config = load_config(arguments.spec, arguments.group, arguments.options)
         logs = Logs(level=config.log_level.general, levels=config.log_level.modules, as_json=config.log_json)
-        protocol = arguments.spec.apply_settings(*config.protocol())
+        protocol = protocol_of(arguments.spec, config)
         agent = Agent(config, logs, reread=lambda: config, machine=FaultyMachine(injector), protocol=protocol)
         return trio.run(_run, agent, arguments.peers, injector, faults, report)
 
@@ -77,6 +79,7 @@ async def _run(
         await nursery.start(follow_faults, injector, trio.SocketStream(trio.socket.from_stdlib_socket(faults)))
         if agent.member is not None:
             agent.node.listen(reporter.on_event)
+            agent.member.requests.listen(reporter.on_request)
             nursery.start_soon(reporter.run, agent.node)
         nursery.start_soon(_join, agent, peers, reporter)
         try:
@@ -115,6 +118,11 @@ class Reporter:
     def on_event(self, event: NodeEvent) -> None:
         if isinstance(event, Event):
             self._observer.on_event(time.monotonic(), event)
+            self._arrived.set()
+
+    def on_request(self, event: RequestEvent) -> None:
+        if record := record_of(event, self._name, time.monotonic()):
+            self._waiting.append(record)
             self._arrived.set()
 
     async def run(self, node: Node) -> None:

@@ -17,6 +17,7 @@ from moot.lab.model.backend import REQUEST_TIMEOUT
 from moot.lab.model.errors import ClusterError
 from moot.lab.model.history.records import HttpProbe
 from moot.lab.model.operations.keys import key_of
+from moot.lab.programs.moot.direct_requests import SUPERVISOR
 
 PROBE_INTERVAL: Final = 1.0
 PROBE_TIMEOUT: Final = 10.0
@@ -25,7 +26,7 @@ PROBE_TIMEOUT: Final = 10.0
 def send_request(agent: ClusterAgent, request: op.Request, token: str) -> op.Reply:
     """Block until the agent has carried out a request. Raises ClusterError with the agent's message."""
     try:
-        return _send(ApiClient(agent.url, token=token, timeout=REQUEST_TIMEOUT), request)
+        return _send(ApiClient(agent.url, token=token, timeout=REQUEST_TIMEOUT, user_agent=SUPERVISOR), request)
     except ApiError as error:
         raise ClusterError(str(error)) from error
 

@@ -6,13 +6,16 @@ from dataclasses import asdict, fields
 from textwrap import indent
 from typing import Any, Final
 
+from msgspec.structs import replace
+
+from moot.agent.config import Config
 from moot.agent.config.files import load
 from moot.agent.config.keys import KEYS
 from moot.agent.config.settings import Timing
 from moot.gossip.config import SerfConfig, SwimConfig
 from moot.gossip.durations import format_duration
 from moot.lab.model.amounts import Seconds
-from moot.lab.model.spec import SETTING_TYPES, ClusterSpec, Setting
+from moot.lab.model.spec import SETTING_TYPES, ClusterSpec, Group, Setting
 
 CONFIG_KEYS: Final = {
     **{field.name: f"moot.timing.{field.name}" for field in fields(Timing)},
@@ -27,20 +30,36 @@ CONFIG_KEYS: Final = {
 """The agent's configuration key for each protocol setting that has one."""
 
 
-def pool_options(spec: ClusterSpec) -> dict[str, Any]:
-    """The configuration keys that all members of a cluster share."""
-    return {
+def pool_options(spec: ClusterSpec, group: Group) -> dict[str, Any]:
+    """The configuration keys that all members of a group share."""
+    options: dict[str, Any] = {
         "server.enabled": True,
         "client.enabled": spec.pool == "nomad",  # so that /v1/agent/servers responds
         "moot.pool": spec.pool,
         "moot.profile": spec.profile,
-        "moot.tags": dict(spec.tags),
+        "moot.tags": {**spec.tags, **group.tags},
     }
+    return options | location_options(group)
 
 
-def protocol_of(spec: ClusterSpec) -> tuple[SwimConfig, SerfConfig]:
-    """The agent's defaults for this kind of pool, with the cluster's settings applied. Raises ConfigError."""
-    return spec.apply_settings(*load(options=pool_options(spec), environment={}).protocol())
+def location_options(group: Group) -> dict[str, str]:
+    """The region is always set, because the supervisor must know the members' names."""
+    options = {"region": group.region or "global"}
+    if group.datacenter is not None:
+        options["datacenter"] = group.datacenter
+    return options
+
+
+def protocol_of(spec: ClusterSpec, config: Config | None = None) -> tuple[SwimConfig, SerfConfig]:
+    """An agent's protocol with the cluster's settings applied, except those that its `moot.timing` block sets.
+
+    `config` defaults to that of an agent without a file. Raises ConfigError.
+    """
+    config = config or load(options=pool_options(spec, spec.all_groups[0]))
+    settings = {
+        name: value for name, value in spec.settings.items() if getattr(config.moot.timing, name, None) is None
+    }
+    return replace(spec, settings=settings).apply_settings(*config.protocol())
 
 
 def agent_block(spec: ClusterSpec) -> tuple[dict[str, Any], list[str]]:

@@ -11,6 +11,7 @@ from typing import Final, Protocol
 
 import trio
 
+from moot.gossip.errors import ConfigError
 from moot.lab.cluster.model import ClusterAgent
 from moot.lab.cluster.network import Network
 from moot.lab.cluster.processes import Launch
@@ -21,7 +22,7 @@ from moot.lab.model.backend import ProcessState, Scheduler, Startup
 from moot.lab.model.coverage import Coverage, Observable
 from moot.lab.model.errors import ClusterError, Unsupported
 from moot.lab.model.selectors import original_of
-from moot.lab.model.spec import AgentSpec, ClusterSpec
+from moot.lab.model.spec import AgentSpec, ClusterSpec, Group
 from moot.lab.programs.recipe.actions import ActionFailed, Caller, environment_of
 from moot.lab.programs.recipe.file import used_variables, variables_in
 from moot.lab.programs.recipe.model import STANDARD_OPERATIONS, Action, Condition, OperationAction, Recipe
@@ -34,7 +35,7 @@ from moot.lab.programs.recipe.polling import (
     ValuePoller,
     poll_interval,
 )
-from moot.lab.programs.recipe.requirements import executable_of
+from moot.lab.programs.recipe.requirements import check_group, executable_of
 from moot.lab.programs.recipe.variables import (
     Variables,
     fill,
@@ -78,7 +79,7 @@ class _Process:
 
 
 class RecipeProgram:
-    """Implements `Program`. Each agent runs in its own folder below `directory`.
+    """Implements `Program`. `folder_of` gives the folder in which an agent runs, by name.
 
     `supervisor` is called only once the cluster starts, because the supervisor needs its programs first.
     """
@@ -89,14 +90,14 @@ class RecipeProgram:
         self,
         recipe: Recipe,
         spec: ClusterSpec,
-        directory: Path,
+        folder_of: Callable[[str], Path],
         network: Network,
         scheduler: Scheduler,
         supervisor: Callable[[], Supervision],
     ) -> None:
         self._recipe = recipe
         self._spec = spec
-        self._directory = directory
+        self._folder_of = folder_of
         self._network = network
         self._scheduler = scheduler
         self._supervisor = supervisor
@@ -120,6 +121,11 @@ class RecipeProgram:
 
     def member_name(self, agent: AgentSpec) -> str:
         return fill(self._recipe.member, name_variables(agent))
+
+    def check_group(self, group: Group) -> None:
+        if not (self._spec.join or self.joins_peers):
+            raise ConfigError(f"{self._recipe.name} cannot start without joining, because its recipe has no $peer")
+        check_group(self._recipe, group)
 
     def check(self, operation: op.Operation) -> None:
         recipe = self._recipe
@@ -145,7 +151,7 @@ class RecipeProgram:
     ) -> Launch:
         recipe = self._recipe
         members = self._supervisor().described_members()
-        folder = self._directory / agent.name
+        folder = self._folder_of(agent.name)
         pool = initial_pool(self._spec, spec)
         to_join = [peer.name for peer in peers] or startup.fallback_peers
         variables = variables_of(recipe, spec, folder=folder, pool=pool, peers=to_join, members=members)
@@ -176,7 +182,7 @@ class RecipeProgram:
 
     async def serving(self, agent: ClusterAgent) -> None:
         """Also waits until the agent can be observed. Raises ClusterError if it lists unknown members."""
-        if self._recipe.serving is not None:
+        if self._recipe.serving is not None and self._spec.join:  # separate members may be unable to elect a leader
             await self._wait_until(agent, "serving", self._recipe.serving)
         for poller in self._processes[agent.name].pollers:
             while reason := self._unobserved(agent, poller):

@@ -6,34 +6,36 @@ from collections.abc import Collection, Iterable
 from pathlib import Path
 
 from moot.gossip.errors import ConfigError
-from moot.lab.model.spec import ClusterSpec, program_name
+from moot.lab.model.spec import ClusterSpec, Group, program_name
 from moot.lab.programs.recipe.file import used_variables
 from moot.lab.programs.recipe.model import Recipe, Words, word_groups
 from moot.lab.programs.recipe.variables import fill, names_in
 
 
-def check_recipe(recipe: Recipe, program: str, spec: ClusterSpec) -> None:
-    """Raises ConfigError if a recipe's program is not installed, or cannot honor an option of the cluster.
-
-    `program` is the recipe's name or path, as the cluster's groups have it.
-    """
+def check_recipe(recipe: Recipe, spec: ClusterSpec) -> None:
+    """Raises ConfigError if a recipe's program is not installed, or cannot honor an option of the cluster."""
     for option, is_set in (("keys", spec.keys), ("labels", spec.label or spec.labels), ("tags", spec.tags)):
         if is_set:
             raise ConfigError(
                 f"{recipe.name} does not get the cluster's {option}; set them in a copy of the recipe instead"
             )
-    used = used_variables(recipe)
-    for group in spec.all_groups:
-        for key, value in (("region", group.region), ("config", group.config)):
-            if group.program == program and value and key not in used:
-                raise ConfigError(
-                    f"the group {group.name} has a {key}, but {recipe.file} does not use ${key}; "
-                    "use the variable in the recipe, or remove the key from the group"
-                )
     executable_of(recipe)
     for key, action in recipe.actions().items():
         if action.run:
             find_executable(recipe, f"{key}.run", action.run)
+
+
+def check_group(recipe: Recipe, group: Group) -> None:
+    """Raises ConfigError if a recipe would ignore a part of a group's description."""
+    if group.tags:
+        raise ConfigError(f"{recipe.name} does not get the group's tags; set them in a copy of the recipe instead")
+    used = used_variables(recipe)
+    for key, value in (("region", group.region), ("datacenter", group.datacenter), ("config", group.config)):
+        if value and key not in used:
+            raise ConfigError(
+                f"the group {group.name} has a {key}, but {recipe.file} does not use ${key}; "
+                "use the variable in the recipe, or remove the key from the group"
+            )
 
 
 def check_together(programs: Collection[str], recipes: Iterable[Recipe]) -> None:

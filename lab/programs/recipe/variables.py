@@ -14,12 +14,13 @@ from moot.lab.programs.recipe.model import Recipe, Words, word_groups
 
 Variables: TypeAlias = Mapping[str, str | list[str]]
 """A list repeats the argument or the line in which the variable appears, once per item."""
-NAME_VARIABLES: Final = ("name", "region")
+NAME_VARIABLES: Final = ("name", "region", "datacenter")
 """The variables that are known before an agent has an address."""
 AGENT_VARIABLES: Final = (*NAME_VARIABLES, "number", "host")
 """Together with the ports, these describe any agent in a list."""
 OWN_VARIABLES: Final = (*AGENT_VARIABLES, "size", "region_size", "first", "dir", "here", "python", "config")
 DEFAULT_REGION: Final = "global"
+DEFAULT_DATACENTER: Final = "dc1"
 
 
 def names_in(text: str) -> list[str]:
@@ -65,12 +66,18 @@ def _repeated(texts: Sequence[str], variables: Variables) -> Iterator[str]:
 
 
 def name_variables(agent: AgentSpec) -> dict[str, str]:
-    return {"name": original_of(agent.name), "region": agent.group.region or DEFAULT_REGION}
+    return {
+        "name": original_of(agent.name),
+        "region": agent.group.region or DEFAULT_REGION,
+        "datacenter": agent.group.datacenter or DEFAULT_DATACENTER,
+    }
 
 
 def initial_pool(cluster: ClusterSpec, agent: AgentSpec) -> list[AgentSpec]:
     """The initial members that run an agent's program in its pool. Later agents belong to the first such pool."""
     same_program = [other for other in cluster.agents() if other.program == agent.program]
+    if not cluster.join:  # these members are meant to form one pool, once they are asked to join
+        return same_program or [agent]
     pools = [[other for other in same_program if other.name in pool] for pool in cluster.pools]
     for pool in pools:
         if any(other.name == original_of(agent.name) for other in pool):
@@ -98,10 +105,12 @@ def variables_of(
         return {port: str(number) for port, number in ports.items()} | described
 
     own = describe(agent.name)
+    added = [spec for spec, _ in members.values() if spec.program == agent.program]
+    region_size = _count_in(own["region"], pool) or _count_in(own["region"], added)  # `add` can found a region
     variables: dict[str, str | list[str]] = {
         **own,
         "size": str(len(pool)),
-        "region_size": str(sum(name_variables(other)["region"] == own["region"] for other in pool) or 1),
+        "region_size": str(region_size),
         "first": str(min(recipe.first.count, len(pool))),
         "dir": str(folder),
         "here": str(recipe.file.parent),
@@ -117,3 +126,7 @@ def variables_of(
         items = [fill(listing.each, describe(other)) for other in selections[listing.of]]
         variables[name] = items if listing.separator is None else listing.separator.join(items)
     return variables
+
+
+def _count_in(region: str, agents: Sequence[AgentSpec]) -> int:
+    return sum(name_variables(agent)["region"] == region for agent in agents)

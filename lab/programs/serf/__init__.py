@@ -23,7 +23,7 @@ from moot.lab.model.coverage import Coverage, Observable
 from moot.lab.model.errors import Unsupported
 from moot.lab.model.history.records import Record
 from moot.lab.model.selectors import original_of
-from moot.lab.model.spec import AgentSpec, ClusterSpec
+from moot.lab.model.spec import AgentSpec, ClusterSpec, Group
 from moot.lab.programs.files import ClusterFiles
 from moot.lab.programs.serf.rpc import POLL_INTERVAL, observe_events, observe_members, send_request
 from moot.lab.programs.threads import in_thread
@@ -54,6 +54,10 @@ class SerfProgram:
     def member_name(self, agent: AgentSpec) -> str:
         return self._spec.member_name(agent)
 
+    def check_group(self, group: Group) -> None:
+        if group.region or group.datacenter:
+            raise ConfigError("serf has no regions or datacenters; use a tag instead")
+
     def check(self, operation: op.Operation) -> None:
         if isinstance(operation, op.SetClock | op.FillDisk):
             raise Unsupported(f"{operation.members[0]} is a real serf agent, which `{operation.verb}` cannot affect")
@@ -68,9 +72,8 @@ class SerfProgram:
     async def launch(
         self, agent: ClusterAgent, spec: AgentSpec, startup: Startup, peers: Sequence[ClusterAgent]
     ) -> Launch:
-        if spec.group.region is not None:
-            raise ConfigError(f"serf has no regions; remove `region` from the group {spec.group.name}")
         command = self._command(agent, peers)
+        command += [f"-tag={name}={value}" for name, value in {**self._spec.tags, **spec.group.tags}.items()]
         if spec.group.config is not None:
             command.append(f"-config-file={spec.group.config}")
         await self._files.prepare(agent, startup)
@@ -123,7 +126,6 @@ class SerfProgram:
         if self._spec.keys:
             command += [f"-keyring-file={self._files.keyring(agent.name)}", f"-config-file={self._config_file}"]
         command += [f"-retry-join={peer.gossip}" for peer in peers]
-        command += [f"-tag={name}={value}" for name, value in self._spec.tags.items()]
         return command
 
 

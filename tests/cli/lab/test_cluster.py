@@ -19,7 +19,7 @@ import pytest
 from msgspec import convert
 
 from moot.agent.serf_rpc.client import RpcClient, RpcError
-from moot.cli.lab.cluster_tables import majority, matrix, status_json, table
+from moot.cli.lab.cluster.tables import majority, matrix, status_json, table
 from moot.gossip.errors import ConfigError
 from moot.http.client.api import ApiClient, ApiError
 from moot.lab.cluster.access import cluster_token, connect
@@ -145,7 +145,7 @@ def test_without_a_cluster_commands_say_how_to_start_one() -> None:
     for arguments in (["cluster", "down"], ["cluster", "views"], ["chaos", "kill", "1"], ["cluster", "env"]):
         done = moot(*arguments)
         assert done.returncode == 1
-        assert "no cluster is running; `moot cluster up 3` starts one" in done.stderr
+        assert "no cluster is running; `moot cluster up` starts one" in done.stderr
     assert moot("cluster", "status", "--json").stdout == "[]\n"
 
 
@@ -187,7 +187,7 @@ def test_a_detached_cluster_serves_the_documented_endpoints_at_every_address() -
         "cluster moot is running; shut it down with `moot cluster down --name moot`"
         in moot("cluster", "up", "1").stderr
     )
-    assert moot("cluster", "down").stdout == "cluster moot: 3 agents ended\n"
+    assert moot("cluster", "down").stdout.startswith("cluster moot: 3 agents ended\n")
     assert not any(is_running(agent["pid"]) for agent in agents)
 
 
@@ -203,7 +203,7 @@ def test_with_two_clusters_a_command_needs_a_name(serf_binary: str) -> None:
     assert all(member["Tags"]["a"] == "b=c" for member in members)
     detached("2", "--name", "y")
     assert "need a serf pool" in moot("cluster", "add", "--serf", "--name", "y").stderr
-    assert "2 clusters are running; choose one with --name: x, y" in moot("chaos", "kill", "1").stderr
+    assert "2 clusters are running; choose one with --name or MOOT_CLUSTER: x, y" in moot("chaos", "kill", "1").stderr
     assert moot("chaos", "kill", "1", "--name", "y").stdout == "killed y-1\nundo: moot chaos start 1 --name y\n"
     assert moot("cluster", "down", "--all").stdout == "cluster x: 3 agents ended\ncluster y: 1 agent ended\n"
 
@@ -231,7 +231,7 @@ def test_only_its_owner_can_use_an_encrypted_cluster(serf_binary: str) -> None:
 @pytest.mark.live
 def test_commands_work_where_no_cluster_can_run(monkeypatch: pytest.MonkeyPatch) -> None:
     with run_agent() as agent:
-        monkeypatch.setattr("moot.cli.console.DEFAULT_URL", agent.url)
+        monkeypatch.setattr("moot.cli.names.DEFAULT_URL", agent.url)
         assert "sees 1 alive" in moot("members", XDG_RUNTIME_DIR="/proc/none").stdout
     assert "set XDG_RUNTIME_DIR" in moot("cluster", "up", "1", XDG_RUNTIME_DIR="/proc/none").stderr
 
@@ -344,7 +344,7 @@ def test_a_cluster_that_does_not_become_ready_ends_and_says_why(hanging_serf: No
     done = moot("cluster", "up", "1", "--with-serf", "1", "--timeout", "1")
     assert (done.returncode, running_clusters()) == (1, [])
     assert "some agents are not listening after 1 s" in done.stderr
-    tags = [part for number in range(30) for part in ("--tag", f"long-{number}={'x' * 30}")]
+    tags = [part for number in range(11) for part in ("--tag", f"long-{number}={'x' * 30}")]  # with Nomad's
     done = moot("cluster", "up", "2", *tags)
     assert (done.returncode, running_clusters()) == (1, [])
     assert re.search("moot-[12] has ended with exit code 1\n.*exceeds limit of 512 bytes", done.stderr, re.DOTALL)
@@ -373,7 +373,7 @@ def test_a_command_gets_the_address_of_a_cluster_that_ends_with_it() -> None:
 
 
 EXIT_CODES = """
-from moot.cli.lab.cluster import exit_code_of
+from moot.cli.lab.cluster.commands import exit_code_of
 for command in ("sh", "-c", "exit 7"), ("sh", "-c", "kill -9 $$"), ("no-such-command",), ("/etc/passwd",):
     print(exit_code_of(command, {}))
 """

@@ -93,7 +93,8 @@ def test_tags_change_for_the_whole_pool(three: list[Agent]) -> None:
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        (["force-leave", "n22.global"], "n1 knows no member n22.global; did you mean n2.global?"),
+        (["view", "n22.global"], "n1 knows no member n22.global; did you mean n2.global?"),
+        (["force-leave", "n22.global"], "n1 knows no member n22.global; `moot members` lists all members"),
         (["rtt", "zzz"], "n1 knows no member zzz; `moot members` lists all members"),
         (["force-leave", "n1"], "n1.global: that is the agent you asked"),
         (["force-leave", "n3"], "n3.global: still running, so it refuted a force-leave. Stop that agent first"),

@@ -124,9 +124,9 @@ CASES: dict[str, tuple[Facts, list[tuple[str, str, str]]]] = {
         facts([entry for name in "abcd" for entry in refuted(name, *"abcd".replace(name, ""))]),
         [("refuting", name, f"moot events --since 5m --member {name}") for name in "abcd"],
     ),
-    "a force-leave of a live member": (
+    "a refuted force-leave has done no harm": (
         facts([event("leaving", "b"), event("staying", "b")]),
-        [("forced", "b", "moot leave --address 10.0.0.2")],
+        [],
     ),
 }
 
@@ -141,7 +141,8 @@ def test_facts_lead_to_the_right_problem(name: str) -> None:
 
 
 def test_every_situation_is_found_by_some_facts() -> None:
-    assert {situation for _, expected in CASES.values() for situation, *_ in expected} == set(Situation)
+    found = {situation for _, expected in CASES.values() for situation, *_ in expected}
+    assert found == set(Situation) - {Situation.FORCED}  # only the force-leave itself reports that
     assert set(DESCRIPTIONS) == set(Situation)
 
 
@@ -154,4 +155,4 @@ def test_commands_quote_names_and_go_to_the_agent_that_was_asked() -> None:
     assert split.command(nomad) == "nomad server join -address=x 10.0.0.2:4648"
     assert split.command(consul) == "consul join -http-addr=x 10.0.0.2:4648"
     assert Problem(Situation.ID, ["b", "c"], "").command(nomad) == ""
-    assert Problem(Situation.FORCED, ["b"], "").command(moot) == "moot leave --address 10.0.0.2"
+    assert Problem(Situation.ACCUSING, ["b"], "").command(moot) == "moot why --address 10.0.0.2"

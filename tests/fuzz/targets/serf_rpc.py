@@ -32,6 +32,7 @@ def check(data: bytes) -> None:
         log = agent.logs.logger("agent.ipc")
         served = ServedAgent(
             node=agent.node,
+            requests=agent.pool.requests,
             delivery=Delivery(Coalescer(), log),
             log=log,
             log_history=LogHistory(agent.logs),

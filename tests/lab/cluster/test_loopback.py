@@ -22,7 +22,7 @@ def check(text: str) -> None:
     fault = parse_operation(text)
     assert isinstance(fault, Fault)
     with patch("moot.lab.cluster.network.loopback.AddressAllocator"):
-        Loopback(Mock()).check(fault, MEMBERS)
+        Loopback(Mock(), Mock()).check(fault, MEMBERS)
 
 
 @pytest.mark.parametrize("text", ["cut a>c", "reject c>a", "cut a", "loss 1%", "partition a b", "slow a,c 1s"])

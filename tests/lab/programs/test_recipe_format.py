@@ -14,7 +14,7 @@ from moot.lab.programs.recipe.file import built_in_recipes, load_recipe
 from moot.lab.programs.recipe.model import MemberList, Recipe, ValueSource
 from moot.lab.programs.recipe.output import TEXT_MAX, Entry, Mismatch, parse_members, parse_value
 from moot.lab.programs.recipe.polling import KnownAgents, poll_interval
-from moot.lab.programs.recipe.requirements import check_recipe, check_together
+from moot.lab.programs.recipe.requirements import check_group, check_recipe, check_together
 from moot.lab.programs.recipe.variables import fill_lines, fill_words, initial_pool, variables_of
 
 COMMAND = 'command = "true"\nports = { http = 8080 }\n'
@@ -70,14 +70,26 @@ def test_a_printed_recipe_loads(name: str, tmp_path: Path, capsys: pytest.Captur
         ('command = "./my.toml"', {}, "my.toml is not an executable file"),
         (COMMAND + 'ready = { run = "no-such-client" }', {}, "ready.run: `no-such-client` is not installed"),
         (COMMAND, {"keys": ("a",)}, "does not get the cluster's keys"),
-        (COMMAND, {"groups": (Group(name="eu", program="my", region="eu"),)}, "does not use $region"),
     ],
 )
 def test_a_cluster_that_cannot_work_is_refused(
     tmp_path: Path, text: str, options: dict[str, Any], message: str
 ) -> None:
     with pytest.raises(ConfigError, match=re.escape(message)):
-        check_recipe(recipe_of(tmp_path, text), "my", ClusterSpec(**options))
+        check_recipe(recipe_of(tmp_path, text), ClusterSpec(**options))
+
+
+@pytest.mark.parametrize(
+    ("group", "message"),
+    [
+        (Group(name="eu", region="eu"), "does not use $region"),
+        (Group(name="eu", datacenter="west"), "does not use $datacenter"),
+        (Group(name="eu", tags={"a": "b"}), "does not get the group's tags"),
+    ],
+)
+def test_a_group_that_a_recipe_would_ignore_is_refused(tmp_path: Path, group: Group, message: str) -> None:
+    with pytest.raises(ConfigError, match=re.escape(message)):
+        check_group(recipe_of(tmp_path, COMMAND), group)
 
 
 def test_real_nomad_never_runs_with_moot_agents(tmp_path: Path) -> None:

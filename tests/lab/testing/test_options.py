@@ -7,7 +7,7 @@ import msgspec
 import pytest
 from click.testing import CliRunner
 
-from moot.cli.lab.cluster import up
+from moot.cli.lab.cluster.lifecycle import up
 from moot.lab.cluster.client import Cluster
 from moot.lab.model import spec
 from moot.lab.model.spec import SETTING_TYPES, ClusterSpec

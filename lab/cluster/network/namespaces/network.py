@@ -12,8 +12,7 @@ import trio
 from msgspec.structs import replace
 
 from moot.gossip.faults.model import Faults, LinkFault
-from moot.lab.cluster.model import ClusterAgent
-from moot.lab.cluster.network import Endpoint
+from moot.lab.cluster.model import ClusterAgent, Endpoint
 from moot.lab.cluster.network.addresses import AddressAllocator
 from moot.lab.cluster.network.commands import finish_command
 from moot.lab.cluster.network.feed import FaultFeed
@@ -41,10 +40,10 @@ class Namespaces:
 
     counts_traffic = True
 
-    def __init__(self, switch: SwitchProcess, scheduler: Scheduler) -> None:
+    def __init__(self, switch: SwitchProcess, addresses: AddressAllocator, scheduler: Scheduler) -> None:
         self._switch = switch
         self._scheduler = scheduler
-        self._addresses = AddressAllocator()
+        self._addresses = addresses
         self._feed = FaultFeed(scheduler)
         self._hosts = Hosts()
         self._host_of: dict[str, Host] = {}
@@ -76,7 +75,7 @@ class Namespaces:
                 _check_port(link, members)
 
     async def attach(self, name: str, ports: Mapping[str, int]) -> Endpoint:
-        endpoint = self._addresses.next(ports)
+        endpoint = self._addresses.next(name, ports)
         await self._add_host(name, endpoint)
         return endpoint
 

@@ -55,13 +55,16 @@ def status_json(status: ClusterStatus) -> dict[str, Any]:
 def majority(status: ClusterStatus) -> dict[str, tuple[str, int]]:
     """For each member, the most commonly reported status and the number of agents that report it.
 
-    If no agent has a view, the state of the member's process takes the place of the status.
+    A member is `unknown` only if no agent lists it. If no agent has a view, the state of the member's process
+    takes the place of the status.
     """
     if not status.views:
         return {agent.name: (agent.state.value, 0) for agent in status.members if CLONE not in agent.name}
     result = {}
     for name in _subjects(status):
         counts = Counter(_shown(status, observer, name) for observer in status.views)
+        if len(counts) > 1:
+            del counts["unknown"]
         result[name] = counts.most_common(1)[0]
     return result
 

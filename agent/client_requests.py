@@ -1,0 +1,129 @@
+"""The joins, force-leaves and leaves that clients request over HTTP or Serf's RPC."""
+
+from collections.abc import Callable, Sequence
+from typing import Final, TypeAlias
+
+import trio
+from msgspec import Struct
+
+from moot.agent.logs import Log
+from moot.gossip.errors import CommandError
+from moot.gossip.net.node import Node
+from moot.gossip.net.targets import JoinOutcome
+from moot.gossip.serf.context import SerfState
+
+CLIENT_MAX: Final = 100
+"""How many characters of a client's description are logged."""
+
+
+class LeaveBegan(Struct, frozen=True):
+    client: str
+
+
+class Finished(Struct, frozen=True, kw_only=True):
+    """Base class of the requests that have ended after `seconds`. `error` is empty unless the node refused one."""
+
+    client: str
+    seconds: float
+    error: str = ""
+
+
+class JoinFinished(Finished, frozen=True, kw_only=True):
+    targets: Sequence[str]
+    outcomes: Sequence[JoinOutcome] = ()
+
+
+class ForceLeaveFinished(Finished, frozen=True, kw_only=True):
+    """`was_listed` is false if the agent knew no member with this name."""
+
+    name: str
+    prune: bool
+    was_listed: bool
+
+
+class LeaveFinished(Finished, frozen=True, kw_only=True): ...
+
+
+RequestEvent: TypeAlias = LeaveBegan | JoinFinished | ForceLeaveFinished | LeaveFinished
+
+
+class ClientRequests:
+    """Runs the node's commands of the same names, logs them, and reports them to listeners.
+
+    `client` describes the caller, for example by its User-Agent header. All methods raise CommandError.
+    """
+
+    def __init__(self, node: Node, log: Log) -> None:
+        self._node = node
+        self._log = log
+        self._listeners: list[Callable[[RequestEvent], object]] = []
+
+    def listen(self, listener: Callable[[RequestEvent], object]) -> None:
+        """Call `listener` for every request. It must not block."""
+        self._listeners.append(listener)
+
+    async def join(self, targets: Sequence[str], *, client: str, replay: bool = False) -> list[JoinOutcome]:
+        began = trio.current_time()
+        outcomes: list[JoinOutcome] = []
+        error = "the client did not wait for the result"
+        try:
+            outcomes = await self._node.join(targets, replay=replay)
+            error = ""
+        except CommandError as refusal:
+            error = str(refusal)
+            raise
+        finally:
+            joined = sum(outcome.failure is None for outcome in outcomes)
+            self._log.info("join requested", joined=joined, failed=len(outcomes) - joined, client=client[:CLIENT_MAX])
+            seconds = trio.current_time() - began
+            self._publish(
+                JoinFinished(client=client, seconds=seconds, error=error, targets=targets, outcomes=outcomes)
+            )
+        return outcomes
+
+    async def force_leave(self, name: str, *, prune: bool, client: str) -> None:
+        began = trio.current_time()
+        was_listed = self._node.member(name) is not None
+        if was_listed:
+            self._log.info("force-leave requested", name=name, prune=prune, client=client[:CLIENT_MAX])
+        else:
+            self._log.warn("force-leave of an unknown member", name=name, hint=self._hint(name))
+        error = ""
+        try:
+            await self._node.force_leave(name, prune=prune)
+        except CommandError as refusal:
+            error = str(refusal)
+            raise
+        finally:  # the message is gossiped even if the caller is cancelled
+            seconds = trio.current_time() - began
+            self._publish(
+                ForceLeaveFinished(
+                    client=client, seconds=seconds, error=error, name=name, prune=prune, was_listed=was_listed
+                )
+            )
+
+    async def leave(self, *, client: str) -> None:
+        if self._node.serf.state is not SerfState.ALIVE:  # the earlier request is reported instead
+            await self._node.leave()
+            return
+        began = trio.current_time()
+        self._publish(LeaveBegan(client))
+        error = ""
+        try:
+            await self._node.leave()
+        except CommandError as refusal:
+            error = str(refusal)
+            raise
+        finally:
+            self._publish(LeaveFinished(client=client, seconds=trio.current_time() - began, error=error))
+
+    def _hint(self, name: str) -> str:
+        """Nomad's API needs a member's full name, which ends with its region."""
+        full_names = sorted(member.name for member in self._node.members() if member.name.startswith(f"{name}."))
+        if full_names:
+            return f"use the full name, {' or '.join(full_names[:3])}"
+        return "GET /v1/agent/members lists the names"
+
+    def _publish(self, event: RequestEvent) -> None:
+        for listener in self._listeners:
+            listener(event)

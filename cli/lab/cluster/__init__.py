@@ -1,0 +1,29 @@
+"""`moot cluster`: start a local cluster, inspect it, and shut it down."""
+
+import click
+
+from moot.cli.lab.cluster import commands, inspection, lifecycle
+
+cluster = click.Group(
+    "cluster",
+    help="""Run real agents on this machine, each with its own address: moot, Nomad, Consul, or your own service.
+
+    If there are several clusters, select one with --name or MOOT_CLUSTER. In all commands, `3`, `moot-3` and
+    `moot-3.global` mean the same agent.
+    """,
+    commands=[
+        lifecycle.up,
+        lifecycle.run,
+        lifecycle.add,
+        lifecycle.stop,
+        lifecycle.start,
+        lifecycle.down,
+        inspection.status,
+        inspection.views,
+        inspection.logs,
+        inspection.save,
+        inspection.recipe,
+        commands.env,
+        commands.exec_command,
+    ],
+)

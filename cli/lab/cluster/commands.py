@@ -1,0 +1,108 @@
+"""`moot cluster env` and `exec`: point other commands at a cluster."""
+
+import os
+import signal
+from collections.abc import Mapping
+
+import click
+
+from moot.cli.console import (
+    STOP_SIGNALS,
+    echo,
+    usage_errors,
+)
+from moot.cli.lab.options import complete_agent, name_option
+from moot.gossip import text
+from moot.lab.cluster.client import Cluster, find
+from moot.lab.cluster.directory import CLUSTER_VARIABLE
+from moot.lab.cluster.model import ClusterAgent
+from moot.lab.model.selectors import parse_selector
+
+IGNORED_BY_PYTHON = (signal.SIGPIPE, signal.SIGXFSZ)
+ADDRESS_VARIABLES = {
+    "moot": "NOMAD_ADDR",
+    "client": "NOMAD_ADDR",
+    "nomad": "NOMAD_ADDR",
+    "consul": "CONSUL_HTTP_ADDR",
+}
+"""The variable from which the clients of a program take its address."""
+
+
+@click.command("env")
+@name_option
+def env(name: str | None) -> None:
+    """Print a shell command that selects a cluster. In sh, bash or zsh, run: eval "$(moot cluster env)"
+
+    It sets MOOT_CLUSTER, which all moot commands follow. For curl and other programs, NOMAD_ADDR and MOOT_ADDR point
+    to the first running agent. For Consul, CONSUL_HTTP_ADDR replaces NOMAD_ADDR. Programs other than moot, Nomad and
+    Consul get only MOOT_ADDR.
+
+    For an encrypted cluster, the command also sets NOMAD_TOKEN, MOOT_TOKEN and SERF_RPC_AUTH.
+    """
+    cluster = find(name)
+    members = cluster.status().members
+    first = min(members, key=lambda agent: (not agent.url, not agent.is_running))
+    click.echo(f"export {' '.join(f'{key}={value}' for key, value in variables_of(cluster, first).items())}")
+
+
+@click.command("exec")
+@click.argument("member", shell_complete=complete_agent)
+@click.argument("command", metavar="-- COMMAND...", nargs=-1, required=True)
+@name_option
+def exec_command(member: str, command: tuple[str, ...], name: str | None) -> int:
+    """Run COMMAND at the address of MEMBER, behind its faults, and exit with its code.
+
+    MEMBER is a name or a number. The cluster must use `--network namespaces`. COMMAND reaches only the cluster's
+    agents, and the variables of `moot cluster env` point to MEMBER. Signals and exit codes are as for
+    `moot cluster run`. COMMAND is killed when the cluster ends.
+    """
+    from moot.lab.cluster.network.namespaces.entry import visiting  # slow to import
+
+    cluster = find(name)
+    with usage_errors():
+        chosen = cluster.status().select(parse_selector(member))
+    if len(chosen) != 1:
+        raise click.UsageError(f"{member} selects {text.count(len(chosen), 'agent')}; choose one")
+    variables = variables_of(cluster, chosen[0])
+    host = cluster.host_of(chosen[0].name)
+    with cluster.connect() as connection, visiting(host, connection):
+        return exit_code_of(command, variables)
+
+
+def exit_code_of(command: tuple[str, ...], variables: Mapping[str, str]) -> int:
+    """Run a command, forward signals to it, and return its exit code as a shell would.
+
+    Any other thread must block the signals, or it could receive them. The signals stay blocked afterwards, so
+    that they cannot interrupt the cluster's shutdown.
+    """
+    watched = {*STOP_SIGNALS, signal.SIGCHLD}
+    before = signal.pthread_sigmask(signal.SIG_BLOCK, watched)
+    try:
+        pid = os.posix_spawnp(
+            command[0], command, os.environ | variables, setsigmask=before, setsigdef=IGNORED_BY_PYTHON
+        )
+    except OSError as error:
+        echo(f"moot: {command[0]} cannot be started: {error.strerror}", err=True)
+        return 127 if isinstance(error, FileNotFoundError) else 126
+    while True:
+        received = signal.sigwaitinfo(watched)
+        if received.si_signo == signal.SIGCHLD:
+            ended, status = os.waitpid(pid, os.WNOHANG)
+            if ended:
+                code = os.waitstatus_to_exitcode(status)
+                return code if code >= 0 else 128 - code
+        elif received.si_code <= 0:  # do not forward Ctrl-C, which the terminal also sends to the command
+            os.kill(pid, received.si_signo)
+
+
+def variables_of(cluster: Cluster, agent: ClusterAgent) -> dict[str, str]:
+    """The environment variables that point API clients to this agent, with the token of an encrypted cluster."""
+    variables = {CLUSTER_VARIABLE: cluster.name}
+    if not agent.url:
+        return variables
+    if agent.program not in ADDRESS_VARIABLES:
+        return variables | {"MOOT_ADDR": agent.url}
+    variables |= {ADDRESS_VARIABLES[agent.program]: agent.url, "MOOT_ADDR": agent.url}
+    if token := cluster.token_for(agent.http):
+        variables |= {"NOMAD_TOKEN": token, "MOOT_TOKEN": token, "SERF_RPC_AUTH": token}
+    return variables

@@ -1,0 +1,195 @@
+"""The options that describe a cluster or its new agents, and the `ClusterSpec` that they result in."""
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, fields
+from functools import partial
+from pathlib import Path
+from typing import Final, TypeVar
+
+import click
+from click.core import ParameterSource
+from msgspec.structs import replace
+
+from moot.cli.console import echo, pairs_of, parsed_by, usage_errors
+from moot.cli.lab.options import network_option, program_option
+from moot.cli.pool.keys import new_key
+from moot.gossip.errors import ConfigError
+from moot.gossip.serf.pools import PoolKind
+from moot.lab.model.operations import Add
+from moot.lab.model.roster import Roster
+from moot.lab.model.selectors import check_name
+from moot.lab.model.spec import (
+    CLIENTS_MAX,
+    DEFAULT_SIZE,
+    PROCESSES_MAX,
+    ClusterSpec,
+    Group,
+    NetworkKind,
+    Profile,
+    default_pool,
+)
+from moot.lab.model.spec_file import load_cluster
+
+Command = TypeVar("Command", bound=Callable[..., object])
+_WITH_A_FILE: Final = ("network", "no_join")
+"""The options that can be combined with a cluster file."""
+
+
+def size_or_file(text: str) -> int | Path:
+    """Parse the argument `N|FILE.toml`. Raises ConfigError."""
+    if text.endswith(".toml"):
+        return Path(text)
+    if not (text.isascii() and text.isdecimal()):
+        raise ConfigError(f"{text!r} is neither a number of agents nor a cluster file (FILE.toml)")
+    if len(text) > len(str(PROCESSES_MAX)) or not 1 <= int(text) <= PROCESSES_MAX:
+        raise ConfigError(f"{text} is not in the range from 1 to {PROCESSES_MAX}")
+    return int(text)
+
+
+def _one_path(_ctx: click.Context, _param: click.Parameter, paths: Sequence[Path]) -> str | None:
+    if len(paths) > 1:
+        raise click.BadParameter("give one file, or one directory with several")
+    return str(paths[0].absolute()) if paths else None
+
+
+def _together(*options: Callable[[Command], Command]) -> Callable[[Command], Command]:
+    def decorate(command: Command) -> Command:
+        for option in reversed(options):
+            command = option(command)
+        return command
+
+    return decorate
+
+
+agent_options = _together(
+    program_option,
+    click.option(
+        "--config",
+        type=click.Path(exists=True, path_type=Path),
+        multiple=True,
+        callback=_one_path,
+        metavar="PATH",
+        help="Your configuration for the agents. The cluster overrides its names, addresses and joins.",
+    ),
+    click.option(
+        "--region", metavar="NAME", type=parsed_by(partial(check_name, kind="region")), help="The agents' region."
+    ),
+    click.option(
+        "--dc",
+        "datacenter",
+        metavar="NAME",
+        type=parsed_by(partial(check_name, kind="datacenter")),
+        help="The agents' datacenter.",
+    ),
+    click.option(
+        "--tag", "tags", metavar="K=V", multiple=True, callback=pairs_of, help="A tag for the agents; repeatable."
+    ),
+    click.option("--no-join", is_flag=True, help="Start each agent as a pool of its own, to be joined by you."),
+)
+"""The options of both `up` and `add`."""
+
+cluster_options = _together(
+    agent_options,
+    network_option,
+    click.option("--profile", type=click.Choice(["lan", "wan", "local"]), help="Protocol timing.  [default: local]"),
+    click.option(
+        "--pool",
+        type=click.Choice(["nomad", "serf"]),
+        help="`nomad` uses Nomad's naming; `serf` lets serf agents join.  [default: nomad; serf with other programs]",
+    ),
+    click.option("--with-serf", type=click.IntRange(min=0), default=0, metavar="K", help="Add K real serf agents."),
+    click.option(
+        "--clients", type=click.IntRange(0, CLIENTS_MAX), default=0, metavar="K", help="Add K client agents."
+    ),
+    click.option("--encrypt", is_flag=True, help="Encrypt all gossip with a new key, and require an access token."),
+    click.option("--label", help="Label all messages.  [default: moot in nomad pools]"),
+)
+
+
+@dataclass(frozen=True, kw_only=True)
+class Description:
+    """The values of `cluster_options`."""
+
+    program: str | None
+    config: str | None
+    region: str | None
+    datacenter: str | None
+    tags: Mapping[str, str]
+    no_join: bool
+    network: NetworkKind | None
+    profile: Profile | None
+    pool: PoolKind | None
+    with_serf: int
+    clients: int
+    encrypt: bool
+    label: str | None
+
+    def spec(self, members: int | Path | None, prefix: str) -> ClusterSpec:
+        """The cluster with this many members, or the one in a file. Raises UsageError or ConfigError."""
+        if isinstance(members, Path):
+            _refuse_options()
+            spec = load_cluster(members.read_text(errors="replace"), str(members))
+        else:
+            with usage_errors():
+                spec = self._of_size(members or DEFAULT_SIZE, prefix)
+                spec.check_for_processes()
+        spec = replace(spec, network=self.network or spec.network, join=spec.join and not self.no_join)
+        for group in spec.all_groups:
+            _warn_about_config(spec, group)
+        return spec.for_interactive_use()
+
+    def _of_size(self, size: int, prefix: str) -> ClusterSpec:
+        program = self.program or "moot"
+        spec = ClusterSpec(pool=default_pool([program, "serf"] if self.with_serf else [program]))
+        if self.config is not None and program == "moot":
+            from moot.lab.programs.moot.group_file import GroupFile  # slow to import
+
+            spec = GroupFile(self.config).as_defaults_of(spec)
+        return replace(
+            spec,
+            size=size + self.with_serf,
+            prefix=prefix,
+            program=program,
+            config=self.config,
+            region=self.region,
+            datacenter=self.datacenter,
+            tags=self.tags,
+            profile=self.profile or spec.profile,
+            pool=self.pool or spec.pool,
+            serf=self.with_serf,
+            clients=self.clients,
+            keys=spec.keys or ((new_key(),) if self.encrypt else ()),
+            label=spec.label if self.label is None else self.label,
+        )
+
+
+def with_config_file(operation: Add, spec: ClusterSpec) -> Add:
+    """Take the region and datacenter of new agents from their file, unless they are given. Raises ConfigError."""
+    group = Roster(spec).group_for(operation)
+    if operation.config is None or group.program != "moot":
+        return operation
+    from moot.lab.programs.moot.group_file import GroupFile  # slow to import
+
+    given = replace(group, region=operation.region, datacenter=operation.datacenter)
+    completed = GroupFile(operation.config).complete(given)
+    operation = replace(operation, region=completed.region, datacenter=completed.datacenter)
+    _warn_about_config(spec, Roster(spec).group_for(operation))
+    return operation
+
+
+def _warn_about_config(spec: ClusterSpec, group: Group) -> None:
+    """Name the settings in a group's configuration file that will have no effect. Raises ConfigError."""
+    if group.config is None or group.program != "moot":
+        return
+    from moot.lab.programs.moot.group_file import GroupFile, check_group  # slow to import
+
+    for warning in check_group(spec, GroupFile(group.config).complete(group)):
+        echo(f"warning: {warning}", err=True)
+
+
+def _refuse_options() -> None:
+    context = click.get_current_context()
+    names = {field.name for field in fields(Description)}.difference(_WITH_A_FILE)
+    for parameter in context.command.params:
+        if parameter.name in names and context.get_parameter_source(parameter.name) is not ParameterSource.DEFAULT:
+            raise click.UsageError(f"{parameter.opts[0]} cannot be combined with a cluster file; set it in the file")

@@ -1,0 +1,322 @@
+"""The commands that start, grow, stop and end a cluster."""
+
+import sys
+import time
+import webbrowser
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, NoReturn
+
+import click
+
+from moot.cli.console import (
+    Interrupted,
+    echo,
+    exit_on_signal,
+    json_option,
+    parsed_by,
+    print_json,
+    print_table,
+    usage_errors,
+)
+from moot.cli.lab.cluster.commands import exit_code_of, variables_of
+from moot.cli.lab.cluster.description import (
+    Description,
+    agent_options,
+    cluster_options,
+    size_or_file,
+    with_config_file,
+)
+from moot.cli.lab.cluster.tables import majority, status_json, table
+from moot.cli.lab.options import name_option
+from moot.gossip import text
+from moot.gossip.errors import ConfigError
+from moot.lab.cluster import archive
+from moot.lab.cluster.client import Cluster, choose, find
+from moot.lab.cluster.directory import (
+    DEFAULT_NAME,
+    check_name,
+    name_suffix,
+    running_clusters,
+    selected_cluster,
+    state_directory,
+    stopped_clusters,
+)
+from moot.lab.cluster.model import ClusterStatus
+from moot.lab.model.errors import ClusterError
+from moot.lab.model.goals import Agreed
+from moot.lab.model.operations import Add
+from moot.lab.model.views import alive_in, groups
+
+POLL_INTERVAL = 1.0
+"""Seconds between status requests while a command watches a cluster."""
+
+new_name_option = click.option(
+    "--name",
+    metavar="NAME",
+    type=parsed_by(check_name),
+    help="The cluster's name. Its members are NAME-1, NAME-2 and so on.  [default: moot]",
+)
+capture_option = click.option(
+    "--capture",
+    type=click.Path(dir_okay=False, resolve_path=True, path_type=Path),
+    metavar="FILE.pcap",
+    help="Save all packets; needs namespaces.",
+)
+timeout_option = click.option(
+    "--timeout",
+    type=click.FloatRange(min=0.1),
+    metavar="SECONDS",
+    help="Give up if the agents' views do not converge in time.  [default: 30 + N]",
+)
+open_option = click.option("--open", "in_browser", is_flag=True, help="Open the live page in the browser.")
+
+
+@click.command("up")
+@click.argument("members", metavar="[N|FILE.toml]", required=False, type=parsed_by(size_or_file))
+@new_name_option
+@cluster_options
+@capture_option
+@timeout_option
+@open_option
+@click.option("--detach", is_flag=True, help="Leave the cluster running in the background until `moot cluster down`.")
+@json_option
+def up(
+    *,
+    members: int | Path | None,
+    name: str | None,
+    capture: Path | None,
+    timeout: float | None,
+    in_browser: bool,
+    detach: bool,
+    as_json: bool,
+    **options: Any,
+) -> None:
+    """Start N agents, or the cluster in a file, and report membership changes. Ctrl-C shuts the cluster down.
+
+    N defaults to 3. The exit code is 1 if the cluster does not become ready, or 128 + the signal number if startup
+    is interrupted.
+    """
+    name = name or selected_cluster() or DEFAULT_NAME
+    spec = Description(**options).spec(members, name)
+    with (
+        exit_on_signal("the cluster has ended"),
+        Cluster.start(spec, name, capture=capture, keeps_run=True) as cluster,
+    ):
+        began = time.monotonic()
+        within = timeout or spec.start_timeout
+        cluster.start_agents(within)
+        _await_agreement(cluster, began, within, quiet=as_json)
+        status = cluster.status()
+        if detach:  # before any output, which fails if the reader has gone
+            cluster.detach()
+        try:
+            _announce(cluster, status, time.monotonic() - began, in_browser=in_browser, as_json=as_json)
+            if not detach:
+                _report_changes(cluster, status, quiet=as_json)
+        except Interrupted:
+            if not detach:
+                click.echo(f"ending {text.count(len(status.agents), 'agent')}", err=True)
+
+
+@click.command("run")
+@click.argument("arguments", metavar="[N|FILE.toml] -- COMMAND...", nargs=-1, required=True)
+@new_name_option
+@cluster_options
+@capture_option
+@timeout_option
+def run(
+    *, arguments: tuple[str, ...], name: str | None, capture: Path | None, timeout: float | None, **options: Any
+) -> int:
+    """Run COMMAND with a temporary cluster, and exit with its code.
+
+    COMMAND gets the variables of `moot cluster env`, such as NOMAD_ADDR and MOOT_ADDR. Messages about the cluster
+    go to stderr. SIGINT, SIGTERM and SIGHUP are passed on to COMMAND.
+
+    The exit code is 128 + the signal number when a signal ended COMMAND, 127 when COMMAND does not exist, 126 when it
+    cannot be executed, and 1 when the cluster does not become ready.
+    """
+    members, command = _split_arguments(arguments)
+    prefix = name or DEFAULT_NAME
+    spec = Description(**options).spec(members, prefix)
+    with (
+        exit_on_signal("the cluster has ended"),
+        Cluster.start(spec, prefix, numbered=name is None, capture=capture, keeps_run=True) as cluster,
+    ):
+        began = time.monotonic()
+        within = timeout or spec.start_timeout
+        cluster.start_agents(within)
+        _await_agreement(cluster, began, within, quiet=False)
+        status = cluster.status()
+        click.echo(_ready_line(status, time.monotonic() - began), err=True)
+        return exit_code_of(command, variables_of(cluster, status.agents[0]))
+
+
+def _split_arguments(arguments: tuple[str, ...]) -> tuple[int | Path | None, tuple[str, ...]]:
+    """Separate the optional `N|FILE.toml` from the command. Raises UsageError."""
+    first, *rest = arguments
+    if not (first.isdecimal() or first.endswith(".toml")):
+        return None, arguments
+    if not rest:
+        raise click.UsageError("Missing argument 'COMMAND...'.")
+    with usage_errors():
+        return size_or_file(first), tuple(rest)
+
+
+def _await_agreement(cluster: Cluster, began: float, within: float, *, quiet: bool) -> None:
+    """Wait until each initial pool has formed, until `within` seconds after `began`. Raises ClusterError."""
+    status = cluster.status()
+    goal = status.settled
+    size = sum(agent.name not in status.not_started for agent in status.members)
+    show_progress = sys.stderr.isatty() and not quiet and goal == Agreed()
+    while cluster.wait(goal, 0.2, starting=True) is None:
+        if show_progress:
+            counts = [len(alive_in(view)) for view in cluster.status().views.values()]
+            click.echo(f"\r{counts.count(size)} of {size} agents see all others ", nl=False, err=True)
+        if time.monotonic() - began > within:
+            raise ClusterError("\n  ".join([f"the agents do not agree after {within:g} s", *cluster.obstacles(goal)]))
+    if show_progress:
+        click.echo("\r" + " " * 40 + "\r", nl=False, err=True)
+
+
+def _ready_line(status: ClusterStatus, elapsed: float) -> str:
+    agents = text.count(len(status.agents) - len(status.not_started), "agent")
+    pools = len(groups(status.views))
+    separate = f" in {pools} separate pools" if pools > 1 else ""
+    return f"cluster {status.name} is ready: {agents}{separate}, {elapsed:.1f} s"
+
+
+def _announce(cluster: Cluster, status: ClusterStatus, elapsed: float, *, in_browser: bool, as_json: bool) -> None:
+    page = cluster.page()
+    if as_json:
+        print_json(status_json(status) | {"ready_seconds": round(elapsed, 3), "page": page})
+    else:
+        click.echo(_ready_line(status, elapsed))
+        print_table(*table(status))
+        click.echo(f"live page: {page}")
+    if in_browser:
+        webbrowser.open(page)
+
+
+def _report_changes(cluster: Cluster, initial: ClusterStatus, *, quiet: bool) -> NoReturn:
+    """Print a line for each member whose status changes, until a signal arrives."""
+    before = majority(initial)
+    while True:
+        time.sleep(POLL_INTERVAL)
+        status = cluster.status()
+        now = majority(status)
+        for name, (seen_as, observers) in now.items():
+            if before.get(name) != now[name] and not quiet:
+                seen_by = f" (seen by {observers} of {len(status.views)})" if status.views else ""
+                echo(f"{time.strftime('%T')} {name}: {seen_as}{seen_by}")
+        before = now
+
+
+@click.command("add")
+@click.argument("count", type=click.IntRange(1, 100), metavar="[N]", default=1)
+@agent_options
+@click.option("--serf", "program", flag_value="serf", help="Short for --program serf.")
+@name_option
+def add(
+    *,
+    count: int,
+    program: str | None,
+    config: str | None,
+    region: str | None,
+    datacenter: str | None,
+    tags: Mapping[str, str],
+    no_join: bool,
+    name: str | None,
+) -> None:
+    """Start N more agents, which join the pool of the first running member.
+
+    The agents are like those of the first group, except for the options that you give. --program also takes the name
+    of another group.
+    """
+    cluster = find(name)
+    operation = Add(count, program, no_join, region, datacenter, config, tuple(tags.items()))
+    names = cluster.do(with_config_file(operation, cluster.status().spec)).agents
+    click.echo(f"cluster {cluster.name}: added {', '.join(names)}")
+
+
+@click.command("stop")
+@name_option
+def stop(name: str | None) -> None:
+    """End all processes of a cluster, and keep its state for `moot cluster start`, also across a reboot.
+
+    The agents do not leave the pool. They keep their names, addresses, keys and files. All faults end.
+    """
+    cluster = find(name)
+    cluster.stop()
+    click.echo(f"cluster {cluster.name}: stopped; `moot cluster start{name_suffix(cluster.name)}` starts it again")
+
+
+@click.command("start")
+@name_option
+@timeout_option
+@open_option
+@json_option
+def start(name: str | None, timeout: float | None, in_browser: bool, as_json: bool) -> None:
+    """Start a stopped cluster again, in the background. A new history begins.
+
+    Agents that had exited before the stop stay down. If the agents cannot start, the saved state is kept.
+    """
+    name = _choose_stopped(name)
+    stopped = archive.load_stopped(name)
+    began = time.monotonic()
+    within = timeout or stopped.spec.start_timeout
+    with exit_on_signal("the cluster is still stopped"), Cluster.start_again(name, stopped) as cluster:
+        cluster.start_agents(within)
+        cluster.detach()
+    try:
+        _await_agreement(cluster, began, within, quiet=as_json)
+    except ClusterError as error:
+        raise ClusterError(f"cluster {name} is running, but {error}") from None
+    _announce(cluster, cluster.status(), time.monotonic() - began, in_browser=in_browser, as_json=as_json)
+
+
+def _choose_stopped(name: str | None) -> str:
+    """Raises ConfigError unless the arguments select a stopped cluster."""
+    running = running_clusters()
+    stopped = [each for each in stopped_clusters() if each not in running]
+    chosen = choose(name, stopped, "stopped") or next(iter(running), None)
+    if chosen in running:
+        raise ConfigError(f"cluster {chosen} is already running; to start one of its agents, use `moot chaos start`")
+    if chosen is None or chosen not in stopped:
+        which = "no cluster" if chosen is None else f"no cluster {chosen}"
+        raise ConfigError(
+            f"{which} is stopped; `moot cluster up{name_suffix(chosen or DEFAULT_NAME)}` starts a new one"
+        )
+    return chosen
+
+
+@click.command("down")
+@name_option
+@click.option("--all", "everything", is_flag=True, help="Shut down all running clusters.")
+def down(name: str | None, everything: bool) -> None:
+    """Shut down a cluster, and discard the state of its agents. This also removes a stopped cluster.
+
+    `moot cluster logs` and `moot cluster save` can still read the last run of the five latest clusters.
+    """
+    running = running_clusters()
+    if everything:
+        for each in running:
+            _end(Cluster(each))
+        return
+    chosen = choose(name, running) or DEFAULT_NAME  # a stopped cluster with another name must be named
+    if chosen not in running and chosen in stopped_clusters():
+        archive.discard_state(chosen)
+        click.echo(f"cluster {chosen}: removed the state of its stopped agents")
+    else:
+        _end(find(name))
+
+
+def _end(cluster: Cluster) -> None:
+    status = cluster.status()
+    cluster.end()
+    running = sum(not agent.has_ended for agent in status.agents)
+    click.echo(f"cluster {cluster.name}: {text.count(running, 'agent')} ended")
+    if cluster.name in archive.past_runs() and archive.PastRun(cluster.name).status().pid == status.pid:
+        click.echo("`moot cluster logs` and `moot cluster save` can still read this run")
+    else:
+        click.echo(f"warning: its logs and history were not kept in {state_directory()}", err=True)

@@ -1,0 +1,175 @@
+"""Finds the agent that a command calls, and the members that its arguments name.
+
+In a local cluster, `3`, `moot-3` and `moot-3.global` mean the same agent.
+"""
+
+import os
+import re
+from collections.abc import Collection, Iterable
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+import click
+
+from moot.gossip.errors import ConfigError, GossipError
+from moot.gossip.text import printable
+from moot.http.client.api import DEFAULT_URL, ApiClient
+from moot.http.client.environment import with_standard_port
+from moot.http.client.inspection import member_list
+from moot.http.client.nomad import Member
+from moot.lab.cluster.access import reachable_clusters
+from moot.lab.cluster.directory import IP_PREFIXES, selected_cluster
+
+if TYPE_CHECKING:  # the cluster's modules are imported on demand, because they load msgspec
+    from moot.lab.cluster.model import ClusterAgent, ClusterStatus
+
+
+def find_agent() -> tuple[str, str]:
+    """The default for `--address`, and where it came from. Raises ConfigError."""
+    address = os.environ.get("MOOT_ADDR")
+    selected = selected_cluster()
+    if address and not (selected and _is_from_cluster_env(address)):
+        return address, "MOOT_ADDR"
+    if selected:
+        return _agent_of(selected, preferred=address), f"cluster {selected}"
+    if address := os.environ.get("NOMAD_ADDR"):
+        return with_standard_port(address), "NOMAD_ADDR"
+    if running := reachable_clusters():
+        if len(running) > 1:
+            advice = 'choose one with MOOT_CLUSTER=NAME, or eval "$(moot cluster env --name NAME)"'
+            raise ConfigError(f"several clusters are running ({', '.join(running)}); {advice}")
+        with suppress(ConfigError):
+            return _agent_of(running[0]), f"cluster {running[0]}"
+    if address := os.environ.get("CONSUL_HTTP_ADDR"):
+        return with_standard_port(address), "CONSUL_HTTP_ADDR"
+    return DEFAULT_URL, ""
+
+
+def _is_from_cluster_env(address: str) -> bool:
+    """Whether `moot cluster env` has set MOOT_ADDR. That agent may have exited, or be in another cluster."""
+    is_local = address.removeprefix("http://").startswith(IP_PREFIXES)
+    return is_local and address in (os.environ.get("NOMAD_ADDR"), os.environ.get("CONSUL_HTTP_ADDR"))
+
+
+def _agent_of(cluster: str, preferred: str | None = None) -> str:
+    """The URL of a running agent of a cluster. Raises ConfigError."""
+    status = _status_of(cluster)
+    urls = [agent.url for agent in status.agents if agent.url and agent.is_running]
+    if preferred in urls:
+        return preferred
+    if not urls:
+        raise ConfigError(f"no running agent of cluster {cluster} serves HTTP; see `moot cluster status`")
+    return urls[0]
+
+
+def _status_of(cluster: str | None) -> "ClusterStatus":
+    from moot.lab.cluster.client import find
+
+    return find(cluster).status()
+
+
+def _local_clusters() -> "list[ClusterStatus]":
+    """The running clusters, with the selected one first."""
+    selected = selected_cluster()
+    statuses = []
+    for name in sorted(reachable_clusters(), key=lambda name: name != selected):
+        with suppress(GossipError):  # the cluster has just ended
+            statuses.append(_status_of(name))
+    return statuses
+
+
+def _is_number(name: str) -> bool:
+    return name.isascii() and name.isdecimal()
+
+
+def _may_name_an_agent(name: str) -> bool:
+    return re.fullmatch(r"[0-9]+|[\w-]+-[0-9]+(~[0-9]+)?(\.[\w-]+)?", name, re.ASCII) is not None
+
+
+def _agent_in(status: "ClusterStatus", name: str) -> "ClusterAgent | None":
+    """Raises ConfigError for a number that is out of range."""
+    if _is_number(name):
+        return status.select((name,))[0]
+    return next((agent for agent in status.agents if name in (agent.name, agent.member)), None)
+
+
+def resolve_address(address: str) -> str:
+    """Replace the number or the name of a local cluster's agent with its address. Raises ConfigError."""
+    if not _may_name_an_agent(address):
+        return address
+    statuses = [_status_of(None)] if _is_number(address) else _local_clusters()
+    found = [(status.name, agent) for status in statuses if (agent := _agent_in(status, address))]
+    if not found:
+        return address  # a host name
+    cluster, agent = found[0]
+    if len(found) > 1 and cluster != selected_cluster():
+        raise ConfigError(f"several clusters have an agent {address}; choose one with MOOT_CLUSTER")
+    if not agent.is_running:
+        state, verb = ("has exited", "start") if agent.has_ended else ("is paused", "resume")
+        raise ConfigError(f"{agent.name} {state}; ask another agent, or run `moot chaos {verb} {agent.name}`")
+    return agent.url or agent.rpc
+
+
+def cluster_agent(asked: str, name: str) -> "ClusterAgent | None":
+    """The local cluster's agent that an argument names, if the command calls an agent on this machine.
+
+    `asked` is that agent's address. Its own cluster is used, or else the selected one. Raises ConfigError for a
+    number that is out of range.
+    """
+    host_and_port = asked.removeprefix("http://")
+    if not (_may_name_an_agent(name) and host_and_port.startswith(("127.", "localhost:"))):
+        return None
+    statuses = _local_clusters()
+    for status in statuses:
+        if any(host_and_port in (agent.http, agent.rpc) for agent in status.agents):
+            return _agent_in(status, name)
+    is_selected = len(statuses) == 1 or (statuses and statuses[0].name == selected_cluster())
+    return _agent_in(statuses[0], name) if is_selected else None
+
+
+def names_of(member: Member) -> list[str]:
+    """A member's full name and, in a Nomad pool, also its name without the region."""
+    full = member["Name"]
+    region = member["Tags"].get("region")
+    return [full, full.removesuffix(f".{region}")] if region else [full]
+
+
+def full_names(client: ApiClient, names: Iterable[str]) -> list[str]:
+    """The full names of the members that an agent lists; see `full_name`."""
+    listed = member_list(client)
+    return [full_name(client.url, listed.node, listed.members, name) for name in names]
+
+
+def full_name(asked: str, observer: str, members: Collection[Member], name: str, *, to_remove: bool = False) -> str:
+    """Resolve a name, with or without its region, or the number of a local cluster's agent, to a member's full name.
+
+    The agent `observer` at the address `asked` has listed `members`. With `to_remove`, the error suggests no live
+    member. Raises ClickException or ConfigError.
+    """
+    matches = [member["Name"] for member in members if name in names_of(member)]
+    if name in matches:
+        return name
+    if len(matches) == 1:
+        return matches[0]
+    if matches:
+        raise click.ClickException(printable(f"{name} is in several regions; choose from {', '.join(matches)}"))
+    if agent := cluster_agent(asked, name):
+        if any(member["Name"] == agent.member for member in members):
+            return agent.member
+        reason = "it has been pruned, or has never joined this pool" if agent.is_member else "it is a client"
+        raise click.ClickException(f"{observer} knows no member {agent.member}; {reason}")
+    raise click.ClickException(printable(f"{observer} knows no member {name}; {_hint(name, members, to_remove)}"))
+
+
+def _hint(name: str, members: Collection[Member], to_remove: bool) -> str:
+    from difflib import get_close_matches
+
+    at_address = [member for member in members if member["Addr"] in (name, name.rpartition(":")[0])]
+    if at_address:
+        return "that is the address of " + ", ".join(
+            f"{member['Name']} ({member['Status']})" for member in at_address
+        )
+    candidates = [member for member in members if not to_remove or member["Status"] in ("failed", "left")]
+    known = {alias: member["Name"] for member in candidates for alias in names_of(member)}
+    close = get_close_matches(name, known, n=1)
+    return f"did you mean {known[close[0]]}?" if close else "`moot members` lists all members"

@@ -1,0 +1,43 @@
+"""The states that the processes must be in when it is an operation's turn."""
+
+from collections.abc import Callable, Sequence, Set
+from typing import TypeAlias
+
+from msgspec.structs import replace
+
+from moot.lab.model import operations as op
+from moot.lab.model.backend import ProcessState
+from moot.lab.model.errors import Refused
+
+StateOf: TypeAlias = Callable[[str], ProcessState]
+
+
+def checked(operation: op.Operation, state_of: StateOf, leaving: Set[str]) -> op.Operation:
+    """Raises Refused if a member is in the wrong state. Narrows `by` to the member that will get the request."""
+    match operation:
+        case op.Kill(members) | op.Pause(members) | op.Resume(members):
+            _require(members, state_of, ProcessState.RUNNING, ProcessState.PAUSED)
+        case op.Start(members):
+            _require(members, state_of, ProcessState.ENDED)
+        case op.Leave(members) | op.Join(members):
+            _require(members, state_of, ProcessState.RUNNING)
+            if already := [name for name in members if name in leaving]:
+                raise Refused(f"{already[0]} is leaving")
+        case op.PoolRequest():
+            running = [name for name in operation.by if state_of(name) is ProcessState.RUNNING]
+            if not running:
+                raise Refused("none of the selected agents is running")
+            return replace(operation, by=(min(running, key=lambda name: name in leaving),))
+    return operation
+
+
+def _require(names: Sequence[str], state_of: StateOf, *allowed: ProcessState) -> None:
+    for name in names:
+        state = state_of(name)
+        if state in allowed:
+            continue
+        if state is ProcessState.RUNNING:
+            raise Refused(f"{name} is running; use `restart`")
+        if state is ProcessState.PAUSED:
+            raise Refused(f"{name} is paused; resume it with `resume {name}`")
+        raise Refused(f"{name} is not running")
