@@ -72,4 +72,4 @@ def _within(members: Set[str], operation: Operation) -> Operation | None:
         targets = tuple(target for target in operation.targets if target in members)
         is_useful = bool(targets) and (set(targets) != set(operation.members) or len(operation.members) > 1)
         return Join(operation.members, targets) if is_useful else None
-    return operation if members.issuperset(names_in(operation)) else None
+    return operation if members >= set(names_in(operation)) else None

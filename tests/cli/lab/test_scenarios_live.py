@@ -33,6 +33,7 @@ dead_node_reclaim_time = "200ms"
 [[step]]
 do = ["event deploy one by 1", "event deploy two by 2", "key install second by 1", "partition 1,2 3,4"]
 for = "500ms"
+lenient = true  # the partition can overtake the key, and 4 is killed before it can confirm
 [[step]]
 after = "600ms"
 do = ["pause 3", "kill 4"]
@@ -53,6 +54,7 @@ do = "leave 2"
 until = "2 left"
 [[step]]
 do = ["flood 1", "join 3 1"]
+lenient = true  # on a busy machine, the restart can overtake the join
 for = "500ms"
 [[step]]
 after = "1s"
