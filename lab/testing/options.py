@@ -2,7 +2,7 @@
 
 import base64
 import secrets
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Literal, Required, TypeAlias, TypedDict
 
@@ -12,6 +12,7 @@ from moot.gossip.serf.pools import PoolKind
 from moot.lab.model.spec import DEFAULT_SIZE, ClusterSpec, NetworkKind, Profile, default_pool
 from moot.lab.model.spec_file import read_cluster
 from moot.lab.model.tables import TomlValue, suggestion
+from moot.lab.programs.moot.group_file import GroupFile, check_group
 
 Duration: TypeAlias = float | str
 """A number of seconds, or text such as `200ms`."""
@@ -110,6 +111,8 @@ class SimulatedOptions(_CommonOptions, total=False):
 
     group: Sequence[SimulatedGroup]
     """Replaces `size`, `region` and `datacenter`."""
+    start: Literal["joins", "list"]
+    """With `list`, members know each other from the start, which is faster. That is the default above 30 members."""
 
 
 class ClusterOptions(_CommonOptions, total=False):
@@ -118,7 +121,7 @@ class ClusterOptions(_CommonOptions, total=False):
     group: Sequence[Group]
     """Replaces `size`, `region`, `datacenter`, `program` and `config`."""
     config: str | Path
-    """A configuration file for each agent."""
+    """A configuration file for the agents. It supplies defaults for the other arguments."""
     program: str | Path
     """`moot` (the default), `serf`, a built-in recipe such as `consul`, or the path of a recipe."""
     network: NetworkKind
@@ -147,7 +150,18 @@ def spec_of(size: int | None, options: ClusterOptions | SimulatedOptions) -> Clu
     if "real_serf" in table:
         table["serf"] = table.pop("real_serf")
     spec = read_cluster(TomlValue(table), Path())
-    return replace(spec, pool=options.get("pool") or default_pool(spec.programs)).for_interactive_use()
+    defaults = replace(spec, pool=default_pool(spec.programs))
+    if spec.config is not None and spec.program == "moot":
+        defaults = GroupFile(spec.config).as_defaults_of(defaults)
+    given = {key: getattr(spec, key) for key in ("pool", "profile", "label") if key in options}
+    return replace(defaults, **given).for_interactive_use()
+
+
+def config_warnings(spec: ClusterSpec) -> Iterator[str]:
+    """Name the settings in configuration files that will have no effect. Raises ConfigError for an invalid file."""
+    for group in spec.all_groups:
+        if group.config is not None and group.program == "moot":
+            yield from check_group(spec, GroupFile(group.config).complete(group))
 
 
 def _plain(value: object) -> object:

@@ -1,6 +1,7 @@
 """A test cluster of real agents. They are processes, which never outlive the test process."""
 
 import time
+import warnings
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Unpack
@@ -18,7 +19,7 @@ from moot.lab.model.operations.faults import ActiveFaults
 from moot.lab.model.selectors import parse_selector, select, with_agent_names
 from moot.lab.model.views import Views
 from moot.lab.testing.base import BaseCluster
-from moot.lab.testing.options import ClusterOptions, check_names, spec_of
+from moot.lab.testing.options import ClusterOptions, check_names, config_warnings, spec_of
 
 
 class BlockingCluster(BaseCluster):
@@ -31,6 +32,8 @@ class BlockingCluster(BaseCluster):
         check_names("a cluster of real agents", options, ClusterOptions.__annotations__)
         super().__init__(spec_of(size, options), options.get("timeout"))
         self._spec.check_for_processes()
+        for warning in config_warnings(self._spec):
+            warnings.warn(warning, stacklevel=2)
         self._started: Cluster | None = None
 
     @property

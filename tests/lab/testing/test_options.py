@@ -22,10 +22,16 @@ class Started(Exception):
 @pytest.mark.parametrize(
     ("arguments", "size", "options"),
     [
-        ("3", None, {}),
+        ("", None, {}),
         ("5 --profile lan --pool serf", 5, {"profile": "lan", "pool": "serf"}),
-        ("3 --program consul", None, {"program": "consul"}),
+        ("--program consul", None, {"program": "consul"}),
         ("3 --with-serf 2", 5, {"real_serf": 2}),
+        (
+            "--region eu --dc fra --tag a=b --no-join",
+            None,
+            {"region": "eu", "datacenter": "fra", "tags": {"a": "b"}, "join": False},
+        ),
+        ("--config a.hcl", None, {"config": Path("a.hcl")}),
     ],
 )
 def test_the_defaults_are_those_of_the_command_line(
@@ -36,12 +42,19 @@ def test_the_defaults_are_those_of_the_command_line(
 
     monkeypatch.setattr(Cluster, "start", start)
     monkeypatch.chdir(tmp_path)
-    Path("a.hcl").touch()
+    Path("a.hcl").write_text('moot {\n profile = "lan"\n pool = "serf"\n}')
     with pytest.raises(Started) as from_command:
         CliRunner().invoke(up, arguments, catch_exceptions=False)
     with pytest.raises(Started) as from_test, BlockingCluster(size, **options):
         pass
     assert from_test.value.args == from_command.value.args
+
+
+def test_an_argument_overrides_the_configuration_file_with_a_warning(tmp_path: Path) -> None:
+    config = tmp_path / "a.hcl"
+    config.write_text('moot { profile = "lan" }')
+    with pytest.warns(UserWarning, match="overrides these settings: moot.profile"):
+        BlockingCluster(config=config, profile="local")
 
 
 def test_the_types_have_all_settings_and_all_keys_of_a_group() -> None:

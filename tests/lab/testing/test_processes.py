@@ -25,7 +25,9 @@ def three(tmp_path_factory: pytest.TempPathFactory) -> Iterator[BlockingCluster]
     """Three agents. Each test leaves all running and without faults."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("XDG_RUNTIME_DIR", str(tmp_path_factory.mktemp("testing")))
-        with BlockingCluster(3, tags={"rack": "7"}, encrypt=True, region="eu", timeout=60) as cluster:
+        with BlockingCluster(
+            3, tags={"rack": "7"}, encrypt=True, region="eu", datacenter="fra", timeout=60
+        ) as cluster:
             yield cluster
 
 
@@ -55,7 +57,7 @@ def test_agents_have_addresses_tags_and_logs(three: BlockingCluster) -> None:
     assert names == ["moot-1", "moot-2", "moot-3"]
     three.until(lambda views: views == dict.fromkeys(names, dict.fromkeys(names, "alive")))
     tags = three.client("moot-1.eu").self_()["member"]["Tags"]
-    assert (tags["rack"], tags["region"]) == ("7", "eu")
+    assert (tags["rack"], tags["region"], tags["dc"]) == ("7", "eu", "fra")
     assert "moot agent started" in three.log(3)
 
 
