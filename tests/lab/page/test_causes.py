@@ -61,8 +61,8 @@ def cases() -> list[tuple[History, Sequence[str]]]:
             ],
         ),
         (
-            simulated("pause 2", "delay 1ms 3", "resume 2"),
-            ["pause 2: suspect 2; failed 2", "delay 1ms 3:", "resume 2: alive 2"],
+            simulated("pause 2", "slow 1,3 1ms", "resume 2"),
+            ["pause 2: suspect 2; failed 2", "slow 1,3 1ms:", "resume 2: alive 2"],
         ),
         (
             simulated("add 1 alone", "join 5 1", "join 2 1"),

@@ -2,9 +2,9 @@
 // concern the right members, and be able to lead to the new status. Causes and triggers are those of triggers.js.
 import { FRESH } from "moot/model/news.js";
 import { ALIVE, FAILED, LEAVING, LEFT, NONE, SUSPECT, lastBefore } from "moot/model/state.js";
+import { ROUNDING } from "moot/model/triggers.js";
 
 const AFTERMATH = 60; // seconds for which something that is over can still change views
-const ROUNDING = 1e-5; // seconds; times in a history are rounded
 const OUTAGES = ["paused", "leaving", "left", "killed", "ended"];
 const RETURNS = ["started", "resumed"];
 
@@ -12,14 +12,15 @@ export class CauseFinder {
   constructor(model, triggers) {
     this.model = model;
     this.triggers = triggers;
+    this.agentsOf = Map.groupBy(model.agents, (agent) => model.memberOf[agent]); // by member
     this.latest = model.names.map(() => []); // by observer and subject: the last change, with its cause
     this.accusations = []; // by subject: the last time that any observer suspected it or saw it fail, with the cause
   }
 
   // The cause of a change or a refutation, or undefined. Call this in time order.
   find(change) {
-    if (change.kind === "event") return this.ofEvent(change);
-    if (change.kind === "refuted") return this.ofRefutation(change);
+    if (change.kind === "event") return this.ofEvent(change) ?? this.ofForgery(change);
+    if (change.kind === "refuted") return this.ofRefutation(change) ?? this.ofForgery(change);
     const { at, observer, subject, code } = change;
     const previous = this.lastChange(observer, subject, at);
     let cause;
@@ -27,6 +28,7 @@ export class CauseFinder {
     else if (code === NONE) cause = this.ofRemoval(change, previous);
     else if (code === LEAVING || code === LEFT) cause = this.ofDeparture(change, previous);
     else cause = this.ofAccusation(change, previous);
+    cause ??= this.ofForgery(change);
     const aliveAt = code === ALIVE ? at : (previous?.aliveAt ?? -Infinity);
     this.latest[observer][subject] = { at, code, cause, aliveAt };
     if (code === SUSPECT || code === FAILED) this.accusations[subject] = { at, cause };
@@ -60,9 +62,13 @@ export class CauseFinder {
   // A member is leaving, or has left.
   ofDeparture(change, previous) {
     const { at, subject, sender } = change;
-    if (previous?.code === LEAVING && previous.cause) return previous.cause;
     const lives = this.triggers.lives[subject];
     const index = lastBefore(lives, at);
+    if (previous?.code === LEAVING && previous.cause) {
+      // a member that is leaving has left once it stops responding
+      const hasStopped = OUTAGES.includes(lives[index]?.what) && lives[index].at > previous.at;
+      return hasStopped ? lives[index].cause : previous.cause;
+    }
     const leave = [lives[index], this.pastOutage(subject, at)].find((life) => /^(leaving|left)$/.test(life?.what));
     const heard = sender === null ? undefined : this.lastChange(sender, subject, at);
     const exit = lives[index + 1]; // a request that bypassed the cluster, or a signal, makes an agent leave and exit
@@ -90,9 +96,9 @@ export class CauseFinder {
       outage >= 0 && lives.slice(outage).find((life) => RETURNS.includes(life.what) && life.at <= at),
       ...this.triggers.faults.map(({ start, end }) => start.cause === previous.cause && end.at <= at && end),
     ];
-    const [life, ownLife] = [subject, observer].map((agent) => this.lifeAt(agent, at));
+    const ownLife = this.lifeAt(observer, at);
     const repairs = [
-      RETURNS.includes(life?.what) && life,
+      ...this.returnsOf(subject, at),
       ownLife?.what === "resumed" && ownLife.at > previous.at && ownLife,
       ...this.connections(change),
     ];
@@ -103,22 +109,32 @@ export class CauseFinder {
   // An observer lists a member for the first time.
   ofDiscovery(change) {
     const { at, observer, subject, sender } = change;
-    const lives = [observer, subject, sender].map((agent) => agent !== null && this.lifeAt(agent, at));
-    const starts = lives.filter((life) => RETURNS.includes(life?.what));
-    return latest([...starts, ...this.connections(change)].filter((trigger) => at - trigger.at < AFTERMATH));
+    const sendersLife = sender !== null && this.lifeAt(sender, at); // a new agent can connect two pools
+    const triggers = [
+      sendersLife?.what === "started" && sendersLife,
+      ...this.returnsOf(subject, at),
+      ...this.returnsOf(observer, at),
+      ...this.connections(change),
+    ];
+    return latest(triggers.filter((trigger) => at - trigger.at < AFTERMATH));
   }
 
   ofRefutation({ at, subject }) {
-    const life = this.lifeAt(subject, at);
-    const accusation = this.accusations[subject];
-    const triggers = [accusation, RETURNS.includes(life?.what) && life];
-    return latest(triggers.filter((trigger) => trigger && at - trigger.at < AFTERMATH));
+    const triggers = [this.accusations[subject], ...this.returnsOf(subject, at)];
+    return latest(triggers.filter((trigger) => at - trigger?.at < AFTERMATH));
   }
 
   ofEvent({ at, name, payload = "" }) {
     const sends = ({ began, operation }) =>
       began <= at + ROUNDING && operation.name === name && (operation.payload ?? "") === payload;
     return this.triggers.withVerbs("event").findLast(sends);
+  }
+
+  // A flood contains forged messages of every kind.
+  ofForgery({ at }) {
+    const isFlood = ({ fault, start, end }) =>
+      fault.operation.verb === "flood" && start.at <= at && at < end.at + AFTERMATH;
+    return this.triggers.faults.findLast(isFlood)?.start.cause;
   }
 
   // The ends of faults between an observer and a subject, and recent joins.
@@ -145,6 +161,12 @@ export class CauseFinder {
   lifeAt(agent, at) {
     const lives = this.triggers.lives[agent];
     return lives[lastBefore(lives, at)];
+  }
+
+  // When each running agent with this member's name last started or resumed.
+  returnsOf(member, at) {
+    const lives = (this.agentsOf.get(member) ?? [member]).map((agent) => this.lifeAt(agent, at));
+    return lives.filter((life) => RETURNS.includes(life?.what));
   }
 
   // The outage from which an agent has recently returned, if any.

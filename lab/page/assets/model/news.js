@@ -20,7 +20,9 @@ export class News {
   add(record, before) {
     if (record.t === "seen") this.addStatus(record, before);
     else if (record.t === "event-delivered") this.addEvent(record);
-    else if (record.t === "refuted") this.refutations.push({ kind: "refuted", at: record.at, subject: record.agent });
+    else if (record.t === "refuted") {
+      this.refutations.push({ kind: "refuted", at: record.at, subject: this.model.memberOf[record.agent] });
+    }
   }
 
   addStatus({ at, observer, subject, code, incarnation, accuser, sender, transport }, before) {

@@ -4,6 +4,7 @@
 // the trigger's own process change or fault, or the start of the cluster. Each cause is the title of one section.
 import { isHarmful, isPartition, reachOf } from "moot/model/faults.js";
 
+export const ROUNDING = 1e-5; // seconds; times in a history are rounded
 const COMMAND_SLACK = 0.25; // seconds by which the records of a command's effects can lie outside the command
 
 export class Triggers {
@@ -30,15 +31,19 @@ export class Triggers {
   // The command that was running at a time and passes `test`. If there is none, add `otherwise` as a new cause.
   causeAt(at, test, otherwise) {
     const within = (slack) => (command) => command.began - slack <= at && at <= command.at + slack && test(command);
-    const command = this.commands.findLast(within(1e-5)) ?? this.commands.findLast(within(COMMAND_SLACK));
+    const command = this.commands.findLast(within(ROUNDING)) ?? this.commands.findLast(within(COMMAND_SLACK));
     if (!command) this.causes.push(otherwise);
     return command ?? otherwise;
   }
 
   ofFault(fault) {
     const { began, ended, display, operation } = fault;
-    const begins = (command) => command.display.text === display.text;
-    const ends = (command) => ["heal", "clear", operation.verb].includes(command.operation.verb) && !begins(command);
+    const isAlike = (command) => command.operation.verb === operation.verb;
+    // a command that names several members begins a fault for each of them
+    const begins = (command) =>
+      command.display.text === display.text ||
+      (command.display.undo && isAlike(command) && command.operation.members?.includes(operation.members[0]));
+    const ends = (command) => ["heal", "clear"].includes(command.operation.verb) || isAlike(command);
     const start = { at: began, cause: this.causeAt(began, begins, { kind: "fault", began, display }) };
     const end = { at: ended };
     if (ended < Infinity) end.cause = this.causeAt(ended, ends, { kind: "healed", began: ended, display });
@@ -66,7 +71,7 @@ export class Triggers {
   }
 
   isAdded(at) {
-    return this.withVerbs("add", "clone").some(({ began }) => began <= at + 1e-5);
+    return this.withVerbs("add", "clone").some(({ began }) => began <= at + ROUNDING);
   }
 
   // Whether a join brought its members together with others. A join within one pool explains nothing.
@@ -74,6 +79,6 @@ export class Triggers {
     const members = (join.newcomers = new Set(this.model.named(join.operation.members)));
     const isNews = ({ kind, observer, subject }) =>
       kind === "status" && (members.has(observer) || members.has(subject));
-    return this.model.news.between(join.began - 1e-5, join.at + 1).some(isNews);
+    return this.model.news.between(join.began - ROUNDING, join.at + 1).some(isNews);
   }
 }

@@ -1,0 +1,91 @@
+"""Renew the pictures of the live page in docs/images. Needs Chromium.
+
+python -m bench.pictures
+"""
+
+import base64
+import contextlib
+import tempfile
+from pathlib import Path
+
+import trio
+
+from moot.lab.cluster.client import Cluster
+from moot.lab.page.report import write_report
+from moot.lab.runs import simulation
+from moot.lab.runs.scenario_file import load
+from tests.lab.page.pages import shows, until
+from tests.support.agents import do, run_cluster
+from tests.support.chromium import Chromium, chromium
+
+IMAGES = Path(__file__).parents[1] / "docs" / "images"
+WIDTH, HEIGHT = 1280, 800
+TWO_SITES = """
+name = "two-sites"
+story = "The link between two sites fails, a host dies meanwhile, and the link comes back."
+settle = "10s"
+cluster = { size = 50 }
+step = [
+    { at = "2s", do = "delay 40ms 1-25<>26-50" },
+    { at = "5s", do = "partition 1-25", for = "30s" },
+    { at = "12s", do = "kill 37" },
+]
+expect = [{ check = "convergence", within = "2s" }, { check = "accuracy" }]
+"""
+END_OF_REPLAY = """
+document.querySelector(".row .badge.left + p .link").click();
+page.seek(page.player.replay.to);
+"""
+
+
+async def save(browser: Chromium, name: str, selector: str = "body") -> None:
+    """Save a picture of one element, once nothing moves."""
+    await until(browser, "!page.pool.isMoving && !page.player.zoomed && !page.isChanged")
+    box = await browser.run(f"return document.querySelector('{selector}').getBoundingClientRect().toJSON()")
+    clip = {key: box[key] for key in ("x", "y", "width", "height")} | {"scale": 1}
+    picture = await browser.call("Page.captureScreenshot", clip=clip)
+    await trio.Path(IMAGES / name).write_bytes(base64.b64decode(picture["data"]))
+
+
+async def kill_and_force_leave(browser: Chromium, cluster: Cluster) -> None:
+    await browser.open(cluster.page())
+    await shows(browser, ".verdict", "agents agree")
+    await trio.sleep(3)
+    await trio.to_thread.run_sync(do, cluster, "kill 3")
+    await shows(browser, ".verdict", "alive, moot-3 failed")
+    await trio.sleep(3)
+    await trio.to_thread.run_sync(do, cluster, "force-leave 3")
+    await shows(browser, ".verdict", "alive, moot-3 left")
+    await trio.sleep(2)
+
+
+async def live_pictures(browser: Chromium) -> None:
+    with run_cluster(size=7) as cluster:
+        await kill_and_force_leave(browser, cluster)
+        await browser.run(END_OF_REPLAY)
+        await save(browser, "replay.png", "#pool")
+        await browser.run("await page.run('partition 1,2')")
+        await shows(browser, ".verdict", "Split into 2 pools")
+        await browser.key("2")
+        await trio.sleep(3)
+        await save(browser, "page.png")
+
+
+async def report_picture(browser: Chromium) -> None:
+    with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder):
+        file = write_report([simulation.run(load(TWO_SITES), 1)], Path("report"))
+        await browser.open(file.absolute().as_uri())
+        await shows(browser, ".verdict", "agents agree")
+        await browser.run("page.seek(22)")
+        await save(browser, "report.png")
+
+
+async def main() -> None:
+    async with chromium("chromium", {}) as browser:
+        await browser.size(WIDTH, HEIGHT)
+        await live_pictures(browser)
+        await report_picture(browser)
+
+
+if __name__ == "__main__":
+    trio.run(main)
