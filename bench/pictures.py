@@ -1,4 +1,4 @@
-"""Renew the pictures of the live page in docs/images. Needs Chromium.
+"""Renew the pictures of the live page in docs/images. Needs Chromium and pngquant, and looks best with the font Inter.
 
 python -m bench.pictures
 """
@@ -27,8 +27,9 @@ settle = "10s"
 cluster = { size = 50 }
 step = [
     { at = "2s", do = "delay 40ms 1-25<>26-50" },
-    { at = "5s", do = "partition 1-25", for = "30s" },
+    { at = "5s", do = "partition 1-25" },
     { at = "12s", do = "kill 37" },
+    { at = "35s", do = "heal partition" },
 ]
 expect = [{ check = "convergence", within = "2s" }, { check = "accuracy" }]
 """
@@ -44,7 +45,10 @@ async def save(browser: Chromium, name: str, selector: str = "body") -> None:
     box = await browser.run(f"return document.querySelector('{selector}').getBoundingClientRect().toJSON()")
     clip = {key: box[key] for key in ("x", "y", "width", "height")} | {"scale": 1}
     picture = await browser.call("Page.captureScreenshot", clip=clip)
-    await trio.Path(IMAGES / name).write_bytes(base64.b64decode(picture["data"]))
+    smaller = await trio.run_process(
+        ["pngquant", "--nofs", "-"], stdin=base64.b64decode(picture["data"]), capture_stdout=True
+    )
+    await trio.Path(IMAGES / name).write_bytes(smaller.stdout)
 
 
 async def kill_and_force_leave(browser: Chromium, cluster: Cluster) -> None:
@@ -60,7 +64,7 @@ async def kill_and_force_leave(browser: Chromium, cluster: Cluster) -> None:
 
 
 async def live_pictures(browser: Chromium) -> None:
-    with run_cluster(size=7) as cluster:
+    with run_cluster(size=8) as cluster:
         await kill_and_force_leave(browser, cluster)
         await browser.run(END_OF_REPLAY)
         await save(browser, "replay.png", "#pool")

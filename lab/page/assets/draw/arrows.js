@@ -5,7 +5,7 @@ const RING_SECONDS = 0.9;
 const FRESH_SHARE = 0.2; // the part of a replay for which an arrow stands out
 const KEPT_PER_MEMBER = 3; // if a replay has more changes than this, older arrows disappear
 const BEND = 0.1; // relative to an arrow's length; it keeps a request and its response apart
-const PULL = 0.45; // relative to the distance from the centre of a circle
+const PULL = 0.28; // relative to an arrow's length, too
 
 // The messages that have arrived by `now` in a period, as their last change. Messages on the same path are one.
 // `freshness` falls from 1 to 0.
@@ -16,7 +16,8 @@ export function messagesOf(model, { from, to }, now) {
   for (const change of model.news.between(keepsAll ? from : Math.max(from, now - lifetime), now)) {
     if (change.sender !== null) byPath.set(`${change.sender} ${change.observer} ${change.transport}`, change);
   }
-  const faintest = !keepsAll ? 0 : model.agents.length > 60 ? 0.3 : 0.6;
+  // the more arrows remain, the fainter they are
+  const faintest = keepsAll ? Math.max(0.3, Math.min(0.8, 25 / model.agents.length)) : 0;
   return [...byPath.values()].map((change) => {
     const freshness = Math.max(0, 1 - (now - change.at) / lifetime);
     return { ...change, freshness, opacity: faintest + (1 - faintest) * freshness };
@@ -54,11 +55,11 @@ function pathTo(agent, messages) {
 // The control point of an arrow. On a circle it lies further inside, so that the arrow crosses no other member.
 function bendOf(from, to) {
   const middle = { x: (from.x + to.x) / 2, y: (from.y + to.y) / 2 };
-  const centre = from.centre && from.centre === to.centre ? from.centre : middle;
-  return {
-    x: middle.x + PULL * (centre.x - middle.x) + BEND * (to.y - from.y),
-    y: middle.y + PULL * (centre.y - middle.y) - BEND * (to.x - from.x),
-  };
+  const isOnCircle = from.centre && from.centre === to.centre;
+  const depth = isOnCircle ? Math.hypot(from.centre.x - middle.x, from.centre.y - middle.y) : 0;
+  const pull = PULL * Math.min(2 * depth, Math.hypot(to.x - from.x, to.y - from.y));
+  const { x, y } = isOnCircle ? towards(middle, from.centre, pull) : middle;
+  return { x: x + BEND * (to.y - from.y), y: y - BEND * (to.x - from.x) };
 }
 
 function drawArrow(c, from, to, colour, width, dashes) {

@@ -66,7 +66,7 @@ export class CauseFinder {
     const index = lastBefore(lives, at);
     if (previous?.code === LEAVING && previous.cause) {
       // a member that is leaving has left once it stops responding
-      const hasStopped = OUTAGES.includes(lives[index]?.what) && lives[index].at > previous.at;
+      const hasStopped = OUTAGES.includes(lives[index]?.what) && lives[index].at >= previous.cause.began;
       return hasStopped ? lives[index].cause : previous.cause;
     }
     const leave = [lives[index], this.pastOutage(subject, at)].find((life) => /^(leaving|left)$/.test(life?.what));

@@ -26,7 +26,7 @@ export class News {
   }
 
   addStatus({ at, observer, subject, code, incarnation, accuser, sender, transport }, before) {
-    if (observer === subject || code === before) return;
+    if (this.model.memberOf[observer] === subject || code === before) return;
     const joined = before === NONE;
     const isCatchingUp = joined && !(code === ALIVE && this.isNew(subject, observer));
     if (isCatchingUp && this.model.isRemote) return; // only this page is new
