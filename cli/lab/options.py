@@ -1,8 +1,11 @@
 """Options and completions that the commands for clusters and scenarios share."""
 
 import contextlib
+import ipaddress
+from collections.abc import Callable
 
 import click
+from click.decorators import FC
 from click.shell_completion import CompletionItem
 
 from moot.cli.console import parsed_by
@@ -43,6 +46,26 @@ network_option = click.option(
     type=click.Choice(["loopback", "namespaces"]),
     help="Where the members run.  [default: loopback if all are moot agents, else namespaces]",
 )
+
+
+def _ip_address(text: str) -> str:
+    try:
+        return str(ipaddress.ip_address(text))
+    except ValueError:
+        raise ConfigError(f"{text!r} is not an IP address; 0.0.0.0 stands for all of this machine's") from None
+
+
+def page_host_option(flag: str) -> Callable[[FC], FC]:
+    """The option that sets the IP address of the live page. Its parameter is `page_host`."""
+    return click.option(
+        flag,
+        "page_host",
+        metavar="IP",
+        type=parsed_by(_ip_address),
+        default="127.0.0.1",
+        show_default=True,
+        help="Serve the live page on this address; use 0.0.0.0 in a container. Its token travels unencrypted.",
+    )
 
 
 def complete_agent(ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[CompletionItem]:

@@ -9,7 +9,7 @@ import click
 import trio
 
 from moot.cli.console import echo, inspected, json_option, print_json
-from moot.cli.lab.options import name_option
+from moot.cli.lab.options import name_option, page_host_option
 from moot.cli.names import resolve_address
 from moot.http.client.api import Unreachable
 from moot.http.client.inspection import member_list
@@ -25,11 +25,19 @@ from moot.lab.page.server import Page, listen
 @click.option(
     "--address", "addresses", metavar="URL|AGENT", multiple=True, help="Follow this agent instead; repeatable."
 )
+@page_host_option("--bind")
 @click.option("--port", type=click.IntRange(1, 65_535), help="Port to serve on.  [default: 4640 or next free]")
 @click.option("--open", "in_browser", is_flag=True, help="Open the page in the browser.")
 @json_option
 def ui(
-    path: Path | None, name: str | None, addresses: Sequence[str], port: int | None, in_browser: bool, as_json: bool
+    *,
+    path: Path | None,
+    name: str | None,
+    addresses: Sequence[str],
+    page_host: str,
+    port: int | None,
+    in_browser: bool,
+    as_json: bool,
 ) -> None:
     """Show a pool in the browser: a running cluster, recorded runs from a file or folder, or remote agents.
 
@@ -40,12 +48,12 @@ def ui(
     if len(given) > 1:
         raise click.UsageError("FILE|FOLDER, --name and --address are mutually exclusive")
     if path is not None:
-        trio.run(_serve, RecordedRuns(find_histories(path)), port or 0, in_browser, as_json)
+        trio.run(_serve, RecordedRuns(find_histories(path)), page_host, port or 0, in_browser, as_json)
     elif addresses:
         addresses = [resolve_address(address) for address in addresses]
-        trio.run(_serve, RemotePool(addresses, _observers(addresses)), port or 0, in_browser, as_json)
+        trio.run(_serve, RemotePool(addresses, _observers(addresses)), page_host, port or 0, in_browser, as_json)
     else:
-        _show(find(name).page(port or 0), in_browser, as_json)
+        _show(find(name).page(page_host, port or 0), in_browser, as_json)
 
 
 def _observers(addresses: Sequence[str]) -> list[str]:
@@ -67,16 +75,16 @@ def _observers(addresses: Sequence[str]) -> list[str]:
     return names
 
 
-async def _serve(source: RecordedRuns | RemotePool, port: int, in_browser: bool, as_json: bool) -> None:
+async def _serve(source: RecordedRuns | RemotePool, host: str, port: int, in_browser: bool, as_json: bool) -> None:
     """Serve the page until SIGINT or SIGTERM."""
     page = Page(source.handlers)
-    server, address = await listen(page, port=port)
+    server, address = await listen(page, host, port)
     with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM) as signals:
         async with trio.open_nursery() as nursery:
             await nursery.start(server.serve)
             if isinstance(source, RemotePool):
                 nursery.start_soon(source.run)
-            _show(f"http://{address}/#{page.token}", in_browser, as_json)
+            _show(page.url(address), in_browser, as_json)
             async for _ in signals:
                 nursery.cancel_scope.cancel()
 

@@ -137,9 +137,9 @@ class Cluster:
         """The records of all operations that have finished."""
         return self._ask(control.GetCommands(), list[Command])
 
-    def page(self, port: int = 0) -> str:
+    def page(self, host: str = "127.0.0.1", port: int = 0) -> str:
         """The URL of the live page, including its token. Port 0 selects the first free port, starting at 4640."""
-        return self._ask(control.OpenPage(port), str)
+        return self._ask(control.OpenPage(host, port), str)
 
     def history(self) -> History:
         """All records so far. Raises ClusterError."""

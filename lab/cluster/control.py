@@ -81,6 +81,7 @@ class GetCommands(_Request): ...
 
 
 class OpenPage(_Request):
+    host: str
     port: int
 
 

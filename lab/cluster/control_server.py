@@ -19,10 +19,10 @@ from moot.lab.model.errors import ClusterError, Refused
 
 
 class ControlServer:
-    """`open_page` starts the live page on a port, unless it is running already, and returns its URL."""
+    """`open_page` starts the live page on a host and port, unless it is running already, and returns its URL."""
 
     def __init__(
-        self, supervisor: Supervisor, shutdown: Shutdown, open_page: Callable[[int], Awaitable[str]]
+        self, supervisor: Supervisor, shutdown: Shutdown, open_page: Callable[[str, int], Awaitable[str]]
     ) -> None:
         self._supervisor = supervisor
         self._open_page = open_page
@@ -84,8 +84,8 @@ class ControlServer:
                 return await supervisor.flush_history()
             case control.GetCommands():
                 return supervisor.commands
-            case control.OpenPage(port):
-                return await self._open_page(port)
+            case control.OpenPage(host, port):
+                return await self._open_page(host, port)
             case control.Detach():
                 await self._shutdown.detach()
             case control.SaveState():

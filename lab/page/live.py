@@ -53,22 +53,22 @@ class LivePage:
         self._scheduler = scheduler
         self._opening = trio.Lock()
         self._page: Page | None = None
-        self._urls: dict[int, str] = {}
-        """The URL at each port."""
+        self._urls: dict[tuple[str, int], str] = {}
+        """The URL at each IP address and port."""
 
-    async def open(self, port: int) -> str:
-        """Return the page's URL at a port, and start serving it there if necessary. Raises OSError.
+    async def open(self, host: str, port: int) -> str:
+        """Return the page's URL at an address, and start serving it there if necessary. Raises ConfigError.
 
-        Port 0 selects the port that was opened first, or a free one.
+        Port 0 selects the port that was opened first on that IP address, or a free one.
         """
         async with self._opening:
-            if port not in self._urls:
+            if (host, port) not in self._urls:
                 self._page = self._page or Page(self._handlers())
-                server, address = await listen(self._page, port=port)
+                server, address = await listen(self._page, host, port)
                 self._scheduler.spawn(server.serve)
-                self._urls[address.port] = f"http://{address}/#{self._page.token}"
-                self._urls.setdefault(0, self._urls[address.port])
-        return self._urls[port]
+                self._urls[host, address.port] = self._page.url(address)
+                self._urls.setdefault((host, 0), self._urls[host, address.port])
+        return self._urls[host, port]
 
     def _handlers(self) -> dict[tuple[str, str], Handler]:
         return {

@@ -1,19 +1,19 @@
 """Serves the live page. Its API can kill this user's agents, so every API request needs a token."""
 
+import errno
 import hashlib
 import secrets
 import sys
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 import trio
 from msgspec.json import decode, encode
 
-from moot.gossip.errors import GossipError
+from moot.gossip.errors import ConfigError, GossipError
 from moot.gossip.record import Address
-from moot.http.hosts import check_host, check_origin
+from moot.http.hosts import check_origin, is_local
 from moot.http.messages import (
     HTML,
     LINES,
@@ -61,9 +61,16 @@ class Page:
         }
         self._index = Response(page.html.encode(), HTML)
 
+    def url(self, address: Address) -> str:
+        """The page's URL, with its token, for a server that listens on `address`."""
+        if address.is_wildcard:  # browsers refuse to open it
+            address = Address.parse("127.0.0.1", address.port)
+        return f"http://{address}/#{self.token}"
+
     async def __call__(self, request: Request) -> Response:
         try:
-            check_host(request)
+            if not is_local(request.headers.get("host", "localhost")):  # other names are open to DNS rebinding
+                raise HttpError(403, "open the page by its IP address, or as localhost")
             check_origin(request)
             if request.method == "GET" and request.path in self._assets:
                 return self._assets[request.path]
@@ -86,17 +93,20 @@ class Page:
 
 
 async def listen(page: Page, host: str = "127.0.0.1", port: int = 0) -> tuple[HttpServer, Address]:
-    """Open a server for the page. Port 0 selects the first free port, starting at 4640. Raises OSError."""
+    """Open a server for the page. Port 0 selects the first free port, starting at 4640. Raises ConfigError."""
 
     def report(what: str, error: Exception) -> None:
         print(f"moot: {what}: {error!r}", file=sys.stderr)
 
     server = HttpServer(page, report=report)
-    if not port:
-        for candidate in PORTS:
-            with suppress(OSError):  # the port is in use
-                return server, (await server.listen([(host, candidate)]))[0]
-    return server, (await server.listen([(host, port)]))[0]
+    candidates = [port] if port else [*PORTS, 0]
+    while True:
+        wanted = Address.parse(host, candidates.pop(0))
+        try:
+            return server, (await server.listen([(host, wanted.port)]))[0]
+        except OSError as error:
+            if error.errno != errno.EADDRINUSE or not candidates:
+                raise ConfigError(f"the page cannot listen on {wanted}: {error.strerror}") from None
 
 
 # serving a history while it grows

@@ -28,7 +28,7 @@ from moot.cli.lab.cluster.description import (
     with_config_file,
 )
 from moot.cli.lab.cluster.tables import majority, status_json, table
-from moot.cli.lab.options import name_option
+from moot.cli.lab.options import name_option, page_host_option
 from moot.gossip import text
 from moot.gossip.errors import ConfigError
 from moot.lab.cluster import archive
@@ -79,6 +79,7 @@ open_option = click.option("--open", "in_browser", is_flag=True, help="Open the 
 @capture_option
 @timeout_option
 @open_option
+@page_host_option("--page-bind")
 @click.option("--detach", is_flag=True, help="Leave the cluster running in the background until `moot cluster down`.")
 @json_option
 def up(
@@ -88,6 +89,7 @@ def up(
     capture: Path | None,
     timeout: float | None,
     in_browser: bool,
+    page_host: str,
     detach: bool,
     as_json: bool,
     **options: Any,
@@ -108,10 +110,11 @@ def up(
         cluster.start_agents(within)
         _await_agreement(cluster, began, within, quiet=as_json)
         status = cluster.status()
+        page = cluster.page(page_host)
         if detach:  # before any output, which fails if the reader has gone
             cluster.detach()
         try:
-            _announce(cluster, status, time.monotonic() - began, in_browser=in_browser, as_json=as_json)
+            _announce(status, page, time.monotonic() - began, in_browser=in_browser, as_json=as_json)
             if not detach:
                 _report_changes(cluster, status, quiet=as_json)
         except Interrupted:
@@ -186,8 +189,7 @@ def _ready_line(status: ClusterStatus, elapsed: float) -> str:
     return f"cluster {status.name} is ready: {agents}{separate}, {elapsed:.1f} s"
 
 
-def _announce(cluster: Cluster, status: ClusterStatus, elapsed: float, *, in_browser: bool, as_json: bool) -> None:
-    page = cluster.page()
+def _announce(status: ClusterStatus, page: str, elapsed: float, *, in_browser: bool, as_json: bool) -> None:
     if as_json:
         print_json(status_json(status) | {"ready_seconds": round(elapsed, 3), "page": page})
     else:
@@ -255,8 +257,9 @@ def stop(name: str | None) -> None:
 @name_option
 @timeout_option
 @open_option
+@page_host_option("--page-bind")
 @json_option
-def start(name: str | None, timeout: float | None, in_browser: bool, as_json: bool) -> None:
+def start(name: str | None, timeout: float | None, in_browser: bool, page_host: str, as_json: bool) -> None:
     """Start a stopped cluster again, in the background. A new history begins.
 
     Agents that had exited before the stop stay down. If the agents cannot start, the saved state is kept.
@@ -267,12 +270,13 @@ def start(name: str | None, timeout: float | None, in_browser: bool, as_json: bo
     within = timeout or stopped.spec.start_timeout
     with exit_on_signal("the cluster is still stopped"), Cluster.start_again(name, stopped) as cluster:
         cluster.start_agents(within)
+        page = cluster.page(page_host)
         cluster.detach()
     try:
         _await_agreement(cluster, began, within, quiet=as_json)
     except ClusterError as error:
         raise ClusterError(f"cluster {name} is running, but {error}") from None
-    _announce(cluster, cluster.status(), time.monotonic() - began, in_browser=in_browser, as_json=as_json)
+    _announce(cluster.status(), page, time.monotonic() - began, in_browser=in_browser, as_json=as_json)
 
 
 def _choose_stopped(name: str | None) -> str:

@@ -11,7 +11,8 @@ import venv
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
-from urllib.parse import urljoin
+from urllib.error import HTTPError
+from urllib.parse import urljoin, urlsplit
 from urllib.request import Request, urlopen
 
 import pytest
@@ -45,6 +46,24 @@ def test_a_recorded_run(tmp_path: Path) -> None:
     file.write_text("\n".join(history().dump()))
     heading, *_ = served(str(file), wanted=lambda record: record.get("t") == "ended")
     assert (heading["scenario"], heading["runs"]) == ("by hand", ["run"])
+
+
+@pytest.mark.live
+@pytest.mark.usefixtures("own_runtime_dir")
+def test_the_page_listens_on_another_address_and_still_needs_its_token() -> None:
+    up = [*MOOT, "cluster", "up", "1", "--detach", "--json", "--page-bind"]
+    failed = subprocess.run([*up, "192.0.2.1"], capture_output=True, text=True, check=False)
+    assert failed.returncode == 1
+    assert "the page cannot listen on 192.0.2.1:" in failed.stderr
+
+    url = urlsplit(json.loads(subprocess.check_output([*up, "0.0.0.0"]))["page"])
+    assert url.hostname == "127.0.0.1"
+    elsewhere = f"http://127.0.0.2:{url.port}/v1/ui/history"
+    with urlopen(Request(elsewhere, headers={"X-Moot-Token": url.fragment})) as answer:
+        assert json.loads(answer.readline())["live"]
+    with pytest.raises(HTTPError, match="403") as refusal:
+        urlopen(elsewhere)
+    refusal.value.close()
 
 
 @pytest.mark.live
