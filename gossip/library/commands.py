@@ -14,10 +14,14 @@ from moot.gossip.library.values import Query
 from moot.gossip.messages.serf import QueryParams
 from moot.gossip.net import JoinOutcome, Node
 from moot.gossip.serf.events import QueryAnswered
+from moot.gossip.serf.members import MemberStatus
+from moot.gossip.serf.sent_queries import PING
 from moot.gossip.text import printable
 
 NAME_CHECK_TIMEOUT: Final = 2.0
 """How long a join waits for a member with the same name to respond, in seconds. A replaced host never responds."""
+MOVE_PINGS_MAX: Final = 6
+"""How often a member that has restarted at a new address pings the pool, before it stops waiting for all peers."""
 HINTS: Final = {
     FailureKind.CONNECTION_REFUSED: "start the other member, or check its port; moot agents use 4648, not 7946",
     FailureKind.DROPPED: "check `label` and `keys`, and the log of the other member",
@@ -29,13 +33,15 @@ HINTS: Final = {
 
 
 async def join(node: Node, addresses: Sequence[str]) -> list[str]:
+    was_alone = node.is_alone
     outcomes = await node.join(read_targets("addresses", addresses, node.settings.pool))
     joined = [str(outcome.address) for outcome in outcomes if outcome.failure is None]
     if not joined:
         check_admitted(outcomes)
         raise JoinFailed("; ".join(map(_explain, outcomes)) or "there is no address to join")
     log_failures(node, outcomes)
-    await wait_for_name_check(node)
+    if was_alone:
+        await claim_name(node)
     return joined
 
 
@@ -62,11 +68,19 @@ def _explain(outcome: JoinOutcome) -> str:
     return printable(f"{outcome.error}. Hint: {hint}" if hint else str(outcome.error))
 
 
-async def wait_for_name_check(node: Node) -> None:
-    """If the pool lists another member with our name, wait for its response. The node stops if there is one."""
+async def claim_name(node: Node) -> None:
+    """After the first join, wait until the pool accepts our name. The node stops if a live member has it."""
+    check = node.serf.name_check
     with trio.move_on_after(NAME_CHECK_TIMEOUT):
-        while node.serf.is_name_in_doubt:  # noqa: ASYNC110 - no event marks the end of the check
+        while check.is_in_doubt:  # noqa: ASYNC110 - no event marks the end of the check
             await trio.sleep(0.01)
+    if check.has_moved:
+        # Each peer first checks our previous address. Until then it ignores our leave, and answers no query.
+        for _ in range(MOVE_PINGS_MAX):
+            with node.query(QueryParams(PING, ack=True, timeout=node.settings.swim.probe_timeout)) as replies:
+                senders = {reply.sender async for reply in replies}
+            if senders >= {member.name for member in node.members() if member.status is MemberStatus.ALIVE}:
+                return
 
 
 async def set_tags(node: Node, tags: Mapping[str, str]) -> None:

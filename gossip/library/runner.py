@@ -5,9 +5,9 @@ import errno
 import math
 import os
 import threading
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from concurrent.futures import Future
-from contextlib import suppress
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 from typing import Any, Final, TypeVar, TypeVarTuple
 
@@ -16,7 +16,7 @@ import trio
 from moot.gossip.counters import Counters
 from moot.gossip.errors import CommandError, ConfigError
 from moot.gossip.join_policy import JoinPolicy
-from moot.gossip.library.commands import check_admitted, log_failures, wait_for_name_check
+from moot.gossip.library.commands import check_admitted, claim_name, log_failures
 from moot.gossip.library.lifetime import Lifetime
 from moot.gossip.library.problems import ProblemLog, log
 from moot.gossip.library.view import View
@@ -50,6 +50,15 @@ class _Machine(Machine):
             self.transport = super().open_transport(host, 0, counters)
             log.info("port %d is taken, so the member listens on %s", port, self.transport.address)
         return self.transport
+
+
+@asynccontextmanager
+async def _until_node_stops() -> AsyncIterator[None]:
+    """If a command fails because the node has stopped, wait for the node's own error to cancel this task."""
+    try:
+        yield
+    except CommandError:
+        await trio.sleep_forever()
 
 
 class Runner:
@@ -156,15 +165,14 @@ class Runner:
             log_failures(self.node, attempt.outcomes)
 
         async def join(task_status: trio.TaskStatus[None]) -> None:
-            try:
+            async with _until_node_stops():
                 await keep_joining(self.node, self._targets, JOIN_POLICY, check, task_status=task_status)
-            except CommandError:
-                await trio.sleep_forever()  # the node has stopped, and its error will cancel this task
 
         if self._targets:
             await nursery.start(join)
-            await wait_for_name_check(self.node)
-        self._claim(self.started).set_result(None)
+            async with _until_node_stops():
+                await claim_name(self.node)
+        self._take(self.started).set_result(None)
 
     async def _run_jobs(self, jobs: trio.MemoryReceiveChannel[Callable[[], Awaitable[None]]]) -> None:
         async with trio.open_nursery() as nursery:
@@ -180,11 +188,11 @@ class Runner:
             raise  # a bug, after which the node's state cannot be trusted
         except Exception as error:  # the caller raises it
             if self.node.is_running:  # otherwise the caller gets the reason why the node has stopped
-                self._claim(future).set_exception(error)
+                self._take(future).set_exception(error)
         else:
-            self._claim(future).set_result(result)
+            self._take(future).set_result(result)
 
-    def _claim(self, future: Future[T]) -> Future[T]:
+    def _take(self, future: Future[T]) -> Future[T]:
         """Remove a future from the pending ones, in order to complete it."""
         with self._lock:
             self._pending.remove(future)

@@ -34,7 +34,7 @@ class Change(_Name):
     UPDATED = "updated"
     """Its tags or its address changed, and its status did not."""
     LEAVING = "leaving"
-    """Its status is now `leaving`."""
+    """Its status is now `leaving`. Some members skip this step, and go straight to `left`."""
     LEFT = "left"
     """Its status is now `left`."""
     FAILED = "failed"

@@ -110,7 +110,7 @@ class Serf(Delegate):
         self.received_queries = ReceivedQueries(context, self.key_changes)
         self.sent_queries = SentQueries(context, self.received_queries)
         self._rejoin = Rejoin(context)
-        self._name_check = NameCheck(context)
+        self.name_check = NameCheck(context)
         self._prune_recovery = PruneRecovery(context, self.membership)
         self._joins: set[Ticket] = set()
         """Joins that the program has requested."""
@@ -238,11 +238,6 @@ class Serf(Delegate):
         """Whether no other member is listed as alive."""
         return not any(member.status is MemberStatus.ALIVE and member.name != self.name for member in self.table)
 
-    @property
-    def is_name_in_doubt(self) -> bool:
-        """Whether a join has found another member with this name, which has not turned out to be gone."""
-        return self._name_check.is_in_doubt
-
     def member(self, name: str) -> SerfMember | None:
         return self.table.get(name)
 
@@ -357,7 +352,7 @@ class Serf(Delegate):
             return
         # only a join that the program requested can prove a name conflict: a reconnect goes to the address of a
         # failed member, which an attacker may have forged
-        self._name_check.check(members, joining=join in self._joins)
+        self.name_check.check(members, joining=join in self._joins)
         queries = self.received_queries.recent.clock
         if join in self._joins:
             self.membership.clock.catch_up(state.ltime)

@@ -112,13 +112,17 @@ class NameCheck:
         """Whether the agent has joined a pool without a name conflict."""
         self.is_in_doubt = False
         """Whether a member with the agent's name is being pinged, or has answered."""
+        self.has_moved = False
+        """Whether that pool listed the agent's name at another address, with any status."""
 
     def check(self, members: Collection[Member], *, joining: bool) -> None:
         """Look for a name conflict in a push/pull. `joining` is true during a join that the program requested."""
         if self._accepted:
             return
         me = self._context.swim.me
-        same = [member for member in members if member.name == me.name and member.is_live]
+        named = [member for member in members if member.name == me.name]
+        self.has_moved |= any(member.address.plain != me.address.plain for member in named)
+        same = [member for member in named if member.is_live]
         if same and same[0].address.plain != me.address.plain:
             if joining:
                 self.is_in_doubt = True

@@ -95,6 +95,17 @@ def test_a_member_joins_the_agents_of_a_nomad_pool(own_runtime_dir: Path) -> Non
         cluster.until(lambda views: views["moot-1"].get("api-1") == "left")
 
 
+def test_a_member_that_returns_at_a_new_address_is_listed_there_when_its_block_starts(
+    peer: moot.BlockingHandle, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("moot.gossip.library.commands.MOVE_PINGS_MAX", 100)
+    with local_member("script", peer):
+        pass
+    read_until(peer.watch(), "left", "script")
+    with local_member("script", peer) as me:
+        assert me.address in [member.address for member in peer.members()]
+
+
 def test_a_later_refusal_is_raised_by_streams_and_calls_and_at_the_end(caplog: pytest.LogCaptureFixture) -> None:
     host = Net().host()
     with ExitStack() as stack:
