@@ -31,7 +31,8 @@ settings.load_profile("moot")
 LONG_FIRST = """
     peers test_examples lab/runs/test_library interop/test_serf.py cli/lab/test_swim_page gossip/net/test_flood
     gossip/sim/test_pool http/test_contract interop/matrix/test_gossip cli/lab/test_scenarios interop lab/runs
-    gossip/serf/test_machine gossip/swim/test_machine cli agent lab/page http/browsers gossip/net gossip/sim http
+    gossip/serf/test_machine gossip/swim/test_machine gossip/library cli agent lab/page http/browsers gossip/net
+    gossip/sim http
 """
 
 

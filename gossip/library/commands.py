@@ -1,4 +1,4 @@
-"""What the handles ask the node to do. These functions run in the member's thread; `AsyncHandle` documents them."""
+"""The operations behind the handles' methods. They run in the member's thread; `AsyncHandle` documents them."""
 
 import re
 from collections.abc import Collection, Mapping, Sequence

@@ -79,10 +79,10 @@ class _Handle:
 
 
 class AsyncHandle(_Handle):
-    """What `async with moot.member(...)` gives you. Any task can use it, under asyncio or trio, in any thread.
+    """Your member, as `async with moot.member(...)` returns it. Any task can use it, under asyncio or trio.
 
     Cancelling a call ends the waiting, but not the operation. After the member has left, and in a forked process,
-    all methods except `leave` raise `NotRunning`. After an error has stopped the member, they raise that error.
+    `tags` and all methods except `leave` raise `NotRunning`. If an error has stopped it, they raise that error.
     """
 
     @property
@@ -174,7 +174,7 @@ class AsyncHandle(_Handle):
         await wait(self._runner.submit(commands.force_leave, name, prune))
 
     async def leave(self) -> None:
-        """End all streams, leave the pool and stop the member, as the end of the block does. It can be called twice.
+        """End all streams, leave the pool and stop the member, as the end of the block does. A second call is safe.
 
         This takes one or two seconds, and up to 11 s if the network fails. It cannot be cancelled.
         """
@@ -182,7 +182,7 @@ class AsyncHandle(_Handle):
 
 
 class BlockingHandle(_Handle):
-    """What `with moot.member(...)` and `start()` give you. Any thread can use it.
+    """Your member, as `with moot.member(...)` and `start()` return it. Any thread can use it.
 
     It has the same methods as `AsyncHandle`, to call without `await`, and its streams are of type `BlockingStream`.
     """

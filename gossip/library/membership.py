@@ -77,7 +77,7 @@ def member(
 
 
 class Membership:
-    """What `moot.member` returns: a member that can be started once.
+    """The result of `moot.member`: a member that can be started once.
 
     `async with` starts it and gives you an `AsyncHandle`, and `with` gives you a `BlockingHandle`. The block begins
     after the first attempt to join, even if no member responded. Starting raises `ConfigError` if the address is

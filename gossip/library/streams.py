@@ -154,7 +154,7 @@ class _Stream(Generic[T]):
 
 
 class AsyncStream(_Stream[T]):
-    """What `watch()`, `events()` and `queries()` of an `AsyncHandle` return. Read it with `async for` or `anext`.
+    """The result of an `AsyncHandle`'s `watch()`, `events()` and `queries()`. Read it with `async for` or `anext`.
 
     A cancelled read loses no value. The iteration ends when the member leaves. If an error has stopped the member,
     the iteration raises that error.
@@ -176,7 +176,7 @@ class AsyncStream(_Stream[T]):
 
 
 class BlockingStream(_Stream[T]):
-    """What `watch()`, `events()` and `queries()` of a `BlockingHandle` return. Read it with `for` or `next`.
+    """The result of a `BlockingHandle`'s `watch()`, `events()` and `queries()`. Read it with `for` or `next`.
 
     The iteration ends when the member leaves. If an error has stopped the member, the iteration raises that error.
     """

@@ -27,7 +27,7 @@ class Status(_Name):
 
 
 class Change(_Name):
-    """What happened to a member. Each value is also a string."""
+    """The kind of a `MemberEvent`. Each value is also a string."""
 
     JOINED = "joined"
     """The member is new or has come back, and is now alive."""
@@ -84,7 +84,7 @@ class MemberEvent:
     """A change to the member list, from `watch()`."""
 
     change: Change
-    """What happened."""
+    """The kind of change."""
     member: Member
     """The member after the change, or its last state if it was removed."""
 
