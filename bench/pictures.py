@@ -31,7 +31,7 @@ step = [
     { at = "12s", do = "kill 37" },
     { at = "35s", do = "heal partition" },
 ]
-expect = [{ check = "convergence", within = "2s" }, { check = "accuracy" }]
+expect = [{ check = "convergence", within = "1s" }, { check = "accuracy" }]
 """
 END_OF_REPLAY = """
 document.querySelector(".row .badge.left + p .link").click();

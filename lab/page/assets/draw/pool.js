@@ -14,7 +14,7 @@ import {
   polyline,
   strokePath,
 } from "moot/draw/paint.js";
-import { ALIVE, DOWN, PAUSED, SUSPECT } from "moot/model/state.js";
+import { ALIVE, DOWN, NONE, PAUSED, SUSPECT } from "moot/model/state.js";
 
 const DRIFT = 7; // higher values move members faster
 const TAGS_MAX = 6; // names that appear unasked where there is no room for all
@@ -123,8 +123,8 @@ export class PoolView {
     return this.spots.get(agent)?.radius < NUMBERED_MIN;
   }
 
-  // Draw a line from each observer, coloured by how it sees the member. In a large pool, only from the few
-  // that see it differently than most.
+  // Draw a line from each observer that lists a member, coloured by how it sees the member. In a large pool, only
+  // from those that differ from the majority.
   drawObservers(c, state, model, agent) {
     const { line } = colours();
     const to = this.spots.get(agent);
@@ -133,7 +133,7 @@ export class PoolView {
     for (const [observer, from] of this.spots) {
       if (observer === agent || !state.observes(observer)) continue;
       const code = state.status(observer, model.memberOf[agent]);
-      if (code === usual) continue;
+      if (code === usual || code === NONE) continue;
       polyline(c, [from.x, from.y], [to.x, to.y]);
       if (code === ALIVE) strokePath(c, line[code], 1.5);
       else strokePath(c, line[code], usual === null ? 2 : 1, code === SUSPECT ? [2, 4] : [7, 4]);

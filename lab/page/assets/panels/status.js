@@ -98,7 +98,7 @@ function explainSeparate(model, groups) {
   const joining = model.selector(others.map(([agent]) => agent));
   const offer = { label: "Join all", operation: `join ${joining} ${model.selector([target])}` };
   if (groups[0].length === 1) {
-    return { mark: "open", summary: `${groups.length} separate agents`, details: "none has joined another", offer };
+    return { mark: "open", summary: `${groups.length} separate agents`, details: "none lists another", offer };
   }
   const pools = groups.toSorted(([a], [b]) => a - b).map((group) => ranges(model, group));
   const details = `${pools.join(" | ")}: they do not list each other`;
