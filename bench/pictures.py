@@ -1,6 +1,6 @@
-"""Renew the pictures of the live page in docs/images. Needs Chromium and pngquant, and looks best with the font Inter.
+"""Renew the pictures of the live page in docs/images: `python -m bench.pictures`.
 
-python -m bench.pictures
+This needs Chromium and pngquant. The pictures look best with the font Inter.
 """
 
 import base64

@@ -2,7 +2,7 @@
 import { ALIVE, NONE, lastBefore, sum } from "moot/model/state.js";
 
 export const FRESH = 4; // seconds during which news may still be spreading
-export const EVENT = 6; // the colour index of user events; lower indexes are statuses
+const EVENT = 6; // the colour index of user events; lower indexes are statuses
 const OLD_NEWS = 30; // seconds after which the same news is a new item
 const FORMING = 3; // seconds in which agents that start together learn of each other
 
