@@ -29,6 +29,8 @@ def _act_as_init(agent: int, watched: Collection[signal.Signals]) -> NoReturn:
         received = signal.sigwait(watched)
         if received != signal.SIGCHLD:
             os.kill(agent, received)
-        while (child := os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG)) is not None:
-            if child.si_pid == agent:
-                os._exit(child.si_status if child.si_code == os.CLD_EXITED else 128 + child.si_status)
+        while (exited := os.waitpid(-1, os.WNOHANG))[0]:
+            child, status = exited
+            if child == agent:
+                code = os.waitstatus_to_exitcode(status)
+                os._exit(code if code >= 0 else 128 - code)

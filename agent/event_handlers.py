@@ -31,6 +31,7 @@ from moot.gossip.net.event_feed import NodeEvent
 from moot.gossip.net.node import Node
 from moot.gossip.serf.events import Coalescer, MemberEvents, QueryReceived, UserEventReceived
 from moot.gossip.serf.members import SerfMember
+from moot.gossip.system import signal_group
 
 KINDS: Final = {"member-join", "member-leave", "member-failed", "member-update", "member-reap", "user", "query"}
 BUFFER: Final = 512
@@ -336,13 +337,16 @@ async def run_script(
 async def _terminate(process: trio.Process) -> None:
     """Terminate a script and its process group.
 
-    The script is reaped last, so that its process group id cannot be reused in the meantime.
+    On Linux, the script is reaped last, so that its process group id cannot be reused in the meantime.
     """
-    os.killpg(process.pid, signal.SIGTERM)
+    signal_group(process.pid, signal.SIGTERM)
     with trio.move_on_after(END_TIMEOUT):
-        how = os.WEXITED | os.WNOWAIT
-        await trio.to_thread.run_sync(os.waitid, os.P_PID, process.pid, how, abandon_on_cancel=True)
-    os.killpg(process.pid, signal.SIGKILL)
+        if sys.platform == "linux":
+            how = os.WEXITED | os.WNOWAIT
+            await trio.to_thread.run_sync(os.waitid, os.P_PID, process.pid, how, abandon_on_cancel=True)
+        else:
+            await process.wait()
+    signal_group(process.pid, signal.SIGKILL)
     with trio.move_on_after(END_TIMEOUT):  # even SIGKILL does not end a process that waits for a frozen disk
         await process.wait()
 

@@ -10,6 +10,7 @@ from msgspec.structs import asdict
 
 from moot.gossip.serf.members import SerfMember
 from moot.gossip.serf.reports import Stats
+from moot.gossip.system import usable_cores
 from moot.http.schema.nomad import MemberInfo
 
 _cpu_count = functools.cache(os.cpu_count)  # cached because it reads a file and clients poll the statistics
@@ -22,7 +23,7 @@ def runtime() -> dict[str, str]:
         "arch": {"x86_64": "amd64", "aarch64": "arm64", "i686": "386"}.get(machine, machine),
         "cpu_count": str(_cpu_count() or 1),
         "goroutines": str(trio.lowlevel.current_statistics().tasks_living),
-        "max_procs": str(len(os.sched_getaffinity(0))),
+        "max_procs": str(usable_cores()),
     }
 
 

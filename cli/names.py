@@ -18,7 +18,7 @@ from moot.http.client.environment import with_standard_port
 from moot.http.client.inspection import member_list
 from moot.http.client.nomad import Member
 from moot.lab.cluster.access import reachable_clusters
-from moot.lab.cluster.directory import IP_PREFIXES, selected_cluster
+from moot.lab.cluster.directory import may_be_in_cluster, selected_cluster
 
 if TYPE_CHECKING:  # the cluster's modules are imported on demand, because they load msgspec
     from moot.lab.cluster.model import ClusterAgent, ClusterStatus
@@ -47,8 +47,8 @@ def find_agent() -> tuple[str, str]:
 
 def _is_from_cluster_env(address: str) -> bool:
     """Whether `moot cluster env` has set MOOT_ADDR. That agent may have exited, or be in another cluster."""
-    is_local = address.removeprefix("http://").startswith(IP_PREFIXES)
-    return is_local and address in (os.environ.get("NOMAD_ADDR"), os.environ.get("CONSUL_HTTP_ADDR"))
+    exported = (os.environ.get("NOMAD_ADDR"), os.environ.get("CONSUL_HTTP_ADDR"))
+    return may_be_in_cluster(address) and address in exported
 
 
 def _agent_of(cluster: str, preferred: str | None = None) -> str:

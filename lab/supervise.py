@@ -9,7 +9,6 @@ input closes, unless a client has detached it.
 
 import contextlib
 import os
-import resource
 import secrets
 import signal
 import socket
@@ -20,22 +19,26 @@ from typing import Final
 import trio
 
 from moot.gossip.errors import ConfigError, GossipError
+from moot.gossip.system import raise_file_limit
 from moot.lab.cluster import archive, directory
 from moot.lab.cluster.control import Failure, NewCluster, Response
 from moot.lab.cluster.control_server import ControlServer
 from moot.lab.cluster.lines import decode_line, encode_line
+from moot.lab.cluster.model import Endpoint
 from moot.lab.cluster.network import Network
 from moot.lab.cluster.network.addresses import AddressAllocator
 from moot.lab.cluster.network.loopback import Loopback
 from moot.lab.cluster.network.namespaces.network import Namespaces
 from moot.lab.cluster.network.namespaces.permission import enter_user_namespace
 from moot.lab.cluster.network.namespaces.switch_process import SwitchProcess
+from moot.lab.cluster.network.shared_host import PortAllocator
 from moot.lab.cluster.processes.fork_server import start_fork_server
 from moot.lab.cluster.program import Program
 from moot.lab.cluster.scheduler import TrioScheduler
 from moot.lab.cluster.shutdown import Shutdown
 from moot.lab.cluster.supervisor import Supervisor
 from moot.lab.model.errors import ClusterError
+from moot.lab.model.spec import USE_NAMESPACES
 from moot.lab.page.live import LivePage
 from moot.lab.programs.files import ClusterFiles
 from moot.lab.programs.moot import MootProgram
@@ -60,8 +63,7 @@ def create_supervisor(
 ) -> Supervisor:
     """Raises GossipError."""
     spec = request.spec if request.stopped is None else request.stopped.original
-    addresses = _allocate_addresses(request)
-    network: Network = Loopback(addresses, scheduler) if switch is None else Namespaces(switch, addresses, scheduler)
+    network = _create_network(request, switch, scheduler)
     files = ClusterFiles(path, spec.keys)
 
     loaded: dict[str, Program] = {}
@@ -97,14 +99,16 @@ def create_supervisor(
     return supervisor
 
 
-def _allocate_addresses(request: NewCluster) -> AddressAllocator:
-    if request.stopped is not None:
-        return AddressAllocator(former=request.stopped.endpoints)
-    avoid = []
+def _create_network(request: NewCluster, switch: SwitchProcess | None, scheduler: TrioScheduler) -> Network:
+    former = {} if request.stopped is None else request.stopped.endpoints
+    avoid: list[Endpoint] = []
     for name in directory.stopped_clusters():
         with contextlib.suppress(ConfigError):  # a damaged cluster cannot start again anyway
-            avoid += [endpoint.host for endpoint in archive.load_stopped(name).endpoints.values()]
-    return AddressAllocator(avoid=avoid)
+            avoid += archive.load_stopped(name).endpoints.values()
+    if directory.SHARED_HOST:
+        return Loopback(PortAllocator(directory.SHARED_HOST, former, avoid), scheduler)
+    addresses = AddressAllocator(former, [endpoint.host for endpoint in avoid])
+    return Loopback(addresses, scheduler) if switch is None else Namespaces(switch, addresses, scheduler)
 
 
 def _token_for(request: NewCluster) -> str:
@@ -159,7 +163,7 @@ def _prepare_network(request: NewCluster) -> SwitchProcess | None:
         enter_user_namespace()
         return SwitchProcess(None if request.capture is None else Path(request.capture))
     if request.capture is not None:
-        raise ConfigError("packets cannot be captured on the loopback network; use --network namespaces")
+        raise ConfigError(f"packets cannot be captured on the loopback network; {USE_NAMESPACES}")
     return None
 
 
@@ -197,8 +201,7 @@ def main() -> None:
         _respond(Response(failure=Failure("failed", str(error))))
         return
     fork_server = start_fork_server()
-    _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))  # each agent needs several
+    raise_file_limit()  # each agent needs several
     trio.run(supervise, request, path, listener, fork_server, switch)
 
 

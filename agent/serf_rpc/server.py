@@ -13,11 +13,12 @@ from moot.gossip.net.listeners import serve_clients
 from moot.gossip.net.sockets import listen_socket
 from moot.gossip.net.transport import to_address
 from moot.gossip.record import Address
+from moot.gossip.system import TCP_KEEPIDLE
 
 CONNECTIONS_MAX: Final = 128
 KEEPALIVE: Final = (
     (socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1),
-    (socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 60),
+    (socket.IPPROTO_TCP, TCP_KEEPIDLE, 60),
     (socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 15),
     (socket.IPPROTO_TCP, socket.TCP_KEEPCNT, 4),
 )

@@ -16,6 +16,7 @@ from moot.cli.console import DURATION, echo, exit_on_signal, json_option, parsed
 from moot.cli.lab.cluster.description import with_config_file
 from moot.cli.lab.options import complete_agent, name_option
 from moot.gossip.errors import ConfigError
+from moot.gossip.system import open_descriptors, path_of
 from moot.lab.cluster.client import Cluster, find
 from moot.lab.cluster.model import OperationResult
 from moot.lab.model import operations as op
@@ -101,9 +102,9 @@ def _refuse_redirection(cluster: Cluster) -> None:
     Without quotes, `loss 10% 1>2` would affect all links, and its output would go to the file `2`.
     """
     status = cluster.status()
-    for link in Path("/proc/self/fd").glob("*"):
+    for descriptor in open_descriptors():
         with suppress(OSError, ConfigError):
-            file = link.readlink()
+            file = path_of(descriptor)
             if file.parent == Path.cwd() and status.select(parse_selector(file.name)):
                 raise click.UsageError(
                     f"nothing was changed, because the shell took the arrow for a redirection to the file "

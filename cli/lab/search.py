@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from moot.cli.console import echo, usage_errors
 from moot.gossip import text
+from moot.gossip.system import usable_cores
 from moot.lab.model.scenario import Scenario, Step
 from moot.lab.model.spec import program_name
 from moot.lab.runs import library
@@ -29,7 +30,7 @@ def _complete(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> 
     return [*files, *(name for name in library.names() if name.startswith(incomplete))]
 
 
-CORES: Final = len(os.sched_getaffinity(0))
+CORES: Final = usable_cores()
 scenario_argument = click.argument("name", metavar="NAME|FILE", shell_complete=_complete)
 scenarios_argument = click.argument("names", nargs=-1, metavar="NAME|FILE...", shell_complete=_complete)
 all_option = click.option("--all", "everything", is_flag=True, help="Use all built-in scenarios.")

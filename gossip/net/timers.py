@@ -2,24 +2,18 @@
 
 import heapq
 import itertools
-import time
 from collections.abc import Callable
 from math import inf
 
 import trio
 
 from moot.gossip.swim.effects import Timer
+from moot.gossip.system import time_suspended
 
 LATENESS_MAX = 0.05
 """If a timer is more than this many seconds late, the process was probably paused or the machine overloaded."""
 SUSPEND_MIN = 0.5
 """A system suspend is reported to the core only if it lasts at least this many seconds."""
-
-
-def time_suspended() -> float:
-    """How long the machine has been suspended since boot, in seconds. trio's clock does not count this time."""
-    boot = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)  # macOS has no such clock
-    return time.clock_gettime(boot) - time.clock_gettime(time.CLOCK_MONOTONIC)
 
 
 class Timers:

@@ -52,6 +52,8 @@ _FROM_ICMP: Final = frozenset({2, 3})
 """The origin codes for ICMP and ICMPv6. All other codes stand for local errors."""
 ERRORS_MAX = 64
 """Maximum number of ICMP errors to read in one batch, so that a flood of forged errors cannot delay other tasks."""
+PORT_TEST_TIMEOUT = 0.1
+"""Without an error queue, how long to wait for the ICMP error that shows a closed UDP port, in seconds."""
 
 PacketHandler: TypeAlias = Callable[[bytes, Address], None]
 """A function that takes a datagram and its source address."""
@@ -110,13 +112,17 @@ class Transport:
                 return transport
 
     def report_refusals(self, handle: Callable[[Address], None]) -> None:
-        """Call `handle` with the destination of each packet that causes a "port unreachable" error (Linux only)."""
+        """Call `handle` with the destination of each packet that causes a "port unreachable" error.
+
+        macOS has no error queue, and reports such errors only on connected sockets. There, the UDP port is tested
+        whenever a connection is refused.
+        """
+        self._refused = handle
         if _ERROR_QUEUE:
             # even an IPv6 socket needs this IPv4 option, to receive errors for IPv4-mapped addresses
             self._udp.setsockopt(socket.IPPROTO_IP, _IP_RECVERR, 1)
             if self._family == socket.AF_INET6:
                 self._udp.setsockopt(socket.IPPROTO_IPV6, _IPV6_RECVERR, 1)
-            self._refused = handle
 
     def send_packet(self, data: bytes, to: Address) -> None:
         """Send a datagram. If the kernel's buffer is full or there is no route, the datagram is dropped and counted.
@@ -134,7 +140,7 @@ class Transport:
             except OSError as error:
                 if not is_retry:
                     counters.unsent[errno.errorcode.get(error.errno or 0, "EUNKNOWN")] += 1
-                if self._refused is None:
+                if self._refused is None or not _ERROR_QUEUE:
                     return
                 self._has_errors = True
             else:
@@ -172,7 +178,7 @@ class Transport:
             counters.bytes_in += len(data)
             if data:
                 handle(data, to_address(source[0], source[1]))
-        if self._has_errors and self._refused is not None:
+        if self._has_errors and self._refused is not None and _ERROR_QUEUE:
             self._has_errors = False
             for to in refused_packets(self._udp):
                 self._refused(to)
@@ -212,10 +218,26 @@ class Transport:
             if source_host is not None:
                 await sock.bind((source_host, 0))
             await sock.connect((self.zones.host(to), to.port))
-        except BaseException:  # close the socket on cancellation, too
+        except BaseException as error:  # close the socket on cancellation, too
             sock.close()
+            if isinstance(error, ConnectionRefusedError) and not _ERROR_QUEUE:
+                await self._test_udp_port(to, sock.family)
             raise
         return trio.SocketStream(sock)
+
+    async def _test_udp_port(self, to: Address, family: socket.AddressFamily) -> None:
+        """Send an empty datagram from a connected socket, and report if it is refused."""
+        if self._refused is None:
+            return
+        try:
+            with trio.move_on_after(PORT_TEST_TIMEOUT), trio.socket.socket(family, socket.SOCK_DGRAM) as udp:
+                await udp.connect((self.zones.host(to), to.port))
+                await udp.send(b"")
+                await udp.recv(1)
+        except ConnectionRefusedError:
+            self._refused(to)
+        except OSError:
+            return  # other errors say nothing about the port
 
     def close(self) -> None:
         """Close both sockets. Any task that is waiting on them gets an exception."""

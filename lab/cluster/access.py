@@ -6,7 +6,7 @@ from contextlib import suppress
 from moot.gossip.errors import ConfigError, GossipError
 from moot.http.client.api import ApiClient
 from moot.http.client.inspection import identify
-from moot.lab.cluster.directory import IP_PREFIXES, running_clusters
+from moot.lab.cluster.directory import may_be_in_cluster, running_clusters
 
 
 def reachable_clusters() -> list[str]:
@@ -19,7 +19,7 @@ def reachable_clusters() -> list[str]:
 
 def cluster_token(address: str) -> str:
     """The token of the local cluster that has an agent at a URL or `ip:port`, or else an empty string."""
-    if not address.removeprefix("http://").startswith(IP_PREFIXES):
+    if not may_be_in_cluster(address):
         return ""
     for name in reachable_clusters():
         from moot.lab.cluster.client import Cluster  # imported on demand, because it loads msgspec

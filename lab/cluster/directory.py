@@ -13,6 +13,7 @@ import re
 import shutil
 import socket
 import stat
+import sys
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -30,7 +31,16 @@ STOPPED = "stopped.json"
 """This file marks a stopped cluster in the state directory."""
 CLUSTER_VARIABLE = "MOOT_CLUSTER"
 IP_PREFIXES = ("127.77.", "127.78.")
-"""How the addresses of all cluster agents begin."""
+"""How the IP addresses of all cluster agents begin, unless they share one."""
+SHARED_HOST = None if sys.platform == "linux" else "127.0.0.1"
+"""macOS has only this loopback address, so all agents share it, and differ in their ports."""
+SOCKET_PATH_MAX = 103
+"""The limit of macOS, in bytes."""
+
+
+def may_be_in_cluster(address: str) -> bool:
+    """Whether a URL or `ip:port` could belong to an agent of a local cluster."""
+    return address.removeprefix("http://").startswith(f"{SHARED_HOST}:" if SHARED_HOST else IP_PREFIXES)
 
 
 def clusters_directory() -> Path:
@@ -146,9 +156,16 @@ def _is_running(directory: Path) -> bool:
 
 @contextmanager
 def socket_path(directory: Path) -> Iterator[str]:
-    """Yield a path to the supervisor's socket that fits within Linux's limit of 107 bytes. Raises OSError."""
-    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        yield f"/proc/self/fd/{descriptor}/{SOCKET}"
-    finally:
-        os.close(descriptor)
+    """Yield a path to the supervisor's socket that is short enough for a socket's address. Raises OSError."""
+    if sys.platform == "linux":
+        descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        try:
+            yield f"/proc/self/fd/{descriptor}/{SOCKET}"
+        finally:
+            os.close(descriptor)
+    elif len(os.fsencode(directory / SOCKET)) <= SOCKET_PATH_MAX:
+        yield str(directory / SOCKET)
+    else:
+        with tempfile.TemporaryDirectory(prefix="moot-", dir="/tmp") as short:  # TMPDIR is long
+            Path(short, "cluster").symlink_to(directory.absolute())
+            yield f"{short}/cluster/{SOCKET}"

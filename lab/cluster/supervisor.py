@@ -36,7 +36,7 @@ from moot.lab.model.operations import Operation, Reply, Request
 from moot.lab.model.operations.faults import ActiveFaults
 from moot.lab.model.operations.keys import key_name
 from moot.lab.model.operations.syntax import format_operation
-from moot.lab.model.spec import AgentSpec, ClusterSpec
+from moot.lab.model.spec import USE_NAMESPACES, AgentSpec, ClusterSpec
 from moot.lab.model.views import alive_in
 
 POLL_INTERVAL: Final = 0.02
@@ -139,8 +139,7 @@ class Supervisor:
         namespace = self._network.namespace(self.agents[name])
         if namespace is None:
             raise ClusterError(
-                f"on the loopback network, the faults of {name} cannot apply to a command; "
-                "start the cluster with `--network namespaces`"
+                f"on the loopback network, the faults of {name} cannot apply to a command; {USE_NAMESPACES}"
             )
         supervisor = f"/proc/{os.getpid()}"
         return HostLocation(name, f"{supervisor}/ns/user", f"{supervisor}/fd/{namespace}")

@@ -142,7 +142,7 @@ class Interpreter:
         """Record that a process is about to start at this gossip address."""
         self._left.discard(name)
         self._starts[name] += 1
-        self.roster.by_host[address.rpartition(":")[0]] = name
+        self.roster.place(name, address)
         original = original_of(name) if CLONE in name else ""
         is_client = not self.roster.agents[name].is_member
         coverage = self._backend.coverage(name)
@@ -190,7 +190,7 @@ class Interpreter:
             self._leaving.difference_update(record.operation.members)
             self._scheduler.notify()
         if isinstance(record, Seen | EventDelivered) and record.sender:
-            sender = self.roster.by_host.get(record.sender, "")
+            sender = self.roster.sender_at(record.sender)
             record = replace(record, sender=sender, transport=record.transport if sender else None)
         self._record(record)
 

@@ -41,8 +41,8 @@ class Roster:
         """The names of all agents: the members, and then the clients."""
         self.by_member: dict[str, str] = {}
         """The agent for each name in the pool."""
-        self.by_host: dict[str, str] = {}
-        """The agent that last started at each IP address."""
+        self._by_address: dict[str, str] = {}
+        self._by_host: dict[str, str] = {}
         self.add(spec.agents())
 
     def add(self, agents: Iterable[AgentSpec]) -> None:
@@ -52,6 +52,17 @@ class Roster:
         members = [name for name, agent in self.agents.items() if agent.is_member]
         self.members = sorted(members, key=lambda name: CLONE in name)
         self.names = [*self.members, *(name for name, agent in self.agents.items() if not agent.is_member)]
+
+    def place(self, name: str, address: str) -> None:
+        """Note that an agent starts at a gossip address, `ip:port`."""
+        self._by_address[address] = name
+        host = address.rpartition(":")[0]
+        if host != "127.0.0.1":  # agents share this address with each other, and with the rest of the machine
+            self._by_host[host] = name
+
+    def sender_at(self, address: str) -> str:
+        """The agent that last started at an address, or that has its host to itself. Empty if there is none."""
+        return self._by_address.get(address) or self._by_host.get(address.rpartition(":")[0], "")
 
     def new_agents(self, operation: op.Add | op.Clone) -> list[AgentSpec]:
         """The agents that a resolved operation would create. Pass them to `add` once they exist."""

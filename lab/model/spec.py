@@ -1,6 +1,7 @@
 """The description of a cluster, for scenarios, `moot cluster up` and `moot.testing` alike."""
 
 import dataclasses
+import sys
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import PurePath
@@ -20,6 +21,9 @@ from moot.lab.model.selectors import Name, Selector, original_of, select
 Setting: TypeAlias = float | int | bool | str
 Profile: TypeAlias = Literal["local", "lan", "wan"]
 NetworkKind: TypeAlias = Literal["loopback", "namespaces"]
+HAS_NAMESPACES: Final = sys.platform == "linux"
+USE_NAMESPACES: Final = "start a cluster with `--network namespaces`" + ("" if HAS_NAMESPACES else " on Linux")
+"""The advice for what the loopback network cannot do."""
 SETTING_TYPES: Final[dict[str, Any]] = {
     info.name: Seconds if info.type is float else info.type
     for info in (*dataclasses.fields(SwimConfig), *dataclasses.fields(SerfConfig))
@@ -180,7 +184,7 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
 
     @property
     def network_kind(self) -> NetworkKind:
-        return self.network or ("loopback" if self.programs == ["moot"] else "namespaces")
+        return self.network or ("namespaces" if HAS_NAMESPACES and self.programs != ["moot"] else "loopback")
 
     @property
     def names(self) -> list[str]:
@@ -265,6 +269,11 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
         if self.size > PROCESSES_MAX:
             raise ConfigError(
                 f"a cluster can have at most {PROCESSES_MAX} members; use the simulator for larger pools"
+            )
+        if self.network == "namespaces" and not HAS_NAMESPACES:
+            raise ConfigError(
+                "network namespaces exist only on Linux; use a Linux virtual machine, or use --network loopback, "
+                "where link faults work only between moot agents"
             )
         if self.start == "list":
             raise ConfigError("only simulated members can start from a list; remove `start`, or use the simulator")

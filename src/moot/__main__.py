@@ -1,10 +1,15 @@
 """`python -m moot` and the `moot` console script."""
 
 import gc
+import sys
 from typing import NoReturn
 
 
 def main() -> NoReturn:
+    try:
+        import moot.gossip  # noqa: F401  # only to see whether it can be imported
+    except ImportError as error:  # Windows
+        sys.exit(str(error))
     # Garbage collection during the imports would account for a sixth of the run time of `moot members`.
     gc.disable()
     from moot.cli.main import main

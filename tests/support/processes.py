@@ -166,10 +166,25 @@ class Process:
 
 
 def started_at(pid: int) -> int | None:
-    """When the process started, in clock ticks since boot; None if it has exited.
+    """When the process started, in a unit that depends on the system; None if it has exited.
 
     A killed process is a zombie as soon as its first thread exits, but keeps its ports until the last one does.
     """
+    return _start_in_proc(pid) if sys.platform == "linux" else _start_in_ps(pid)
+
+
+def _start_in_ps(pid: int) -> int | None:
+    state, _, date = ps(pid, "stat", "lstart").partition(" ")
+    return int(time.mktime(time.strptime(date.strip()))) if state and not state.startswith("Z") else None
+
+
+def ps(pid: int, *fields: str) -> str:
+    """What `ps` says about a process; empty if there is none."""
+    command = ["ps", "-ww", "-p", str(pid), *(f"-o{field}=" for field in fields)]
+    return subprocess.run(command, capture_output=True, text=True, env=os.environ | {"LC_ALL": "C"}).stdout.strip()
+
+
+def _start_in_proc(pid: int) -> int | None:
     try:
         state, *fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
     except OSError:

@@ -13,6 +13,7 @@ from moot.cli.console import (
 )
 from moot.cli.lab.options import complete_agent, name_option
 from moot.gossip import text
+from moot.gossip.system import wait_for_signal
 from moot.lab.cluster.client import Cluster, find
 from moot.lab.cluster.directory import CLUSTER_VARIABLE
 from moot.lab.cluster.model import ClusterAgent
@@ -76,6 +77,7 @@ def exit_code_of(command: tuple[str, ...], variables: Mapping[str, str]) -> int:
     that they cannot interrupt the cluster's shutdown.
     """
     watched = {*STOP_SIGNALS, signal.SIGCHLD}
+    signal.signal(signal.SIGCHLD, lambda *_: None)  # macOS discards a signal without a handler, even a blocked one
     before = signal.pthread_sigmask(signal.SIG_BLOCK, watched)
     try:
         pid = os.posix_spawnp(
@@ -85,14 +87,14 @@ def exit_code_of(command: tuple[str, ...], variables: Mapping[str, str]) -> int:
         echo(f"moot: {command[0]} cannot be started: {error.strerror}", err=True)
         return 127 if isinstance(error, FileNotFoundError) else 126
     while True:
-        received = signal.sigwaitinfo(watched)
-        if received.si_signo == signal.SIGCHLD:
+        number, is_from_terminal = wait_for_signal(watched)
+        if number == signal.SIGCHLD:
             ended, status = os.waitpid(pid, os.WNOHANG)
             if ended:
                 code = os.waitstatus_to_exitcode(status)
                 return code if code >= 0 else 128 - code
-        elif received.si_code <= 0:  # do not forward Ctrl-C, which the terminal also sends to the command
-            os.kill(pid, received.si_signo)
+        elif not is_from_terminal:  # do not forward Ctrl-C, which the terminal also sends to the command
+            os.kill(pid, number)
 
 
 def variables_of(cluster: Cluster, agent: ClusterAgent) -> dict[str, str]:

@@ -3,15 +3,18 @@
 import os
 import signal
 import subprocess
+import sys
 from collections.abc import Sequence
-from contextlib import suppress
 from pathlib import Path
 from typing import IO, Final
 
 import trio
 
+from moot.gossip.system import signal_group
+
 OUTPUT_MAX: Final = 4 * 1024 * 1024
 """How many bytes to keep of each of a command's two outputs. A command that writes more is killed."""
+EXIT_POLL_INTERVAL: Final = 0.01
 
 
 def start_command(command: Sequence[str], folder: Path) -> "subprocess.Popen[bytes]":
@@ -32,8 +35,7 @@ async def finish_command(process: "subprocess.Popen[bytes]") -> subprocess.Compl
     stderr = bytearray()
 
     def kill() -> None:
-        with suppress(ProcessLookupError):
-            os.killpg(process.pid, signal.SIGKILL)
+        signal_group(process.pid, signal.SIGKILL)
 
     async def collect(pipe: IO[bytes] | None, output: bytearray) -> None:
         assert pipe is not None
@@ -45,16 +47,27 @@ async def finish_command(process: "subprocess.Popen[bytes]") -> subprocess.Compl
                     return
 
     with process:  # closes the pipes, and reaps the process
-        exited = os.pidfd_open(process.pid)
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(collect, process.stdout, stdout)
                 nursery.start_soon(collect, process.stderr, stderr)
-                await trio.lowlevel.wait_readable(exited)
+                await _wait_for_exit(process)
                 kill()  # its children would keep the pipes open
         finally:
             kill()
             with trio.CancelScope(shield=True):
-                await trio.lowlevel.wait_readable(exited)
-            os.close(exited)
+                await _wait_for_exit(process)
     return subprocess.CompletedProcess(process.args, process.returncode, bytes(stdout), bytes(stderr))
+
+
+async def _wait_for_exit(process: "subprocess.Popen[bytes]") -> None:
+    """On Linux, this does not reap the process, so that the id of its group cannot be reused yet."""
+    if sys.platform == "linux":
+        exited = os.pidfd_open(process.pid)
+        try:
+            await trio.lowlevel.wait_readable(exited)
+        finally:
+            os.close(exited)
+    else:
+        while process.poll() is None:  # noqa: ASYNC110  # macOS has no pidfd
+            await trio.sleep(EXIT_POLL_INTERVAL)

@@ -16,6 +16,7 @@ from moot.lab.cluster.network.addresses import AddressAllocator
 from moot.lab.cluster.network.commands import finish_command, start_command
 from moot.lab.cluster.network.feed import FaultFeed
 from moot.lab.cluster.network.flood import check_flood, flood
+from moot.lab.cluster.network.shared_host import PortAllocator
 from moot.lab.model import operations as op
 from moot.lab.model.backend import Scheduler
 from moot.lab.model.errors import Unsupported
@@ -24,6 +25,7 @@ from moot.lab.model.operations import Fault
 from moot.lab.model.operations.faults import ActiveFaults, check_without_ip_packets, effects, flooded
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.selectors import ALL
+from moot.lab.model.spec import USE_NAMESPACES
 
 
 class Loopback:
@@ -31,7 +33,7 @@ class Loopback:
 
     counts_traffic = False
 
-    def __init__(self, addresses: AddressAllocator, scheduler: Scheduler) -> None:
+    def __init__(self, addresses: AddressAllocator | PortAllocator, scheduler: Scheduler) -> None:
         self._scheduler = scheduler
         self._addresses = addresses
         self._feed = FaultFeed(scheduler)
@@ -51,7 +53,7 @@ class Loopback:
             if not agent.applies_faults and _affects_messages_of(fault, agent.name):
                 raise Unsupported(
                     f"`{format_operation(fault)}` involves {agent.name}, which runs {agent.program}. On the loopback "
-                    "network, only moot agents can apply this fault; start a cluster with `--network namespaces`"
+                    f"network, only moot agents can apply this fault; {USE_NAMESPACES}"
                 )
 
     async def attach(self, name: str, ports: Mapping[str, int]) -> Endpoint:

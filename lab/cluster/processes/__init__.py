@@ -3,16 +3,19 @@
 import array
 import signal
 import socket
+import sys
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple, assert_never
 
 import trio
 
-from moot.lab.cluster.lines import decode_line, encode_line
+from moot.gossip.system import signal_group
+from moot.lab.cluster.lines import decode_line, encode_line, read_lines
 from moot.lab.cluster.model import ClusterAgent
 from moot.lab.cluster.processes.fork_server import (
-    MESSAGE_MAX,
+    LENGTH_SIZE,
     Call,
     Execute,
     Fork,
@@ -20,6 +23,7 @@ from moot.lab.cluster.processes.fork_server import (
     ProcessChange,
     SendSignal,
 )
+from moot.lab.cluster.processes.orphans import KERNEL_KILLS_ORPHANS
 from moot.lab.model.backend import ProcessState, Scheduler, Signal
 from moot.lab.model.errors import ClusterError
 
@@ -42,36 +46,59 @@ class Processes:
     def __init__(
         self, control: socket.socket, scheduler: Scheduler, on_change: Callable[[ProcessChange], None]
     ) -> None:
-        self._control = trio.socket.from_stdlib_socket(control)
+        self._control = trio.SocketStream(trio.socket.from_stdlib_socket(control))
         self._sending = trio.Lock()
         self._scheduler = scheduler
         self._on_change = on_change
         self._agents: dict[str, ClusterAgent] = {}
+        self._in_transit: dict[str, list[socket.socket]] = {}
+        """Copies of the sockets that are on their way to a new process. Only macOS needs them; see `start`."""
 
     async def follow(self) -> None:
         """Apply state changes as they arrive. Raises ClusterError if the fork server exits."""
-        while data := await self._control.recv(MESSAGE_MAX):
-            change = decode_line(data, ProcessChange)
-            agent = self._agents[change.name]
-            has_just_started = agent.state is ProcessState.NEW and change.state is ProcessState.RUNNING
-            agent.pid = change.pid
-            agent.state = change.state
-            if not has_just_started:
-                self._on_change(change)
-            self._scheduler.notify()
+        with suppress(trio.BrokenResourceError):  # it was killed before it had read a request
+            async for lines in read_lines(self._control):
+                for line in lines:
+                    self._apply(decode_line(line, ProcessChange))
+                    await trio.lowlevel.checkpoint()  # so that those who wait see every state
+        if not KERNEL_KILLS_ORPHANS:
+            for agent in self._agents.values():
+                if agent.pid and not agent.has_ended:
+                    signal_group(agent.pid, signal.SIGKILL)
         raise ClusterError("the fork server exited, which killed all agents")
+
+    def _apply(self, change: ProcessChange) -> None:
+        self._close_copies(change.name)
+        agent = self._agents[change.name]
+        has_just_started = agent.state is ProcessState.NEW and change.state is ProcessState.RUNNING
+        agent.pid = change.pid
+        agent.state = change.state
+        if not has_just_started:
+            self._on_change(change)
+        self._scheduler.notify()
+
+    def _close_copies(self, name: str) -> None:
+        for copy in self._in_transit.pop(name, ()):
+            copy.close()
 
     async def start(self, agent: ClusterAgent, launch: Launch, log: Path, network: int | None) -> None:
         """Ask the fork server for a process. The agent's state stays NEW until it exists.
 
         If `network` is the file descriptor of a network namespace, the process runs there, in its own PID namespace.
         """
-        self._agents[agent.name] = agent
         descriptors = [inherited.fileno() for inherited in launch.sockets]
         if network is not None:
             descriptors.append(network)
         try:
+            if sys.platform != "linux":
+                # macOS fails to send sockets if the buffer is full, and may lose those that no process has open.
+                await self._scheduler.until(lambda: not self._in_transit)
+                self._in_transit[agent.name] = [inherited.dup() for inherited in launch.sockets]
+            self._agents[agent.name] = agent
             await self._send(Fork(agent.name, str(log), launch.body, is_isolated=network is not None), descriptors)
+        except BaseException:
+            self._close_copies(agent.name)
+            raise
         finally:
             for inherited in launch.sockets:
                 inherited.close()
@@ -107,5 +134,10 @@ class Processes:
 
     async def _send(self, action: Fork | SendSignal, descriptors: Sequence[int] = ()) -> None:
         rights = [(socket.SOL_SOCKET, socket.SCM_RIGHTS, array.array("i", descriptors))] if descriptors else []
+        request = encode_line(ForkRequest(action))
+        data = len(request).to_bytes(LENGTH_SIZE) + request
         async with self._sending:
-            await self._control.sendmsg([encode_line(ForkRequest(action))], rights)
+            with trio.CancelScope(shield=True):  # half a request would corrupt the stream
+                while data:
+                    data = data[await self._control.socket.sendmsg([data], rights) :]
+                    rights = []

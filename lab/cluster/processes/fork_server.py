@@ -9,6 +9,9 @@ and no event loop. The supervisor forks it before starting trio.
 No process outlives the supervisor: the kernel kills the fork server when its parent exits (PR_SET_PDEATHSIG), and
 then kills the agents in the same way. It uses SIGKILL, which works even on paused processes. For an isolated
 agent, this includes every process that it has started; see `isolation`.
+
+On macOS, every agent is a new program; see `call`. The kernel kills nothing there, so the fork server kills the
+agents when the supervisor's socket closes, and the supervisor kills them when the fork server's does.
 """
 
 import contextlib
@@ -20,6 +23,7 @@ import select
 import signal
 import socket
 import sys
+import tempfile
 import traceback
 from dataclasses import dataclass
 from functools import partial
@@ -28,16 +32,20 @@ from typing import Final, NoReturn
 
 from msgspec import Struct
 
+from moot.gossip.system import close_descriptors, signal_group, signal_process
 from moot.lab.cluster.lines import decode_line, encode_line
 from moot.lab.cluster.processes import linux, logs
 from moot.lab.cluster.processes.isolation import Init, start_isolated
-from moot.lab.cluster.processes.orphans import die_with
+from moot.lab.cluster.processes.orphans import KERNEL_KILLS_ORPHANS, die_with
 from moot.lab.model.backend import ProcessState
 
-MESSAGE_MAX: Final = 128 * 1024
-WAIT_FLAGS: Final = os.WEXITED | os.WSTOPPED | os.WCONTINUED | os.WNOHANG
-STATES: Final = {os.CLD_STOPPED: ProcessState.PAUSED, os.CLD_CONTINUED: ProcessState.RUNNING}
-"""The state after each kind of change that `waitid` reports. All other kinds are exits."""
+LENGTH_SIZE: Final = 4
+"""A request is preceded by its length, in this many bytes. Its file descriptors arrive with them."""
+WAIT_FLAGS: Final = os.WUNTRACED | os.WCONTINUED | os.WNOHANG
+IS_FORK_SAFE: Final = sys.platform == "linux"
+"""Whether a forked process can go on without executing a new program."""
+CHANGES_INTERVAL_MS: Final = None if sys.platform == "linux" else 250
+"""How often to look for changes without a SIGCHLD, which macOS does not send when a process resumes."""
 FORCED_SIGNALS: Final = (signal.SIGKILL, signal.SIGSTOP, signal.SIGCONT)
 """These reach every process of an isolated agent. Other signals go to its process group, as from a terminal."""
 OFTEN_IGNORED: Final = (signal.SIGPIPE, signal.SIGXFSZ, signal.SIGINT, signal.SIGQUIT, signal.SIGHUP)
@@ -99,7 +107,7 @@ class ProcessChange(Struct):
 
 def start_fork_server() -> socket.socket:
     """Start the fork server and return its control socket. Call this before starting any thread."""
-    supervisor_end, control = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+    supervisor_end, control = socket.socketpair()
     supervisor = os.getpid()
     gc.collect()
     gc.freeze()  # otherwise the garbage collector would write to pages that all processes share
@@ -107,8 +115,9 @@ def start_fork_server() -> socket.socket:
         control.close()
         return supervisor_end
     try:
-        die_with(supervisor)
-        linux.close_descriptors(keep=[control.fileno()])
+        if KERNEL_KILLS_ORPHANS:
+            die_with(supervisor)
+        close_descriptors(keep=[control.fileno()])
         ForkServer(control).run()
     except BaseException:  # must not unwind into the parent's code
         traceback.print_exc()
@@ -134,7 +143,7 @@ class _Child:
         """
         self.is_pausing = number == signal.SIGSTOP
         if self.is_pausing:
-            os.kill(self.pid, number)
+            signal_process(self.pid, number)
         else:
             self._signal_all(number)
 
@@ -147,10 +156,17 @@ class _Child:
         """The ids stay valid until the process is reaped."""
         if self.init is not None and number in FORCED_SIGNALS:
             self.init.signal_all(number)
-        elif self.leads_group and os.getpgid(self.pid) == self.pid:  # a new process has no group yet
-            os.killpg(self.pid, number)
+        elif self.leads_group and self._has_group():
+            signal_group(self.pid, number)
         else:
-            os.kill(self.pid, number)
+            signal_process(self.pid, number)
+
+    def _has_group(self) -> bool:
+        """A new process has no group yet."""
+        try:
+            return os.getpgid(self.pid) == self.pid
+        except ProcessLookupError:  # macOS, if the process has just exited
+            return True
 
 
 class ForkServer:
@@ -166,6 +182,13 @@ class ForkServer:
         self._poller = select.poll()
 
     def run(self) -> None:
+        try:
+            self._serve()
+        finally:
+            for child in self._children.values():
+                child.send_signal(signal.SIGKILL)
+
+    def _serve(self) -> None:
         woken, wake = os.pipe()
         os.set_blocking(wake, False)
         signal.signal(signal.SIGCHLD, lambda *_: None)
@@ -173,13 +196,14 @@ class ForkServer:
         self._poller.register(self._control, select.POLLIN)
         self._poller.register(woken, select.POLLIN)
         while True:
-            ready = {descriptor for descriptor, _ in self._poller.poll()}
+            ready = {descriptor for descriptor, _ in self._poller.poll(CHANGES_INTERVAL_MS)}
             self._copy_output(ready)
             if woken in ready:
                 os.read(woken, 4096)
+            if woken in ready or CHANGES_INTERVAL_MS is not None:
                 self._report_changes()
             if self._control.fileno() in ready:
-                data, fds, _, _ = socket.recv_fds(self._control, MESSAGE_MAX, INHERITED_MAX)
+                data, fds = self._receive()
                 if not data:
                     return
                 match decode_line(data, ForkRequest).action:
@@ -189,6 +213,24 @@ class ForkServer:
                         for child in self._children.values():
                             if child.name in names:
                                 child.send_signal(number)
+
+    def _receive(self) -> tuple[bytes, list[int]]:
+        """The next request and its file descriptors. The request is empty if the supervisor has exited."""
+        try:
+            length, fds, _, _ = socket.recv_fds(self._control, LENGTH_SIZE, INHERITED_MAX)
+            length += self._read(LENGTH_SIZE - len(length))
+            return self._read(int.from_bytes(length)), fds
+        except (EOFError, ConnectionResetError):
+            return b"", []
+
+    def _read(self, size: int) -> bytes:
+        data = b""
+        while len(data) < size:
+            part = self._control.recv(size - len(data))
+            if not part:
+                raise EOFError
+            data += part
+        return data
 
     def _copy_output(self, ready: set[int]) -> None:
         for pipe in ready & self._logs.keys():
@@ -201,11 +243,14 @@ class ForkServer:
 
     def _report_changes(self) -> None:
         with contextlib.suppress(ChildProcessError):  # there are no children left
-            while (result := os.waitid(os.P_ALL, 0, WAIT_FLAGS)) is not None:
-                self._on_change(result.si_pid, result.si_code, result.si_status)
+            while (change := os.waitpid(-1, WAIT_FLAGS))[0]:
+                self._on_change(*change)
 
-    def _on_change(self, pid: int, code: int, status: int) -> None:
-        state = STATES.get(code, ProcessState.ENDED)
+    def _on_change(self, pid: int, status: int) -> None:
+        if os.WIFCONTINUED(status):
+            state = ProcessState.RUNNING
+        else:
+            state = ProcessState.PAUSED if os.WIFSTOPPED(status) else ProcessState.ENDED
         if state is ProcessState.ENDED:  # the log must be complete before the exit is reported
             self._copy_output({descriptor for descriptor, _ in self._poller.poll(0)})
         if state is ProcessState.ENDED and pid in self._exits:
@@ -217,20 +262,19 @@ class ForkServer:
         if state is ProcessState.PAUSED:
             child.on_paused()
         if state is ProcessState.ENDED:
-            change.exit_code = status if code == os.CLD_EXITED else -status
+            change.exit_code = os.waitstatus_to_exitcode(status)
             del self._children[pid]
             if child.init is not None:  # an init cannot finish exiting before the agent has been reaped
                 child.init.channel.close()
                 self._exits[child.init.pid] = change
                 return
             if child.leads_group:
-                with contextlib.suppress(ProcessLookupError, PermissionError):
-                    os.killpg(pid, signal.SIGKILL)
+                signal_group(pid, signal.SIGKILL)
         self._report(change)
 
     def _report(self, change: ProcessChange) -> None:
         with contextlib.suppress(BrokenPipeError):  # the supervisor is exiting
-            self._control.send(encode_line(change))
+            self._control.sendall(encode_line(change))
 
     def _start(self, request: Fork, fds: list[int]) -> None:
         log = Path(request.log)
@@ -269,14 +313,14 @@ class ForkServer:
         """Run an agent in the forked process, and exit with its exit code. `server` is None if it has an init."""
         code = 1
         try:
-            if server is not None:
+            if server is not None and KERNEL_KILLS_ORPHANS:
                 die_with(server)
             signal.set_wakeup_fd(-1)
             signal.signal(signal.SIGCHLD, signal.SIG_DFL)
             os.setsid()  # keep the terminal's Ctrl-C from reaching the agent
             os.dup2(output, 1)
             os.dup2(output, 2)
-            linux.close_descriptors(keep=fds)
+            close_descriptors(keep=fds)
             nothing = os.open(os.devnull, os.O_RDONLY)
             os.dup2(nothing, 0)
             os.close(nothing)
@@ -285,6 +329,8 @@ class ForkServer:
                 for number in OFTEN_IGNORED:
                     signal.signal(number, signal.SIG_DFL)
                 os.execvpe(request.body.command[0], request.body.command, os.environ | request.body.environment)
+            if not IS_FORK_SAFE:
+                _execute_call(request.name, request.body, fds)
             linux.set_process_name(request.name)
             code = pkgutil.resolve_name(request.body.function)(request.body.argument, fds)
         except BaseException:  # must not unwind into the parent's code
@@ -293,3 +339,15 @@ class ForkServer:
             sys.stdout.flush()
             sys.stderr.flush()
             os._exit(code)
+
+
+def _execute_call(name: str, call: Call, fds: list[int]) -> NoReturn:
+    """Replace this process with a new Python process that makes the call. Raises OSError."""
+    with tempfile.TemporaryFile() as file:
+        file.write(call.argument.encode())
+        file.seek(0)
+        os.dup2(file.fileno(), 0)
+    for descriptor in fds:
+        os.set_inheritable(descriptor, True)
+    arguments = [name, str(os.getppid()), call.function, *map(str, fds)]
+    os.execv(sys.executable, [sys.executable, "-P", "-m", "moot.lab.cluster.processes.call", *arguments])

@@ -15,6 +15,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final, NoReturn
 
+from moot.gossip.system import close_descriptors
 from moot.lab.cluster.processes import linux
 from moot.lab.cluster.processes.linux import Namespace
 
@@ -89,7 +90,7 @@ def _create(host_name: str, network: int, channel: socket.socket, run: Callable[
 
 def _be_init(channel: socket.socket) -> NoReturn:
     try:
-        linux.close_descriptors(keep=[channel.fileno()])
+        close_descriptors(keep=[channel.fileno()])
         linux.set_process_name("moot-init")
         signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel then reaps orphans
         signal.signal(signal.SIGINT, signal.SIG_IGN)

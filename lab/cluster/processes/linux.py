@@ -4,8 +4,6 @@ import ctypes
 import enum
 import os
 import struct
-from collections.abc import Collection
-from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -61,15 +59,6 @@ def adopt_orphans() -> None:
 def set_process_name(name: str) -> None:
     """Set the name that `ps` and `top` show."""
     Path("/proc/self/comm").write_text(name)
-
-
-def close_descriptors(keep: Collection[int]) -> None:
-    """Close what a forked process has inherited, except for `keep` and the standard streams."""
-    for entry in list(Path("/proc/self/fd").iterdir()):
-        descriptor = int(entry.name)
-        if descriptor > 2 and descriptor not in keep:
-            with suppress(OSError):  # the list includes the descriptor that it was read from
-                os.close(descriptor)
 
 
 def _prctl(option: int, value: int) -> None:

@@ -27,7 +27,7 @@ R = TypeVar("R", Seen, EventDelivered)
 class Observer:
     """Turns the events of one process of the agent `name` into records, and passes each record to `add`.
 
-    The records contain the members' names in the pool, and the IP addresses of senders. `Interpreter.observe`
+    The records contain the members' names in the pool, and the addresses of senders. `Interpreter.observe`
     replaces both with agent names.
     """
 
@@ -118,7 +118,7 @@ class Observer:
 
 
 def _with_sender(record: R, origin: swim.Origin | None) -> R:
-    return record if origin is None else replace(record, sender=origin.address.host, transport=origin.transport)
+    return record if origin is None else replace(record, sender=str(origin.address), transport=origin.transport)
 
 
 class CurrentViews:

@@ -37,7 +37,7 @@ class Seen(_Record, frozen=True, tag="seen"):
 
     `sender` is the agent whose message caused the change, and `transport` is "packet" for UDP or "stream" for TCP.
     They are empty and None if no message caused it, if the sender is not an agent of the cluster, or if the
-    observer's program does not reveal senders.
+    observer's program does not reveal senders. On macOS, the agent that has opened a connection is unknown too.
     """
 
     observer: str

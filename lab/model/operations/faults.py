@@ -16,6 +16,7 @@ from moot.lab.model.errors import Unsupported
 from moot.lab.model.operations import Fault, Links, Protocol, inverse
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.selectors import ALL, Selector
+from moot.lab.model.spec import USE_NAMESPACES
 
 ActiveFaults: TypeAlias = tuple[Fault, ...]
 _TRANSPORTS: Final[dict[Protocol | None, Transport | None]] = {"udp": "packet", "tcp": "stream", None: None}
@@ -93,11 +94,12 @@ def check_without_ip_packets(fault: Fault) -> None:
     """Raises Unsupported if a fault cannot take effect in the simulator or in the transport of moot's agents."""
     if not isinstance(fault, op.LinkOperation):
         return
-    remedy = "start a cluster with `--network namespaces`"
     if fault.links.port is not None:
-        raise Unsupported(f"faults affect only gossip here, so they cannot select a port; omit `port`, or {remedy}")
+        raise Unsupported(
+            f"faults affect only gossip here, so they cannot select a port; omit `port`, or {USE_NAMESPACES}"
+        )
     if isinstance(fault, op.Mtu) and fault.links.protocol == "tcp":
-        raise Unsupported(f"`mtu` affects only UDP here; to drop large TCP segments, {remedy}")
+        raise Unsupported(f"`mtu` affects only UDP here; to drop large TCP segments, {USE_NAMESPACES}")
 
 
 def flooded(active: Iterable[Fault]) -> list[str]:

@@ -1,11 +1,13 @@
 """Polls an agent's member list and values, and reports their changes."""
 
+import re
 import time
 from collections.abc import Callable, Iterable
 from typing import Final
 
 import trio
 
+from moot.lab.cluster.directory import SHARED_HOST
 from moot.lab.cluster.model import ClusterAgent
 from moot.lab.cluster.program import Report
 from moot.lab.model.errors import ClusterError
@@ -28,6 +30,7 @@ HTTP_AGENTS_PER_SECOND: Final = 75
 COMMAND_INTERVAL_MIN: Final = 0.5
 COMMAND_AGENTS_PER_SECOND: Final = 15
 """These rates limit the polls in large clusters. A command costs far more than a request."""
+PORT: Final = re.compile(r":\d+")
 
 
 def poll_interval(recipe: Recipe, size: int) -> float:
@@ -44,18 +47,32 @@ class KnownAgents:
 
     def __init__(self, members: Callable[[], Iterable[ClusterAgent]]) -> None:
         self._members = members
-        self.by_host: dict[str, ClusterAgent] = {}
+        self._by_place: dict[str, ClusterAgent] = {}
+        """The agent at each IP address. If agents share that, the keys are `ip:port` for each of their ports."""
         self.by_member: dict[str, ClusterAgent] = {}
 
     def refresh(self) -> None:
         agents = list(self._members())
-        self.by_host |= {agent.host: agent for agent in agents}
+        for agent in agents:
+            if agent.host == SHARED_HOST:
+                self._by_place |= {f"{agent.host}:{port}": agent for port in agent.ports.values()}
+            else:
+                self._by_place[agent.host] = agent
         self.by_member = {agent.member: agent for agent in reversed(agents)}  # originals win over their clones
+
+    def at(self, address: str) -> ClusterAgent | None:
+        """The agent whose address appears in a text, with or without a port."""
+        host = IP_ADDRESS.search(address)
+        if host is None:
+            return None
+        port = PORT.match(address, host.end())
+        return self._by_place.get(host[0]) or (self._by_place.get(host[0] + port[0]) if port else None)
 
     def identify(self, entry: Entry) -> tuple[str, str]:
         """An entry's name in the pool, and its address. Members that the cluster did not start stay as listed."""
-        host = IP_ADDRESS.search(entry.address or entry.name)
-        agent = self.by_host.get(host[0]) if host else None
+        agent = self.at(entry.address or entry.name)
+        if agent is None and entry.address == SHARED_HOST:
+            agent = self.by_member.get(entry.name)
         if agent is None:
             return entry.name or entry.address, entry.address
         return (entry.name if entry.name in self.by_member else agent.member), agent.gossip

@@ -12,6 +12,7 @@ from typing import Final, Protocol
 import trio
 
 from moot.gossip.errors import ConfigError
+from moot.lab.cluster.directory import SHARED_HOST
 from moot.lab.cluster.model import ClusterAgent
 from moot.lab.cluster.network import Network
 from moot.lab.cluster.processes import Launch
@@ -35,7 +36,7 @@ from moot.lab.programs.recipe.polling import (
     ValuePoller,
     poll_interval,
 )
-from moot.lab.programs.recipe.requirements import check_group, executable_of
+from moot.lab.programs.recipe.requirements import check_group, check_on_shared_host, executable_of
 from moot.lab.programs.recipe.variables import (
     Variables,
     fill,
@@ -145,6 +146,8 @@ class RecipeProgram:
                 raise Unsupported(f"{recipe.name} cannot `{operation.verb}`; [operations] in {recipe.file} lacks it")
             case op.StartOperation(via=(_, *_)) | op.Add(alone=True) if not self.joins_peers:
                 raise Unsupported(f"`via` and `alone` cannot affect {recipe.name}, because its recipe has no $peer")
+            case op.Join() | op.PoolRequest() if SHARED_HOST:
+                check_on_shared_host(recipe, operation.verb)
 
     async def launch(
         self, agent: ClusterAgent, spec: AgentSpec, startup: Startup, peers: Sequence[ClusterAgent]
@@ -289,7 +292,7 @@ class RecipeProgram:
         errors = []
         for target in targets:
             host = target.rpartition(":")[0] or target
-            other = self._known.by_host.get(host)
+            other = self._known.at(target)
             if other is not None and target == other.gossip and not other.gossip_port:
                 port = other.ports.get(self._recipe.peer_port)
                 target = f"{host}:{port}" if port else host

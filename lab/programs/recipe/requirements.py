@@ -6,8 +6,9 @@ from collections.abc import Collection, Iterable
 from pathlib import Path
 
 from moot.gossip.errors import ConfigError
+from moot.lab.model.errors import Unsupported
 from moot.lab.model.spec import ClusterSpec, Group, program_name
-from moot.lab.programs.recipe.file import used_variables
+from moot.lab.programs.recipe.file import used_variables, variables_in
 from moot.lab.programs.recipe.model import Recipe, Words, word_groups
 from moot.lab.programs.recipe.variables import fill, names_in
 
@@ -36,6 +37,18 @@ def check_group(recipe: Recipe, group: Group) -> None:
                 f"the group {group.name} has a {key}, but {recipe.file} does not use ${key}; "
                 "use the variable in the recipe, or remove the key from the group"
             )
+
+
+def check_on_shared_host(recipe: Recipe, verb: str) -> None:
+    """Raises Unsupported if an operation can tell members apart only by their IP addresses."""
+    used = variables_in(recipe.operations[verb])
+    if by_host := sorted(used & {"member_host", "target_host"}):
+        problem = f"it uses ${by_host[0]}"
+    elif verb == "join" and "gossip" not in recipe.ports:
+        problem = "no port is named gossip"
+    else:
+        return
+    raise Unsupported(f"{recipe.name} cannot `{verb}` on macOS, where all members have one IP address: {problem}")
 
 
 def check_together(programs: Collection[str], recipes: Iterable[Recipe]) -> None:

@@ -105,7 +105,8 @@ def _create(address: str) -> tuple[Host, socket.socket]:
     # With a gateway, a host needs one neighbour entry. All namespaces share a table of 1,024 entries by default.
     network, _, _ = address.rpartition(".")
     netlink.add_route("eth0", f"{network}.0", 24, gateway=f"{network}.{CLAIM_HOST}", source=address)
-    wire = socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK)
+    wire = socket.socket(socket.AF_PACKET, socket.SOCK_RAW)  # type: ignore[attr-defined, unused-ignore]  # Linux only
+    wire.setblocking(False)
     wire.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, WIRE_BUFFER)
     wire.bind(("wire", ETH_P_IP))
     return Host(address, os.open("/proc/thread-self/ns/net", os.O_RDONLY)), wire

@@ -112,7 +112,7 @@ def _attribute(kind: int, *parts: bytes) -> bytes:
 def _request(kind: int, *parts: bytes, flags: int = 0) -> None:
     body = b"".join(parts)
     header = MESSAGE_HEADER.pack(MESSAGE_HEADER.size + len(body), kind, NLM_F_REQUEST | NLM_F_ACK | flags, 0, 0)
-    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as kernel:
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as kernel:  # type: ignore[attr-defined, unused-ignore]  # Linux only
         kernel.send(header + body)
         (result,) = struct.unpack_from("i", kernel.recv(4096), MESSAGE_HEADER.size)
     if result < 0:

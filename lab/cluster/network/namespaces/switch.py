@@ -96,8 +96,8 @@ class Switch:
     def __init__(self, control: socket.socket, capture: CaptureWriter | None) -> None:
         self._control = control
         self._capture = capture
-        self._poller = select.epoll()
-        self._poller.register(control, select.EPOLLIN)
+        self._poller = select.epoll()  # type: ignore[attr-defined, unused-ignore]  # Linux only
+        self._poller.register(control, select.POLLIN)
         self._unread = b""
         self._new_wires: deque[int] = deque()
         self._by_name: dict[str, _Link] = {}
@@ -162,7 +162,7 @@ class Switch:
         self._by_name[link.name] = link
         self._by_address[link.address] = link
         self._by_descriptor[link.wire.fileno()] = link
-        self._poller.register(link.wire, select.EPOLLIN)
+        self._poller.register(link.wire, select.POLLIN)
 
     # packets
 

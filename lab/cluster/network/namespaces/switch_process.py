@@ -10,6 +10,7 @@ from typing import Final, NoReturn
 import trio
 
 from moot.gossip.errors import ConfigError
+from moot.gossip.system import close_descriptors
 from moot.lab.cluster.lines import decode_line, encode_line
 from moot.lab.cluster.network.namespaces.pcap import CaptureWriter
 from moot.lab.cluster.network.namespaces.switch import READ_SIZE, Envelope, Request, Switch, Traffic
@@ -78,7 +79,7 @@ class SwitchProcess:
 def _run_switch(control: socket.socket, capture: CaptureWriter | None, supervisor: int) -> NoReturn:
     try:
         die_with(supervisor)
-        linux.close_descriptors(keep=[file.fileno() for file in (control, capture) if file is not None])
+        close_descriptors(keep=[file.fileno() for file in (control, capture) if file is not None])
         linux.set_process_name("moot-switch")
         Switch(control, capture).run()
     except BaseException:  # must not unwind into the parent's code

@@ -28,7 +28,10 @@ export class Values {
   // The name of the member whose address a value is, if any.
   memberAt(value) {
     const host = (address) => address?.split(":")[0];
-    const agent = this.model.addresses.findIndex((address) => host(address) === host(value));
+    const isShared = host(value) === "127.0.0.1"; // by all agents, on macOS
+    const agent = this.model.addresses.findIndex((address) =>
+      isShared ? address === value : host(address) === host(value),
+    );
     return agent < 0 ? undefined : this.model.label(agent);
   }
 }
