@@ -96,7 +96,7 @@ class Processes:
                 self._in_transit[agent.name] = [inherited.dup() for inherited in launch.sockets]
             self._agents[agent.name] = agent
             await self._send(Fork(agent.name, str(log), launch.body, is_isolated=network is not None), descriptors)
-        except BaseException:
+        except BaseException:  # including a cancellation
             self._close_copies(agent.name)
             raise
         finally:
