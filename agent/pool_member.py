@@ -178,8 +178,9 @@ class PoolMember:
             await self._may_log.wait()
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(event_log.report_refused, self.node.counters)
-                async for event in events:
-                    event_log(event)
+                async for first in events:
+                    for event in (first, *events.take_waiting()):
+                        event_log(event)
                 nursery.cancel_scope.cancel()
         self._logged.set()
 

@@ -91,6 +91,10 @@ class Subscription:
         """End the iteration after the buffered events."""
         self._send.close()
 
+    def take_waiting(self) -> list[NodeEvent]:
+        """Remove and return the buffered events. In a burst, this costs much less than awaiting each one."""
+        return [self._receive.receive_nowait() for _ in range(self._receive.statistics().current_buffer_used)]
+
     def __aiter__(self) -> "Subscription":
         return self
 

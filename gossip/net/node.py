@@ -142,7 +142,7 @@ class Node:
 
     @property
     def serf(self) -> Serf:
-        """The protocol core, for read-only use. Raises CommandError if the node has not started."""
+        """The protocol core; use `call` to change it. Raises CommandError if the node has not started."""
         if self._serf is None:
             raise CommandError("the node is not running")
         return self._serf
@@ -270,7 +270,7 @@ class Node:
 
     def user_event(self, name: str, payload: bytes = b"", *, coalesce: bool = False) -> None:
         """Send a user event to all members, including this node. Raises MessageTooLarge or CommandError."""
-        self._call(self.serf.user_events.send, name, payload, coalesce)
+        self.call(self.serf.user_events.send, name, payload, coalesce)
 
     @contextmanager
     def query(self, params: QueryParams) -> Iterator[Answers]:
@@ -282,7 +282,7 @@ class Node:
             self._results[ticket] = replies
             return ticket, query
 
-        ticket, query = self._call(begin)
+        ticket, query = self.call(begin)
         with replies, receive:
             try:
                 yield Answers(query, receive)
@@ -292,7 +292,7 @@ class Node:
 
     def respond(self, query: Query, payload: bytes) -> None:
         """Respond to a received query. Raises CommandError for a late, duplicate or oversized response."""
-        self._call(self.serf.received_queries.respond, query, payload)
+        self.call(self.serf.received_queries.respond, query, payload)
 
     async def change_keys(self, operation: KeyOperation, key: bytes = b"") -> KeyReport:
         """Run an operation on the keyrings of all members. Raises CommandError only if the request cannot be sent."""
@@ -311,7 +311,7 @@ class Node:
             self._results[ticket] = results  # register now, because the command may already have finished
             return ticket
 
-        ticket = self._call(begin)
+        ticket = self.call(begin)
         try:
             return await result.receive()
         except trio.EndOfChannel:
@@ -319,7 +319,8 @@ class Node:
         finally:
             del self._results[ticket]
 
-    def _call(self, command: Callable[Concatenate[float, P], T], /, *args: P.args, **kwargs: P.kwargs) -> T:
+    def call(self, command: Callable[Concatenate[float, P], T], /, *args: P.args, **kwargs: P.kwargs) -> T:
+        """Call a function that changes the core, with the time as its first argument, and publish its events."""
         if not self._running:
             raise CommandError("the node has stopped")
         return self._drive(command, *args, **kwargs)

@@ -1,5 +1,6 @@
 """Starts local clusters, finds them, and sends requests to their supervisors. All calls block."""
 
+import resource
 import socket
 import subprocess
 import sys
@@ -25,6 +26,9 @@ T = TypeVar("T")
 START_TIMEOUT: Final = 120.0
 SERVER: Final = (sys.executable, "-P", "-m", "moot.lab.supervise")
 """The supervisor's command line. The option -P prevents imports from the current directory."""
+FILES_PER_AGENT: Final = {"loopback": 3, "namespaces": 6}
+FILES_SPARE: Final = 64
+"""The supervisor needs this many file descriptors, besides those for its agents."""
 
 
 class Cluster:
@@ -65,6 +69,7 @@ class Cluster:
 
     @classmethod
     def _launch(cls, request: control.NewCluster) -> "Cluster":
+        _check_file_limit(request.spec)
         supervisor = subprocess.Popen(SERVER, stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True)
         assert supervisor.stdin is not None
         assert supervisor.stdout is not None
@@ -212,6 +217,17 @@ class Cluster:
         if response.failure.kind == "refused":
             raise Refused(response.failure.message)
         raise ClusterError(response.failure.message)
+
+
+def _check_file_limit(spec: ClusterSpec) -> None:
+    """The supervisor raises its limit of open files, but it cannot exceed the hard limit. Raises ConfigError."""
+    needed = FILES_SPARE + FILES_PER_AGENT[spec.network_kind] * (spec.size + spec.clients)
+    _, allowed = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if allowed != resource.RLIM_INFINITY and allowed < needed:
+        raise ConfigError(
+            f"this cluster needs {needed} open files, but `ulimit -Hn` allows only {allowed}; "
+            "raise that limit, or start fewer agents"
+        )
 
 
 def find(name: str | None = None) -> Cluster:

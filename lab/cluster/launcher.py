@@ -21,6 +21,8 @@ from moot.lab.model.history.records import Record
 
 READY_TIMEOUT: Final = 60.0
 """How long to wait for a new process to listen, in seconds."""
+READY_TIME_EACH: Final = 0.5
+"""Additional seconds for each other process that starts at the same time."""
 
 
 class Listener(Protocol):
@@ -137,11 +139,12 @@ class Launcher:
     async def wait_until_ready(self, agents: Sequence[ClusterAgent]) -> None:
         """Wait until agents that have just been launched are listening."""
         processes = [self._latest[agent.name] for agent in agents]
-        with trio.move_on_after(READY_TIMEOUT) as scope:
+        within = READY_TIMEOUT + READY_TIME_EACH * (len(agents) - 1)
+        with trio.move_on_after(within) as scope:
             for index, process in enumerate(processes):
                 await self._wait_for(process, process.program.ready, watched=processes[index:])
         if scope.cancelled_caught:
-            raise await self.not_ready(agents, READY_TIMEOUT)
+            raise await self.not_ready(agents, within)
 
     async def wait_until_serving(self, agents: Sequence[ClusterAgent]) -> None:
         """Wait until a new cluster can be used through each of its members."""

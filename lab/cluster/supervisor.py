@@ -295,12 +295,16 @@ class Supervisor:
             self.agents[agent.name].state = ProcessState.ENDED
 
     async def start(self, startups: Sequence[Startup]) -> None:
-        """Agents that others are going to join start first, so that these joins succeed at once."""
+        """Agents that others are going to join start first, so that these joins succeed at once.
+
+        So do all that get a list of each other.
+        """
         for startup in startups:
             self.agents[startup.name] = replace(self.agents[startup.name], state=ProcessState.NEW, pid=0)
         await self._scheduler.until(lambda: not any(self.launcher.is_observed(startup.name) for startup in startups))
         joining = [startup for startup in startups if self._program_of(startup.name).joins_peers]
         seeds = {peer for startup in joining for peer in startup.peers}
+        seeds.update(startup.name for startup in startups if startup.introduced)
         try:
             await self._start_together([startup for startup in startups if startup.name in seeds])
             await self._start_together([startup for startup in startups if startup.name not in seeds])

@@ -104,6 +104,7 @@ class Roster:
         islands = pools.split([agent.name for agent in members])
         labels = tuple(self.agents[island[0]].label for island in islands) if self._spec.labels else ()
         join = self._spec.join or len(islands) < len(members)
+        is_all_moot = all(agent.program == "moot" for agent in members)
         return replace(
             self._spec,
             groups=tuple(replace(group, size=len(list(run))) for group, run in runs),
@@ -113,6 +114,7 @@ class Roster:
             config=None,
             serf=0,
             join=join,
+            start=self._spec.start if self._spec.start == "joins" or is_all_moot else None,
             islands=tuple(islands) if join and (labels or len(islands) > 1) else (),
             labels=labels,
         )

@@ -19,6 +19,7 @@ from moot.lab.model.goals import Agreed, Goal, Groups
 from moot.lab.model.selectors import Name, Selector, original_of, select
 
 Setting: TypeAlias = float | int | bool | str
+Start: TypeAlias = Literal["joins", "list"]
 Profile: TypeAlias = Literal["local", "lan", "wan"]
 NetworkKind: TypeAlias = Literal["loopback", "namespaces"]
 HAS_NAMESPACES: Final = sys.platform == "linux"
@@ -32,7 +33,7 @@ SETTING_TYPES: Final[dict[str, Any]] = {
 SERF_PROGRAMS: Final = ("moot", "serf")
 """The programs that the lab runs as Serf agents. Every other program needs a recipe."""
 SIZE_MAX: Final = 10_000
-PROCESSES_MAX: Final = 200
+PROCESSES_MAX: Final = 500
 """The maximum number of members in a cluster of processes."""
 CLIENTS_MAX: Final = 50
 JOINS_MAX: Final = 30
@@ -121,7 +122,7 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
     tags: Mapping[str, str] = field(default_factory=dict)
     join: bool = True
     """If false, each member starts as a pool of its own."""
-    start: Literal["joins", "list"] | None = None
+    start: Start | None = None
     """How the initial pools form. With `joins`, each member joins the first one, and gossip does the rest. With
     `list`, each member starts with a list of its pool, which is much faster. None decides by the size."""
     islands: tuple[Selector, ...] = ()
@@ -275,8 +276,6 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
                 "network namespaces exist only on Linux; use a Linux virtual machine, or use --network loopback, "
                 "where link faults work only between moot agents"
             )
-        if self.start == "list":
-            raise ConfigError("only simulated members can start from a list; remove `start`, or use the simulator")
         if "serf" in self.programs and (self.pool != "serf" or self.label or self.labels):
             raise ConfigError("real serf agents need a serf pool without labels (--pool serf)")
 

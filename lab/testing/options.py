@@ -9,7 +9,7 @@ from typing import Literal, Required, TypeAlias, TypedDict
 from msgspec.structs import replace
 
 from moot.gossip.serf.pools import PoolKind
-from moot.lab.model.spec import DEFAULT_SIZE, ClusterSpec, NetworkKind, Profile, default_pool
+from moot.lab.model.spec import DEFAULT_SIZE, ClusterSpec, NetworkKind, Profile, Start, default_pool
 from moot.lab.model.spec_file import read_cluster
 from moot.lab.model.tables import TomlValue, suggestion
 from moot.lab.programs.moot.group_file import GroupFile, check_group
@@ -97,6 +97,8 @@ class _CommonOptions(TypedDict, total=False):
     """Encrypt all gossip. Real agents then also require an access token."""
     join: bool
     """If false, each member starts as a pool of its own. The default is true."""
+    start: Start
+    """With `list`, members know each other from the start, which is faster. That is the default above 30 members."""
     region: str
     datacenter: str
     label: str
@@ -111,8 +113,6 @@ class SimulatedOptions(_CommonOptions, total=False):
 
     group: Sequence[SimulatedGroup]
     """Replaces `size`, `region` and `datacenter`."""
-    start: Literal["joins", "list"]
-    """With `list`, members know each other from the start, which is faster. That is the default above 30 members."""
 
 
 class ClusterOptions(_CommonOptions, total=False):

@@ -1,7 +1,7 @@
 """Every operation, in every state of a process, has the same result in the simulator and on real processes."""
 
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from typing import NamedTuple
 
 import pytest
@@ -10,9 +10,19 @@ from msgspec.structs import replace
 from moot.lab.cluster.client import Cluster
 from moot.lab.model.backend import ProcessState
 from moot.lab.model.errors import Refused
-from moot.lab.model.goals import Agreed
+from moot.lab.model.goals import Agreed, Groups
 from moot.lab.model.history import History
-from moot.lab.model.history.records import Command, EventSent, FaultBegan, FaultEnded, Life, Record
+from moot.lab.model.history.records import (
+    Command,
+    EventDelivered,
+    EventSent,
+    FaultBegan,
+    FaultEnded,
+    Introduced,
+    Life,
+    Record,
+    Seen,
+)
 from moot.lab.model.operations.syntax import VERBS, parse_operation
 from moot.lab.model.scenario import Scenario
 from moot.lab.model.spec import ClusterSpec
@@ -59,16 +69,16 @@ class Result(NamedTuple):
 
 
 @contextmanager
-def simulated() -> Iterator[Backend]:
-    lab = Simulation(Scenario(name="conformance", cluster=SPEC), seed=1)
+def simulated(spec: ClusterSpec = SPEC) -> Iterator[Backend]:
+    lab = Simulation(Scenario(name="conformance", cluster=spec), seed=1)
     lab.boot()
     yield Backend(lab, lab.state, lambda: lab.history)
     lab.end()
 
 
 @contextmanager
-def real() -> Iterator[Backend]:
-    with Cluster.start(SPEC, "conformance") as cluster:
+def real(spec: ClusterSpec = SPEC) -> Iterator[Backend]:
+    with Cluster.start(spec, "conformance") as cluster:
         cluster.start_agents()
 
         def state(name: str) -> ProcessState:
@@ -140,3 +150,21 @@ def test_both_backends_agree_on_every_operation(state: ProcessState) -> None:
     refused = {text for text, result in in_simulator.items() if result.refusal}
     needing_member = set() if state is ProcessState.RUNNING else NEED_A_RUNNING_MEMBER
     assert refused == ALWAYS_REFUSED | REFUSED[state] | needing_member
+
+
+@pytest.mark.parametrize("start", [simulated, real])
+def test_both_backends_start_from_a_list(start: Callable[[ClusterSpec], AbstractContextManager[Backend]]) -> None:
+    spec = ClusterSpec(size=5, islands=(("1-3",),), start="list", pool="nomad", region="eu", keys=("first",))
+    with start(spec) as backend:
+        driver = backend.driver
+        history = backend.history()
+        lists = history.of(Introduced)
+        assert sorted(tuple(record.members) for record in lists) == spec.pools
+        began = min(record.at for record in lists)
+        assert all(seen.observer == seen.subject for seen in history.of(Seen) if seen.at <= began)
+        wait(driver, lambda: driver.is_reached(Groups(2)))
+
+        driver.do(parse_operation("event deploy by 1"))
+        wait(driver, lambda: len(backend.history().of(EventDelivered)) == 3)
+        driver.do(parse_operation("kill 3"))
+        wait(driver, lambda: driver.is_reached(Groups(2)))

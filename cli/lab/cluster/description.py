@@ -21,17 +21,19 @@ from moot.lab.model.selectors import check_name
 from moot.lab.model.spec import (
     CLIENTS_MAX,
     DEFAULT_SIZE,
+    JOINS_MAX,
     PROCESSES_MAX,
     ClusterSpec,
     Group,
     NetworkKind,
     Profile,
+    Start,
     default_pool,
 )
 from moot.lab.model.spec_file import load_cluster
 
 Command = TypeVar("Command", bound=Callable[..., object])
-_WITH_A_FILE: Final = ("network", "no_join")
+_WITH_A_FILE: Final = ("network", "no_join", "start")
 """The options that can be combined with a cluster file."""
 
 
@@ -91,6 +93,12 @@ agent_options = _together(
 cluster_options = _together(
     agent_options,
     network_option,
+    click.option(
+        "--start",
+        type=click.Choice(["joins", "list"]),
+        help="Let the agents join the first one, or give each a list of the others, which is much faster.  "
+        f"[default: list for more than {JOINS_MAX} moot agents]",
+    ),
     click.option("--profile", type=click.Choice(["lan", "wan", "local"]), help="Protocol timing.  [default: local]"),
     click.option(
         "--pool",
@@ -117,6 +125,7 @@ class Description:
     tags: Mapping[str, str]
     no_join: bool
     network: NetworkKind | None
+    start: Start | None
     profile: Profile | None
     pool: PoolKind | None
     with_serf: int
@@ -133,7 +142,13 @@ class Description:
             with usage_errors():
                 spec = self._of_size(members or DEFAULT_SIZE, prefix)
                 spec.check_for_processes()
-        spec = replace(spec, network=self.network or spec.network, join=spec.join and not self.no_join)
+        if self.start and self.no_join:
+            raise click.UsageError("--start cannot be combined with --no-join")
+        start = None if self.no_join else self.start or spec.start
+        with usage_errors():
+            spec = replace(
+                spec, network=self.network or spec.network, join=spec.join and not self.no_join, start=start
+            )
         for group in spec.all_groups:
             _warn_about_config(spec, group)
         return spec.for_interactive_use()

@@ -186,7 +186,8 @@ def _ready_line(status: ClusterStatus, elapsed: float) -> str:
     agents = text.count(len(status.agents) - len(status.not_started), "agent")
     pools = len(groups(status.views))
     separate = f" in {pools} separate pools" if pools > 1 else ""
-    return f"cluster {status.name} is ready: {agents}{separate}, {elapsed:.1f} s"
+    how = " (started from a list of members, without joins)" if status.spec.starts_from_list else ""
+    return f"cluster {status.name} is ready: {agents}{separate}, {elapsed:.1f} s{how}"
 
 
 def _announce(status: ClusterStatus, page: str, elapsed: float, *, in_browser: bool, as_json: bool) -> None:

@@ -21,23 +21,23 @@ CLAIM_HOST: Final = 254
 class AddressAllocator:
     """Reserves an unused 127.x.y.0/24 network, and gives each agent an address in it. Raises ConfigError.
 
+    Whenever a network is full, it reserves another one.
+
     The agents of a cluster that was stopped get their `former` addresses, which are in their snapshots. The networks
     of the addresses in `avoid` are left to other such clusters.
     """
 
     def __init__(self, former: Mapping[str, Endpoint] | None = None, avoid: Collection[str] = ()) -> None:
         self._former = dict(former or {})
+        self._avoid = {_network_of(host) for host in avoid}
+        self._claims: list[socket.socket] = []
         hosts = [endpoint.host for endpoint in self._former.values()]
-        if hosts:
-            self._network = _network_of(hosts[0])
-            claim = _claim(self._network)
-            if claim is None:
-                raise ConfigError(f"another cluster is using the addresses {self._network}.0/24; shut it down first")
-            self._claim = claim
-        else:
-            self._network, self._claim = _claim_any_network({_network_of(host) for host in avoid})
-        last = max((int(host.rpartition(".")[2]) for host in hosts), default=0)
-        self._numbers = iter(range(last + 1, ATTACKER_HOST))
+        networks = list(dict.fromkeys(map(_network_of, hosts)))
+        for network in networks:
+            if not self._reserve(network):
+                raise ConfigError(f"another cluster is using the addresses {network}.0/24; shut it down first")
+        self._network = networks[-1] if networks else self._reserve_any()
+        self._last = max((_number_of(host) for host in hosts if _network_of(host) == self._network), default=0)
         self.attacker = f"{self._network}.{ATTACKER_HOST}"
 
     def next(self, name: str, ports: Mapping[str, int]) -> Endpoint:
@@ -51,34 +51,42 @@ class AddressAllocator:
             ports = {name: (port + FALLBACK_OFFSET) % 65_536 for name, port in ports.items()}
         if taken := [port for port in ports.values() if not is_free(spare, port)]:
             raise ConfigError(f"port {taken[0]} is not available on this machine; choose another one")
-        for number in self._numbers:
-            host = f"{self._network}.{number}"
+        while True:
+            host = self._next_host()
             if all(is_free(host, port) for port in ports.values()):
                 return Endpoint(host, dict(ports))
-        raise ConfigError("this cluster has no free address left")
+
+    def _next_host(self) -> str:
+        if self._last + 1 == ATTACKER_HOST:
+            self._network = self._reserve_any()
+            self._last = 0
+        self._last += 1
+        return f"{self._network}.{self._last}"
+
+    def _reserve(self, network: str) -> bool:
+        """Returns False if a cluster already has the network."""
+        claim = socket.socket()
+        try:
+            claim.bind((f"{network}.{CLAIM_HOST}", CLAIM_PORT))
+        except OSError:
+            claim.close()
+            return False
+        self._claims.append(claim)
+        return True
+
+    def _reserve_any(self) -> str:
+        for network in NETWORKS:
+            if network not in self._avoid and self._reserve(network):
+                return network
+        raise ConfigError("no free addresses in 127.0.0.0/8")
 
 
 def _network_of(host: str) -> str:
     return host.rpartition(".")[0]
 
 
-def _claim(network: str) -> socket.socket | None:
-    """The socket that reserves a network, or None if another cluster has it."""
-    claim = socket.socket()
-    try:
-        claim.bind((f"{network}.{CLAIM_HOST}", CLAIM_PORT))
-    except OSError:
-        claim.close()
-        return None
-    return claim
-
-
-def _claim_any_network(avoid: Collection[str]) -> tuple[str, socket.socket]:
-    """Return an unused network, and the socket that reserves it. Raises ConfigError."""
-    for network in NETWORKS:
-        if network not in avoid and (claim := _claim(network)):
-            return network, claim
-    raise ConfigError("no free addresses in 127.0.0.0/8")
+def _number_of(host: str) -> int:
+    return int(host.rpartition(".")[2])
 
 
 def is_free(host: str, port: int) -> bool:

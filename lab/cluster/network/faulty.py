@@ -11,8 +11,8 @@ import heapq
 import itertools
 import os
 import socket
-from collections.abc import Awaitable, Callable, Mapping
-from contextlib import AbstractContextManager
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from contextlib import AbstractContextManager, contextmanager
 from math import inf
 from pathlib import Path
 from random import Random
@@ -45,13 +45,38 @@ class FaultInjector:
         self._clock = SkewedClock()
         self._names: dict[Address, str] = {}
         self._timers: list[Timers] = []
+        self._held_at: float | None = None
+        self._held_for = 0.0
+        self._released = trio.Event()
+
+    @contextmanager
+    def hold(self) -> Iterator[None]:
+        """Stop the member's clock, and keep it from reading packets and using connections, until the block ends.
+
+        Unlike a pause, this goes unnoticed. Use it only once, and begin before the node starts.
+        """
+        self._held_at = trio.current_time()
+        try:
+            yield
+        finally:
+            self._held_for = trio.current_time() - self._held_at
+            self._held_at = None
+            self._released.set()
+            self._on_clock_changed()
+
+    async def wait_while_held(self) -> None:
+        if self._held_at is not None:
+            await self._released.wait()
 
     def update(self, faults: Faults, addresses: Mapping[str, Address]) -> None:
         """Replace all faults. `addresses` contains the gossip address of each member."""
         self.faults = faults
         self._names = {address: name for name, address in addresses.items()}
+        self._on_clock_changed()
+
+    def _on_clock_changed(self) -> None:
         for timers in self._timers:
-            timers.update_sleep()  # the clock may have changed
+            timers.update_sleep()
 
     def create_timers(self, fire: Callable[[Timer, int], None], is_needed: Callable[[Timer, int], bool]) -> Timers:
         """Timers that follow the member's clock."""
@@ -73,12 +98,18 @@ class FaultInjector:
 
     def now(self) -> float:
         """The time on the member's clock."""
-        return self._clock.read(trio.current_time(), self.faults.clocks.get(self.me, TRUE_CLOCK))
+        return self._clock.read(self._running_time(), self.faults.clocks.get(self.me, TRUE_CLOCK))
 
     def to_trio_time(self, due: float) -> float:
         """Convert a time on the member's clock to trio's clock, assuming that the faults stay the same."""
+        if self._held_at is not None:
+            return inf
         now = trio.current_time()
-        return now + self._clock.until(now, self.faults.clocks.get(self.me, TRUE_CLOCK), due)
+        return now + self._clock.until(now - self._held_for, self.faults.clocks.get(self.me, TRUE_CLOCK), due)
+
+    def _running_time(self) -> float:
+        """trio's time, without the time for which the member was held."""
+        return trio.current_time() - self._held_for if self._held_at is None else self._held_at
 
     async def wait_for_link(self, source: str, to: str) -> None:
         """Wait as long as the faults delay or block data on a stream."""
@@ -152,6 +183,7 @@ class FaultyTransport(Transport):
     async def receive_packets(
         self, handle: PacketHandler, context: AbstractContextManager[None] = NO_CONTEXT
     ) -> None:
+        await self.injector.wait_while_held()
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._delayed.run)
             await super().receive_packets(handle, context)
@@ -193,12 +225,14 @@ class FaultyTransport(Transport):
             self._counters.dropped_out += 1
 
     async def accept_streams(self, serve: Callable[[ByteStream], Awaitable[None]], nursery: trio.Nursery) -> None:
+        await self.injector.wait_while_held()
         await super().accept_streams(lambda stream: serve(FaultyStream(stream, self.injector, None)), nursery)
 
     async def dial(self, to: Address) -> ByteStream:
         """Connect to a peer. Waits for as long as the faults block the connection. Raises OSError."""
         injector = self.injector
         target = injector.name_of(to)
+        await injector.wait_while_held()
         await injector.wait_to_connect(target)
         # The kernel would connect from 127.0.0.1, so the receiver could not record which agent sent the message.
         stream = await self._connect(to, self.address.host if injector.is_member(to) else None)

@@ -31,7 +31,7 @@ class FaultUpdate(Struct):
 
     version: int
     faults: Faults
-    addresses: dict[str, tuple[str, int]]
+    addresses: dict[str, Address]
 
 
 async def follow_faults(
@@ -42,8 +42,7 @@ async def follow_faults(
     with suppress(trio.BrokenResourceError):  # the supervisor has exited
         async for lines in read_lines(stream):
             update = decode_line(lines[-1], FaultUpdate)
-            addresses = {name: Address.parse(*pair) for name, pair in update.addresses.items()}
-            injector.update(update.faults, addresses)
+            injector.update(update.faults, update.addresses)
             await stream.send_all(encode_line(update.version))
             if is_first:
                 task_status.started()
@@ -65,6 +64,7 @@ class FaultFeed:
         self._scheduler = scheduler
         self._update = FaultUpdate(0, Faults(), {})
         self._encoded = b""
+        self._updated = trio.Event()
         self._channels: dict[str, _Channel] = {}
 
     def open_channel(self, agent: ClusterAgent) -> socket.socket:
@@ -76,12 +76,13 @@ class FaultFeed:
 
     async def publish(self, faults: Faults, members: Sequence[ClusterAgent]) -> None:
         """Send the faults, and wait until every running process has applied them. Raises ClusterError."""
-        addresses = {agent.name: (agent.host, agent.gossip_port) for agent in members}
+        addresses = {agent.name: Address.parse(agent.host, agent.gossip_port) for agent in members}
         update = FaultUpdate(self._update.version, faults, addresses)
         if update != self._update:
             self._update = replace(update, version=update.version + 1)
             self._encoded = encode_line(self._update)
-            self._scheduler.notify()
+            self._updated.set()
+            self._updated = trio.Event()
         version = self._update.version
 
         def is_applied() -> bool:
@@ -105,12 +106,9 @@ class FaultFeed:
     async def _send_updates(self, stream: trio.SocketStream) -> None:
         """A paused agent blocks only this task, and catches up later."""
         sent = 0
-
-        def is_outdated() -> bool:
-            return self._update.version > sent
-
         with suppress(trio.BrokenResourceError):  # the process has exited
             while True:
-                await self._scheduler.until(is_outdated)
+                if sent == self._update.version:
+                    await self._updated.wait()
                 sent = self._update.version
                 await stream.send_all(self._encoded)

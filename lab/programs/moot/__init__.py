@@ -25,6 +25,7 @@ from moot.lab.model.selectors import original_of
 from moot.lab.model.spec import AgentSpec, ClusterSpec, Group
 from moot.lab.programs.files import ClusterFiles
 from moot.lab.programs.moot.group_file import check_group
+from moot.lab.programs.moot.introduction import OWN_RECORD, Introduction
 from moot.lab.programs.moot.process import LISTENING, MAY_JOIN, AgentArguments, run_agent
 from moot.lab.programs.moot.requests import probe_http, send_request
 from moot.lab.programs.moot.settings import location_options, pool_options
@@ -37,6 +38,8 @@ class _Connection:
 
     stream: trio.SocketStream
     listening: trio.Event
+    introduction: Introduction | None
+    """None unless the process starts from a list."""
 
 
 class MootProgram:
@@ -58,6 +61,8 @@ class MootProgram:
         self._connections: dict[str, _Connection] = {}
         self._waiting: list[_Connection] = []
         """The processes that have not been allowed to join yet."""
+        self._introductions: dict[str, Introduction] = {}
+        """The lists of the initial pools, by the name of the first agent."""
 
     def member_name(self, agent: AgentSpec) -> str:
         return self._spec.member_name(agent)
@@ -73,13 +78,16 @@ class MootProgram:
     ) -> Launch:
         await self._files.prepare(agent, startup)
         options = self._options(agent, spec.group, peers)
-        to_join = [peer.gossip for peer in peers] if agent.is_member else []
-        arguments = encode_line(AgentArguments(agent.name, self._spec, spec.group, options, to_join)).decode()
+        introduction = None
+        if names := startup.introduced:
+            introduction = self._introductions.setdefault(names[0], Introduction(len(names)))
+        to_join = [peer.gossip for peer in peers] if agent.is_member and not names else []
+        arguments = AgentArguments(agent.name, self._spec, spec.group, options, to_join, is_introduced=bool(names))
         ours, theirs = socket.socketpair()
         stream = trio.SocketStream(trio.socket.from_stdlib_socket(ours))
-        connection = self._connections[agent.name] = _Connection(stream, trio.Event())
+        connection = self._connections[agent.name] = _Connection(stream, trio.Event(), introduction)
         self._waiting.append(connection)
-        body = Call(f"{run_agent.__module__}:{run_agent.__name__}", arguments)
+        body = Call(f"{run_agent.__module__}:{run_agent.__name__}", encode_line(arguments).decode())
         return Launch(body, [self._network.open_channel(agent), theirs])
 
     async def ready(self, agent: ClusterAgent) -> None:
@@ -108,16 +116,24 @@ class MootProgram:
             with suppress(trio.BrokenResourceError):  # the process was killed
                 async for lines in read_lines(connection.stream):
                     for line in lines:
-                        if line != LISTENING:
+                        if line == LISTENING:
+                            self._on_listening(connection, report)
+                            if self._measure_http:
+                                nursery.start_soon(probe_http, agent, self._token, report)
+                        elif line.startswith(OWN_RECORD):
+                            assert connection.introduction is not None
+                            nursery.start_soon(connection.introduction.exchange, line, connection.stream)
+                        else:
                             report(decode_record(line))
-                            continue
-                        connection.listening.set()
-                        if self._measure_http:
-                            nursery.start_soon(probe_http, agent, self._token, report)
             nursery.cancel_scope.cancel()
         if connection in self._waiting:
             self._waiting.remove(connection)
             await self._release_waiting()
+
+    def _on_listening(self, connection: _Connection, report: Report) -> None:
+        if connection.introduction is not None:
+            connection.introduction.confirm(report)
+        connection.listening.set()
 
     async def call(self, agent: ClusterAgent, request: Request) -> Reply:
         return await in_thread(partial(send_request, agent, request, self._token))

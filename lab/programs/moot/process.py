@@ -1,13 +1,13 @@
 """The process of a moot agent in a cluster. It runs an ordinary Agent on a faulty machine, and reports its events.
 
 The report is a stream of history records, one per line. The line LISTENING says that the agent serves its API,
-and the supervisor answers with MAY_JOIN.
+and the supervisor answers with MAY_JOIN. An agent that starts from a list gets it before that; see `introduction`.
 """
 
 import contextlib
 import socket
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 import trio
@@ -19,6 +19,7 @@ from moot.agent.logs import Logs
 from moot.agent.output import run_with_queued_output
 from moot.gossip.errors import CommandError, GossipError
 from moot.gossip.join_policy import UNTIL_JOINED
+from moot.gossip.messages.member import Member
 from moot.gossip.net.event_feed import NodeEvent
 from moot.gossip.net.node import Node
 from moot.gossip.serf.events import Event
@@ -31,6 +32,7 @@ from moot.lab.model.history.records import SAMPLE_INTERVAL, Record, Sample
 from moot.lab.model.spec import ClusterSpec, Group
 from moot.lab.programs.moot.direct_requests import record_of
 from moot.lab.programs.moot.group_file import load_config
+from moot.lab.programs.moot.introduction import add_members, forget_members, own_record, receive_list, record_of_list
 from moot.lab.programs.moot.settings import protocol_of
 
 LISTENING: Final = b"listening"
@@ -49,6 +51,8 @@ class AgentArguments(Struct):
     group: Group
     options: dict[str, Any]
     peers: list[str]
+    is_introduced: bool
+    """Whether it starts from a list of members."""
 
 
 def run_agent(argument: str, descriptors: Sequence[int]) -> int:
@@ -62,7 +66,7 @@ def run_agent(argument: str, descriptors: Sequence[int]) -> int:
         logs = Logs(level=config.log_level.general, levels=config.log_level.modules, as_json=config.log_json)
         protocol = protocol_of(arguments.spec, config)
         agent = Agent(config, logs, reread=lambda: config, machine=FaultyMachine(injector), protocol=protocol)
-        return trio.run(_run, agent, arguments.peers, injector, faults, report)
+        return trio.run(_run, agent, arguments, injector, faults, report)
 
     try:
         return run_with_queued_output(run)
@@ -72,16 +76,19 @@ def run_agent(argument: str, descriptors: Sequence[int]) -> int:
 
 
 async def _run(
-    agent: Agent, peers: Sequence[str], injector: FaultInjector, faults: socket.socket, report: socket.socket
+    agent: Agent, arguments: AgentArguments, injector: FaultInjector, faults: socket.socket, report: socket.socket
 ) -> int:
     reporter = Reporter(injector.me, trio.SocketStream(trio.socket.from_stdlib_socket(report)))
     async with trio.open_nursery() as nursery:
         await nursery.start(follow_faults, injector, trio.SocketStream(trio.socket.from_stdlib_socket(faults)))
+        if arguments.is_introduced:
+            await nursery.start(_start_from_list, agent, injector, reporter)
+        else:
+            nursery.start_soon(_join, agent, arguments.peers, reporter)
         if agent.member is not None:
             agent.node.listen(reporter.on_event)
             agent.member.requests.listen(reporter.on_request)
-            nursery.start_soon(reporter.run, agent.node)
-        nursery.start_soon(_join, agent, peers, reporter)
+            nursery.start_soon(reporter.run, agent.node, injector)
         try:
             code = await agent.run()
         except GossipError as error:
@@ -104,6 +111,26 @@ async def _join(agent: Agent, peers: Sequence[str], reporter: "Reporter") -> Non
             await agent.pool.joining.retry_join(peers, UNTIL_JOINED)
 
 
+async def _start_from_list(
+    agent: Agent, injector: FaultInjector, reporter: "Reporter", task_status: trio.TaskStatus[None]
+) -> None:
+    """Hold the member until all have the list. Otherwise it would probe, or tell, others that are still starting."""
+    with injector.hold():
+        if snapshot := agent.node.settings.snapshot:
+            await trio.to_thread.run_sync(forget_members, snapshot, injector.is_member)
+        task_status.started()
+        await agent.wait_until_listening()
+        await reporter.send_records()
+        await reporter.send(own_record(agent.node))
+        members = await receive_list(reporter.stream)
+        agent.logs.logger("agent").info("starting from the cluster's list of members", members=len(members))
+        with contextlib.suppress(CommandError), reporter.introducing(members):  # the agent is stopping
+            agent.node.call(add_members, agent.node.serf.swim, members)
+        await trio.sleep(BATCH_TIME)  # the agent logs these events in the meantime
+        await reporter.send(LISTENING)
+        await reporter.stream.receive_some()
+
+
 class Reporter:
     """Sends what the agent `name` observes to the supervisor. Times are on the machine's monotonic clock."""
 
@@ -114,9 +141,20 @@ class Reporter:
         self._waiting: list[Record] = []
         self._observer = Observer(name, self._waiting.append)
         self._arrived = trio.Event()
+        self._is_introducing = False
+
+    @contextlib.contextmanager
+    def introducing(self, members: Sequence[Member]) -> Iterator[None]:
+        """Ignore the events of adding these members, because the supervisor writes one record for the whole pool."""
+        self._observer.on_introduced(record_of_list(members))
+        self._is_introducing = True
+        try:
+            yield
+        finally:
+            self._is_introducing = False
 
     def on_event(self, event: NodeEvent) -> None:
-        if isinstance(event, Event):
+        if isinstance(event, Event) and not self._is_introducing:
             self._observer.on_event(time.monotonic(), event)
             self._arrived.set()
 
@@ -125,8 +163,9 @@ class Reporter:
             self._waiting.append(record)
             self._arrived.set()
 
-    async def run(self, node: Node) -> None:
+    async def run(self, node: Node, injector: FaultInjector) -> None:
         """Send new records in batches, and the node's metrics every second."""
+        await injector.wait_while_held()
         sample_at = trio.current_time()
         while True:
             with trio.move_on_at(sample_at):

@@ -2,6 +2,7 @@
 
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, closing
+from math import inf
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +17,7 @@ from moot.gossip.net.event_feed import SnapshotNote
 from moot.gossip.net.node import Node
 from moot.gossip.net.transport import ByteStream, Transport
 from moot.gossip.record import Address
+from moot.gossip.swim.effects import Timer
 from moot.lab.cluster.network.faulty import DelayLine, FaultInjector, FaultyMachine, FaultyStream, FaultyTransport
 from tests.support.pool import PATIENCE, open_pool, settings_of, until
 
@@ -247,3 +249,26 @@ async def test_the_sockets_of_a_node_use_its_injector() -> None:
     with closing(FaultyMachine(injector).open_transport("127.41.0.1", 0, Counters())) as transport:
         assert isinstance(transport, FaultyTransport)
         assert transport.injector is injector
+
+
+async def test_a_held_member_loses_no_time_and_no_packets(autojump_clock: MockClock) -> None:
+    one, two = Member("one"), Member("two")
+    injector = two.transport.injector
+    fired: list[float] = []
+    timers = injector.create_timers(lambda *_: fired.append(trio.current_time()), lambda *_: True)
+    async with trio.open_nursery() as nursery:
+        with injector.hold():
+            nursery.start_soon(two.transport.receive_packets, two.handle)
+            nursery.start_soon(timers.run, lambda: None, lambda _: None)
+            timers.add(injector.now() + 1.0, Timer.REAP, 0)
+            one.send(b"early", two)
+            await trio.sleep(60.0)
+            assert (two.received, fired) == ([], [])
+        await trio.sleep(2.0)
+        autojump_clock.autojump_threshold = inf
+        autojump_clock.rate = 1.0
+        await until(lambda: two.received == [b"early"])
+        assert fired == [61.0]
+        nursery.cancel_scope.cancel()
+    one.transport.close()
+    two.transport.close()

@@ -16,6 +16,7 @@ from typing import Final, NamedTuple, TypeVar
 
 import trio
 
+from moot.lab.cluster.directory import IP_PREFIXES
 from moot.lab.cluster.network.addresses import CLAIM_HOST
 from moot.lab.cluster.network.commands import start_command
 from moot.lab.cluster.network.namespaces import netlink
@@ -104,7 +105,8 @@ def _create(address: str) -> tuple[Host, socket.socket]:
     netlink.add_address("eth0", address, 32)
     # With a gateway, a host needs one neighbour entry. All namespaces share a table of 1,024 entries by default.
     network, _, _ = address.rpartition(".")
-    netlink.add_route("eth0", f"{network}.0", 24, gateway=f"{network}.{CLAIM_HOST}", source=address)
+    for prefix in IP_PREFIXES:  # a large cluster has several networks
+        netlink.add_route("eth0", f"{prefix}0.0", 16, gateway=f"{network}.{CLAIM_HOST}", source=address)
     wire = socket.socket(socket.AF_PACKET, socket.SOCK_RAW)  # type: ignore[attr-defined, unused-ignore]  # Linux only
     wire.setblocking(False)
     wire.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, WIRE_BUFFER)
