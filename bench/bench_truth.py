@@ -20,7 +20,7 @@ from moot.lab.model.history.records import EXITS, FaultBegan, FaultEnded, Life, 
 from moot.lab.model.operations import Partition
 from moot.lab.model.scenario import Scenario
 from moot.lab.model.views import Status, Views, agreed
-from moot.lab.runs.processes import run_on_agents
+from moot.lab.runs.processes import RunOptions, run_on_agents
 from moot.lab.runs.results import Result, Trial
 from moot.lab.runs.scenario_file import load
 from moot.lab.runs.simulation import run
@@ -131,7 +131,7 @@ def main() -> None:
     for scenario in scenarios(options.only):
         simulated = measure_all(run(scenario, seed) for seed in range(1, options.sim_runs + 1))
         trials = [Trial(scenario, seed) for seed in range(1, options.runs + 1)]
-        measured = measure_all(run_on_agents(trials, options.jobs, lambda line: None, timeout=120.0))
+        measured = measure_all(run_on_agents(trials, options.jobs, lambda line: None, RunOptions(timeout=120.0)))
         for quantity, times in measured.items():
             ratio = median(simulated[quantity]) / median(times)
             cells = [

@@ -16,6 +16,7 @@ from moot.cli.lab.options import network_option, program_option
 from moot.cli.lab.search import (
     CORES,
     all_option,
+    dask_option,
     explore,
     note_hidden_file,
     scenario_argument,
@@ -35,7 +36,8 @@ from moot.lab.model.scenario import Scenario
 from moot.lab.model.spec import PROCESSES_MAX, SIZE_MAX, NetworkKind
 from moot.lab.page.report import write_report
 from moot.lab.runs import library
-from moot.lab.runs.processes import run_on_agents
+from moot.lab.runs.processes import RunOptions, run_on_agents
+from moot.lab.runs.remote import run_on_workers
 from moot.lab.runs.resize import resized
 from moot.lab.runs.results import Result, Trial, skipped
 from moot.lab.runs.search import workers
@@ -80,6 +82,7 @@ def lab() -> None:
     metavar="N",
     help="Parallel runs.  [default: 4 per core, 1 per core with --sim]",
 )
+@dask_option
 @report_option
 @click.option("--keep", is_flag=True, help="Leave the agents running after the scenario.")
 @click.option(
@@ -102,6 +105,7 @@ def run(
     capture: bool,
     quick: bool,
     jobs: int | None,
+    dask: str | None,
     report: Path | None,
     keep: bool,
     timeout: float | None,
@@ -117,8 +121,10 @@ def run(
         raise click.UsageError("--serf, --program, --network, --capture and --keep need real agents; leave out --sim")
     if capture and report is None:
         raise click.UsageError("--capture saves the packets in the report; add --report DIR")
-    if keep and len(scenarios) * repeat > 1:
-        raise click.UsageError("--keep works only with a single run")
+    if keep and (dask or len(scenarios) * repeat > 1):
+        raise click.UsageError("--keep works only with a single run on this machine")
+    if dask and jobs:
+        raise click.UsageError("with --dask, each thread of a worker takes one run at a time; leave out --jobs")
     seeds = range(seed, seed + repeat)
     with usage_errors():
         adapted = []
@@ -128,19 +134,23 @@ def run(
                 _adapt(library.quick(sized) if quick else sized, library.is_built_in(name), program, serf, network)
             )
     trials = [Trial(scenario, seed) for scenario in adapted for seed in seeds]
-    if simulated:
-        results = _simulate(trials, jobs or CORES)
-    else:
-        progress = partial(echo, err=True)
-        results = run_on_agents(
-            trials, jobs or 4 * CORES, progress, keep=keep, report=report, capture=capture, timeout=timeout
-        )
+    options = RunOptions(keep=keep, report=report, capture=capture, timeout=timeout)
+    results = _simulate(trials, jobs or CORES, dask) if simulated else _run_real(trials, jobs, dask, options)
     return _follow(results, trials, "simulator" if simulated else "processes", report, as_json=as_json)
 
 
-def _simulate(trials: Sequence[Trial], jobs: int) -> Generator[Result, None, None]:
-    with workers(min(jobs, len(trials))) as executor:
+def _simulate(trials: Sequence[Trial], jobs: int, dask: str | None) -> Generator[Result, None, None]:
+    with workers(min(jobs, len(trials)), dask) as executor:
         yield from executor.map(run_trial, trials)
+
+
+def _run_real(
+    trials: Sequence[Trial], jobs: int | None, dask: str | None, options: RunOptions
+) -> Generator[Result, None, None]:
+    if dask:
+        echo(f"sending {text.count(len(trials), 'run')} to {dask}; workers do not report single steps", err=True)
+        return run_on_workers(trials, dask, options)
+    return run_on_agents(trials, jobs or 4 * CORES, partial(echo, err=True), options)
 
 
 def _follow(

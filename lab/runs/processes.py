@@ -11,6 +11,7 @@ from math import ceil
 from pathlib import Path
 from typing import Final
 
+from msgspec import Struct
 from msgspec.structs import replace
 
 from moot.gossip.durations import format_duration
@@ -185,49 +186,62 @@ class ProcessDriver:
         return replace(self.history, names=observed.names, began=observed.began, records=records)
 
 
+class RunOptions(Struct, frozen=True, kw_only=True):
+    """How to run trials on real agents. Raises ConfigError."""
+
+    keep: bool = False
+    """Leave the clusters running."""
+    report: Path | None = None
+    """The folder that receives the agents' logs."""
+    capture: bool = False
+    """Also save each run's packets there, as `NAME.pcap`."""
+    timeout: float | None = None
+    """Overrides the scenarios' own timeouts, in seconds."""
+
+    def __post_init__(self) -> None:
+        if self.capture and self.report is None:
+            raise ConfigError("packets are saved in the report; add --report DIR")
+
+
+def run_trial_on_agents(
+    trial: Trial, name: str, options: RunOptions, progress: Callable[[str], None], stop: threading.Event
+) -> Result:
+    """Run one trial, whose files in the report have this name. Setting `stop` aborts it."""
+    scenario, seed = trial
+    report = options.report
+    history = History(scenario.cluster.names, scenario.name, seed, "processes")
+    logs = report / "logs" / name if report else None
+    try:
+        pcap = _capture_path(report, name) if report and options.capture else None
+        with Cluster.start(scenario.cluster, "lab", numbered=True, measure_http=True, capture=pcap) as cluster:
+            driver = ProcessDriver(cluster, history, options.timeout or scenario.timeout, stop)
+            try:
+                driver.run(scenario, lambda line: progress(f"{driver.now:6.1f}s  {line}"))
+            except GossipError as error:
+                return _aborted(scenario, cluster, driver, error, logs)
+            copied = _copy_logs(cluster, logs) if logs else {}
+            if options.keep:
+                cluster.detach()
+                progress(f"the cluster keeps running; `moot cluster down --name {cluster.name}` ends it")
+        return Result(scenario, driver.history, judge(scenario, driver.history), logs=copied)
+    except GossipError as error:
+        return Result(scenario, history, error=str(error), is_unsupported=isinstance(error, Refused))
+
+
 def run_on_agents(
-    trials: Sequence[Trial],
-    jobs: int,
-    progress: Callable[[str], None],
-    *,
-    keep: bool = False,
-    report: Path | None = None,
-    capture: bool = False,
-    timeout: float | None = None,
+    trials: Sequence[Trial], jobs: int, progress: Callable[[str], None], options: RunOptions | None = None
 ) -> Generator[Result, None, None]:
     """Run trials on real agents, with up to `jobs` running in parallel. `progress` receives a line for each step.
 
-    If `keep` is true, the clusters are left running. The folder `report` receives the agents' logs, and with
-    `capture` also each run's packets as `NAME.pcap`. `timeout` overrides the scenarios' own, in seconds.
-
     After Ctrl-C, the remaining results still follow, as aborted or skipped runs. Then KeyboardInterrupt is raised.
     """
-    if capture and report is None:
-        raise ConfigError("packets are saved in the report; add --report DIR")
     stop = threading.Event()
 
     def run(trial: Trial, name: str) -> Result:
         if stop.is_set():
             return skipped(trial, "processes")
-        scenario, seed = trial
-        history = History(scenario.cluster.names, scenario.name, seed, "processes")
-        prefix = f"{scenario.name} (seed {seed}): " if len(trials) > 1 else ""
-        logs = report / "logs" / name if report else None
-        try:
-            pcap = _capture_path(report, name) if report and capture else None
-            with Cluster.start(scenario.cluster, "lab", numbered=True, measure_http=True, capture=pcap) as cluster:
-                driver = ProcessDriver(cluster, history, timeout or scenario.timeout, stop)
-                try:
-                    driver.run(scenario, lambda line: progress(f"{prefix}{driver.now:6.1f}s  {line}"))
-                except GossipError as error:
-                    return _aborted(scenario, cluster, driver, error, logs)
-                copied = _copy_logs(cluster, logs) if logs else {}
-                if keep:
-                    cluster.detach()
-                    progress(f"the cluster keeps running; `moot cluster down --name {cluster.name}` ends it")
-            return Result(scenario, driver.history, judge(scenario, driver.history), logs=copied)
-        except GossipError as error:
-            return Result(scenario, history, error=str(error), is_unsupported=isinstance(error, Refused))
+        prefix = f"{trial.scenario.name} (seed {trial.seed}): " if len(trials) > 1 else ""
+        return run_trial_on_agents(trial, name, options or RunOptions(), lambda line: progress(prefix + line), stop)
 
     names = run_names((scenario.name, "processes", seed) for scenario, seed in trials)
     with ThreadPoolExecutor(jobs) as threads:

@@ -99,6 +99,8 @@ def _dask(address: str) -> Iterator[Executor]:
     except (OSError, ValueError) as error:
         raise ConfigError(f"no Dask scheduler answers at {address}: {error}") from None
     with client:
+        if not client.nthreads():
+            click.echo(f"waiting for a worker; start one with `dask worker {address}`", err=True)
         try:
             yield client.get_executor(pure=False)
         except distributed.KilledWorker as error:

@@ -18,6 +18,7 @@ from moot.gossip.errors import ConfigError
 from moot.gossip.serf.membership import Membership
 from moot.gossip.swim.core import Swim
 from moot.lab.cluster.client import Cluster
+from moot.lab.cluster.directory import running_clusters
 from moot.lab.model.errors import ClusterError
 from moot.lab.model.history.records import FaultBegan, Seen
 from moot.lab.model.scenario import RandomFaults
@@ -354,6 +355,47 @@ def test_a_killed_dask_worker_only_delays_the_result(tmp_path: Path) -> None:
             found, _ = child.communicate(timeout=TIMEOUT)
     assert child.returncode == 0
     assert json.loads(found) == json.loads(moot(*sweep, "--jobs", "1").stdout)
+
+
+@pytest.fixture
+def scheduler(tmp_path: Path, own_runtime_dir: Path) -> Iterator[str]:
+    """The address of a scheduler with two workers."""
+    address_file, logs = tmp_path / "scheduler.json", [tmp_path / "1", tmp_path / "2"]
+    worker = ("dask_worker", "--scheduler-file", str(address_file), "--no-nanny", "--nthreads", "1")
+    with (
+        dask(tmp_path / "0", "dask_scheduler", "--scheduler-file", str(address_file), "--port", "0"),
+        dask(logs[0], *worker),
+        dask(logs[1], *worker),
+    ):
+        until(lambda: all("Registered to" in log.read_text() for log in logs), "two workers")
+        yield json.loads(address_file.read_text())["address"]
+
+
+@pytest.mark.live
+@pytest.mark.slow
+def test_dask_workers_repeat_simulated_and_real_runs(scheduler: str) -> None:
+    def run_sound(*options: str) -> list[dict[str, object]]:
+        with Piped(*MOOT, "lab", "run", "sound.toml", "--repeat", "3", "--json", *options) as child:
+            output, errors = child.communicate(timeout=TIMEOUT)
+        assert child.returncode == 0, errors
+        return list(json.loads(output)["runs"])
+
+    assert run_sound("--sim", "--dask", scheduler) == run_sound("--sim", "--jobs", "1")
+    runs = run_sound("--dask", scheduler, "--report", "out")
+    assert [(run["seed"], run["driver"]) for run in runs] == [(seed, "processes") for seed in (1, 2, 3)]
+    assert "member joined" in Path("out/logs/sound-processes-3/moot-2.log").read_text()
+
+
+@pytest.mark.live
+@pytest.mark.slow
+def test_an_interruption_ends_the_clusters_on_dask_workers(scheduler: str) -> None:
+    Path("long.toml").write_text('settle = "500s"\n' + SOUND)
+    with Piped(*MOOT, "lab", "run", "long.toml", "--repeat", "3", "--dask", scheduler) as child:
+        until(lambda: len(running_clusters()) == 2, "a cluster on each worker")
+        child.send_signal(signal.SIGINT)
+        child.communicate(timeout=TIMEOUT)
+    assert child.returncode == 130
+    until(lambda: not running_clusters(), "the end of the clusters")
 
 
 def test_a_scheduler_that_does_not_answer_is_an_error() -> None:

@@ -98,7 +98,7 @@ until = "3 left"
 
 def play(text: str, report: Path) -> History:
     """Play a scenario on real agents. Its verdicts must be as expected, and each agent must have a log."""
-    (run,) = lab.run_on_agents([Trial(load(text), 3)], 1, print, report=report)
+    (run,) = lab.run_on_agents([Trial(load(text), 3)], 1, print, lab.RunOptions(report=report))
     assert run.error == ""
     assert run.exit_code == 0, run.verdicts
     assert [name for name, path in run.logs.items() if path.read_text()] == run.history.names
