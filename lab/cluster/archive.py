@@ -1,4 +1,4 @@
-"""What remains of a cluster after it has ended, in `$XDG_STATE_HOME/moot/NAME/`. All functions block.
+"""The files that outlive a cluster, in `$XDG_STATE_HOME/moot/NAME/`. All functions block.
 
 After `moot cluster down`, that folder has the logs and the history of the last run. After `moot cluster stop`, it has
 all files of the agents, and a description from which the cluster can start again.

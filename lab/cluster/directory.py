@@ -3,7 +3,7 @@
 The directory contains the supervisor's socket, and the logs, snapshots and keyrings of the agents. If nothing is
 listening on the socket, the supervisor was killed, and the next moot command removes the directory.
 
-That directory does not survive a reboot. What must remain is copied to the state directory; see `archive`.
+That directory does not survive a reboot. Files that must remain are copied to the state directory; see `archive`.
 """
 
 import fcntl

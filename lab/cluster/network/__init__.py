@@ -2,6 +2,7 @@
 
 import socket
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from subprocess import CompletedProcess
 from typing import Protocol
@@ -12,6 +13,17 @@ from moot.lab.cluster.model import ClusterAgent, Endpoint
 from moot.lab.model.history.records import Sample
 from moot.lab.model.operations import Fault
 from moot.lab.model.operations.faults import ActiveFaults
+
+
+@dataclass
+class HttpExchange:
+    """A request and the beginning of its response. `began` is on the machine's monotonic clock."""
+
+    method: str
+    target: str
+    began: float
+    status: int = 0
+    body: bytes = b""
 
 
 class Network(Protocol):
@@ -58,6 +70,9 @@ class Network(Protocol):
 
     def open_channel(self, agent: ClusterAgent) -> socket.socket:
         """A socket for `follow_faults`, which gets the faults that the agent's new process must apply itself."""
+
+    def watch_http(self, agent: ClusterAgent, report: Callable[[HttpExchange], None]) -> None:
+        """Report the requests from the machine to a running agent's port `http`, if the network sees them."""
 
     async def connect(self, agent: ClusterAgent, port: int) -> trio.SocketStream:
         """Connect to an agent's TCP port, regardless of any faults. Raises OSError."""

@@ -12,6 +12,7 @@ from subprocess import CompletedProcess
 import trio
 
 from moot.lab.cluster.model import ClusterAgent, Endpoint
+from moot.lab.cluster.network import HttpExchange
 from moot.lab.cluster.network.addresses import AddressAllocator
 from moot.lab.cluster.network.commands import finish_command, start_command
 from moot.lab.cluster.network.feed import FaultFeed
@@ -78,6 +79,9 @@ class Loopback:
 
     def open_channel(self, agent: ClusterAgent) -> socket.socket:
         return self._feed.open_channel(agent)
+
+    def watch_http(self, agent: ClusterAgent, report: Callable[[HttpExchange], None]) -> None:
+        """Requests go straight to the agent."""
 
     async def connect(self, agent: ClusterAgent, port: int) -> trio.SocketStream:
         return await trio.open_tcp_stream(agent.host, port)

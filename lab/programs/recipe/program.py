@@ -6,6 +6,7 @@ import signal
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import Final, Protocol
 
@@ -14,7 +15,7 @@ import trio
 from moot.gossip.errors import ConfigError
 from moot.lab.cluster.directory import SHARED_HOST
 from moot.lab.cluster.model import ClusterAgent
-from moot.lab.cluster.network import Network
+from moot.lab.cluster.network import HttpExchange, Network
 from moot.lab.cluster.processes import Launch
 from moot.lab.cluster.processes.fork_server import Execute
 from moot.lab.cluster.program import Report
@@ -25,6 +26,7 @@ from moot.lab.model.errors import ClusterError, Unsupported
 from moot.lab.model.selectors import original_of
 from moot.lab.model.spec import AgentSpec, ClusterSpec, Group
 from moot.lab.programs.recipe.actions import ActionFailed, Caller, environment_of
+from moot.lab.programs.recipe.direct_requests import command_of
 from moot.lab.programs.recipe.file import used_variables, variables_in
 from moot.lab.programs.recipe.model import STANDARD_OPERATIONS, Action, Condition, OperationAction, Recipe
 from moot.lab.programs.recipe.output import excerpt
@@ -202,6 +204,7 @@ class RecipeProgram:
         for name, source in recipe.values.items():
             key = f"{recipe.file}: values.{name}"
             process.pollers.append(ValuePoller(key, agent, self._caller(agent, source), report, source, name))
+        self._network.watch_http(agent, partial(self._report_request, agent, report))
         errors: list[ClusterError] = []
 
         async def poll(poller: Poller) -> None:
@@ -220,6 +223,10 @@ class RecipeProgram:
             nursery.cancel_scope.cancel()
         if errors:
             raise errors[0]
+
+    def _report_request(self, agent: ClusterAgent, report: Report, exchange: HttpExchange) -> None:
+        if command := command_of(exchange, agent.name, self._recipe, self._known):
+            report(command)
 
     async def call(self, agent: ClusterAgent, request: op.Request) -> op.Reply:
         operations = self._recipe.operations

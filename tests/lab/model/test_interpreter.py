@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from moot.lab.model.goals import Agreed
-from moot.lab.model.history.records import Command, Life
+from moot.lab.model.goals import Agreed, Groups
+from moot.lab.model.history.records import Command, Life, Seen
 from moot.lab.model.operations.syntax import parse_operation
 from moot.lab.runs.simulation import Simulation
 from tests.support.simulated import scenario_of
@@ -63,3 +63,16 @@ def test_a_request_to_a_member_that_stays_paused_times_out() -> None:
 def test_members_that_start_find_their_pool(operations: tuple[str, ...], snapshots: bool) -> None:
     lab = after(*operations, wait=40.0, snapshots=snapshots)
     assert lab.is_reached(Agreed())
+
+
+def test_restarted_and_added_members_do_not_merge_separate_pools() -> None:
+    lab = after("join 2 1", join=False)
+    for text in ("restart 1 fresh", "restart 3", "add 1"):
+        lab.do(parse_operation(text))
+    lab.pass_time(lab.now + 10.0)
+    assert lab.is_reached(Groups(3))
+    assert {seen.subject for seen in lab.history.of(Seen) if seen.observer == "moot-5"} == {
+        "moot-1",
+        "moot-2",
+        "moot-5",
+    }

@@ -8,6 +8,8 @@ from typing import Final
 
 import trio
 
+from moot.lab.cluster.network import HttpExchange
+from moot.lab.cluster.network.namespaces.http_tap import HttpTap
 from moot.lab.model.backend import Scheduler
 
 ACCEPT_PAUSE: Final = 0.1
@@ -28,6 +30,8 @@ class ForwardedPorts:
         connect: Callable[[int], Awaitable[trio.SocketStream]],
         scheduler: Scheduler,
     ) -> None:
+        self.watchers: dict[int, Callable[[HttpExchange], None]] = {}
+        """The functions that learn of the HTTP requests to a port."""
         self._connect = connect
         self._serving: list[trio.CancelScope] = []
         self._listeners: dict[int, trio.SocketListener] = {}
@@ -68,13 +72,19 @@ class ForwardedPorts:
             except OSError:  # the program is not listening, and it is too late to refuse the connection
                 client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, RESET_ON_CLOSE)
                 return
+            tap = HttpTap(self.watchers[port]) if port in self.watchers else None
             with server.socket:
                 async with trio.open_nursery() as nursery:
-                    nursery.start_soon(_copy, client, server, nursery.cancel_scope)
-                    nursery.start_soon(_copy, server, client, nursery.cancel_scope)
+                    nursery.start_soon(_copy, client, server, nursery.cancel_scope, tap.from_client if tap else None)
+                    nursery.start_soon(_copy, server, client, nursery.cancel_scope, tap.from_server if tap else None)
 
 
-async def _copy(source: trio.SocketStream, to: trio.SocketStream, connection: trio.CancelScope) -> None:
+async def _copy(
+    source: trio.SocketStream,
+    to: trio.SocketStream,
+    connection: trio.CancelScope,
+    read: Callable[[bytes | bytearray], None] | None,
+) -> None:
     """Pass on data, its end, and a reset. If `to` is broken, the other direction still delivers what it has sent."""
     while True:
         try:
@@ -87,6 +97,8 @@ async def _copy(source: trio.SocketStream, to: trio.SocketStream, connection: tr
             if not data:
                 await to.send_eof()
                 return
+            if read is not None:
+                read(data)
             await to.send_all(data)
         except trio.BrokenResourceError:
             return

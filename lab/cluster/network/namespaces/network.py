@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from moot.gossip.faults.model import Faults, LinkFault
 from moot.lab.cluster.model import ClusterAgent, Endpoint
+from moot.lab.cluster.network import HttpExchange
 from moot.lab.cluster.network.addresses import AddressAllocator
 from moot.lab.cluster.network.commands import finish_command
 from moot.lab.cluster.network.feed import FaultFeed
@@ -104,6 +105,10 @@ class Namespaces:
 
     def open_channel(self, agent: ClusterAgent) -> socket.socket:
         return self._feed.open_channel(agent)
+
+    def watch_http(self, agent: ClusterAgent, report: Callable[[HttpExchange], None]) -> None:
+        if agent.name in self._forwarded:  # otherwise the process has already exited
+            self._forwarded[agent.name].watchers[agent.http_port] = report
 
     async def connect(self, agent: ClusterAgent, port: int) -> trio.SocketStream:
         connection = await self._hosts.open_socket(self._host_of[agent.name], socket.SOCK_STREAM)

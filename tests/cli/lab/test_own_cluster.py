@@ -1,0 +1,210 @@
+"""A cluster with the user's configuration: names, direct requests, stopping and starting, and what remains."""
+
+import json
+import os
+import socket
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from moot.lab.cluster import archive
+from moot.lab.cluster.client import Cluster, find
+from moot.lab.cluster.directory import running_clusters, state_directory, stopped_clusters
+from moot.lab.model.history.records import Life
+from moot.lab.model.spec import ClusterSpec
+from tests.cli.commands import moot
+from tests.support.agents import do, reach
+from tests.support.processes import MOOT, TIMEOUT, until
+
+pytestmark = pytest.mark.live
+CONFIG = """
+name = "production-1"
+region = "eu"
+datacenter = "west"
+leave_on_terminate = true
+advertise { serf = "192.0.2.5" }
+server { retry_join = ["192.0.2.1"] }
+moot { tags { rack = "a" } }
+"""
+
+
+@pytest.fixture(scope="module")
+def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    """Three agents in two regions, with a profile that is slow to suspect. Each test leaves all of them running."""
+    folder = tmp_path_factory.mktemp("own")
+    (folder / "eu.hcl").write_text(CONFIG)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("XDG_RUNTIME_DIR", str(folder))
+        try:
+            assert moot("cluster", "up", "2", "--detach", "--profile", "lan").returncode == 0
+            added = moot("cluster", "add", "--config", str(folder / "eu.hcl"), "--tag", "role2=db", "--dc", "east")
+            overridden = "advertise.serf, datacenter, leave_on_terminate, name, server.retry_join"
+            assert added.stderr.endswith(f"the cluster overrides these settings: {overridden}\n")
+            reach(find(), "agreed")
+            yield find()
+        finally:
+            moot("cluster", "down")
+
+
+def test_agents_get_the_file_and_the_options(shared: Cluster) -> None:
+    (member,) = json.loads(moot("members", "--name", "3", "--json").stdout)["members"]
+    assert (member["Name"], member["Addr"]) == ("moot-3.eu", shared.status().agents[2].host)
+    assert member["Tags"].items() >= {"region": "eu", "dc": "east", "rack": "a", "role2": "db"}.items()
+
+
+@pytest.mark.parametrize("name", ["3", "moot-3", "moot-3.eu"])
+def test_an_agent_has_the_same_three_names_in_every_command(shared: Cluster, name: str) -> None:
+    third = shared.status().agents[2]
+    assert moot("members", "--address", name).stdout.startswith(f"moot-3 ({third.url})")
+    assert [row["name"] for row in json.loads(moot("view", name, "--json").stdout)["members"]] == ["moot-3.eu"]
+    assert moot("join", name).stdout == f"{third.gossip}: joined\n"
+    assert "moot-3.eu" in moot("events", "--since", "start", "--no-follow", "--member", name).stdout
+    assert moot("cluster", "logs", name).stdout
+    assert moot("chaos", "resume", name).stdout == "resumed moot-3\n"
+
+
+def test_the_selected_cluster_wins_over_addresses_that_were_not_meant_for_it(shared: Cluster) -> None:
+    first, second, _ = shared.status().agents
+    gone = "http://127.78.249.1:4646"
+
+    def asked(**variables: str) -> str:
+        done = moot("members", "--json", MOOT_CLUSTER="moot", **variables)
+        return str(json.loads(done.stdout)["observer"]["address"]) if done.returncode == 0 else done.stderr
+
+    assert "MOOT_CLUSTER=moot " in moot("cluster", "env").stdout
+    assert asked(NOMAD_ADDR="http://127.0.0.1:9") == first.url
+    assert asked(MOOT_ADDR=second.url, NOMAD_ADDR=second.url) == second.url
+    assert asked(MOOT_ADDR=gone, NOMAD_ADDR=gone) == first.url  # as after `cluster env`, once that agent has exited
+    assert f"no agent answers at {gone}" in asked(MOOT_ADDR=gone, NOMAD_ADDR=first.url)
+    assert "no cluster other is running (MOOT_CLUSTER" in moot("chaos", "kill", "1", MOOT_CLUSTER="other").stderr
+
+
+def test_a_force_leave_that_has_no_effect_fails(shared: Cluster) -> None:
+    refuted = moot("chaos", "force-leave", "1")
+    assert refuted.returncode == 1
+    assert refuted.stdout.startswith("moot-1: alive -> ")
+    assert "as moot-2 sees it" in refuted.stdout
+    for arguments, message in (("prune nobody", "nothing was sent"), ("force-leave 1 by 1", "cannot force itself")):
+        refused = moot("chaos", *arguments.split())
+        assert (refused.returncode, refused.stdout) == (1, "")
+        assert message in refused.stderr
+    reach(shared, "agreed")
+
+
+@pytest.mark.parametrize("arguments", ["loss 10% 1>2", "cut moot-1>moot-2", "delay 5ms 1,2>3 udp"])
+def test_an_unquoted_arrow_changes_nothing(shared: Cluster, tmp_path: Path, arguments: str) -> None:
+    script = f'"$@" chaos {arguments}'
+    done = subprocess.run(
+        ["sh", "-c", script, "sh", *MOOT], cwd=tmp_path, capture_output=True, text=True, check=False
+    )
+    assert (done.returncode, shared.status().faults) == (2, [])
+    assert "quote it" in done.stderr
+
+
+def test_the_page_of_a_running_cluster_opens_at_the_port_that_is_asked_for(shared: Cluster) -> None:
+    usual = shared.page()
+    with socket.create_server(("127.0.0.1", 0)) as unused:
+        port = unused.getsockname()[1]
+    assert moot("ui", "--port", str(port)).stdout.startswith(f"http://127.0.0.1:{port}/#")
+    assert moot("ui").stdout == f"{usual}\n"
+
+
+@pytest.mark.usefixtures("own_runtime_dir")
+def test_a_detached_cluster_outlives_its_reader_and_leaves_its_run() -> None:
+    read_end, write_end = os.pipe()
+    os.close(read_end)
+    with open(write_end) as closed:
+        subprocess.run([*MOOT, "cluster", "up", "--detach"], stdout=closed, timeout=TIMEOUT, check=False)
+    cluster = find()
+    assert len(cluster.status().agents) == 3
+    assert moot("leave", "--address", "3").returncode == 0
+    reach(cluster, "3 left")
+    until(lambda: cluster.status().agents[2].has_ended, "the exit")
+    do(cluster, "prune 3")
+    again = moot("force-leave", "--prune", "3")
+    assert "it has been pruned" in again.stderr
+
+    assert "can still read this run" in moot("cluster", "down").stdout
+    assert "member left: name=moot-3.global" in moot("cluster", "logs", "1").stdout
+    run = archive.PastRun("moot")
+    assert [life.what for life in run.history().of(Life)] == [*["started"] * 3, "leaving", "left"]
+    assert [(command.operation.verb, command.is_direct) for command in run.commands()] == [
+        ("leave", True),
+        ("prune", False),
+    ]
+    assert {path.suffix for path in run.folder.iterdir()} == {".log", ".jsonl", ".json"}
+
+
+STOP_AND_START = """
+set -e
+ip link set lo up
+moot cluster up 2 --detach --encrypt --dc west
+moot cluster add 2 --region eu
+moot cluster add --no-join
+moot chaos kill 4
+until moot members --json --status alive --name 'moot-[123]' > before.json && grep -q moot-3 before.json; do :; done
+moot cluster env > before.env
+moot cluster stop
+moot cluster up 2> up.txt || true
+moot cluster run 1 -- printenv MOOT_ADDR > other.txt
+rm -r "$XDG_RUNTIME_DIR/moot"  # as a reboot does
+moot cluster start > start.txt
+moot members --json > after.json
+moot cluster env > after.env
+"""
+
+
+@pytest.mark.usefixtures("own_runtime_dir", "user_namespaces")
+def test_a_stopped_cluster_starts_again_as_it_was(tmp_path: Path) -> None:
+    # In its own network, no other test can take the cluster's addresses meanwhile.
+    command = ["unshare", "--map-current-user", "--keep-caps", "--net", "bash", "-c", STOP_AND_START]
+    environment = os.environ | {"PATH": f"{os.environ['PATH']}:/usr/sbin"}
+    subprocess.run(command, cwd=tmp_path, env=environment, timeout=3 * TIMEOUT, check=True)
+
+    def text_of(name: str) -> str:
+        return (tmp_path / name).read_text()
+
+    assert json.loads(text_of("after.json"))["members"] == json.loads(text_of("before.json"))["members"]
+    assert text_of("after.env") == text_of("before.env")
+    assert text_of("start.txt").startswith("cluster moot is ready: 4 agents in 2 separate pools")
+    assert "cluster moot is stopped" in text_of("up.txt")
+    assert text_of("other.txt") == "http://127.77.1.1:4646\n"
+    assert (running_clusters(), stopped_clusters()) == (["moot"], [])
+
+
+@pytest.mark.usefixtures("own_runtime_dir")
+def test_a_stop_that_cannot_save_loses_nothing() -> None:
+    assert moot("cluster", "up", "1", "--detach").returncode == 0
+    state_directory().parent.write_text("a file is in the way")
+    failed = moot("cluster", "stop")
+    assert (failed.returncode, running_clusters()) == (1, ["moot"])
+    assert "could not be saved" in failed.stderr
+    state_directory().parent.unlink()
+    assert moot("cluster", "stop").returncode == 0
+    assert moot("cluster", "status").stdout == "cluster moot: stopped; `moot cluster start` starts it again\n"
+    assert archive.load_stopped("moot").exited == []
+
+    assert "removed the state" in moot("cluster", "down").stdout
+    assert (stopped_clusters(), archive.past_runs()) == ([], ["moot"])
+
+
+@pytest.mark.usefixtures("own_runtime_dir")
+def test_old_runs_do_not_pile_up(tmp_path: Path) -> None:
+    with Cluster.start(ClusterSpec(size=1), "stopped") as cluster:
+        cluster.start_agents()
+        cluster.stop()
+    final = archive.FinalState(archive.PastRun("stopped").status(), [], "no history")
+    for number in range(archive.RUNS_MAX + 2):
+        (tmp_path / f"run{number}").mkdir()
+        archive.keep(tmp_path / f"run{number}", final)
+        os.utime(state_directory() / f"run{number}" / archive.RUN, (number, number))
+    assert sorted(archive.past_runs()) == ["run2", "run3", "run4", "run5", "run6", "stopped"]
+
+
+@pytest.mark.parametrize("arguments", ["chaos prun 1", "chaos kil 1", "cluster dwon", "leav", "force-leave --prun x"])
+def test_a_typo_never_suggests_a_destructive_command(arguments: str) -> None:
+    message = moot(*arguments.split()).stderr.splitlines()[0]
+    assert "No such" in message
+    assert not any(f"'{word}'" in message for word in ("prune", "kill", "down", "leave", "force-leave", "--prune"))

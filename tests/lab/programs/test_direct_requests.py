@@ -1,0 +1,57 @@
+"""Requests to a recipe's member are recognized in the bytes that pass through its forwarded port."""
+
+import gzip
+
+import pytest
+
+from moot.lab.cluster.model import ClusterAgent
+from moot.lab.cluster.network import HttpExchange
+from moot.lab.cluster.network.namespaces.http_tap import HttpTap
+from moot.lab.model.operations.syntax import format_operation
+from moot.lab.programs.recipe.direct_requests import command_of
+from moot.lab.programs.recipe.file import load_recipe
+from moot.lab.programs.recipe.polling import KnownAgents
+
+JOINED = b'{"num_joined":2}'
+
+
+def response(body: bytes, status: int = 200, header: str = "") -> bytes:
+    return f"HTTP/1.1 {status} X\r\n{header}Content-Length: {len(body)}\r\n\r\n".encode() + body
+
+
+@pytest.mark.parametrize(
+    ("program", "request_line", "answer", "expected"),
+    [
+        ("nomad", "POST /v1/agent/join?address=10.0.0.2&address=x%3A1", response(JOINED), "join a 10.0.0.2:4648,x:1"),
+        (
+            "nomad",
+            "PUT /v1/agent/join?address=x",
+            response(gzip.compress(JOINED, mtime=0), header="Content-Encoding: gzip\r\n"),
+            "join a x",
+        ),
+        ("nomad", "PUT /v1/agent/join?address=x", response(b'{"num_joined":0}'), "join a x: failed"),
+        ("nomad", "PUT /v1/agent/force-leave?node=b.eu", response(b""), "force-leave b.eu by a"),
+        ("nomad", "PUT /v1/agent/force-leave?node=b.eu&prune=false", response(b""), "force-leave b.eu by a"),
+        ("nomad", "PUT /v1/agent/force-leave?prune=1&node=b.eu", response(b""), "prune b.eu by a"),
+        ("nomad", "PUT /v1/agent/force-leave?node=b", response(b""), "force-leave b by a: failed"),
+        ("consul", "PUT /v1/agent/force-leave/b.eu", response(b"denied", 403), "force-leave b.eu by a: failed"),
+        ("nomad", "GET /v1/agent/force-leave?node=b.eu", response(b"", 405), None),
+        ("nomad", "PUT /v1/agent/force-leave", response(b"", 400), None),
+        ("nomad", "PUT /v1/agent/join?address=x", b"\x16\x03\x01 not HTTP", None),
+    ],
+)
+def test_a_request_is_recognized_by_the_recipes_operations(
+    program: str, request_line: str, answer: bytes, expected: str | None
+) -> None:
+    exchanges: list[HttpExchange] = []
+    tap = HttpTap(exchanges.append)
+    for line, reply in (("GET /v1/agent/members", response(b"[]")), (request_line, answer)):
+        for byte in f"{line} HTTP/1.1\r\nHost: a\r\n\r\n".encode():
+            tap.from_client(bytes([byte]))
+        for byte in reply:
+            tap.from_server(bytes([byte]))
+    known = KnownAgents(lambda: [ClusterAgent("b", "b.eu", program, "10.0.0.2", {"gossip": 4648})])
+    known.refresh()
+    commands = filter(None, (command_of(exchange, "a", load_recipe(program), known) for exchange in exchanges))
+    texts = [format_operation(command.operation) + (": failed" if command.error else "") for command in commands]
+    assert texts == ([] if expected is None else [expected])
