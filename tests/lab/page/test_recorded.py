@@ -235,7 +235,8 @@ async def test_each_situation_has_its_explanation(browser: Chromium, tmp_path: P
 
 @pytest.mark.parametrize("name", sorted(SITUATIONS.keys() & DESCRIPTIONS.keys()))
 def test_the_command_finds_the_same_situations(name: str) -> None:
-    assert [finding.situation for finding in find_problems(facts_of(SITUATIONS[name][0]))] == [name]
+    found = [finding.situation for finding in find_problems(facts_of(SITUATIONS[name][0]))]
+    assert found == ([] if name == "forced" else [name])  # after a refutation, no problem remains
 
 
 @pytest.mark.parametrize("dark", [False, True])
