@@ -1,6 +1,8 @@
-# Each of these targets creates the virtual environment first, and accepts the variables in parentheses.
+# Each of these targets first creates the virtual environment VENV with PYTHON, and installs what it needs there.
+# It uses uv if that is installed; UV= selects pip. The targets also accept the variables in parentheses.
 #   make demo       run a real pool and watch a member fail and leave
 #   make test       run the test suite (PYTEST_ARGS)
+#   make test-fast  run only the tests that start no agents (PYTEST_ARGS)
 #   make test-slow  run the slow tests: real networks, and clusters of real Nomad, Consul and Alertmanager (PYTEST_ARGS)
 #   make lab        run all scenarios on real agents (LAB_ARGS)
 #   make lab-quick  run their quick versions, with two seeds each
@@ -11,6 +13,7 @@
 #   make bench      compare moot with serf and write docs/benchmarks.md (BENCH_ARGS)
 PYTHON ?= python3
 VENV   ?= .venv
+UV     ?= $(shell command -v uv)
 BIN    := $(VENV)/bin
 # live tests mostly wait, so use more workers than cores
 TEST_JOBS ?= 6
@@ -19,27 +22,38 @@ EXPLORE_EXAMPLES ?= 10000
 FUZZ_SECONDS ?= 60
 PROGRAMS ?= nomad consul alertmanager serf moot
 
-.PHONY: demo test test-slow lab lab-quick lab-programs findings bench explore fuzz lint env lock clean docs
+.PHONY: demo test test-fast test-slow lab lab-quick lab-programs findings bench explore fuzz lint runtime env lock clean docs
 
-# the stamp is written last, so that an interrupted install restarts from scratch
-env: $(VENV)/.stamp
+ifeq ($(UV),)
+CREATE  = $(PYTHON) -m venv
+INSTALL = $(BIN)/python -m pip install --quiet --disable-pip-version-check
+else
+CREATE  = $(UV) venv --quiet --seed --python $(PYTHON)
+INSTALL = $(UV) pip install --quiet --compile-bytecode --python $(BIN)/python
+endif
+
+# moot and its libraries; the stamp is written last, so that an interrupted install restarts from scratch
+runtime: $(VENV)/.stamp
 $(VENV)/.stamp: pyproject.toml requirements.lock
-	@version=$$($(PYTHON) -c 'import sys; print("%d.%d" % sys.version_info[:2])'); case "$$version" in \
-	    3.11|3.12|3.13) ;; \
-	    *) echo "moot needs Python 3.11 to 3.13, but $(PYTHON) is $${version:-not a working Python};" \
-	        "try make PYTHON=python3.12 $(MAKECMDGOALS)" >&2; exit 1 ;; \
-	esac
-	@$(PYTHON) -c 'import ensurepip, venv' 2>/dev/null || \
-	    { echo "$(PYTHON) lacks venv; on Debian, install python3-venv" >&2; exit 1; }
-	@test -e $@ || { test ! -e $(VENV)/pyvenv.cfg || clear=--clear; set -x; $(PYTHON) -m venv $$clear $(VENV); }
+	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null || \
+	    { echo "moot needs Python 3.11 or newer, but $(PYTHON) is $$($(PYTHON) -V 2>/dev/null || echo missing);" \
+	        "name another one, as in: make PYTHON=python3.13 $(MAKECMDGOALS)" >&2; exit 1; }
+	@test -n "$(UV)" || $(PYTHON) -c 'import ensurepip, venv' 2>/dev/null || \
+	    { echo "$(PYTHON) lacks venv; install uv or, on Debian, python3-venv" >&2; exit 1; }
+	@test -e $@ || { test ! -e $(VENV)/pyvenv.cfg || clear=--clear; set -x; $(CREATE) $$clear $(VENV); }
 	@rm -f $@
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check -r requirements.lock
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps -e .
+	$(INSTALL) --constraint requirements.lock --editable .
 	@# with PYTHONDONTWRITEBYTECODE set, every agent would otherwise compile its imports
 	@$(BIN)/python -m compileall -q agent cli gossip http lab src
 	@touch $@
 
-demo: env
+# also the tools for tests and development
+env: $(VENV)/.stamp-dev
+$(VENV)/.stamp-dev: $(VENV)/.stamp
+	$(INSTALL) --requirement requirements.lock
+	@touch $@
+
+demo: runtime
 	$(BIN)/moot demo
 	@echo "Now break a pool yourself, in the browser: $(BIN)/moot cluster up 5 --open"
 
@@ -49,18 +63,22 @@ test: env
 	PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -n $(TEST_JOBS) --dist loadfile --no-loadscope-reorder \
 	    -m "not slow" $(PYTEST_ARGS)
 
+test-fast: env
+	PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -n auto --dist loadfile --no-loadscope-reorder \
+	    -m "not slow and not live and not peer" $(PYTEST_ARGS)
+
 test-slow: env
 	$(BIN)/python -m pytest -n 4 --dist loadfile -m slow $(PYTEST_ARGS)
 
-lab: env
+lab: runtime
 	$(BIN)/moot lab run --all $(LAB_ARGS)
 
 # fails unless every scenario gets the verdicts that its file expects
-lab-quick: env
+lab-quick: runtime
 	$(BIN)/moot lab run --all --quick --repeat 2 $(LAB_ARGS)
 
 # about two minutes; the programs run in parallel
-lab-programs: env
+lab-programs: runtime
 	printf '%s\n' $(PROGRAMS) | xargs -t -P 0 -n 1 $(BIN)/moot lab run dark-host --network namespaces --program
 
 # about 25 minutes on two idle cores; after an interruption, it resumes with the runs that are missing
@@ -100,4 +118,4 @@ lock:
 	    --no-emit-find-links --no-annotate --custom-compile-command "make lock" -o requirements.lock
 
 clean:
-	rm -rf $(VENV) build dist src/*.egg-info .mypy_cache .ruff_cache .import_linter_cache .pytest_cache .hypothesis
+	rm -rf $(VENV) build dist .mypy_cache .ruff_cache .import_linter_cache .pytest_cache .hypothesis
