@@ -1,9 +1,11 @@
-# Each of these targets first creates the virtual environment VENV with PYTHON, and installs what it needs there.
-# It uses uv if that is installed; UV= selects pip. The targets also accept the variables in parentheses.
+# These targets first create the virtual environment VENV with PYTHON, and install what they need there.
+# They use uv if that is installed; UV= selects pip. They also accept the variables in parentheses.
 #   make demo       run a real pool and watch a member fail and leave
 #   make test       run the test suite (PYTEST_ARGS)
 #   make test-fast  run only the tests that start no agents (PYTEST_ARGS)
 #   make test-slow  run the slow tests: real networks, and clusters of real Nomad, Consul and Alertmanager (PYTEST_ARGS)
+#   make lint       check style, layers and types
+#   make validate   check the workflow and the files for containers; needs actionlint, docker-compose and uv
 #   make lab        run all scenarios on real agents (LAB_ARGS)
 #   make lab-quick  run their quick versions, with two seeds each
 #   make lab-programs  run one short scenario on each of moot, Serf, Nomad, Consul and Alertmanager (PROGRAMS)
@@ -22,7 +24,7 @@ EXPLORE_EXAMPLES ?= 10000
 FUZZ_SECONDS ?= 60
 PROGRAMS ?= nomad consul alertmanager serf moot
 
-.PHONY: demo test test-fast test-slow lab lab-quick lab-programs findings bench explore fuzz lint runtime env lock clean docs
+.PHONY: demo test test-fast test-slow lab lab-quick lab-programs findings bench explore fuzz lint validate runtime env lock clean docs
 
 ifeq ($(UV),)
 CREATE  = $(PYTHON) -m venv
@@ -106,6 +108,11 @@ lint: env
 	$(BIN)/lint-imports
 	$(BIN)/mypy
 	$(BIN)/mypy tests bench examples/cache examples/shards examples/workers
+
+validate:
+	actionlint .github/workflows/*.yml
+	MOOT_ENCRYPT=key MOOT_TOKEN=token docker-compose --file deploy/container/compose.yaml config --quiet
+	uvx --quiet kubernetes-validate@1.37.0 --strict deploy/kubernetes/moot.yaml
 
 # regenerate the tables of configuration keys and metrics, the Python reference, and the output of simulated runs, in docs/
 docs: env

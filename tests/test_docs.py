@@ -31,7 +31,7 @@ ROOT = Path(__file__).parents[1]
 HTTP, CONFIGURATION = (ROOT / "docs" / name for name in ("http-api.md", "configuration.md"))
 LAB = ROOT / "docs" / "lab.md"
 CLUSTER = ROOT / "docs" / "cluster.md"
-PAGES = [ROOT / "README.md", ROOT / "CHANGELOG.md", *sorted((ROOT / "docs").glob("*.md"))]
+PAGES = [*sorted(ROOT.glob("*.md")), ROOT / "deploy" / "README.md", *sorted((ROOT / "docs").glob("*.md"))]
 CODE = [path for folder in ("agent", "cli", "gossip", "http", "lab") for path in (ROOT / folder).rglob("*.py")]
 
 FENCED = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
