@@ -2,7 +2,7 @@
 # They use uv if that is installed; UV= selects pip. They also accept the variables in parentheses.
 #   make demo       run a real pool and watch a member fail and leave
 #   make test       run the test suite (PYTEST_ARGS)
-#   make test-fast  run only the tests that start no agents (PYTEST_ARGS)
+#   make test-fast  run the tests that need no cluster, browser or long simulation (PYTEST_ARGS)
 #   make test-slow  run the slow tests: real networks, and clusters of real Nomad, Consul and Alertmanager (PYTEST_ARGS)
 #   make lint       check style, layers and types
 #   make validate   check the workflow and the files for containers; needs actionlint, docker-compose and uv
@@ -19,6 +19,8 @@ UV     ?= $(shell command -v uv)
 BIN    := $(VENV)/bin
 # live tests mostly wait, so use more workers than cores
 TEST_JOBS ?= 6
+# test-fast also leaves out the browser and the longest simulations
+LONG_TESTS := lab/page http/browsers lab/runs/test_library.py lab/runs/test_planted_bugs.py gossip/sim/test_pool.py
 EXPLORE_SEEDS ?= 450
 EXPLORE_EXAMPLES ?= 10000
 FUZZ_SECONDS ?= 60
@@ -67,7 +69,7 @@ test: env
 
 test-fast: env
 	PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -n auto --dist loadfile --no-loadscope-reorder \
-	    -m "not slow and not live and not peer" $(PYTEST_ARGS)
+	    -m "not slow and not live and not peer" $(addprefix --ignore=tests/,$(LONG_TESTS)) $(PYTEST_ARGS)
 
 test-slow: env
 	$(BIN)/python -m pytest -n 4 --dist loadfile -m slow $(PYTEST_ARGS)

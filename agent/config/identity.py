@@ -14,7 +14,7 @@ from moot.agent.keyring import key_id
 from moot.gossip.config import SerfConfig, SwimConfig, WireConfig
 from moot.gossip.errors import ConfigError
 from moot.gossip.messages.member import VERSIONS
-from moot.gossip.net.disk.files import load_keys, remove_leftovers, replace_file
+from moot.gossip.net.disk.files import exists, load_keys, remove_leftovers, replace_file
 from moot.gossip.net.interfaces import advertised
 from moot.gossip.net.node import NodeSettings
 from moot.gossip.record import Address
@@ -33,7 +33,7 @@ def node_id(state_dir: Path | None) -> str:
     path = state_dir / "node-id"
     try:
         state_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
-        if path.exists():
+        if exists(path):
             return str(uuid.UUID(path.read_text("ascii").strip()))
         created = str(uuid.uuid4())
         replace_file(path, f"{created}\n".encode())
@@ -80,7 +80,7 @@ def keyring_file(settings: Config) -> Path | None:
     if path is None:
         return None
     try:
-        wanted = path.exists() or bool(given or settings.server.encrypt)
+        wanted = exists(path) or bool(given or settings.server.encrypt)
     except OSError as error:
         raise ConfigError(f"keyring file {path}: {error.strerror}") from None
     return path if wanted else None

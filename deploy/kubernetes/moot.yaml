@@ -35,9 +35,9 @@ spec:
           imagePullPolicy: IfNotPresent
           env:
             - name: MOOT_ENCRYPT
-              valueFrom: {secretKeyRef: {name: moot, key: gossip}}
+              valueFrom: {secretKeyRef: {name: moot-secrets, key: gossip}}
             - name: MOOT_TOKEN
-              valueFrom: {secretKeyRef: {name: moot, key: token}}
+              valueFrom: {secretKeyRef: {name: moot-secrets, key: token}}
             # Pods reuse addresses. The label keeps the pools of different namespaces apart.
             - name: MOOT_LABEL
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}

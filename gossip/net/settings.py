@@ -8,7 +8,7 @@ from pathlib import Path
 
 from moot.gossip.build import CoreSettings
 from moot.gossip.errors import ConfigError
-from moot.gossip.net.disk.files import load_keys, remove_leftovers, save_keys
+from moot.gossip.net.disk.files import exists, load_keys, remove_leftovers, save_keys
 from moot.gossip.wire.keyring import NONCE_SIZE, Keyring
 
 
@@ -42,7 +42,7 @@ class NodeSettings(CoreSettings):
             return Keyring(keys, functools.partial(os.urandom, NONCE_SIZE)) if keys else None
         remove_leftovers(path)
         try:
-            if keys and not path.exists():
+            if keys and not exists(path):
                 save_keys(path, list(keys))
         except OSError as error:
             raise ConfigError(f"keyring file {path}: {error.strerror}") from error

@@ -103,6 +103,15 @@ def open_regular(path: Path) -> BinaryIO:
     return file
 
 
+def exists(path: Path) -> bool:
+    """Raises OSError if that cannot be known. Since Python 3.14, `Path.exists` returns False instead."""
+    try:
+        path.stat()
+    except (FileNotFoundError, NotADirectoryError):
+        return False
+    return True
+
+
 def load_keys(path: Path) -> list[bytes]:
     """Read a keyring file. Raises ConfigError; the message never reveals a key."""
     try:

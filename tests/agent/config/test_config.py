@@ -223,7 +223,7 @@ def test_settings_that_contradict_each_other_are_refused(options: dict[str, obje
     ("suffix", "text", "message"),
     [
         ("json", "{", "Expecting property name"),
-        ("json", '{"a":' * 10_000, "nested too deeply"),
+        ("json", '{"a":' * 10_000 + "1" + "}" * 10_000, "nested too deeply"),
         ("toml", "a = " + "[" * 50_000, "nested too deeply"),
         ("hcl", "\nencrypt = 1 a-secret", "line 2, column 13: a key must be followed by = VALUE"),
         ("hcl", 'name = upper("x")', "expressions are not supported"),
