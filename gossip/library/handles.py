@@ -126,7 +126,8 @@ class AsyncHandle(_Handle):
         """Send a user event to all members. Delivery is very likely, but not confirmed.
 
         A `str` is sent as UTF-8. With `coalesce`, agents may pass only the latest of several events with this name
-        to their handlers. Raises `MessageTooLarge` if the name and the payload exceed about 470 bytes.
+        to their handlers. Equal events that two members send at the same time can count as one. Raises
+        `MessageTooLarge` if the name and the payload exceed about 470 bytes.
         """
         await wait(self._runner.submit(commands.send_event, name, payload, coalesce))
 
@@ -145,6 +146,8 @@ class AsyncHandle(_Handle):
         `names` and `tags` select the members to ask; tags match as in `members`. The call returns when all of them
         have responded, when `limit` of them have, or after `timeout` seconds. The default timeout grows with the
         pool: 3.2 s for up to 9 members in the profile `lan`. Members that do not respond are missing from the result.
+        If this member answers no queries, select only others, or the call always takes until the timeout.
+
         Raises `MessageTooLarge` if the query exceeds about 900 bytes, and `CommandError` if it is invalid.
         """
         return await wait(self._runner.submit(commands.query, name, payload, names, tags, timeout, limit))

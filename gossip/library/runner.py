@@ -87,6 +87,7 @@ class Runner:
     def submit(self, command: Callable[[Node, *Args], Awaitable[T]], *args: *Args) -> Future[T]:
         """Run `command(node, *args)` in the member's thread. If the member stops first, the future fails."""
         self.lifetime.check_process()
+        self._check_thread()
         future = Future[T]()
         with self._lock:
             self.lifetime.check()
@@ -111,11 +112,19 @@ class Runner:
         """Returns whether there is a thread to wait for."""
         if self.lifetime.is_inherited:
             return False
+        self._check_thread()
         _running.discard(self)  # after a second Ctrl-C, the interpreter must not wait for the leave again
         with self._lock:
             if not self._must_stop.done():
                 self._must_stop.set_result(None)
         return True
+
+    def _check_thread(self) -> None:
+        """The member's thread runs the program's logging handlers, and would wait for itself forever."""
+        if threading.current_thread() is self._thread:
+            raise RuntimeError(
+                f"the member {self.name!r} cannot be used in its own thread, as in a handler of the logger 'moot'"
+            )
 
     # the member's thread
 

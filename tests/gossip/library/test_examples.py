@@ -23,8 +23,8 @@ def request(cluster: BlockingCluster, member: int, path: str, put: str | None = 
     """The body of a response, after redirects."""
     options = [] if put is None else ["--request", "PUT", "--data", put]
     url = f"{cluster.agent(member).url}{path}"
-    command = [require_tool("curl", "Debian's package curl"), "--silent", "--location", *options, url]
-    return subprocess.check_output(command, text=True, timeout=TIMEOUT)
+    command = [require_tool("curl", "Debian's package curl"), "--silent", "--location", "--noproxy", "*"]
+    return subprocess.check_output([*command, *options, url], text=True, timeout=TIMEOUT)
 
 
 def until_all_get(cluster: BlockingCluster, members: list[int], path: str, body: str) -> None:

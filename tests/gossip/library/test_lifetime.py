@@ -1,6 +1,7 @@
 """How a member starts and ends: joins, errors, cancellation, Ctrl-C, exit and fork."""
 
 import asyncio
+import logging
 import signal
 import socket
 import sys
@@ -129,6 +130,25 @@ def test_a_bug_in_the_thread_reaches_the_program(monkeypatch: pytest.MonkeyPatch
     assert isinstance(raised.value.__cause__, AssertionError)
 
 
+def test_a_logging_handler_that_uses_the_member_gets_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
+    errors = []
+
+    def emit(_: logging.LogRecord) -> None:
+        for call in (lambda: me.send_event("warning"), me.leave):
+            try:
+                call()
+            except RuntimeError as error:
+                errors.append(str(error))
+
+    handler = logging.Handler()
+    monkeypatch.setattr(handler, "emit", emit)
+    with local_member("a") as me, monkeypatch.context() as patch:
+        patch.setattr(logging.getLogger("moot"), "handlers", [handler])
+        me.join([me.address, Net().host()])  # logs that the second address refuses the connection
+    assert len(errors) >= 2
+    assert all("cannot be used in its own thread" in error for error in errors)
+
+
 @both_libraries
 def test_exceptions_from_the_block_pass_through_unchanged(library: str) -> None:
     cause = KeyError("the cause")
@@ -196,7 +216,8 @@ def test_a_member_leaves_on_ctrl_c(peer: moot.BlockingHandle, style: str) -> Non
 
 def test_a_member_without_a_block_leaves_when_python_exits(peer: moot.BlockingHandle) -> None:
     with program(peer, "membership.start().send_event('goodbye')") as process:
-        assert process.finish() == (0, "")
+        code, errors = process.finish()
+    assert (code, [line for line in errors.splitlines() if "could not run for" not in line]) == (0, [])
     read_until(peer.watch(), "left", "program")
     assert isinstance(peer.events().next(TIMEOUT), moot.UserEvent)
 

@@ -11,7 +11,7 @@ import pytest
 import moot
 from tests.conftest import python_examples, require_tool
 from tests.gossip.library.reference import reference
-from tests.support.processes import Piped
+from tests.support.processes import Piped, until
 
 ROOT = Path(__file__).parents[3]
 PUBLIC_NAMES = """
@@ -64,9 +64,9 @@ def on_own_host(script: str, folder: Path) -> Piped:
 @pytest.mark.live
 @pytest.mark.usefixtures("user_namespaces")
 def test_two_copies_of_the_example_in_the_readme_find_each_other(tmp_path: Path) -> None:
-    with on_own_host("python hello.py a & python hello.py b >&2", tmp_path) as copies:
-        assert "joined b\n" in copies.stdout
-        assert "joined a\n" in copies.stderr
+    logs = {"joined b\n": tmp_path / "a.log", "joined a\n": tmp_path / "b.log"}
+    with on_own_host("python hello.py a > a.log & python hello.py b > b.log", tmp_path):
+        until(lambda: all(log.exists() and line in log.read_text() for line, log in logs.items()), "they have met")
 
 
 @pytest.mark.live
