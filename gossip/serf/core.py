@@ -2,6 +2,7 @@
 
 from collections.abc import Collection, Mapping, Sequence
 from functools import partial
+from operator import attrgetter
 from random import Random
 
 from moot.gossip.config import SerfConfig, SwimConfig
@@ -112,6 +113,8 @@ class Serf(Delegate):
         self._rejoin = Rejoin(context)
         self.name_check = NameCheck(context)
         self._prune_recovery = PruneRecovery(context, self.membership)
+        self.moves_coordinate = True
+        """Whether probes update the coordinate. A large simulation saves that time; its acks keep their size."""
         self._joins: set[Ticket] = set()
         """Joins that the program has requested."""
         # Swim handles the driver's inputs, and calls the methods of Delegate
@@ -243,7 +246,7 @@ class Serf(Delegate):
 
     def members(self) -> list[SerfMember]:
         """All members of any status, sorted by name."""
-        return sorted(self.table, key=lambda member: member.name)
+        return sorted(self.table, key=attrgetter("record.name"))
 
     def inspect(self, name: str) -> MemberDetails:
         """This member's knowledge of another one. The name need not be listed."""
@@ -387,6 +390,8 @@ class Serf(Delegate):
 
     def on_rtt(self, now: float, member: Member, rtt: float, payload: bytes, /) -> None:
         """Update the local coordinate from a probe's round-trip time (in seconds) and the coordinate in the ack."""
+        if not self.moves_coordinate:
+            return
         other = decode_coordinate(payload)
         if payload and (other is None or not self._context.coordinates.update(member.name, other, rtt)):
             self.counters.refused["coordinate"] += 1

@@ -120,7 +120,8 @@ class NameCheck:
         if self._accepted:
             return
         me = self._context.swim.me
-        named = [member for member in members if member.name == me.name]
+        differing = self._context.swim.members.differing(members)  # fast for the simulator's shared tables
+        named = [member for member in differing if member.name == me.name]
         self.has_moved |= any(member.address.plain != me.address.plain for member in named)
         same = [member for member in named if member.is_live]
         if same and same[0].address.plain != me.address.plain:
@@ -128,7 +129,7 @@ class NameCheck:
                 self.is_in_doubt = True
                 self._context.swim.ping_member(same[0], partial(self._on_ping_end, same[0]))
         else:
-            self._accepted = len(members) > len(same)  # joining our own address does not count
+            self._accepted = any(member.name != me.name for member in members)  # joining ourselves does not count
 
     def _on_ping_end(self, other: Member, now: float, reply: StreamResult) -> None:
         """Report a conflict if the other member answered. Otherwise announce this member, replacing the old entry."""

@@ -2,7 +2,8 @@
 
 import enum
 import gc
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from functools import partial
 from random import Random
 from typing import Final, TypeAlias, TypeVar
@@ -32,6 +33,8 @@ E = TypeVar("E")
 
 SERF: Final = SerfConfig()
 PORT: Final = 7946
+COORDINATES_MAX: Final = 1000
+"""In larger pools, all coordinates stay at the origin. They do not affect membership, and are costly."""
 COMMAND_TIMEOUT: Final = 60.0
 """Every command finishes or times out within this many virtual seconds."""
 
@@ -50,6 +53,18 @@ class Exited(Struct, frozen=True):
 
 
 SimEvent: TypeAlias = Event | Exited
+
+
+@contextmanager
+def _without_gc() -> Iterator[None]:
+    """A simulation leaves hardly any cyclic garbage, and the collector would take a third of its time."""
+    was_enabled = gc.isenabled()
+    gc.disable()
+    try:
+        yield
+    finally:
+        if was_enabled:
+            gc.enable()
 
 
 class SimCluster:
@@ -146,9 +161,10 @@ class SimCluster:
 
     def boot_converged(self) -> None:
         """Start all members with complete member lists and validated addresses, and clear the history."""
-        for name in self.names:
-            self.start(name)
-        self.introduce(self.names)
+        with _without_gc():
+            for name in self.names:
+                self.start(name)
+            self.introduce(self.names)
         self.history.clear()
 
     def introduce(self, names: Sequence[str]) -> None:
@@ -237,7 +253,7 @@ class SimCluster:
                 rng=rng,
                 name_index=self._swim_names,
             )
-        return build_core(
+        core = build_core(
             settings,
             address=host.address,
             keyring=host.keyring,
@@ -246,6 +262,8 @@ class SimCluster:
             name_index=self._swim_names,
             serf_name_index=self._serf_names,
         )
+        core.moves_coordinate = len(self.names) <= COORDINATES_MAX
+        return core
 
     def _exit_soon(self, host: Host, cause: ExitCause) -> None:
         """End a member's process as soon as the current call into its core has returned."""
@@ -325,13 +343,8 @@ class SimCluster:
                 if clocks.get(name) != self._clocks.get(name):
                     host.on_clock_change()
             self._clocks = dict(clocks)
-        was_enabled = gc.isenabled()
-        gc.disable()  # events create no reference cycles, and the collector would take a third of the run time
-        try:
+        with _without_gc():
             self.queue.run_until(self.now + seconds)
-        finally:
-            if was_enabled:
-                gc.enable()
 
     def run_until(self, condition: Callable[[], bool], timeout: float, *, step: float = 0.1) -> float:
         """Run until a condition holds, checking it every `step` seconds. Returns the elapsed virtual time.

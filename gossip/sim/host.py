@@ -109,6 +109,7 @@ class Host:
         self._clock: SkewedClock | None = None
         """The member's own clock, or None until a clock fault is first injected."""
         self.core = create_core(self)
+        self._pending_timers = self.swim.timers.pending
         self.packet_overhead = self.swim.config.packet_overhead
         """The number of bytes that the label and encryption add to a packet."""
         self._admission = Admission(self.swim, settings.pool, self.label, lambda other: other.ip == address.ip)
@@ -168,7 +169,11 @@ class Host:
         self._reply = message
 
     def set_timer(self, after: float, kind: Timer, token: int, /) -> None:
-        self._set_timer(kind, token, self.now + after)
+        due = self.now + after
+        if self._clock is None:
+            self._queue.at(due, self.on_timer, kind, token, due)
+        else:
+            self._set_skewed_timer(self._clock, kind, token, due)
 
     def notify(self, event: Event, /) -> None:
         if isinstance(event, Done):
@@ -234,17 +239,15 @@ class Host:
         """Reschedule all timers to match the changed clock."""
         self._clock = self._clock or SkewedClock()
         for timer in self._queue.cancel(self.on_timer):
-            self._set_timer(*timer)
+            self._set_skewed_timer(self._clock, *timer)
 
-    def _set_timer(self, kind: Timer, token: int, due: float) -> None:
-        when = due
-        if self._clock is not None:
-            now = self._queue.now
-            when = now + self._clock.until(now, self._faults.clocks.get(self.name, TRUE_CLOCK), due)
+    def _set_skewed_timer(self, clock: SkewedClock, kind: Timer, token: int, due: float) -> None:
+        now = self._queue.now
+        when = now + clock.until(now, self._faults.clocks.get(self.name, TRUE_CLOCK), due)
         self._queue.at(when, self.on_timer, kind, token, due)
 
     def on_timer(self, kind: Timer, token: int, _due: float) -> None:
-        if self._faults.paused:
+        if self._faults.paused or self._clock is not None:
             self.process(self.core.on_timer, kind, token)
-        elif self.alive:  # `process` is inlined for speed, because most events are timers
+        elif token in self._pending_timers and self.alive:  # most events are timers, and most timers are cancelled
             self.core.on_timer(self.now, kind, token)

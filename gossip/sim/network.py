@@ -14,6 +14,7 @@ from moot.gossip.messages.swim import Message, PacketMessage, StreamMessage, Str
 from moot.gossip.record import Address, Ticket, Transport
 from moot.gossip.serf.core import Serf
 from moot.gossip.sim.event_queue import EventQueue
+from moot.gossip.sim.sizes import MessageSizes
 from moot.gossip.sim.trace import Sent
 from moot.gossip.swim.core import Swim
 from moot.gossip.wire.codec import size_of
@@ -77,6 +78,7 @@ class Network:
         """The traffic that each member has sent. Assign a dict to start counting."""
         self.trace: Callable[[Sent], None] | None = None
         """Called for each message that is sent."""
+        self._sizes = MessageSizes()
         self._rng = rng
         self._wire = wire
         self.hosts: dict[Address, Endpoint] = {}
@@ -116,6 +118,9 @@ class Network:
             packet = PacketCodec(WIRE, target.keyring).decode(PacketCodec(WIRE, source.keyring).encode(messages, crc))
             assert not packet.errors, packet.errors
             messages = packet.messages
+        if not (self.faults.links or self.faults.sides or self.trace):  # the usual case, which needs less work
+            self.queue.at(self.queue.now + latency, self._deliver_packet, source, to, messages)
+            return
         delays = [latency + delay for delay in self.faults.packet(source.name, target.name, self._rng, size=size)]
         for delay in delays:
             self.queue.after(delay, self._deliver_packet, source, to, messages)
@@ -285,7 +290,7 @@ class Network:
         if self.traffic is not None:
             sent = self.traffic.setdefault(source.name, Traffic())
             sent.messages += 1
-            sent.bytes += sum(map(size_of, messages)) + overhead
+            sent.bytes += sum(map(self._sizes.of, messages)) + overhead
 
     def _report(
         self,

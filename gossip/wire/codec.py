@@ -132,17 +132,25 @@ def _encode_payload(body: object) -> bytes:
 def _encode_push_pull(message: PushPull) -> bytes:
     """Encode a header, one structure per member, and Serf's state."""
     state = b"" if message.state is None else _encode_payload(message.state)
-    header = {b"Join": message.join, b"Nodes": len(message.members), b"UserStateLen": len(state)}
-    parts = [bytes((PUSH_PULL,)), pack(header)]
-    for member in message.members:  # `MEMBER.write` would be too slow for large pools
-        fields = {
-            b"Addr": member.address.ip or None,
-            b"Incarnation": member.incarnation,
-            b"Meta": member.meta or None,
-            b"Name": member.name,
-            b"Port": member.address.port,
-            b"State": member.status,
-            b"Vsn": member.versions or None,
-        }
-        parts.append(pack(fields))
-    return b"".join((*parts, state))
+    header = encode_push_pull_header(message, len(state))
+    return b"".join((header, *map(encode_member, message.members), state))
+
+
+def encode_push_pull_header(message: PushPull, state_size: int) -> bytes:
+    """The type byte and the header of a push/pull whose state takes `state_size` bytes."""
+    header = {b"Join": message.join, b"Nodes": len(message.members), b"UserStateLen": state_size}
+    return PUSH_PULL.to_bytes() + pack(header)
+
+
+def encode_member(member: Member) -> bytes:
+    """A member's entry in a push/pull."""
+    fields = {  # `MEMBER.write` would be too slow for large pools
+        b"Addr": member.address.ip or None,
+        b"Incarnation": member.incarnation,
+        b"Meta": member.meta or None,
+        b"Name": member.name,
+        b"Port": member.address.port,
+        b"State": member.status,
+        b"Vsn": member.versions or None,
+    }
+    return pack(fields)

@@ -5,6 +5,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from random import Random
 
+from msgspec.structs import replace
+
 from moot.lab.checks.timeline import Timeline
 from moot.lab.checks.verdicts import describe
 from moot.lab.model.history import History
@@ -92,6 +94,8 @@ def histories() -> Iterator[History]:
     """Simulated runs, then random ones."""
     for name in ("random-faults", "rolling-restart", "one-name-twice"):
         yield simulation.run(library.scenario(name), 1).history
+    scenario = library.scenario("rolling-restart")
+    yield simulation.run(replace(scenario, cluster=replace(scenario.cluster, start="list")), 1).history
     for seed in range(5):
         yield random_history(Random(seed))
 

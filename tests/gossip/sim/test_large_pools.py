@@ -1,0 +1,46 @@
+"""What keeps large simulated pools fast, and what must still hold in them."""
+
+from moot.gossip.messages.swim import PushPull
+from moot.gossip.sim import SimCluster
+from moot.gossip.sim.sizes import MessageSizes
+from moot.gossip.sim.trace import Sent
+from moot.gossip.swim.members import PAGE
+from moot.gossip.swim.push_pull import REGOSSIP_MAX
+from moot.gossip.wire.codec import size_of
+
+
+def test_push_pulls_are_measured_as_if_they_were_encoded() -> None:
+    cluster = SimCluster(PAGE + 6, seed=1)
+    cluster.boot_converged()
+    trace: list[Sent] = []
+    cluster.network.trace = trace.append
+    cluster.serf("n01").user_events.send(cluster.now, "deploy", b"42")
+    cluster.crash("n02")
+    cluster.leave("n03")
+    cluster.run_for(40.0)
+    push_pulls = [message for sent in trace for message in sent.messages if isinstance(message, PushPull)]
+    assert len(push_pulls) > 10
+    sizes = MessageSizes()
+    assert [sizes.of(message) for message in push_pulls] == [size_of(message) for message in push_pulls]
+
+
+def test_introduced_members_validate_the_address_of_a_new_one() -> None:
+    cluster = SimCluster(3, seed=1)
+    cluster.boot_converged()
+    cluster.add("new")
+    validation = cluster.hosts["n0"].swim.gossip.validation
+    assert validation.has_answered(cluster.addresses["n1"])
+    assert not validation.has_answered(cluster.addresses["new"])
+
+
+def test_a_new_member_merges_two_large_pools_that_it_joins_at_once() -> None:
+    size = REGOSSIP_MAX + 1
+    cluster = SimCluster(2 * size, seed=1)
+    pools = cluster.names[:size], cluster.names[size:]
+    for pool in pools:
+        for name in pool:
+            cluster.start(name)
+        cluster.introduce(pool)
+    cluster.add("bridge")
+    cluster.start("bridge", [pool[0] for pool in pools])
+    cluster.run_until(cluster.converged, 15.0, step=1.0)
