@@ -2,6 +2,7 @@
 
 import contextlib
 from collections.abc import Collection, Sequence
+from itertools import chain
 from random import shuffle
 from typing import Final
 
@@ -11,8 +12,10 @@ from moot.agent.logs import Log
 from moot.agent.nomad_rpc.client import NomadRpcClient, NomadRpcError, NoResponse
 from moot.gossip.durations import go_duration
 from moot.gossip.net.node import Node
+from moot.gossip.net.per_member import PerMember
 from moot.gossip.net.targets import PortError, ResolveError, resolve_target
 from moot.gossip.record import Address
+from moot.gossip.serf.members import SerfMember
 from moot.gossip.serf.pools import is_nomad_server
 from moot.http.schema.nomad import MemberInfo, MembersResponse
 
@@ -56,8 +59,9 @@ class ClientMode:
         node: Node | None = None,
     ) -> None:
         self._servers: list[str] = []
-        self._node = node
-        self._members_version = -1
+        self._in_pool = None if node is None else PerMember(node, self._addresses_of)
+        """The address of each member that is a live server of the region. None if the servers come over RPC."""
+        self._applied: list[list[str]] = []
         self._configured = configured
         self._region = region
         self._node_id = node_id
@@ -77,10 +81,15 @@ class ClientMode:
     @property
     def servers(self) -> list[str]:
         """The `ip:port` of each known server, reachable or not, in order of preference."""
-        if self._node is not None and self._node.members_version != self._members_version:
-            self._members_version = self._node.members_version
-            self._replace(self._addresses([MemberInfo.of(member) for member in self._node.members()]))
+        if self._in_pool is not None and self._in_pool.values() is not self._applied:
+            self._applied = self._in_pool.values()
+            self._replace(list(chain.from_iterable(self._applied)))
         return self._servers
+
+    async def prepare(self) -> None:
+        """Catch up with the member list in small steps, so that `servers` is quick."""
+        if self._in_pool is not None:
+            await self._in_pool.prepare()
 
     async def run(self) -> None:
         """Refresh the server list periodically until cancelled."""
@@ -89,6 +98,7 @@ class ClientMode:
             await trio.sleep_until(self._next_refresh)
             if trio.current_time() < self._next_refresh:  # set_servers has postponed the refresh
                 continue
+            await self.prepare()
             before = self.servers
             await self.refresh()
             pause = min(2 * pause, REFRESH_MAX) if self.servers is before else REFRESH_MIN
@@ -101,7 +111,7 @@ class ClientMode:
         """
         asked = self.servers
         try:
-            found = await self._ask(asked) if self._node is None else asked
+            found = await self._ask(asked) if self._in_pool is None else asked
         except NomadRpcError as error:
             try:
                 found = await self._ask_configured(error)
@@ -183,6 +193,9 @@ class ClientMode:
                 raise error
         raise errors[-1]
 
+    def _addresses_of(self, member: SerfMember) -> list[str]:
+        return self._addresses([MemberInfo.of(member)])
+
     def _addresses(self, members: Sequence[MemberInfo]) -> list[str]:
         """The RPC addresses of the region's live servers."""
         found = []
@@ -240,7 +253,7 @@ class ClientMode:
             for target in addresses:
                 nursery.start_soon(ping_all, target)
         if found:
-            self._node = None
+            self._in_pool = None
             self._problem = ""
             self._next_refresh = trio.current_time() + REFRESH_MAX
             self._replace(found)

@@ -1,5 +1,6 @@
 """`moot agent` runs an agent, and `moot config` checks and shows its configuration."""
 
+import gc
 import os
 import re
 from functools import partial
@@ -84,6 +85,7 @@ def agent(paths: tuple[Path, ...], dev: bool, **values: Any) -> int:
 
     def run() -> int:
         logs = Logs(level=settings.log_level.general, levels=settings.log_level.modules, as_json=settings.log_json)
+        gc.freeze()  # full collections would stall the agent while they walk all loaded modules
         return trio.run(Agent(settings, logs, reread=reread).run)
 
     return run_with_queued_output(run)

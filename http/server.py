@@ -37,6 +37,8 @@ LINGER_SIZE: Final = 4 * 1024 * 1024
 """How many bytes of a rejected request to read and discard. Closing a socket with unread data would reset it."""
 SHED_BATCH: Final = 16
 """How many connections to close in one batch when the server is full."""
+COMPRESS_INLINE_MAX: Final = 512 * 1024
+"""Larger bodies are compressed in a thread, because that would stall the event loop."""
 SINGLE_WRITE_MAX: Final = 65_536
 """Bodies up to this size are sent in the same write as the headers."""
 PLAIN_TO_TLS: Final = "Client sent an HTTP request to an HTTPS server."
@@ -104,6 +106,8 @@ class HttpServer:
         self.counters = HttpCounters()
         self.tls: ssl.SSLContext | None = None
         self.handshake_lock = trio.Lock()
+        self.compressor = trio.CapacityLimiter(1)
+        """One thread compresses large bodies, so that a response for many clients is compressed only once."""
         self.stopping = False
         self.streams: dict[trio.CancelScope, str] = {}
         """Streams in progress, with the IPs of their clients."""
@@ -332,7 +336,11 @@ class HttpConnection:
         """Send a complete response. The body is omitted for HEAD requests."""
         accepted = "" if request is None else request.headers.get("accept-encoding", "")
         is_compressed = bool(response.body) and accepts_gzip(accepted)
-        body = response.compressed() if is_compressed else response.body
+        body = response.body
+        if is_compressed and len(body) > COMPRESS_INLINE_MAX:
+            body = await trio.to_thread.run_sync(response.compressed, limiter=self._server.compressor)
+        elif is_compressed:
+            body = response.compressed()
         ending = b"Connection: close\r\n\r\n" if close else b"\r\n"
         head = b"%bContent-Length: %d\r\n%b" % (head_of(response, is_compressed), len(body), ending)
         if request is not None and request.method == "HEAD":

@@ -2,8 +2,10 @@
 
 import socket
 import ssl
+from functools import cached_property
 from typing import Final
 
+import msgpack
 import msgspec
 import trio
 from msgspec import Struct
@@ -15,12 +17,13 @@ from moot.gossip import pack
 from moot.gossip.counters import RpcCounters
 from moot.gossip.errors import CommandError, WireError
 from moot.gossip.net.listeners import OpenConnections, connections_allowed, serve_clients
+from moot.gossip.net.per_member import PerMember
 from moot.gossip.net.streams import RPC, refuse_protocol
 from moot.gossip.record import Address
 from moot.http.agent import ApiAgent
 from moot.http.app import check_token
 from moot.http.errors import AccessDenied, ServerError
-from moot.http.handlers.agent_api import NO_PATH, Regions, members_response
+from moot.http.handlers.agent_api import NO_PATH, Regions, without_members
 
 REQUEST_MAX: Final = 16 * 1024
 """Maximum size of a request's arguments in bytes. Real requests need a few hundred."""
@@ -145,6 +148,7 @@ class NomadRpcServer:
                 return EMPTY
             case "Status.Members":
                 check_token(self._agent.api.token, pack.text(arguments, b"AuthToken"))
+                await self._rows.prepare()
                 return self._encoded_members()
             case "Region.List":
                 return pack.pack(await self._regions.names())
@@ -164,12 +168,19 @@ class NomadRpcServer:
         async with self._forwards:
             return await ask(region, stale=stale)
 
+    @cached_property
+    def _rows(self) -> PerMember[bytes]:
+        return PerMember(self._agent.node, lambda member: pack.pack(rpc_member(member)))
+
     def _encoded_members(self) -> bytes:
         """The encoded member list, cached until a member changes."""
         version = self._agent.node.members_version
         if self._members_version != version:
             self._members_version = version
-            members = sorted(self._agent.node.members(), key=lambda member: member.name)
-            response = msgspec.to_builtins(members_response(self._agent.identity, []))
-            self._members = pack.pack(response | {"Members": [rpc_member(member) for member in members]})
+            head = msgspec.to_builtins(without_members(self._agent.identity))
+            del head["Members"]
+            rows = self._rows.values()
+            packer = msgpack.Packer()
+            parts = [packer.pack_map_header(1 + len(head)), pack.pack("Members"), packer.pack_array_header(len(rows))]
+            self._members = b"".join([*parts, *rows, *(pack.pack(part) for field in head.items() for part in field)])
         return self._members

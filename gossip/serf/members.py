@@ -2,11 +2,13 @@
 
 import enum
 from collections.abc import ItemsView, Iterable, Iterator, Mapping
+from contextlib import suppress
 from functools import lru_cache
 from types import MappingProxyType
 from typing import Final, Self
 
-from msgspec import Struct
+from msgspec import DecodeError, Struct
+from msgspec.msgpack import Decoder
 from msgspec.structs import replace
 
 from moot.gossip.config import META_MAX
@@ -18,6 +20,7 @@ from moot.gossip.swim.members import NameIndex, PagedTable, Pages
 
 MAGIC: Final = b"\xff"
 """First byte of encoded tags. Metadata without it is a plain role name, the format used before Serf protocol 3."""
+_tags_decoder: Final = Decoder(dict[str, str])
 
 
 def encode_tags(tags: Mapping[str, str]) -> bytes:
@@ -43,6 +46,8 @@ def decode_tags(meta: bytes) -> Mapping[str, str]:
     """
     if meta[:1] != MAGIC:
         return MappingProxyType({"role": meta.decode("utf-8", "surrogateescape")})
+    with suppress(DecodeError, UnicodeDecodeError):  # many times as fast, but only for well-formed tags
+        return MappingProxyType(_tags_decoder.decode(meta[1:]))
     try:
         return MappingProxyType(text_map_of(unpack(meta[1:])))
     except WireError:

@@ -5,7 +5,7 @@ after that report. Otherwise it has failed.
 """
 
 from collections import Counter
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Sequence, Set
 from functools import partial
 from itertools import islice
 
@@ -20,6 +20,7 @@ from moot.gossip.serf.events import MemberChange, MemberEvent, MemberLeaving
 from moot.gossip.serf.lamport import LTIME_MAX, LamportClock
 from moot.gossip.serf.members import MemberStatus, SerfMember, entry_size
 from moot.gossip.swim.members import MEMBERS_MAX
+from moot.gossip.swim.push_pull import MERGE_PAUSE
 
 TABLE_BYTES_MAX = 3328 * 1024
 """Maximum size of the members in Serf's part of a push/pull: 80,000 names of 26 bytes. With the event buffer
@@ -27,6 +28,8 @@ TABLE_BYTES_MAX = 3328 * 1024
 """
 RECENT_MAX = 8192
 """Maximum number of stored intents about unknown members. Their names take up at most 4 MiB."""
+TIMES_MAX = 1024
+"""Maximum number of a push/pull's Lamport times that are applied in one batch."""
 UNKNOWN_NAME_MAX = 512
 """Intents about unknown members are dropped if the name is longer than this. Serf allows 128 characters."""
 REMINDERS = 50
@@ -126,6 +129,8 @@ class Membership:
         """Lamport times of members that came from a push/pull, where joins and leaves look the same."""
         self._prune_timers: dict[str, int] = {}
         """The timers of pending prunes, by member name. The delay gives the member time to refute."""
+        self._merge_timer = 0
+        """The timer for the next batch of a large push/pull. While it is pending, others get only one batch."""
         self._refuting = False
         self._context = context
         self._name = context.name
@@ -313,11 +318,21 @@ class Membership:
         unknown = islice((name for name in left if get(name) is None), RECENT_MAX)
         for name in (*dict.fromkeys(filter(relevant.__contains__, left)), *unknown):
             self.apply_leave_intent(now, LeaveIntent(ltimes.get(name, 0) + 1, name))
-        newer = dict(self._table.newer(ltimes, RECENT_MAX))
-        gone = newer.keys() & left
+        newer = list(self._table.newer(ltimes, RECENT_MAX))
+        if len(newer) > TIMES_MAX:
+            newer.sort(key=lambda entry: get(entry[0]) is None)  # known members first
+        self._merge_times(newer, {name for name, _ in newer}.intersection(left), members, now)
+
+    def _merge_times(
+        self, newer: Sequence[tuple[str, int]], gone: Set[str], members: Collection[Member], now: float
+    ) -> None:
+        """Apply one batch of a peer's Lamport times now, and the rest after a pause, as Swim does with members."""
+        if len(newer) > TIMES_MAX and self._merge_timer not in self._context.timers.pending:
+            rest = partial(self._merge_times, newer[TIMES_MAX:], gone, members)
+            self._merge_timer = self._context.timers.set(MERGE_PAUSE, rest)
         missed = []
-        for name, ltime in newer.items():
-            member = get(name)
+        for name, ltime in newer[:TIMES_MAX]:
+            member = self._table.get(name)
             if member is not None and ltime <= member.ltime:
                 # the usual case: the peer's Lamport time for this member is no newer than ours
                 continue

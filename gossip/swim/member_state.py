@@ -186,8 +186,11 @@ class MemberStates:
         self._on_gone = on_gone
         self._on_other_address = on_other_address
 
-    def apply_alive(self, now: float, message: Alive, vacated: bool = False) -> None:
-        """Apply an alive message. Set `vacated` if the member is known to have given up its old address."""
+    def apply_alive(self, now: float, message: Alive, vacated: bool = False, is_news: bool = True) -> None:
+        """Apply an alive message, and gossip it if `is_news`.
+
+        Set `vacated` if the member is known to have given up its old address.
+        """
         state = self._state
         received = message.member
         if not received.address.port:
@@ -205,7 +208,7 @@ class MemberStates:
             if known is not None and not is_versioned(received):
                 # an incomplete list of protocol versions does not replace a complete one
                 received = replace(received, versions=known.versions)
-            self._accept_alive(now, known, message if received is message.member else Alive(received))
+            self._accept_alive(now, known, message if received is message.member else Alive(received), is_news)
 
     def apply_remote(self, now: float, message: Suspect | Dead) -> None:
         """Apply a suspect or dead message from a peer.
@@ -350,14 +353,14 @@ class MemberStates:
             return False
         return True
 
-    def _accept_alive(self, now: float, known: Member | None, message: Alive) -> None:
+    def _accept_alive(self, now: float, known: Member | None, message: Alive, is_news: bool) -> None:
         state = self._state
         member = message.member
         state.members.put(now, member)
         self.suspicions.pop(member.name, None)
         if known is not None and known.address != member.address and state.contacts is not None:
             state.contacts.forget(member.name)  # they describe the old address
-        if is_versioned(member):
+        if is_news and is_versioned(member):
             # Deviation: memberlist also gossips about members that have no protocol versions. Depending on
             # the release, it then either crashes or can no longer push/pull.
             self._gossip.broadcast(now, message, member.name)

@@ -41,8 +41,14 @@ JOIN_STAGGER = 0.25
 JOIN_STREAMS_MAX = 256
 """Maximum number of addresses that a join tries at a time."""
 
-MERGE_MAX = 1024
-"""Maximum number of members merged in one batch. That takes up to 0.1 s if all are new."""
+REGOSSIP_MAX = 32
+"""A member without live peers gossips about the members of its first push/pull only if there are at most this many.
+
+Deviation: in memberlist, a new member gossips the whole table back to the pool that it came from. In a large pool,
+this fills its packets for minutes, and its own intents and events have to wait. Such gossip helps only if the member
+joins several separate pools at once. If those are large, extra push/pulls merge them instead."""
+MERGE_MAX = 256
+"""Maximum number of members merged in one batch. That takes about 20 ms if all are new."""
 MERGE_PAUSE = 0.01
 """Pause between merge batches in seconds, which leaves time to answer pings."""
 
@@ -113,6 +119,8 @@ class PushPullSync:
         self._validation = validation
         self._unmerged: Sequence[Member] = ()
         """Members of a large push/pull that are still to be merged."""
+        self._is_catching_up = False
+        """Whether we are merging the table of a large pool that we have just joined; see REGOSSIP_MAX."""
         self.extra = ExtraPushPulls(state, partial(self._begin, extra=True))
 
     def start(self) -> None:
@@ -249,15 +257,18 @@ class PushPullSync:
 
     def _merge(self, now: float, remote: PushPull, join: Ticket | None) -> None:
         """Merge a remote table (memberlist mergeRemoteState)."""
-        self._merge_members(now, self._differing(remote.members))
+        members = self._differing(remote.members)
+        if not self._unmerged:
+            self._is_catching_up = len(members) > REGOSSIP_MAX and not self._state.has_live_peers()
+        self._merge_members(now, members)
         self._state.delegate.merge_remote_state(now, remote, join)
 
     def _differing(self, remote: Collection[Member]) -> Sequence[Member]:
         """The members of a remote table that differ from our records.
 
-        If the merge needs several batches, known members come first: the delegate merges its own state after the
-        first batch, and must know by then which members are gone. Such a merge also skips unknown members that are
-        not alive, since a peer may still list thousands of members that left long ago.
+        If the merge needs several batches, known members come first, and among them those that are gone: the delegate
+        merges its own state after the first batch, and must know of them by then. Such a merge also skips unknown
+        members that are not alive, since a peer may still list thousands of members that left long ago.
         """
         members = self._state.members
         found = members.differing(remote)
@@ -265,7 +276,7 @@ class PushPullSync:
             found = members.differing(found)  # the first pass compared by identity; now compare by value
         if len(found) <= MERGE_MAX:
             return found
-        known = [member for member in found if member.name in members]
+        known = sorted((member for member in found if member.name in members), key=lambda member: member.is_live)
         return known + [member for member in found if member.status is Status.ALIVE and member.name not in members]
 
     def _merge_members(self, now: float, members: Sequence[Member]) -> None:
@@ -277,7 +288,7 @@ class PushPullSync:
         for member in members[:MERGE_MAX]:
             if member.status is Status.ALIVE:
                 if self._state.members.get(member.name) is not member:
-                    self._member_states.apply_alive(now, Alive(member))
+                    self._member_states.apply_alive(now, Alive(member), is_news=not self._is_catching_up)
             elif member.status is Status.LEFT:
                 self._member_states.apply_remote(now, Dead(member.incarnation, member.name, member.name))
             else:

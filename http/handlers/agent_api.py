@@ -9,13 +9,15 @@ report different leaders.
 import importlib
 import re
 from collections.abc import Sequence
-from operator import attrgetter
+from functools import cached_property
 from typing import Final, NamedTuple, TypeVar
 
+import msgspec
 import trio
 
 from moot.gossip.errors import CommandError
 from moot.gossip.net.disk.thread import DiskThread
+from moot.gossip.net.per_member import PerMember
 from moot.gossip.record import Address
 from moot.gossip.serf.members import MemberStatus, SerfMember
 from moot.gossip.serf.pools import PROGRAMS_REGION, is_nomad_server
@@ -53,17 +55,21 @@ class Regions:
     def __init__(self, agent: ApiAgent, leader_timeout: float = LEADER_TIMEOUT) -> None:
         self._agent = agent
         self._leader_timeout = leader_timeout
-        self._version = -1
-        self._servers: list[RegionServer] = []
+
+    @cached_property
+    def _servers(self) -> PerMember[RegionServer | None]:
+        return PerMember(self._agent.node, lambda member: server_of(member, self._agent.identity))
+
+    async def prepare(self) -> None:
+        """Catch up with the member list in small steps, so that the methods that read it are quick."""
+        if self._agent.identity.is_server:
+            await self._servers.prepare()
+        if self._agent.client is not None:
+            await self._agent.client.prepare()
 
     def servers(self) -> list[RegionServer]:
-        """The servers in the member list, sorted by name. Cached until a member changes."""
-        node = self._agent.node
-        if self._version != node.members_version:
-            self._version = node.members_version
-            found = [server_of(member, self._agent.identity) for member in node.members()]
-            self._servers = sorted([server for server in found if server], key=attrgetter("name"))
-        return self._servers
+        """The servers in the member list, sorted by name."""
+        return [server for server in self._servers.values() if server]
 
     def alive(self, region: str) -> list[str]:
         """RPC addresses of the live servers of a region."""
@@ -85,6 +91,7 @@ class Regions:
 
     async def leader(self, region: str = "", *, stale: bool = False) -> str:
         """The leader's RPC address. Raises ServerError if none appears in time; stale reads return "" instead."""
+        await self.prepare()
         own = self._agent.identity.region
         region = region or own
         if self._must_forward(region):
@@ -98,6 +105,7 @@ class Regions:
             if trio.current_time() >= deadline:
                 raise ServerError("No cluster leader")
             await trio.sleep(0.1)
+            await self.prepare()
         return leader
 
     async def peers(self, region: str = "", *, stale: bool = False) -> list[str]:
@@ -110,6 +118,7 @@ class Regions:
 
     async def names(self) -> list[str]:
         """The names of all known regions. A client-only agent fetches them from a server."""
+        await self.prepare()
         return self.known() if self._agent.identity.is_server else await self.ask("Region.List", list[str])
 
     def known(self) -> list[str]:
@@ -119,6 +128,7 @@ class Regions:
 
     async def ask(self, method: str, kind: type[T], region: str = "", *, stale: bool = False, token: str = "") -> T:
         """Call a server in the region. A client-only agent calls any known server. Raises ServerError."""
+        await self.prepare()
         agent = self._agent
         if agent.identity.is_server:
             servers = self.alive(region)
@@ -150,13 +160,10 @@ def server_of(member: SerfMember, identity: Identity) -> RegionServer | None:
     return RegionServer(member.name, region, str(rpc_address), member.status, "bootstrap" in tags)
 
 
-def members_response(identity: Identity, members: Sequence[SerfMember]) -> MembersResponse:
-    """The member list of the server with this identity."""
+def without_members(identity: Identity) -> MembersResponse:
+    """The member list of the server with this identity, for the caller to add the members that it has encoded."""
     return MembersResponse(
-        members=[MemberInfo.of(member) for member in members],
-        server_dc=identity.datacenter,
-        server_name=identity.node_name,
-        server_region=identity.region,
+        members=[], server_dc=identity.datacenter, server_name=identity.node_name, server_region=identity.region
     )
 
 
@@ -171,22 +178,29 @@ class AgentApi:
         self._members: dict[bool, Response] = {}
         """The cached member list for each value of `pretty`."""
 
+    @cached_property
+    def _rows(self) -> PerMember[msgspec.Raw]:
+        return PerMember(self._agent.node, lambda member: msgspec.Raw(encode(MemberInfo.of(member))))
+
     async def members(self, request: Request) -> MembersResponse | Response:
         """List the members of all regions, sorted by name."""
         agent = self._agent
         if not agent.identity.is_server:
             return await self._regions.ask("Status.Members", MembersResponse, token=sent_token(request))
+        await self._rows.prepare()
         if self._version != agent.node.members_version:
             self._version = agent.node.members_version
             self._members.clear()
         pretty = request.query.flag("pretty")
         if pretty not in self._members:
-            members = sorted(agent.node.members(), key=attrgetter("name"))
-            self._members[pretty] = json_response(members_response(agent.identity, members), request)
+            # Raw cannot be encoded beside a name that is not UTF-8
+            head = msgspec.json.decode(encode(without_members(agent.identity)))
+            self._members[pretty] = json_response({**head, "Members": self._rows.values()}, request)
         return self._members[pretty]
 
     async def self_(self, request: Request) -> SelfResponse:
         """Show the agent's configuration, member entry and statistics."""
+        await self._regions.prepare()
         agent = self._agent
         member = None
         stats = agent.stats()
@@ -233,6 +247,7 @@ class AgentApi:
         assert client is not None, "the route requires the client role"
         if request.method == "GET":
             check_token(self._agent.api.token, sent_token(request))
+            await client.prepare()
             return sorted(client.servers)
         addresses = read_values(request, "address", "missing server address")
         check_token(self._agent.api.token, sent_token(request))
@@ -243,6 +258,7 @@ class AgentApi:
 
     async def health(self, request: Request) -> Health | Response:
         """Check the health of the agent's client and server roles. The status is 500 if either is unhealthy."""
+        await self._regions.prepare()
         agent = self._agent
         roles = list(request.query.all("type"))
         if not roles:

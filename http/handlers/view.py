@@ -1,7 +1,6 @@
 """The agent's detailed view of the members, and the round-trip times between them."""
 
 import time
-from operator import attrgetter
 from typing import Final
 
 import msgspec
@@ -44,7 +43,7 @@ class ViewApi:
             members=[],
         )
         rows: list[msgspec.Raw] = []
-        members = sorted(node.members(), key=attrgetter("name"))
+        members = node.members()
         async with self._lock:
             for start in range(0, len(members), BATCH_SIZE):
                 rows += [msgspec.Raw(encode(self._row(member))) for member in members[start : start + BATCH_SIZE]]

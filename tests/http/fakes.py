@@ -6,6 +6,7 @@ from contextlib import contextmanager
 from io import StringIO
 from types import SimpleNamespace
 from typing import Any, cast
+from unittest.mock import AsyncMock
 
 from msgspec.structs import replace
 
@@ -93,7 +94,7 @@ class FakeNode:
 
     def members(self) -> Sequence[SerfMember]:
         self.members_calls += 1
-        return self.table
+        return sorted(self.table, key=lambda member: member.name)
 
     def member(self, name: str) -> SerfMember | None:
         return next((member for member in self.table if member.name == name), None)
@@ -153,7 +154,9 @@ class FakeApiAgent:
         """The agent's own log."""
         self.pool: Any = SimpleNamespace(events=EventRing(RUN), changes={}, keys=PoolKeys(cast(Node, self.fake)))
         self.use(cast(Node, self.fake))
-        self.client: Any = SimpleNamespace(servers=list(servers), problem="") if servers else None
+        self.client: Any = (
+            SimpleNamespace(servers=list(servers), problem="", prepare=AsyncMock()) if servers else None
+        )
         self.rpc: Any = SimpleNamespace(call_any=None)
         self.api = ApiSettings()
         self.node_id = NODE_ID

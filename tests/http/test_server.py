@@ -1,6 +1,7 @@
 """The HTTP server with requests that are slow, malformed, pipelined or numerous, and during shutdown."""
 
 import contextlib
+import gzip
 import json
 import re
 import time
@@ -15,7 +16,7 @@ from hypothesis import strategies as st
 from moot.http.messages import JSON, Parameters, Request, Response, Send, Stream, accepts_gzip, parse_target
 from moot.http.request_parser import RequestParser
 from moot.http.routes import build_app
-from moot.http.server import HttpServer, Limits
+from moot.http.server import COMPRESS_INLINE_MAX, HttpServer, Limits
 from tests.http.fakes import dev_agent
 from tests.http.servers import GET, HOST, ResponseReader, exchange, read_to_end, serving
 from tests.support.counting import memory_below
@@ -82,6 +83,17 @@ def test_a_request_that_offers_an_upgrade_keeps_its_body(piece: int) -> None:
     assert [request.body for request in parser.requests] == [b"abc", b"de", b"", b""]
     assert parser.error is None
     assert all(request.keep_alive for request in parser.requests)
+
+
+async def test_a_large_body_is_compressed_too() -> None:
+    body = bytes(COMPRESS_INLINE_MAX + 1)
+
+    async def respond(request: Request) -> Response:
+        return Response(body)
+
+    async with serving(respond) as live:
+        response = await live.request("GET", "/", [("Accept-Encoding", "gzip")])
+    assert gzip.decompress(response.body) == body
 
 
 async def test_bodies_are_read_in_chunks_and_after_a_continue() -> None:

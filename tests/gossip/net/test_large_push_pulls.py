@@ -7,9 +7,10 @@ from moot.gossip.messages.swim import Alive, Dead, PushPull
 from moot.gossip.net.streams import MEMORY_MAX
 from moot.gossip.record import Address
 from moot.gossip.serf.members import MemberStatus
+from moot.gossip.serf.membership import TIMES_MAX
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.members import MemberTable, NameIndex
-from moot.gossip.swim.push_pull import MERGE_MAX
+from moot.gossip.swim.push_pull import MERGE_MAX, REGOSSIP_MAX
 from moot.gossip.wire.stream import StreamReader, frame
 from tests.support.counting import calls_in
 from tests.support.serf import SerfDriver, push_pull
@@ -27,6 +28,32 @@ def test_many_new_members_are_merged_in_several_steps() -> None:
     node.run(0.1, Timer.MERGE)
     assert len(node.serf.members()) == 3 * MERGE_MAX + 1
     assert not node.timers
+
+
+def test_many_lamport_times_are_merged_in_several_steps() -> None:
+    node = SerfDriver()
+    names = [f"m{number}" for number in range(TIMES_MAX + 1)]
+    for name in names:
+        node.alive(name)
+    node.sync(push_pull(dict.fromkeys(names, 9)))
+    assert sum(node.ltime(name) == 9 for name in names) == TIMES_MAX
+    node.run(0.1, Timer.SERF_DELAY)
+    assert all(node.ltime(name) == 9 for name in names)
+
+
+def test_a_new_member_gossips_only_a_small_table_back_to_its_pool() -> None:
+    small = SerfDriver()
+    small.sync(push_pull(), MANY[:REGOSSIP_MAX])
+    assert small.serf.stats().swim_queue >= REGOSSIP_MAX
+
+    large = SerfDriver()
+    before = large.serf.stats().swim_queue
+    large.sync(push_pull(), MANY)
+    large.sync(push_pull(), MANY)  # from a second peer, while batches are waiting
+    large.run(0.1, Timer.MERGE)
+    assert large.serf.stats().swim_queue == before
+    large.sync(push_pull(), [*MANY, member("later")])
+    assert large.serf.stats().swim_queue == before + 1
 
 
 def test_unknown_names_cost_little_and_the_others_are_merged() -> None:
