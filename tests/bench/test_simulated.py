@@ -3,7 +3,9 @@
 import pytest
 from msgspec.structs import replace
 
+from bench import bench_rapid
 from bench.anomalies import Anomalies, AnomalyResult, BlockedCluster, config_of, run_anomalies
+from bench.bench_large import event_seconds
 from bench.bench_truth import SCENARIOS, first, measure, scenarios
 from moot.gossip.sim.network import Traffic
 from moot.gossip.swim.events import MemberGone, MemberJoined
@@ -44,6 +46,21 @@ def test_lifeguard_declares_far_fewer_running_members_dead_than_swim() -> None:
     assert blocked > 8
     assert max(suspicion.false_at_slow, lifeguard.false_at_slow) < blocked / 3
     assert min(suspicion.true_positives, lifeguard.true_positives) > 0
+
+
+# large pools
+
+
+def test_an_event_from_a_new_member_does_not_wait_behind_the_table_of_its_pool() -> None:
+    assert event_seconds(100, seed=1) < 1.0
+
+
+@pytest.mark.parametrize("name", bench_rapid.EXPERIMENTS)
+def test_the_experiments_of_the_rapid_paper_come_to_an_end(name: str) -> None:
+    experiment, _ = bench_rapid.EXPERIMENTS[name]
+    figures = [figure.moot for figure in experiment(10, 1)]
+    assert figures
+    assert "timeout" not in figures
 
 
 # the comparison of simulated and real runs

@@ -1,0 +1,209 @@
+"""Measure how long a real agent in a large pool leaves pings unanswered, and print a table in Markdown.
+
+One moot agent joins a nomad pool, whose other members are all played by one process. While the agent merges a member
+list or serves a request, it is pinged all the time. A stall is the CPU time that the agent uses between a ping and
+its ack. Before each request, one member changes its tags, so that no cached response can be used.
+"""
+
+import http.client
+import multiprocessing
+import socket
+import subprocess
+import sys
+import threading
+import time
+import uuid
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing, suppress
+from functools import partial
+from itertools import count
+from typing import Final
+
+import click
+import msgpack
+
+from bench.peer.machine import cpu_seconds, isolate
+from bench.peer.table import summary
+from moot.gossip.config import WireConfig
+from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.serf import SerfPushPull
+from moot.gossip.messages.swim import Ack, Alive, Ping, PushPull
+from moot.gossip.record import Address
+from moot.gossip.serf.members import encode_tags
+from moot.gossip.serf.pools import pool_wire
+from moot.gossip.wire.packet import PacketCodec
+from moot.gossip.wire.stream import frame
+from moot.http.client.api import ApiClient
+from tests.support.processes import within
+
+HOST: Final = "127.9.0.1"
+HTTP_PORT, RPC_PORT, GOSSIP_PORT, SERF_RPC_PORT = 4646, 4647, 4648, 7373
+PEER_PORT: Final = 14648
+IP_PKTINFO: Final = 8
+NOMAD_RPC: Final = b"\x01"
+"""The first byte of a connection to Nomad's RPC."""
+WIRE: Final = pool_wire("nomad", WireConfig())
+CODEC: Final = PacketCodec(WIRE, None)
+TAGS: Final = {"role": "nomad", "region": "global", "dc": "dc1", "build": "1.11.3", "port": "4647", "raft_vsn": "3"}
+PATHS: Final = (
+    "agent/members",
+    "agent/members?pretty",
+    "agent/self",
+    "agent/health",
+    "agent/servers",
+    "status/peers",
+    "metrics",
+    "moot/agent",
+    "moot/view",
+    "moot/view?pretty",
+)
+TIMEOUT: Final = 120.0
+
+
+def peer(number: int, incarnation: int = 1) -> Member:
+    tags = encode_tags({**TAGS, "id": str(uuid.UUID(int=number)), "version": str(incarnation)})
+    address = Address(bytes((127, 10, number // 250, number % 250 + 1)), PEER_PORT)
+    return Member(f"node-{number}.global", address, incarnation, Status.ALIVE, tags)
+
+
+def push_pull_of(size: int, incarnation: int = 1) -> PushPull:
+    members = [peer(number, incarnation) for number in range(size - 1)]
+    state = SerfPushPull(5, {member.name: incarnation for member in members}, [], 1, [], 1)
+    return PushPull(False, members, state)
+
+
+def read_to_end(connection: socket.socket) -> None:
+    while connection.recv(1 << 20):
+        pass
+
+
+def play_peers(reply: bytes) -> None:
+    """Answer pings at the addresses of all peers, and every stream with `reply`."""
+
+    def serve_streams() -> None:
+        listener = socket.create_server(("", PEER_PORT))
+        while True:
+            with listener.accept()[0] as connection, suppress(OSError):
+                connection.recv(1 << 20)
+                connection.sendall(reply)
+                read_to_end(connection)
+
+    threading.Thread(target=serve_streams, daemon=True).start()
+    udp = socket.socket(type=socket.SOCK_DGRAM)
+    udp.setsockopt(socket.IPPROTO_IP, IP_PKTINFO, 1)  # so that the ack comes from the address that was pinged
+    udp.bind(("", PEER_PORT))
+    while True:
+        data, destination, _, source = udp.recvmsg(65535, 64)
+        for message in CODEC.decode(data).messages:
+            if isinstance(message, Ping):
+                udp.sendmsg([CODEC.encode([Ack(message.seq)], False)], destination, 0, source)
+
+
+def join(size: int) -> None:
+    client = ApiClient(HOST, timeout=TIMEOUT)
+    client.join([str(peer(0).address)])
+    assert within(TIMEOUT, lambda: client.agent().members["alive"] == size), "the agent did not merge all members"
+
+
+def push_pull(request: bytes) -> None:
+    with socket.create_connection((HOST, GOSSIP_PORT), TIMEOUT) as connection:
+        connection.sendall(request)
+        read_to_end(connection)
+    time.sleep(5.0)  # the merge continues after the reply
+
+
+def get(path: str) -> None:
+    with closing(http.client.HTTPConnection(HOST, HTTP_PORT, timeout=TIMEOUT)) as connection:
+        connection.request("GET", f"/v1/{path}", headers={"Accept-Encoding": "gzip"})
+        response = connection.getresponse()
+        assert response.read(), "the response is empty"
+        assert response.status == 200, response.status
+
+
+def call(port: int, request: bytes, reply_count: int) -> None:
+    """Send RPC requests, and read `reply_count` msgpack objects. The last one must have the members."""
+    with socket.create_connection((HOST, port), TIMEOUT) as connection, connection.makefile("rb", 0) as stream:
+        connection.sendall(request)
+        replies = msgpack.Unpacker(stream)
+        for _ in range(reply_count - 1):
+            replies.skip()
+        before = replies.tell()
+        replies.skip()
+        assert replies.tell() - before > 100, "the reply has no members"
+
+
+def operations(size: int) -> Iterator[tuple[str, Callable[[], None]]]:
+    yield "join", partial(join, size)
+    for path in PATHS:
+        yield f"`/v1/{path}`", partial(get, path)
+    nomad = [{"ServiceMethod": "Status.Members", "Seq": 1}, {"Region": "global"}]
+    yield "members over Nomad's RPC", partial(call, RPC_PORT, NOMAD_RPC + b"".join(map(msgpack.packb, nomad)), 2)
+    serf = [{"Command": "handshake", "Seq": 1}, {"Version": 1}, {"Command": "members", "Seq": 2}]
+    yield "members over Serf's RPC", partial(call, SERF_RPC_PORT, b"".join(map(msgpack.packb, serf)), 3)
+    for title, incarnation in (("push/pull", 1), ("push/pull that changes all members", 1000)):
+        yield title, partial(push_pull, frame(push_pull_of(size, incarnation), WIRE, None, dialer=True))
+
+
+def longest_stall(pid: int, udp: socket.socket, operation: Callable[[], None]) -> float:
+    """Ping the agent during an operation. Returns the most CPU time that it used before an ack, in seconds."""
+    ping = CODEC.encode([Ping(1, "me.global", Address.parse(*udp.getsockname()), "bench")], False)
+    worker = multiprocessing.get_context("fork").Process(target=operation)
+    worker.start()
+    longest = 0.0
+    while worker.is_alive():
+        before = cpu_seconds(pid)
+        udp.send(ping)
+        udp.recv(2048)
+        longest = max(longest, cpu_seconds(pid) - before)
+        time.sleep(0.001)
+    if worker.exitcode:
+        raise click.ClickException("an operation failed")
+    return longest
+
+
+def is_listening() -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex((HOST, HTTP_PORT)) == 0
+
+
+def stalls(size: int) -> Iterator[tuple[str, float]]:
+    """Start an agent, and yield each operation with its longest stall in seconds."""
+    reply = frame(push_pull_of(size), WIRE, None, dialer=False)
+    command = [sys.executable, "-m", "moot", "agent", "--dev", "--log-level=info", "--node=me", "--profile=lan"]
+    command += [f"--bind={HOST}", f"--ipc-addr={HOST}:{SERF_RPC_PORT}"]
+    with ExitStack() as stack:
+        peers = multiprocessing.get_context("fork").Process(target=play_peers, args=(reply,))
+        peers.start()
+        stack.callback(peers.join)
+        stack.callback(peers.kill)
+        agent = stack.enter_context(subprocess.Popen(command, stdout=subprocess.DEVNULL))
+        stack.callback(agent.kill)
+        if not within(30.0, is_listening):
+            raise click.ClickException("the agent did not start")
+        get("metrics")  # the first request imports a library in a thread, which uses CPU time but is no stall
+        udp = stack.enter_context(socket.socket(type=socket.SOCK_DGRAM))
+        udp.settimeout(TIMEOUT)
+        udp.connect((HOST, GOSSIP_PORT))
+        for incarnation, (title, operation) in zip(count(2), operations(size)):
+            udp.send(CODEC.encode([Alive(peer(1, incarnation))], False))
+            yield title, longest_stall(agent.pid, udp, operation)
+
+
+@click.command(help=__doc__)
+@click.option("--size", type=click.IntRange(3, 60_000), default=10_000, show_default=True, help="The pool's size.")
+@click.option("--repeats", type=click.IntRange(1), default=3, show_default=True, help="How many agents to measure.")
+def main(size: int, repeats: int) -> None:
+    if not isolate():
+        raise click.ClickException("cannot create a network namespace, which this benchmark needs for its addresses")
+    samples = defaultdict(list)
+    for _ in range(repeats):
+        for title, seconds in stalls(size):
+            samples[title].append(1000 * seconds)
+    click.echo("| | longest stall, ms |\n| --- | ---: |")
+    for title, milliseconds in samples.items():
+        click.echo(f"| {title} | {summary(milliseconds)} |")
+
+
+if __name__ == "__main__":
+    main()
