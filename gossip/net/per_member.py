@@ -44,7 +44,7 @@ class PerMember(Generic[T]):
                 missing = [member for member in members if not self._is_known(member)]
                 for start in range(0, len(missing), BATCH_SIZE):
                     self._add(missing[start : start + BATCH_SIZE])
-                    await trio.lowlevel.checkpoint()
+                    await trio.lowlevel.cancel_shielded_checkpoint()  # other callers wait for this pass
                 self._set(members, version)
 
     def values(self) -> list[T]:

@@ -106,7 +106,7 @@ class Convergence(AgreementChecker):
         down = run.subjects() - set(member_of.values()) - _external(run)
         statuses = {
             subject: {observer: run.status(observer, subject, at) for observer in observers}
-            for subject in running | down
+            for subject in (running - run.always_alive(observers)) | down
         }
 
         def is_disputed(subject: str) -> bool:

@@ -1,7 +1,7 @@
 """Indexes a history, so that checkers can look up processes, views and faults at any time."""
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence, Set
 from copy import copy
 from dataclasses import dataclass
 from itertools import pairwise
@@ -281,6 +281,14 @@ class Timeline:
     def subjects(self) -> set[str]:
         """The members that any observer has listed."""
         return {subject for _, subject in self.views}.union(self._introductions)
+
+    def always_alive(self, observers: Set[str]) -> set[str]:
+        """The members that all these observers got in their first list, and whose status no view has changed."""
+        introduced = self._introductions.get(min(observers, default=""))
+        if introduced is None or not observers <= introduced.members.keys():
+            return set()
+        changed = {seen.subject for views in self.views.values() for seen in views if seen.status is not Status.ALIVE}
+        return introduced.members.keys() - changed
 
     def view_count(self) -> int:
         """The number of pairs of an observer and another member that it has listed."""
