@@ -4,6 +4,7 @@
 #   make test       run the test suite (PYTEST_ARGS)
 #   make test-fast  run the tests that need no cluster, browser or long simulation (PYTEST_ARGS)
 #   make test-slow  run the slow tests: real networks, and clusters of real Nomad, Consul and Alertmanager (PYTEST_ARGS)
+#   make test-like-macos  on Linux, test the code for macOS in an imitation of it (PYTEST_ARGS)
 #   make lint       check style, layers and types
 #   make validate   check the workflow and the files for containers; needs actionlint, docker-compose and uv
 #   make lab        run all scenarios on real agents (LAB_ARGS)
@@ -26,7 +27,7 @@ EXPLORE_EXAMPLES ?= 10000
 FUZZ_SECONDS ?= 60
 PROGRAMS ?= nomad consul alertmanager serf moot
 
-.PHONY: demo test test-fast test-slow lab lab-quick lab-programs findings bench explore fuzz lint validate runtime env lock clean docs
+.PHONY: demo test test-fast test-slow test-like-macos lab lab-quick lab-programs findings bench explore fuzz lint validate runtime env lock clean docs
 
 ifeq ($(UV),)
 CREATE  = $(PYTHON) -m venv
@@ -109,6 +110,7 @@ lint: env
 	$(BIN)/ruff format --check .
 	$(BIN)/lint-imports
 	$(BIN)/mypy
+	$(BIN)/mypy --platform darwin --cache-dir .mypy_cache/darwin
 	$(BIN)/mypy tests bench examples/cache examples/shards examples/workers
 
 validate:

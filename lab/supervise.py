@@ -200,6 +200,8 @@ def main() -> None:
         directory.release(path)
         _respond(Response(failure=Failure("failed", str(error))))
         return
+    if sys.platform != "linux":
+        raise_file_limit()  # macOS allows 256 files by default, which is too few for the fork server
     fork_server = start_fork_server()
     raise_file_limit()  # each agent needs several
     trio.run(supervise, request, path, listener, fork_server, switch)

@@ -35,16 +35,44 @@ LONG_FIRST = """
     gossip/sim http
 """
 
+# On macOS, only the files whose paths begin like this are collected, unless others are named on the command line.
+PORTABLE = """
+    test_portable agent/test_handlers cli/lab/test_chaos cli/lab/test_cluster cli/lab/test_scenarios_live
+    cli/lab/test_ui gossip/golden gossip/library/test_handles gossip/library/test_lifetime gossip/library/test_view
+    gossip/serf gossip/net/test_timers gossip/sim gossip/swim gossip/test_ gossip/wire lab/checks
+    lab/cluster/test_loopback lab/cluster/test_supervisor lab/model lab/page/test_live lab/page/test_server
+    lab/programs lab/test_conformance lab/testing
+"""
+
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--rewrite", action="store_true", help="regenerate golden scripts and generated docs")
 
 
 def pytest_configure() -> None:
+    if "LIKE_MACOS_MISSING" in os.environ and sys.platform == "linux":
+        raise pytest.UsageError("the imitation of macOS has no effect on this Python")
     # background jobs ignore SIGINT, nohup ignores SIGHUP, and child processes would inherit that
     signal.signal(signal.SIGINT, signal.default_int_handler)
     signal.signal(signal.SIGHUP, signal.SIG_DFL)
     os.environ["PATH"] = f"{Path(sys.executable).parent}:{os.environ['PATH']}"  # shell examples call `moot`
+
+
+def pytest_report_header() -> list[str]:
+    return [] if sys.platform == "linux" else ["macOS: only the portable tests run; the others need Linux"]
+
+
+def pytest_ignore_collect(collection_path: Path) -> bool | None:
+    if sys.platform == "linux" or not collection_path.match("test_*.py"):
+        return None
+    portable = tuple(str(Path(__file__).parent / prefix) for prefix in PORTABLE.split())
+    return None if str(collection_path).startswith(portable) else True
+
+
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    needs_namespaces = "user_namespaces" in getattr(item, "fixturenames", ())
+    if (needs_namespaces or item.get_closest_marker("linux")) and sys.platform != "linux":
+        pytest.skip("needs Linux")
 
 
 @pytest.hookimpl(wrapper=True)

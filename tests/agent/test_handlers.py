@@ -296,6 +296,7 @@ async def test_a_daemon_that_keeps_the_pipe_does_not_delay_the_agent_and_lives_o
     os.kill(pid, 9)
 
 
+@pytest.mark.linux
 async def test_a_script_has_a_session_of_its_own_and_none_of_the_agents_files(harness: Harness) -> None:
     listing = "import os; print(os.getpid() == os.getsid(0), sorted(os.listdir('/proc/self/fd')))"
     descriptor = os.open(os.devnull, os.O_RDONLY)

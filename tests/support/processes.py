@@ -31,9 +31,13 @@ SERF_AGENT = ("serf", "agent", f"-bind={{host}}:{GOSSIP_PORT}", f"-rpc-addr={{ho
 
 
 class Net:
-    """A random /24 loopback network, which keeps the agents of concurrent tests apart."""
+    """A random /24 loopback network, which keeps the agents of concurrent tests apart. Skips the test on macOS."""
 
     def __init__(self) -> None:
+        if sys.platform != "linux":
+            import pytest  # only here, because forked agents and the benchmarks import this module too
+
+            pytest.skip("needs more loopback addresses than 127.0.0.1")
         rng = random.SystemRandom()
         self._numbers = itertools.count(1)
         while True:
@@ -44,6 +48,11 @@ class Net:
     def host(self, number: int = 0) -> str:
         """The address that ends in `number`, by default the next one."""
         return f"{self.prefix}{number or next(self._numbers)}"
+
+
+def any_host() -> str:
+    """An address for a test that takes free ports. It is the test's own, except on macOS."""
+    return Net().host() if sys.platform == "linux" else "127.0.0.1"
 
 
 def _is_free(host: str, port: int) -> bool:

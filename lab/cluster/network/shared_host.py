@@ -25,6 +25,7 @@ class PortAllocator:
         self._claims: list[socket.socket] = []
         for block in _blocks_of(former.values()):
             if not self._claim(block):
+                self.close()
                 ports = f"{block} to {block + BLOCK_SIZE - 1}"
                 raise ConfigError(f"another cluster is using the ports {ports}; shut it down first")
         self._free = self._free_ports(_blocks_of(avoid))
@@ -39,6 +40,11 @@ class PortAllocator:
         if len(chosen) < len(ports):
             raise ConfigError(f"{self._host} has no free ports left from {BLOCKS.start} to {BLOCKS.stop - 1}")
         return Endpoint(self._host, chosen)
+
+    def close(self) -> None:
+        """Give up the reserved ports."""
+        for claim in self._claims:
+            claim.close()
 
     def _free_ports(self, avoid: Collection[int]) -> Iterator[int]:
         for block in BLOCKS:

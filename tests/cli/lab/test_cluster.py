@@ -307,6 +307,7 @@ def sockets_of(agents: list[ClusterAgent]) -> set[str]:
 
 @pytest.mark.live
 @pytest.mark.parametrize("victim", ["supervisor", "fork server"])
+@pytest.mark.linux
 def test_no_process_and_no_port_remains_after_kill_9(victim: str, serf_binary: str) -> None:
     with run_cluster(size=3, serf=1, pool="serf", network="loopback") as cluster:
         do(cluster, "pause 1")

@@ -44,6 +44,7 @@ def test_a_recorded_run(tmp_path: Path) -> None:
 
 @pytest.mark.live
 @pytest.mark.usefixtures("own_runtime_dir")
+@pytest.mark.linux
 def test_the_page_listens_on_another_address_and_still_needs_its_token() -> None:
     up = [*MOOT, "cluster", "up", "1", "--detach", "--json", "--page-bind"]
     failed = subprocess.run([*up, "192.0.2.1"], capture_output=True, text=True, check=False)

@@ -1,4 +1,4 @@
-"""Starts members for tests, each on its own loopback address."""
+"""Starts members for tests."""
 
 from collections.abc import Iterable
 from typing import Any
@@ -6,14 +6,14 @@ from typing import Any
 import pytest
 
 import moot
-from tests.support.processes import TIMEOUT, Net
+from tests.support.processes import TIMEOUT, any_host
 
 both_libraries = pytest.mark.parametrize("library", ["asyncio", "trio"])
 
 
 def local_member(name: str, *peers: moot.AsyncHandle | moot.BlockingHandle, **options: Any) -> moot.Membership:
     """A member that joins `peers`, and listens on a free port."""
-    defaults = {"join": [peer.address for peer in peers], "bind": Net().host(), "port": 0}
+    defaults = {"join": [peer.address for peer in peers], "bind": any_host(), "port": 0}
     return moot.member(name, **{**defaults, **options})
 
 

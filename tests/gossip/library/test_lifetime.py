@@ -20,7 +20,7 @@ from moot.gossip.library.view import View
 from moot.gossip.serf.events import UserEventReceived
 from moot.testing import BlockingCluster
 from tests.gossip.library.members import both_libraries, local_member, names, read_until
-from tests.support.processes import TIMEOUT, Net, Piped, until
+from tests.support.processes import TIMEOUT, Net, Piped, any_host, until
 
 pytestmark = pytest.mark.live
 
@@ -33,7 +33,7 @@ def peer() -> Iterator[moot.BlockingHandle]:
 
 def program(peer: moot.BlockingHandle, code: str) -> Piped:
     """Run code in which `membership` is a member that joins the peer."""
-    membership = f"moot.member('program', join=[{peer.address!r}], bind={Net().host()!r}, port=0)"
+    membership = f"moot.member('program', join=[{peer.address!r}], bind={any_host()!r}, port=0)"
     start = f"import asyncio, moot, os, sys, time, trio\nmembership = {membership}\n"
     return Piped(sys.executable, "-u", "-W", "error::ResourceWarning", "-c", start + textwrap.dedent(code))
 

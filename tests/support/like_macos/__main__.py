@@ -45,7 +45,6 @@ def main(command: list[str]) -> None:
     paths = [str(Path(__file__).with_name("startup")), os.environ.get("PYTHONPATH")]
     os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, paths))
     os.environ["LIKE_MACOS_MISSING"] = " ".join(missing_names())
-    os.environ.pop("XDG_RUNTIME_DIR", None)
     resource.setrlimit(resource.RLIMIT_NOFILE, (FILES_DEFAULT, resource.getrlimit(resource.RLIMIT_NOFILE)[1]))
     os.execvp(command[0], command)
 
