@@ -75,6 +75,13 @@ test-fast: env
 test-slow: env
 	$(BIN)/python -m pytest -n 4 --dist loadfile -m slow $(PYTEST_ARGS)
 
+# the files that reach the code which differs on macOS
+LIKE_MACOS = cli/lab/test_cluster.py cli/lab/test_chaos.py test_portable.py lab/programs/test_recipe_clusters.py \
+    lab/page/test_server.py gossip/library/test_lifetime.py agent/test_handlers.py
+test-like-macos: env
+	PYTHONDONTWRITEBYTECODE= $(BIN)/python -m tests.support.like_macos $(BIN)/python -m pytest -n 3 --dist loadfile \
+	    -m "not slow" $(addprefix tests/,$(LIKE_MACOS)) $(PYTEST_ARGS)
+
 lab: runtime
 	$(BIN)/moot lab run --all $(LAB_ARGS)
 

@@ -48,6 +48,7 @@ def test_a_start_that_waited_for_a_leave_takes_its_turn_again() -> None:
 
 
 @pytest.mark.live
+@pytest.mark.linux
 def test_a_member_whose_name_is_not_utf_8_is_shown_and_recorded(serf_binary: str) -> None:
     name = os.fsdecode(b"caf\xe9")
     with run_cluster(size=1, pool="serf") as cluster:
@@ -58,7 +59,7 @@ def test_a_member_whose_name_is_not_utf_8_is_shown_and_recorded(serf_binary: str
             until(lambda: name in cluster.status().views["moot-1"], "the join")
             assert "1 of 1 agent running" in moot("cluster", "status").stdout
             assert moot("cluster", "status", "--json").returncode == 0
-        reach(cluster, "agreed")
+        until(lambda: cluster.status().views["moot-1"][name] == "failed", "the failure")
         do(cluster, f"force-leave {name}")
         assert cluster.history().of(Command)[-1].error == ""
 
