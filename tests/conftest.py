@@ -35,6 +35,7 @@ LONG_FIRST = """
     gossip/sim http
 """
 
+IS_LINUX = sys.platform == "linux"
 # On macOS, only the files whose paths begin like this are collected, unless others are named on the command line.
 PORTABLE = """
     test_portable agent/test_handlers cli/lab/test_chaos cli/lab/test_cluster cli/lab/test_scenarios_live
@@ -50,7 +51,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure() -> None:
-    if "LIKE_MACOS_MISSING" in os.environ and sys.platform == "linux":
+    if "LIKE_MACOS_MISSING" in os.environ and IS_LINUX:
         raise pytest.UsageError("the imitation of macOS has no effect on this Python")
     # background jobs ignore SIGINT, nohup ignores SIGHUP, and child processes would inherit that
     signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -59,11 +60,11 @@ def pytest_configure() -> None:
 
 
 def pytest_report_header() -> list[str]:
-    return [] if sys.platform == "linux" else ["macOS: only the portable tests run; the others need Linux"]
+    return [] if IS_LINUX else ["macOS: only the portable tests run; the others need Linux"]
 
 
 def pytest_ignore_collect(collection_path: Path) -> bool | None:
-    if sys.platform == "linux" or not collection_path.match("test_*.py"):
+    if IS_LINUX or not collection_path.match("test_*.py"):
         return None
     portable = tuple(str(Path(__file__).parent / prefix) for prefix in PORTABLE.split())
     return None if str(collection_path).startswith(portable) else True
@@ -71,7 +72,7 @@ def pytest_ignore_collect(collection_path: Path) -> bool | None:
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
     needs_namespaces = "user_namespaces" in getattr(item, "fixturenames", ())
-    if (needs_namespaces or item.get_closest_marker("linux")) and sys.platform != "linux":
+    if (needs_namespaces or item.get_closest_marker("linux")) and not IS_LINUX:
         pytest.skip("needs Linux")
 
 

@@ -1,4 +1,4 @@
-"""What moot does differently on macOS. Most of these tests must pass on Linux too; see docs/macos.md."""
+"""What moot does differently on macOS. See docs/macos.md."""
 
 import os
 import re
@@ -6,6 +6,7 @@ import signal
 import socket
 import subprocess
 import sys
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -117,8 +118,8 @@ async def test_a_refused_connection_reveals_whether_the_udp_port_is_closed_too()
     transport = Transport.bind("127.0.0.1", 0, Counters())
     refused: list[Address] = []
     transport.report_refusals(refused.append)
-    with socket.socket(type=socket.SOCK_DGRAM) as udp:
-        udp.bind(("127.0.0.1", 0))
+    with closing(PortAllocator("127.0.0.1", {}, [])) as ports, socket.socket(type=socket.SOCK_DGRAM) as udp:
+        udp.bind(("127.0.0.1", ports.next("peer", PORTS).ports["gossip"]))
         peer = Address.parse(*udp.getsockname())
         while not refused:  # the port is open at the first attempt, and an attempt may time out
             with pytest.raises(ConnectionRefusedError), trio.fail_after(TIMEOUT):
@@ -133,8 +134,12 @@ async def test_a_refused_connection_reveals_whether_the_udp_port_is_closed_too()
 
 
 @pytest.mark.live
+@only_macos
 def test_an_encrypted_cluster_is_used_by_names_and_starts_again_at_its_addresses(tmp_path: Path) -> None:
-    assert moot("cluster", "up", "2", "--detach", "--encrypt").returncode == 0
+    # The clusters of other tests take the lowest free ports, and must not get ours while this one is stopped.
+    with closing(PortAllocator("127.0.0.1", {}, [])) as low_ports:
+        low_ports.next("other", {str(number): 0 for number in range(20 * BLOCK_SIZE)})
+        assert moot("cluster", "up", "2", "--detach", "--encrypt").returncode == 0
     cluster = find()
     first, second = cluster.status().agents
     assert moot("members", "--address", "2").stdout.startswith(f"moot-2 ({second.url}) sees 2 alive")
