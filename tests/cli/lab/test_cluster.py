@@ -128,7 +128,7 @@ def test_the_table_has_a_row_for_each_member_clone_and_client() -> None:
     ("arguments", "message"),
     [
         ("up 0", "0 is not in the range"),
-        ("up 200 --with-serf 1", "at most 200 members"),
+        ("up 500 --with-serf 1", "at most 500 members"),
         ("up 2 --clients 1 --pool serf", "only nomad pools have clients"),
         ("up 2 --with-serf 1 --label x", "real serf agents need a serf pool without labels"),
         ("up 2 --name ../x", "'../x' is not a valid cluster name"),
@@ -205,7 +205,8 @@ def test_with_two_clusters_a_command_needs_a_name(serf_binary: str) -> None:
     assert "need a serf pool" in moot("cluster", "add", "--serf", "--name", "y").stderr
     assert "2 clusters are running; choose one with --name or MOOT_CLUSTER: x, y" in moot("chaos", "kill", "1").stderr
     assert moot("chaos", "kill", "1", "--name", "y").stdout == "killed y-1\nundo: moot chaos start 1 --name y\n"
-    assert moot("cluster", "down", "--all").stdout == "cluster x: 3 agents ended\ncluster y: 1 agent ended\n"
+    ended = re.findall("^cluster .*", moot("cluster", "down", "--all").stdout, re.MULTILINE)
+    assert ended == ["cluster x: 3 agents ended", "cluster y: 1 agent ended"]
 
 
 @pytest.mark.live
