@@ -35,7 +35,8 @@ def scenario_of(status: ClusterStatus, commands: Sequence[Command]) -> Scenario:
     """A scenario that replays the successful operations with their original timing. Raises ConfigError.
 
     So that the simulator can run it too, it has no clients, and no operations on clients or on anything outside the
-    cluster. Such operations are listed in the scenario's story.
+    cluster. Such operations are listed in the scenario's story. Faults that are still active end `SETTLE`
+    seconds after the last operation, because the agents may never agree otherwise.
     """
     done = sorted((command for command in commands if not command.error), key=lambda command: command.began)
     if not done:
@@ -50,20 +51,33 @@ def scenario_of(status: ClusterStatus, commands: Sequence[Command]) -> Scenario:
             steps.append(Step(do=(operation,), at=round(command.began - done[0].began, 1)))
         if operation != command.operation:
             story += f" Omitted{' in part' if operation else ''}: {format_operation(command.operation)}."
-    is_disturbed = any(not isinstance(step.do[0], _HARMLESS) for step in steps)
-    # `convergence` expects a single pool, however long the agents were left apart on purpose
-    were_apart = len(status.spec.pools) > 1 or any(isinstance(step.do[0], Add) and step.do[0].alone for step in steps)
+    if status.faults:
+        steps.append(Step(do=(Clear(),), after=SETTLE))
+        story += " Added: clear, because faults were still active."
+    has_survivors = not all(agent.has_ended for agent in status.members)
     scenario = Scenario(
         name=status.name,
         story=story,
         cluster=replace(status.spec, clients=0),
-        steps=(*steps, Wait(until=status.settled)),
-        expects=(Expect(check="convergence" if is_disturbed and not were_apart else "accuracy"),),
+        steps=(*steps, Wait(until=status.settled)) if has_survivors else tuple(steps),
+        expects=(Expect(check=_check_for(status, steps) if has_survivors else "commands"),),
         settle=SETTLE,
     )
     if set(status.spec.programs).issubset(recipes_of(scenario)):  # settings do not affect recipes
         return replace(scenario, cluster=replace(scenario.cluster, settings={}))
     return scenario
+
+
+def _check_for(status: ClusterStatus, steps: Sequence[Step]) -> str:
+    """A checker that has something to judge, and that a correct protocol passes."""
+    operations = [step.do[0] for step in steps]
+    if all(len(pool) == 1 for pool in status.pools):  # no agent has ever seen another
+        return "commands"
+    if all(isinstance(operation, _HARMLESS) for operation in operations):
+        return "accuracy"
+    # `convergence` expects a single pool, however long the agents were left apart on purpose
+    were_apart = len(status.spec.pools) > 1 or any(isinstance(each, Add) and each.alone for each in operations)
+    return "commands" if were_apart else "convergence"
 
 
 def _within(members: Set[str], operation: Operation) -> Operation | None:

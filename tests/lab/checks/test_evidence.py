@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from moot.lab import Run, Verdict, checker, holds
-from moot.lab.cluster.model import ClusterStatus
+from moot.lab.cluster.model import ClusterAgent, ClusterStatus
 from moot.lab.model.goals import Agreed
 from moot.lab.model.history.records import Command, Life, LifeEvent, Listing, Record, Value, Waited
 from moot.lab.model.operations import Custom
@@ -139,8 +139,19 @@ def test_scenarios_that_cannot_be_judged_are_refused(tmp_path: Path, command: li
 
 def test_a_saved_scenario_expects_only_what_its_run_can_show() -> None:
     spec = ClusterSpec(program="consul").for_interactive_use()
+    agents = [ClusterAgent(name, name, "consul", "", {}) for name in ("a", "b")]
     status = ClusterStatus(
-        name="saved", spec=spec, pid=1, directory="", agents=[], views={}, suspects={}, faults=[], age=1, busy=False
+        name="saved",
+        spec=spec,
+        pid=1,
+        directory="",
+        agents=agents,
+        views={},
+        suspects={},
+        faults=[],
+        age=1,
+        busy=False,
+        pools=[("a", "b")],
     )
     saved = replay.scenario_of(status, [Command(1, Custom("write", "x", by=()))])
     assert (saved.expects, saved.cluster.settings) == ((Expect(check="accuracy"),), {})

@@ -1,0 +1,46 @@
+"""A scenario that is saved from a cluster plays as expected."""
+
+import pytest
+
+from moot.lab.cluster.model import ClusterAgent, ClusterStatus
+from moot.lab.model.backend import ProcessState
+from moot.lab.model.history.records import Command
+from moot.lab.model.spec import ClusterSpec
+from moot.lab.runs.replay import scenario_of
+from moot.lab.runs.simulation import run
+from tests.support.simulated import do
+
+NAMES = ("moot-1", "moot-2", "moot-3")
+KILL_ALL = "kill moot-1,moot-2,moot-3"
+PARTITION = "partition moot-1 moot-2,moot-3"
+
+
+@pytest.mark.parametrize(
+    ("join", "operations", "faults", "pools"),
+    [
+        pytest.param(True, [PARTITION, "event late"], [PARTITION], [NAMES], id="a fault is still active"),
+        pytest.param(False, ["restart moot-1"], [], [(name,) for name in NAMES], id="the agents never met"),
+        pytest.param(False, ["join moot-2,moot-3 moot-1", "loss 60%"], ["loss 60%"], [NAMES], id="false failures"),
+        pytest.param(True, [KILL_ALL], [], [NAMES], id="no agent is left"),
+    ],
+)
+def test_a_saved_scenario_passes(
+    join: bool, operations: list[str], faults: list[str], pools: list[tuple[str, ...]]
+) -> None:
+    state = ProcessState.ENDED if KILL_ALL in operations else ProcessState.RUNNING
+    status = ClusterStatus(
+        name="saved",
+        spec=ClusterSpec(size=3, join=join).for_interactive_use(),
+        pid=1,
+        directory="",
+        agents=[ClusterAgent(name, name, "moot", "", {}, state=state) for name in NAMES],
+        views={},
+        suspects={},
+        faults=faults,
+        age=60,
+        busy=False,
+        pools=pools,
+    )
+    commands = [Command(20.0 * index, operation) for index, operation in enumerate(do(*operations).do)]
+    result = run(scenario_of(status, commands), 1)
+    assert result.as_expected, result.verdicts
