@@ -34,11 +34,12 @@ class JoinFinished(Finished, frozen=True, kw_only=True):
 
 
 class ForceLeaveFinished(Finished, frozen=True, kw_only=True):
-    """`was_listed` is false if the agent knew no member with this name."""
+    """`was_listed` is false if the agent knew no member with this name. `hint` then helps to find the right one."""
 
     name: str
     prune: bool
     was_listed: bool
+    hint: str
 
 
 class LeaveFinished(Finished, frozen=True, kw_only=True): ...
@@ -84,10 +85,11 @@ class ClientRequests:
     async def force_leave(self, name: str, *, prune: bool, client: str) -> None:
         began = trio.current_time()
         was_listed = self._node.member(name) is not None
+        hint = "" if was_listed else self._hint(name)
         if was_listed:
             self._log.info("force-leave requested", name=name, prune=prune, client=client[:CLIENT_MAX])
         else:
-            self._log.warn("force-leave of an unknown member", name=name, hint=self._hint(name))
+            self._log.warn("force-leave of an unknown member", name=name, hint=hint)
         error = ""
         try:
             await self._node.force_leave(name, prune=prune)
@@ -98,7 +100,13 @@ class ClientRequests:
             seconds = trio.current_time() - began
             self._publish(
                 ForceLeaveFinished(
-                    client=client, seconds=seconds, error=error, name=name, prune=prune, was_listed=was_listed
+                    client=client,
+                    seconds=seconds,
+                    error=error,
+                    name=name,
+                    prune=prune,
+                    was_listed=was_listed,
+                    hint=hint,
                 )
             )
 

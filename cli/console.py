@@ -121,8 +121,9 @@ def _refuse_other_program(address: str, error: ApiError) -> None:
 
         with contextlib.suppress(GossipError):  # the cluster has just ended
             for agent in Cluster(name).status().members:
-                if address.rstrip("/") in (agent.url, agent.http) and agent.program not in get_args(Product):
-                    problem = f"{agent.name} at {agent.url} runs {agent.program}, which lacks the agent's API"
+                own = (agent.url, agent.http) if agent.url else (agent.rpc,)
+                if address.rstrip("/") in own and agent.program not in get_args(Product):
+                    problem = f"{agent.name} at {own[0]} runs {agent.program}, which lacks the agent's API"
                     advice = f"`moot cluster views --name {name}` shows what its members see"
                     raise click.ClickException(printable(f"{problem}; {advice}")) from error
 

@@ -193,9 +193,11 @@ class Cluster:
         reason = ""
         with suppress(FileNotFoundError):  # the log only remains if the supervisor failed
             reason = (directory.clusters_directory() / self.name / directory.LOG).read_text().strip()
-        return ClusterError(
-            f"cluster {self.name} has ended: {reason}" if reason else f"cluster {self.name} has ended"
-        )
+        if reason:
+            return ClusterError(f"cluster {self.name} has ended: {reason}")
+        if self.name in directory.stopped_clusters():
+            return ClusterError(_is_stopped(self.name))
+        return ClusterError(f"cluster {self.name} has ended")
 
     def _ask(self, request: control.Request, kind: type[T]) -> T:
         """Like `_send`, for a request that always has a result."""
@@ -219,6 +221,10 @@ class Cluster:
         raise ClusterError(response.failure.message)
 
 
+def _is_stopped(name: str) -> str:
+    return f"cluster {name} is stopped; `moot cluster start{directory.name_suffix(name)}` starts it again"
+
+
 def _check_file_limit(spec: ClusterSpec) -> None:
     """The supervisor raises its limit of open files, but it cannot exceed the hard limit. Raises ConfigError."""
     needed = FILES_SPARE + FILES_PER_AGENT[spec.network_kind] * (spec.size + spec.clients)
@@ -240,9 +246,11 @@ def find(name: str | None = None) -> Cluster:
     shown = chosen or next(iter(stopped), directory.DEFAULT_NAME)
     named = directory.name_suffix(shown)
     if shown in stopped:
-        raise ConfigError(f"cluster {shown} is stopped; `moot cluster start{named}` starts it again")
+        raise ConfigError(_is_stopped(shown))
     which = "no cluster" if chosen is None else f"no cluster {chosen}"
-    source = f" ({directory.CLUSTER_VARIABLE} selects it)" if chosen and not name else ""
+    source = (
+        f" ({directory.CLUSTER_VARIABLE} selects it)" if chosen and chosen == directory.selected_cluster() else ""
+    )
     raise ConfigError(f"{which} is running{source}; `moot cluster up{named}` starts one")
 
 

@@ -307,6 +307,12 @@ def down(name: str | None, everything: bool) -> None:
     if everything:
         for each in running:
             _end(Cluster(each))
+        if not running:
+            click.echo("no cluster is running")
+        for each in stopped_clusters():
+            click.echo(
+                f"cluster {each} is stopped, and keeps its state; `moot cluster down --name {each}` removes it"
+            )
         return
     chosen = choose(name, running) or DEFAULT_NAME  # a stopped cluster with another name must be named
     if chosen not in running and chosen in stopped_clusters():

@@ -37,7 +37,7 @@ def record_of(event: RequestEvent, agent: str, at: float) -> Record | None:
             name = event.name[:NAME_MAX]
             operation = op.Prune((name,), by=(agent,)) if event.prune else op.ForceLeave((name,), by=(agent,))
             if not event.was_listed:
-                error = f"{agent} knows no member {name}"
+                error = f"{agent} knows no member {name}; {event.hint}"
         case _:
             assert_never(event)
     return Command(at, operation, event.seconds, error, reply, is_excused=bool(error), is_direct=True)

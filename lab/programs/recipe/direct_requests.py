@@ -44,7 +44,9 @@ def command_of(exchange: HttpExchange, agent: str, recipe: Recipe, known: KnownA
             name = at_address.member if at_address else arguments[0]
             operation = op.Prune((name,), by=(agent,)) if verb == "prune" else op.ForceLeave((name,), by=(agent,))
             if name not in known.by_member:
-                error = error or f"the cluster has no member with the name {name} in the pool"
+                full_names = [member for member in known.by_member if member.startswith(f"{name}.")]
+                hint = f"; use the full name, {full_names[0]}" if full_names else ""
+                error = error or f"the cluster has no member with the name {name} in the pool{hint}"
         now = time.monotonic()
         return Command(now, operation, now - exchange.began, error, is_excused=bool(error), is_direct=True)
     return None

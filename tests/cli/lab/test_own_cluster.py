@@ -12,6 +12,7 @@ import pytest
 from moot.lab.cluster import archive
 from moot.lab.cluster.client import Cluster, find
 from moot.lab.cluster.directory import running_clusters, state_directory, stopped_clusters
+from moot.lab.model.errors import ClusterError
 from moot.lab.model.history.records import Life
 from moot.lab.model.spec import ClusterSpec
 from tests.cli.commands import moot
@@ -79,6 +80,7 @@ def test_the_selected_cluster_wins_over_addresses_that_were_not_meant_for_it(sha
     assert asked(MOOT_ADDR=gone, NOMAD_ADDR=gone) == first.url  # as after `cluster env`, once that agent has exited
     assert f"no agent answers at {gone}" in asked(MOOT_ADDR=gone, NOMAD_ADDR=first.url)
     assert "no cluster other is running (MOOT_CLUSTER" in moot("chaos", "kill", "1", MOOT_CLUSTER="other").stderr
+    assert "no cluster other is running (MOOT_CLUSTER" in moot("members", MOOT_CLUSTER="other").stderr
 
 
 def test_a_force_leave_that_has_no_effect_fails(shared: Cluster) -> None:
@@ -185,7 +187,10 @@ def test_a_stop_that_cannot_save_loses_nothing() -> None:
     assert moot("cluster", "stop").returncode == 0
     assert moot("cluster", "status").stdout == "cluster moot: stopped; `moot cluster start` starts it again\n"
     assert archive.load_stopped("moot").exited == []
+    with pytest.raises(ClusterError, match="cluster moot is stopped"):  # as for a `cluster up` that is watching
+        Cluster("moot").status()
 
+    assert "cluster moot is stopped, and keeps its state" in moot("cluster", "down", "--all").stdout
     assert "removed the state" in moot("cluster", "down").stdout
     assert (stopped_clusters(), archive.past_runs()) == ([], ["moot"])
 

@@ -1,13 +1,16 @@
-"""Requests to a recipe's member are recognized in the bytes that pass through its forwarded port."""
+"""Direct requests become records. Those to a recipe's member are found in the bytes at its forwarded port."""
 
 import gzip
 
 import pytest
 
+from moot.agent.client_requests import ForceLeaveFinished
 from moot.lab.cluster.model import ClusterAgent
 from moot.lab.cluster.network import HttpExchange
 from moot.lab.cluster.network.namespaces.http_tap import HttpTap
+from moot.lab.model.history.records import Command
 from moot.lab.model.operations.syntax import format_operation
+from moot.lab.programs.moot.direct_requests import record_of
 from moot.lab.programs.recipe.direct_requests import command_of
 from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.programs.recipe.polling import KnownAgents
@@ -55,3 +58,11 @@ def test_a_request_is_recognized_by_the_recipes_operations(
     commands = filter(None, (command_of(exchange, "a", load_recipe(program), known) for exchange in exchanges))
     texts = [format_operation(command.operation) + (": failed" if command.error else "") for command in commands]
     assert texts == ([] if expected is None else [expected])
+
+
+def test_a_force_leave_without_the_region_is_recorded_with_the_full_name() -> None:
+    hint = "use the full name, b.eu"
+    event = ForceLeaveFinished(client="curl", seconds=0, name="b", prune=False, was_listed=False, hint=hint)
+    record = record_of(event, "a", at=0)
+    assert isinstance(record, Command)
+    assert record.error == f"a knows no member b; {hint}"
