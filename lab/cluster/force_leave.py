@@ -1,16 +1,17 @@
 """Finds out what a force-leave or a prune has achieved, as `moot force-leave` does, but for any program."""
 
+from collections.abc import Iterable
 from typing import Final, TypeAlias
 
-import trio
 from msgspec.structs import replace
 
 from moot.http.situations import Situation, explain
-from moot.lab.cluster.records import RecentRecords
+from moot.lab.cluster.model import OperationResult
 from moot.lab.model import operations as op
 from moot.lab.model.errors import Refused
-from moot.lab.model.history.records import Seen
+from moot.lab.model.history.records import Record, Seen
 from moot.lab.model.interpreter import Interpreter
+from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.selectors import original_of
 from moot.lab.model.views import Status
 
@@ -26,9 +27,11 @@ class ForceLeaveWatch:
     there is no such agent.
     """
 
-    def __init__(self, request: Removal, interpreter: Interpreter, records: RecentRecords) -> None:
+    def __init__(self, request: Removal, interpreter: Interpreter) -> None:
         self._subject = original_of(request.member[0])
         views = interpreter.views()
+        if views.keys().isdisjoint(request.by):
+            raise Refused("none of the selected agents is running")
         others = [name for name in request.by if name in views and original_of(name) != self._subject]
         if not others:
             raise Refused(f"{self._subject} cannot force itself out; `leave {self._subject}` makes it leave")
@@ -38,15 +41,14 @@ class ForceLeaveWatch:
             raise Refused(f"nothing was sent, because {who} a member {self._subject}")
         self._observer = listing[0]
         self.request: Removal = replace(request, by=(self._observer,))
-        self._records = records
-        self._position = records.position
         self._before = self._now = views[self._observer][self._subject]
         self._is_refuted = False
 
-    @property
-    def summary(self) -> str:
+    def result(self, operation: Removal, faults: list[str]) -> OperationResult:
+        """What has been achieved so far. `operation` is the request as the user wrote it."""
         after = "gone" if self._now is Status.NONE else self._now
-        return f"{self._subject}: {self._before} -> {after}, as {self._observer} sees it"
+        summary = f"{self._subject}: {self._before} -> {after}, as {self._observer} sees it"
+        return OperationResult(did=format_operation(operation), faults=faults, result=summary, problem=self.problem)
 
     @property
     def problem(self) -> str:
@@ -57,18 +59,12 @@ class ForceLeaveWatch:
             return f"{self._subject}: {explain(Situation.FORCED)}"
         return f"{self._subject}: it is still {self._now}; check again in a moment"
 
-    async def wait(self, poll_interval: float) -> None:
-        """Wait until the member has left or refuted. `poll_interval` is how many seconds the view can lag."""
-        with trio.move_on_after(PATIENCE + poll_interval):
-            while not self._has_settled():
-                await self._records.wait(self._position)
-
-    def _has_settled(self) -> bool:
-        for record in self._records.since(self._position):
+    def has_settled(self, new_records: Iterable[Record]) -> bool:
+        """Take the records since the last call, and return whether the member has left or refuted."""
+        for record in new_records:
             if isinstance(record, Seen) and (record.observer, record.subject) == (self._observer, self._subject):
                 self._is_refuted = record.status is Status.ALIVE and self._now is not Status.ALIVE
                 self._now = record.status
-        self._position = self._records.position
         # A live member is pruned at once, and only then returns.
         may_return = self._now is Status.NONE and self._before is Status.ALIVE
         return self._is_refuted or not (self.problem or may_return)

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from moot.lab.cluster.control import HostLocation
 from moot.lab.cluster.directory import HISTORY
-from moot.lab.cluster.force_leave import ForceLeaveWatch
+from moot.lab.cluster.force_leave import PATIENCE, ForceLeaveWatch
 from moot.lab.cluster.launcher import Launcher
 from moot.lab.cluster.model import ClusterAgent, ClusterStatus, HistoryLocation, OperationResult
 from moot.lab.cluster.network import Network
@@ -165,16 +165,21 @@ class Supervisor:
     async def _force_leave(self, operation: op.ForceLeave | op.Prune) -> OperationResult:
         """Also waits for the effect, because a live member refutes the request."""
         interpreter = self.interpreter
-        result = OperationResult(did=format_operation(operation), faults=interpreter.state().fault_texts)
         request = interpreter.resolve(operation)
         assert isinstance(request, op.ForceLeave | op.Prune)
         if interpreter.views().keys().isdisjoint(request.by):
             await interpreter.run(request)
-            return replace(result, result=f"{result.did}: sent, but no member list shows its effect")
-        watch = ForceLeaveWatch(request, interpreter, self.recent)
+            did = format_operation(operation)
+            result = f"{did}: sent, but no member list shows its effect"
+            return OperationResult(did=did, faults=interpreter.state().fault_texts, result=result)
+        watch = ForceLeaveWatch(request, interpreter)
+        position = self.recent.position
         await interpreter.run(watch.request)
-        await watch.wait(self.coverage(watch.request.by[0]).interval)
-        return replace(result, result=watch.summary, problem=watch.problem)
+        with trio.move_on_after(PATIENCE + self.coverage(watch.request.by[0]).interval):  # a polled view lags
+            while not watch.has_settled(self.recent.since(position)):
+                position = self.recent.position
+                await self.recent.wait(position)
+        return watch.result(operation, interpreter.state().fault_texts)
 
     def warnings(self, operation: Operation) -> list[str]:
         """Why an operation may have less effect than expected."""

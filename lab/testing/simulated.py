@@ -5,12 +5,13 @@ from typing import Unpack
 
 from msgspec.structs import replace
 
+from moot.lab.cluster.force_leave import PATIENCE, ForceLeaveWatch
 from moot.lab.cluster.model import OperationResult
 from moot.lab.model.backend import ProcessState
 from moot.lab.model.errors import ClusterError
 from moot.lab.model.goals import Goal
 from moot.lab.model.history import History
-from moot.lab.model.operations import Operation
+from moot.lab.model.operations import ForceLeave, Operation, Prune
 from moot.lab.model.operations.faults import ActiveFaults
 from moot.lab.model.scenario import Scenario
 from moot.lab.model.views import Views
@@ -76,8 +77,25 @@ class SimulatedCluster(BaseCluster):
         return self._simulation.obstacles(goal)
 
     def _run(self, operation: Operation) -> OperationResult:
+        if isinstance(operation, ForceLeave | Prune):
+            return self._force_leave(operation)
         outcome = self._simulation.run(operation)
         return OperationResult.of(operation, outcome, self._simulation.interpreter.state().fault_texts)
+
+    def _force_leave(self, operation: ForceLeave | Prune) -> OperationResult:
+        """Also waits for the effect, because a live member refutes the request."""
+        interpreter = self._simulation.interpreter
+        request = interpreter.resolve(operation)
+        assert isinstance(request, ForceLeave | Prune)
+        watch = ForceLeaveWatch(request, interpreter)
+        records = self._simulation.history.records
+        position = len(records)
+        self._simulation.run(watch.request)
+        deadline = self.now + PATIENCE
+        while not watch.has_settled(records[position:]) and self.now < deadline:
+            position = len(records)
+            self.sleep(POLL_INTERVAL)
+        return watch.result(operation, interpreter.state().fault_texts)
 
     def _faults(self) -> ActiveFaults:
         return self._simulation.interpreter.faults

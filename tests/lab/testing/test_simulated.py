@@ -132,6 +132,17 @@ def test_an_operation_without_an_undo_is_refused(cluster: SimulatedCluster, oper
     assert len(cluster.history().records) == before + 3  # each history has a new sample of each member
 
 
+def test_a_force_leave_reports_what_it_has_achieved(cluster: SimulatedCluster) -> None:
+    for verb in ("force-leave", "prune"):
+        assert "refuted" in cluster.do(f"{verb} 2").problem
+    with pytest.raises(ClusterError, match="nothing was sent"):
+        cluster.do("force-leave nobody")
+    cluster.do("kill 3")
+    cluster.until("3 failed")
+    done = cluster.do("force-leave 3")
+    assert (done.result, done.problem) == ("moot-3: failed -> left, as moot-1 sees it", "")
+
+
 # checkers
 
 
