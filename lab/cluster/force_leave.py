@@ -45,7 +45,7 @@ class ForceLeaveWatch:
         self._is_refuted = False
 
     def result(self, operation: Removal, faults: list[str]) -> OperationResult:
-        """What has been achieved so far. `operation` is the request as the user wrote it."""
+        """The effect so far. `operation` is the request as the user wrote it."""
         after = "gone" if self._now is Status.NONE else self._now
         summary = f"{self._subject}: {self._before} -> {after}, as {self._observer} sees it"
         return OperationResult(did=format_operation(operation), faults=faults, result=summary, problem=self.problem)

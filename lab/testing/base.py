@@ -113,7 +113,7 @@ class BaseCluster(ABC):
     def do(self, operation: str) -> OperationResult:
         """Run a `moot chaos` operation such as `kill 3`, and return once it has taken effect.
 
-        If a member refutes a force-leave or a prune, the result's `problem` says so.
+        The result's `problem` reports a force-leave or a prune that the member has refuted.
         Raises ConfigError if the text is not an operation, and ClusterError if the operation is refused or fails.
         """
         return self._run(locate_recipe(parse_operation(operation)))

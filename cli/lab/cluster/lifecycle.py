@@ -269,10 +269,15 @@ def start(name: str | None, timeout: float | None, in_browser: bool, page_host: 
     stopped = archive.load_stopped(name)
     began = time.monotonic()
     within = timeout or stopped.spec.start_timeout
-    with exit_on_signal("the cluster is still stopped"), Cluster.start_again(name, stopped) as cluster:
-        cluster.start_agents(within)
-        page = cluster.page(page_host)
-        cluster.detach()
+    try:
+        with exit_on_signal("the cluster is still stopped"), Cluster.start_again(name, stopped) as cluster:
+            cluster.start_agents(within)
+            page = cluster.page(page_host)
+            cluster.detach()
+    except ClusterError as error:
+        if name not in stopped_clusters():
+            raise
+        raise ClusterError(f"cluster {name} could not start, and keeps its saved state: {error}") from None
     try:
         _await_agreement(cluster, began, within, quiet=as_json)
     except ClusterError as error:

@@ -177,8 +177,10 @@ def test_a_stopped_cluster_starts_again_as_it_was(tmp_path: Path) -> None:
 
 
 @pytest.mark.usefixtures("own_runtime_dir")
-def test_a_stop_that_cannot_save_loses_nothing() -> None:
-    assert moot("cluster", "up", "1", "--detach").returncode == 0
+def test_a_stop_or_a_start_that_fails_loses_nothing(tmp_path: Path) -> None:
+    config = tmp_path / "agent.hcl"
+    config.write_text('datacenter = "west"')
+    assert moot("cluster", "up", "1", "--detach", "--config", str(config)).returncode == 0
     state_directory().parent.write_text("a file is in the way")
     failed = moot("cluster", "stop")
     assert (failed.returncode, running_clusters()) == (1, ["moot"])
@@ -190,6 +192,8 @@ def test_a_stop_that_cannot_save_loses_nothing() -> None:
     with pytest.raises(ClusterError, match="cluster moot is stopped"):  # as for a `cluster up` that is watching
         Cluster("moot").status()
 
+    config.unlink()
+    assert "could not start, and keeps its saved state" in moot("cluster", "start").stderr
     assert "cluster moot is stopped, and keeps its state" in moot("cluster", "down", "--all").stdout
     assert "removed the state" in moot("cluster", "down").stdout
     assert (stopped_clusters(), archive.past_runs()) == ([], ["moot"])
