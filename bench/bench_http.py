@@ -1,16 +1,14 @@
-"""Measure how many member lists an agent serves per CPU second, in a Nomad pool of 100 real agents.
-
-    python -m bench.bench_http
-
-The goal is 6,000. Nomad 1.1.2 serves 3,300 to 3,900.
-"""
+"""Measure how many member lists an agent serves per CPU second, in a Nomad pool of 100 real agents."""
 
 import http.client
 import time
 from urllib.parse import urlsplit
 
+import click
+
 from bench.peer.machine import cpu_seconds
 from bench.peer.table import summary
+from bench.sections import Table, write_option
 from moot.lab.cluster.client import Cluster
 from moot.lab.model.goals import Agreed
 from moot.lab.model.spec import ClusterSpec
@@ -35,11 +33,20 @@ def responses_per_cpu_second(url: str, pid: int) -> float:
     return ROUNDS * CONNECTIONS / (cpu_seconds(pid) - before)
 
 
-if __name__ == "__main__":
+@click.command(help=__doc__)
+@write_option
+def main(write: bool) -> None:
+    table = Table("http", "|  | measured |\n| --- | ---: |")
     with Cluster.start(ClusterSpec(size=100, pool="nomad", profile="lan"), "bench", numbered=True) as cluster:
         cluster.start_agents()
         assert cluster.wait(Agreed(), 120.0) is not None
         time.sleep(5)  # wait until the gossip about the joins has ended
         agent = cluster.status().agents[0]
         rates = [responses_per_cpu_second(agent.url, agent.pid) for _ in range(5)]
-    print(f"{summary(rates)} responses per CPU second")
+    table.add("lists of 100 members per CPU second", summary(rates))
+    if write:
+        table.save()
+
+
+if __name__ == "__main__":
+    main()

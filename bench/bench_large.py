@@ -4,7 +4,6 @@ The rows are the CPU time of a whole scenario, the CPU time of `bench.bench_sim`
 time in which an event from a new member reaches its pool.
 """
 
-import json
 import os
 import resource
 import subprocess
@@ -17,7 +16,9 @@ from typing import Final
 
 import click
 
+from bench.bench_sim import LARGE_PAGES
 from bench.peer.table import number, summary
+from bench.sections import Table, write_option
 from moot.gossip.serf.events import UserEventReceived
 from moot.gossip.sim import SimCluster
 
@@ -28,9 +29,9 @@ TAGS: Final = {"padding": "x" * 130}
 SEEDS: Final = range(1, 6)
 
 
-def run_python(checkout: Path, *arguments: str) -> str:
+def run_python(checkout: Path, *arguments: str, **variables: str) -> str:
     """Run Python with the moot of a checkout, and return the output."""
-    environment = {**os.environ, "PYTHONPATH": str(checkout / "src")}
+    environment = {**os.environ, **variables, "PYTHONPATH": str(checkout / "src")}
     return subprocess.check_output([sys.executable, *arguments], cwd=checkout, env=environment, text=True)
 
 
@@ -48,7 +49,8 @@ def scenario_seconds(size: int, checkout: Path) -> float:
 
 def minute_seconds(size: int, checkout: Path) -> float:
     """The CPU time of 60 virtual seconds with a crash and an event."""
-    return float(json.loads(run_python(checkout, "-m", "bench.bench_sim", "--sizes", str(size)))["busy_cpu_s"])
+    code = f"from bench.bench_sim import busy; print(busy({size})['busy_cpu_s'])"
+    return float(run_python(checkout, "-c", code, **LARGE_PAGES))
 
 
 def event_seconds(size: int, seed: int) -> float:
@@ -73,22 +75,25 @@ def event_seconds(size: int, seed: int) -> float:
     type=click.Path(exists=True, file_okay=False, resolve_path=True, path_type=Path),
     help="A checkout of another commit, in which the pool of 10,000 is measured, too.",
 )
-def main(repeats: int, baseline: Path | None) -> None:
+@write_option
+def main(repeats: int, baseline: Path | None, write: bool) -> None:
     def sample(measure: Callable[[Path], float], checkout: Path = ROOT) -> list[float]:
         return [measure(checkout) for _ in range(repeats)]
 
-    click.echo("| | measured |\n| --- | ---: |")
+    table = Table("large", "| | measured |\n| --- | ---: |")
     events = [event_seconds(500, seed) for seed in SEEDS]
-    click.echo(f"| an event from a new member reaches 500 members, virtual s | {summary(events)} |")
+    table.add("an event from a new member reaches 500 members, virtual s", summary(events))
     for size in (500, 2000):
         seconds = sample(partial(scenario_seconds, size))
-        click.echo(f"| `{SCENARIO.name}` with {size:,} members, CPU, s | {summary(seconds)} |")
+        table.add(f"`{SCENARIO.name}` with {size:,} members, CPU, s", summary(seconds))
     minutes = sample(partial(minute_seconds, 10_000))
-    click.echo(f"| 10,000 members for 60 virtual seconds, CPU, s | {summary(minutes)} |")
+    table.add("10,000 members for 60 virtual seconds, CPU, s", summary(minutes))
     if baseline is not None:
         earlier = sample(partial(minute_seconds, 10_000), baseline)
-        click.echo(f"| the same in the baseline, CPU, s | {summary(earlier)} |")
-        click.echo(f"| ratio | {number(median(minutes) / median(earlier))} |")
+        table.add("the same in the baseline, CPU, s", summary(earlier))
+        table.add("ratio", number(median(minutes) / median(earlier)))
+    if write:
+        table.save()
 
 
 if __name__ == "__main__":

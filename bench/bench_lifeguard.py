@@ -12,6 +12,7 @@ import click
 
 from bench.anomalies import CONFIGURATIONS, STOPS, Anomalies, AnomalyResult, config_of, run_anomalies
 from bench.peer.table import number
+from bench.sections import Table, write_option
 from moot.lab.runs.search import workers
 
 COUNTS = (1, 4, 16, 32)
@@ -29,6 +30,10 @@ PAPER = {
     "Lifeguard": (1.53, 1.89, 110.59, 97.97),
 }
 """The paper's totals of false positives (FP, FP-), messages and bytes, as percentages of those for plain SWIM."""
+HEADER = (
+    "| | FP | % | paper | FP- | % | paper | messages, M | % | paper | GiB | % | paper | detection, s |\n"
+    "| --- |" + " ---: |" * 13
+)
 
 
 def run(task: tuple[str, Anomalies, int]) -> AnomalyResult:
@@ -50,7 +55,8 @@ def totals(results: Sequence[AnomalyResult]) -> tuple[float, float, float, float
 @click.option("--quick", is_flag=True, help="Run only one combination of parameters.")
 @click.option("--jobs", default=1, help="The number of processes.")
 @click.option("--stop", type=click.Choice(STOPS), default="block", help="How slow members are stopped.")
-def main(quick: bool, jobs: int, stop: str) -> None:
+@write_option
+def main(quick: bool, jobs: int, stop: str, write: bool) -> None:
     repeated = [
         Anomalies(count=count, duration=duration, interval=interval, seconds=SECONDS, stop=stop)
         for count, duration, interval in product(COUNTS, DURATIONS, INTERVALS)
@@ -62,8 +68,7 @@ def main(quick: bool, jobs: int, stop: str) -> None:
     if quick:
         repeated = [Anomalies(count=16, duration=16.384, interval=0.064, seconds=SECONDS, stop=stop)]
         once = once[:1]
-    print("| | FP | % | paper | FP- | % | paper | messages, M | % | paper | GiB | % | paper | detection, s |")
-    print("| --- |" + " ---: |" * 13)
+    table = Table("lifeguard", HEADER)
     sums = {}
     with workers(jobs) as executor:
         for name in CONFIGURATIONS:
@@ -73,7 +78,9 @@ def main(quick: bool, jobs: int, stop: str) -> None:
                 cells += [number(value), number(100 * value / swim) if swim else "", number(paper)]
             results = executor.map(run, [(name, anomalies, seed) for anomalies, seed in once])
             detection = median(seconds for result in results for seconds in result.detection_times)
-            print(f"| {' | '.join(cells)} | {number(detection)} |", flush=True)
+            table.add(*cells, number(detection))
+    if write:
+        table.save()
 
 
 if __name__ == "__main__":

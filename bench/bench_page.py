@@ -1,7 +1,5 @@
 """Measure the cost of the live page in headless Chromium and in the supervisor. Prints a table in Markdown.
 
-    python -m bench.bench_page
-
 Browser times are CPU times of the page's main thread. They include software rendering.
 """
 
@@ -10,10 +8,12 @@ import statistics
 import tempfile
 from pathlib import Path
 
+import click
 import trio
 
 from bench.peer.machine import cpu_seconds, pss_mib
-from bench.peer.table import report
+from bench.peer.table import number
+from bench.sections import Table, write_option
 from moot.lab.cluster.client import Cluster
 from moot.lab.model.goals import Agreed
 from moot.lab.model.operations.syntax import parse_operation
@@ -62,40 +62,41 @@ async def frame_ms(browser: Chromium) -> float:
     return 1000 * (await metric(browser, "TaskDuration") - before) / FRAMES
 
 
-async def recorded_run(file: Path) -> None:
+async def recorded_run(table: Table, file: Path) -> None:
     """Replay a partition of 100 members at triple speed."""
     split = Step(do=(parse_operation("partition 1-40"),), at=10.0, lasts=20.0)
     scenario = Scenario(name="split", cluster=ClusterSpec(size=100), steps=(split,), settle=15.0)
     history = simulation.run(scenario, 1).history
     await trio.Path(file).write_text(one_file(history.dump()))
     async with chromium("chromium", {}) as browser:
-        report(f"load 100 members, {len(history.records):,} records, ms", await load_ms(browser, file.as_uri()), 400)
-        report("script memory, 100 members, MB", await metric(browser, "JSHeapUsedSize") / 1e6, 30)
+        table.add(
+            f"load 100 members, {len(history.records):,} records, ms", number(await load_ms(browser, file.as_uri()))
+        )
+        table.add("script memory, 100 members, MB", number(await metric(browser, "JSHeapUsedSize") / 1e6))
         await browser.run("page.player.span = 40; page.seek(11); page.player.changeSpeed(3)")
-        report("frame of a replay, 100 members, ms", await frame_ms(browser), 12)
+        table.add("frame of a replay, 100 members, ms", number(await frame_ms(browser)))
         await browser.run("page.seek(20)")
         await trio.sleep(2.0)
-        report("frame without changes, ms", await frame_ms(browser), 0.3)
+        table.add("frame without changes, ms", number(await frame_ms(browser)))
 
 
-async def live_page(url: str) -> None:
+async def live_page(table: Table, url: str) -> None:
     async with chromium("chromium", {}) as browser:
-        report("load 5 members, ms", await load_ms(browser, url), 150)
-        report("live frame, 5 members, ms", await frame_ms(browser), 3)
+        table.add("load 5 members, ms", number(await load_ms(browser, url)))
+        table.add("live frame, 5 members, ms", number(await frame_ms(browser)))
         deciles = statistics.quantiles(await browser.run(EVENT_DELAYS), n=10)
-        report("from an agent to the page, median, ms", deciles[4], 50)
-        report("from an agent to the page, 90th percentile, ms", deciles[8], 100)
+        table.add("from an agent to the page, median, ms", number(deciles[4]))
+        table.add("from an agent to the page, 90th percentile, ms", number(deciles[8]))
 
 
-async def main() -> None:
-    print("|  | measured | goal |\n| --- | ---: | --- |")
+async def measure(table: Table) -> None:
     script = embedded_modules().encode()
-    report("script, kB", len(script) / 1000, 100)
-    report("script with gzip, kB", len(gzip.compress(script)) / 1000, 32)
-    report("style, kB", (ASSETS / "page.css").stat().st_size / 1000, 15)
+    table.add("script, kB", number(len(script) / 1000))
+    table.add("script with gzip, kB", number(len(gzip.compress(script)) / 1000))
+    table.add("style, kB", number((ASSETS / "page.css").stat().st_size / 1000))
     with tempfile.TemporaryDirectory() as folder:
-        await recorded_run(Path(folder) / "run.html")
-    for size, goal in ((5, 0.5), (20, 1), (100, 5)):
+        await recorded_run(table, Path(folder) / "run.html")
+    for size in (5, 20, 100):
         spec = ClusterSpec(size=size, pool="nomad").for_interactive_use()
         with Cluster.start(spec, "bench-page") as cluster:
             cluster.start_agents()
@@ -103,13 +104,23 @@ async def main() -> None:
             pid = cluster.status().pid
             before = cpu_seconds(pid)
             await trio.sleep(IDLE_SECONDS)
-            report(
-                f"supervisor with {size} agents, % of a core", 100 * (cpu_seconds(pid) - before) / IDLE_SECONDS, goal
+            table.add(
+                f"supervisor with {size} agents, % of a core",
+                number(100 * (cpu_seconds(pid) - before) / IDLE_SECONDS),
             )
-            report(f"supervisor with {size} agents, PSS, MiB", pss_mib(pid), 60)
+            table.add(f"supervisor with {size} agents, PSS, MiB", number(pss_mib(pid)))
             if size == 5:
-                await live_page(cluster.page())
+                await live_page(table, cluster.page())
+
+
+@click.command(help=__doc__)
+@write_option
+def main(write: bool) -> None:
+    table = Table("page", "|  | measured |\n| --- | ---: |")
+    trio.run(measure, table)
+    if write:
+        table.save()
 
 
 if __name__ == "__main__":
-    trio.run(main)
+    main()

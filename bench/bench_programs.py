@@ -1,7 +1,5 @@
 """Measure what it costs to run other programs in namespaces. Prints a table in Markdown.
 
-    python -m bench.bench_programs
-
 It needs `nomad` and `consul`, and unprivileged user namespaces.
 """
 
@@ -10,8 +8,11 @@ import statistics
 import time
 from pathlib import Path
 
+import click
+
 from bench.peer.machine import cpu_seconds
-from bench.peer.table import report
+from bench.peer.table import number
+from bench.sections import Table, write_option
 from moot.lab.cluster.client import Cluster
 from moot.lab.model.errors import ClusterError
 from moot.lab.model.goals import Agreed
@@ -49,16 +50,16 @@ def round_trip_ms(client: socket.socket, server: socket.socket) -> float:
     return 1000 * statistics.median(times)
 
 
-def measure_switch() -> None:
+def measure_switch(table: Table) -> None:
     """Compare a round trip between two hosts with one that stays on a host."""
     with Cluster.start(ClusterSpec(size=2, network="namespaces"), NAME) as cluster:
         start_agents(cluster)
         with HostSockets(cluster, "moot-1") as one, HostSockets(cluster, "moot-2") as two:
             added = round_trip_ms(one.udp(), two.udp()) - round_trip_ms(one.udp(), one.udp())
-    report("the switch adds to a round trip, median, ms", added, 0.5)
+    table.add("the switch adds to a round trip, median, ms", number(added))
 
 
-def measure_start() -> None:
+def measure_start(table: Table) -> None:
     """Nomad is ready when it has a leader, and all servers see each other."""
     times = []
     for _ in range(STARTS):
@@ -66,10 +67,10 @@ def measure_start() -> None:
         with Cluster.start(ClusterSpec(size=5, program="nomad"), NAME) as cluster:
             start_agents(cluster)
             times.append(time.monotonic() - began)
-    report(f"five Nomad servers are ready, slowest of {STARTS} starts, s", max(times), 6)
+    table.add(f"five Nomad servers are ready, slowest of {STARTS} starts, s", number(max(times)))
 
 
-def measure_polling() -> None:
+def measure_polling(table: Table) -> None:
     with Cluster.start(ClusterSpec(size=30, program="consul"), NAME) as cluster:
         start_agents(cluster)
         supervisor = cluster.status().pid
@@ -78,19 +79,23 @@ def measure_polling() -> None:
         time.sleep(IDLE_SECONDS)
         used = cpu_seconds(supervisor) + cpu_seconds(switch) - before
         interval = max(life.coverage.interval for life in cluster.history().of(Life))
-    report("30 Consul agents: time between the polls of each, s", interval, 0.5)
-    report("30 Consul agents: supervisor and switch, % of a core", 100 * used / IDLE_SECONDS, 15)
+    table.add("30 Consul agents: time between the polls of each, s", number(interval))
+    table.add("30 Consul agents: supervisor and switch, % of a core", number(100 * used / IDLE_SECONDS))
 
 
 def name_of(pid: int) -> str:
     return Path(f"/proc/{pid}/comm").read_text().strip()
 
 
-def main() -> None:
-    print("|  | measured | goal |\n| --- | ---: | --- |")
-    measure_switch()
-    measure_start()
-    measure_polling()
+@click.command(help=__doc__)
+@write_option
+def main(write: bool) -> None:
+    table = Table("programs", "|  | measured |\n| --- | ---: |")
+    measure_switch(table)
+    measure_start(table)
+    measure_polling(table)
+    if write:
+        table.save()
 
 
 if __name__ == "__main__":

@@ -1,19 +1,19 @@
-"""Measure the speed of the simulator, and print one line of JSON for each pool size.
-
-    python -m bench.bench_sim [--sizes 100 1000 10000]
+"""Measure the speed of the simulator, and print a table in Markdown.
 
 Each size runs in a fresh process, which measures two pools: an idle pool, and a new pool that runs for 60 virtual
 seconds while one member crashes and another sends a user event.
 """
 
-import argparse
-import json
 import multiprocessing
 import os
 import resource
 import time
+from concurrent.futures import ProcessPoolExecutor
 from typing import Final
 
+import click
+
+from bench.sections import Table, write_option
 from moot.gossip.serf.events import UserEventReceived
 from moot.gossip.sim import SimCluster
 
@@ -21,6 +21,10 @@ IDLE: Final = 100_000
 """The length of the idle run in member-seconds (pool size times virtual seconds)."""
 LARGE_PAGES: Final = {"PYTHONMALLOC": "malloc", "GLIBC_TUNABLES": "glibc.malloc.hugetlb=1"}
 """Use huge pages, because thousands of members overflow the TLB with 4 KiB pages."""
+HEADER: Final = (
+    "| members | idle: µs per member per virtual second | 60 s with crash and event: CPU, s | simulation steps "
+    "| peak, MiB |\n| ---: | ---: | ---: | ---: | ---: |"
+)
 
 
 def idle(size: int) -> dict[str, float]:
@@ -54,21 +58,29 @@ def busy(size: int) -> dict[str, float]:
     }
 
 
-def measure(size: int) -> None:
-    print(json.dumps({"members": size, **idle(size), **busy(size)}), flush=True)
+def measure(size: int) -> list[float]:
+    return [size, *idle(size).values(), *busy(size).values()]
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--sizes", type=int, nargs="+", default=[100, 1000, 10_000], metavar="N")
-    options = parser.parse_args()
+@click.command(help=__doc__)
+@click.option(
+    "--size",
+    "sizes",
+    type=click.IntRange(3),
+    multiple=True,
+    default=(100, 1000, 10_000),
+    show_default=True,
+    help="The size of a pool. Repeatable.",
+)
+@write_option
+def main(sizes: tuple[int, ...], write: bool) -> None:
     os.environ.update(LARGE_PAGES)
-    for size in options.sizes:
-        process = multiprocessing.get_context("spawn").Process(target=measure, args=(size,))
-        process.start()
-        process.join()
-        if process.exitcode:
-            raise SystemExit(f"the run with {size} members exited with code {process.exitcode}")
+    table = Table("simulator", HEADER)
+    for size in sizes:
+        with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as process:
+            table.add(*(f"{figure:,}" for figure in process.submit(measure, size).result()))
+    if write:
+        table.save()
 
 
 if __name__ == "__main__":

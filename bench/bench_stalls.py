@@ -25,6 +25,7 @@ import msgpack
 
 from bench.peer.machine import cpu_seconds, isolate
 from bench.peer.table import summary
+from bench.sections import Table, write_option
 from moot.gossip.config import WireConfig
 from moot.gossip.messages.member import Member, Status
 from moot.gossip.messages.serf import SerfPushPull
@@ -193,16 +194,19 @@ def stalls(size: int) -> Iterator[tuple[str, float]]:
 @click.command(help=__doc__)
 @click.option("--size", type=click.IntRange(3, 60_000), default=10_000, show_default=True, help="The pool's size.")
 @click.option("--repeats", type=click.IntRange(1), default=3, show_default=True, help="How many agents to measure.")
-def main(size: int, repeats: int) -> None:
+@write_option
+def main(size: int, repeats: int, write: bool) -> None:
     if not isolate():
         raise click.ClickException("cannot create a network namespace, which this benchmark needs for its addresses")
     samples = defaultdict(list)
     for _ in range(repeats):
         for title, seconds in stalls(size):
             samples[title].append(1000 * seconds)
-    click.echo("| | longest stall, ms |\n| --- | ---: |")
+    table = Table("stalls", "| | longest stall, ms |\n| --- | ---: |")
     for title, milliseconds in samples.items():
-        click.echo(f"| {title} | {summary(milliseconds)} |")
+        table.add(title, summary(milliseconds))
+    if write:
+        table.save()
 
 
 if __name__ == "__main__":

@@ -1,18 +1,18 @@
 """Check the accuracy of the simulator by running the same scenarios on simulated and real agents.
 
-    python -m bench.bench_truth [--runs 20] [--sim-runs 200] [--only NAME…] [--jobs 2]
-
 Prints medians with the 5th and 95th percentiles. This takes about fifteen minutes. The timing of a start or leave
 begins when it reaches the engine, because process startup and HTTP are not simulated. The scenarios add 40 ms of
 latency, so that scheduling delays on a busy machine have little effect.
 """
 
-import argparse
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 from statistics import median, quantiles
 from typing import Final, TypeAlias
 
+import click
+
+from bench.sections import Table, write_option
 from moot.lab.model.goals import Groups, is_reached
 from moot.lab.model.history import History
 from moot.lab.model.history.observer import CurrentViews
@@ -26,6 +26,11 @@ from moot.lab.runs.scenario_file import load
 from moot.lab.runs.simulation import run
 
 SCENARIOS: Final = Path(__file__).parent / "truth"
+HEADER: Final = (
+    "| scenario | measurement, s | processes | n | simulator | n | simulator / processes |\n"
+    "| --- | --- | ---: | ---: | ---: | ---: | ---: |"
+)
+NAMES: Final = sorted(path.stem for path in SCENARIOS.glob("*.toml"))
 Timings: TypeAlias = dict[str, list[float]]
 """Durations in seconds, by the name of the measurement."""
 
@@ -115,34 +120,28 @@ def measure_all(results: Iterable[Result]) -> Timings:
 
 def summary(times: list[float]) -> str:
     """The median with the 5th and 95th percentiles."""
-    low, *_, high = quantiles(times, n=20)
+    low, *_, high = quantiles(times, n=20, method="inclusive")
     return f"{median(times):.2f} ({low:.2f} to {high:.2f})"
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--runs", type=int, default=20, help="real runs of each scenario")
-    parser.add_argument("--sim-runs", type=int, default=200, help="simulated runs of each scenario")
-    parser.add_argument("--jobs", type=int, default=2, help="number of concurrent real runs")
-    parser.add_argument("--only", nargs="+", default=[], metavar="NAME", help="run only these scenarios")
-    options = parser.parse_args()
-    print("| scenario | measurement (s) | processes | n | simulator | n | simulator / processes |")
-    print("| --- | --- | ---: | ---: | ---: | ---: | ---: |")
-    for scenario in scenarios(options.only):
-        simulated = measure_all(run(scenario, seed) for seed in range(1, options.sim_runs + 1))
-        trials = [Trial(scenario, seed) for seed in range(1, options.runs + 1)]
-        measured = measure_all(run_on_agents(trials, options.jobs, lambda line: None, RunOptions(timeout=120.0)))
-        for quantity, times in measured.items():
-            ratio = median(simulated[quantity]) / median(times)
-            cells = [
-                scenario.name,
-                quantity,
-                summary(times),
-                len(times),
-                summary(simulated[quantity]),
-                len(simulated[quantity]),
-            ]
-            print(f"| {' | '.join(map(str, cells))} | {ratio:.2f} |", flush=True)
+@click.command(help=__doc__)
+@click.option("--runs", type=click.IntRange(2), default=20, show_default=True, help="Real runs of each scenario.")
+@click.option("--sim-runs", type=click.IntRange(2), default=200, show_default=True, help="Simulated runs of each.")
+@click.option("--jobs", type=click.IntRange(1), default=2, show_default=True, help="Real runs at the same time.")
+@click.option("--only", multiple=True, type=click.Choice(NAMES), help="Run this scenario. Repeatable.")
+@write_option
+def main(runs: int, sim_runs: int, jobs: int, only: tuple[str, ...], write: bool) -> None:
+    table = Table("truth", HEADER, parts=NAMES)
+    for scenario in scenarios(only):
+        simulated = measure_all(run(scenario, seed) for seed in range(1, sim_runs + 1))
+        trials = [Trial(scenario, seed) for seed in range(1, runs + 1)]
+        measured = measure_all(run_on_agents(trials, jobs, lambda line: None, RunOptions(timeout=120.0)))
+        for quantity, real in measured.items():
+            virtual = simulated[quantity]
+            ratio = f"{median(virtual) / median(real):.2f}"
+            table.add(scenario.name, quantity, summary(real), len(real), summary(virtual), len(virtual), ratio)
+        if write:
+            table.save()
 
 
 if __name__ == "__main__":

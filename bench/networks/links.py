@@ -2,7 +2,6 @@
 
 from bench.networks.events import LATE_AFTER
 from bench.networks.trial import Trial, require_effect, require_packets
-from bench.peer.table import BenchGoal
 from tests.support.networks.agents import Member
 from tests.support.networks.hosts import AppliedRules, Rule
 from tests.support.networks.network import gateway
@@ -88,7 +87,7 @@ def _burst_of_events(trial: Trial, too_large: AppliedRules) -> None:
     receiver = trial.members[-1]
     names = {trial.send_event(b"deploy version 1.2.3 to service web; " * 11) for _ in range(40)}
     trial.sleep(LATE_AFTER)
-    trial.record("late, of the 40", len(names - receiver.events()), BenchGoal(1, ratio=True))
+    trial.record("late, of the 40", len(names - receiver.events()))
     trial.require_effect_on_datagram(too_large, receiver.host)
 
 

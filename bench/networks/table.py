@@ -19,10 +19,12 @@ CASES: dict[str, Case] = {
 RUN_ALONE: tuple[Case, ...] = (restarts.crash_among_30,)
 """Cases that would slow down the others, and whose times the others would disturb."""
 PARALLEL_TRIALS = 12
+SECTION = "networks"
 HEADER = (
-    "| case | false failures | late events | lost events | other figures | goal |\n"
-    "| --- | ---: | ---: | ---: | --- | --- |\n"
+    "| case | false failures | late events | lost events | other figures | where moot did worse |\n"
+    "| --- | ---: | ---: | ---: | --- | --- |"
 )
+NOT_MEASURED = "**not measured**"
 
 
 @dataclass(frozen=True)
@@ -33,25 +35,21 @@ class Comparison:
     moot: Outcome
     serf: Outcome
 
-    def is_met(self) -> bool:
-        return (
-            self.moot.false_failures <= self.serf.false_failures
-            and self.moot.lost_events <= self.serf.lost_events
-            and all(_is_acceptable(moot, serf) for moot, serf in self._figures())
-        )
+    def where_moot_did_worse(self) -> list[str]:
+        """The titles of the figures that are worse for moot, at the precision of the table."""
+        pairs = zip(_all_figures(self.moot), _all_figures(self.serf), strict=True)
+        return [moot.title for moot, serf in pairs if _badness(moot) > _badness(serf)]
 
-    def _figures(self) -> Iterator[tuple[Figure, Figure]]:
-        return zip(self.moot.figures, self.serf.figures, strict=True)
-
-    def markdown(self) -> str:
-        return _row(
-            self.case,
+    def cells(self) -> list[str]:
+        others = zip(self.moot.figures, self.serf.figures, strict=True)
+        return [
+            _label(self.case),
             _pair(self.moot.false_failures, self.serf.false_failures),
             _pair(self.moot.late_events, self.serf.late_events),
             _pair(self.moot.lost_events, self.serf.lost_events),
-            "; ".join(f"{moot.title}: {_pair(moot.value, serf.value)}" for moot, serf in self._figures()),
-            "met" if self.is_met() else "**missed**",
-        )
+            "; ".join(f"{moot.title}: {_pair(moot.value, serf.value)}" for moot, serf in others),
+            "; ".join(self.where_moot_did_worse()),
+        ]
 
 
 @dataclass(frozen=True)
@@ -61,8 +59,8 @@ class NotMeasured:
     case: Case
     reason: str
 
-    def markdown(self) -> str:
-        return _row(self.case, "", "", "", " ".join(self.reason.replace("|", "/").split()), "**not measured**")
+    def cells(self) -> list[str]:
+        return [_label(self.case), "", "", "", " ".join(self.reason.replace("|", "/").split()), NOT_MEASURED]
 
 
 def compare(cases: Sequence[Case]) -> Iterator[Comparison | NotMeasured]:
@@ -93,11 +91,17 @@ def _run(case: Case, program: Program) -> Outcome:
         raise InvalidTrial(f"{program}: {str(error) or repr(error)}") from error
 
 
-def _is_acceptable(moot: Figure, serf: Figure) -> bool:
-    """Whether a figure meets its goal. Without a goal, moot must not time out where serf does not."""
-    if moot.goal:
-        return moot.goal.is_met([moot.value], [serf.value])
-    return math.isfinite(moot.value) or math.isinf(serf.value)
+def _all_figures(outcome: Outcome) -> list[Figure]:
+    return [
+        Figure("false failures", outcome.false_failures),
+        Figure("late events", outcome.late_events),
+        Figure("lost events", outcome.lost_events),
+        *outcome.figures,
+    ]
+
+
+def _badness(figure: Figure) -> float:
+    return round(-figure.value if figure.more_is_better else figure.value, 1)
 
 
 def _pair(moot: float, serf: float) -> str:
@@ -109,5 +113,5 @@ def _number(value: float) -> str:
     return "timeout" if math.isinf(value) else str(round(value, 1))
 
 
-def _row(case: Case, *cells: str) -> str:
-    return f"| `{case.__name__}`: {case.__doc__} | {' | '.join(cells)} |\n"
+def _label(case: Case) -> str:
+    return f"`{case.__name__}`: {case.__doc__}"

@@ -9,7 +9,6 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 
 from bench.networks.events import EventLedger
-from bench.peer.table import BenchGoal
 from tests.support.networks.agents import Member, Program, all_agree, start_member
 from tests.support.networks.hosts import AppliedRules, Host
 from tests.support.networks.network import Network
@@ -37,7 +36,7 @@ class Figure:
 
     title: str
     value: float
-    goal: BenchGoal | None = None
+    more_is_better: bool = False
 
 
 @dataclass(frozen=True)
@@ -159,17 +158,17 @@ class Trial:
     def sleep(self, seconds: float) -> None:
         self.time_until(lambda: False, seconds)
 
-    def record(self, title: str, value: float, goal: BenchGoal | None = None) -> None:
-        self._figures.append(Figure(title, value, goal))
+    def record(self, title: str, value: float, *, more_is_better: bool = False) -> None:
+        self._figures.append(Figure(title, value, more_is_better))
 
     def record_acks(self, asker: Member, title: str = "acks") -> None:
         """Send a query, and record how many members acknowledge it."""
-        self.record(f"{title} of {len(self.members)}", len(asker.acks(QUERY_TIMEOUT)))
+        self.record(f"{title} of {len(self.members)}", len(asker.acks(QUERY_TIMEOUT)), more_is_better=True)
 
     def record_coordinates(self, observer: Member) -> None:
         """Record for how many of its peers a member has a coordinate."""
         peers = [member.name for member in self.members if member is not observer]
-        self.record(f"coordinates of {len(peers)}", sum(map(observer.has_coordinate, peers)))
+        self.record(f"coordinates of {len(peers)}", sum(map(observer.has_coordinate, peers)), more_is_better=True)
 
     def record_healing(self) -> None:
         """Record the seconds until all members see each other as alive."""

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from bench.peer import machine
 from bench.peer.pool import PROGRAMS, MeasuredPool, Plan
-from bench.peer.table import BenchGoal, Row
+from bench.peer.table import Row
 from moot.gossip.config import WireConfig
 from moot.gossip.messages.swim import Ping
 from moot.gossip.record import Address
@@ -42,9 +42,8 @@ def start(plan: Plan) -> Iterator[Row]:
             return pool.start_seconds, cpu, pool.pss_mib()
 
     runs = [[measure(program) for program in PROGRAMS] for _ in range(plan.repeats)]
-    goals = {"first response, s": None, "CPU until then, s": None, "PSS, MiB": BenchGoal(3.0, ratio=True)}
-    for index, (title, goal) in enumerate(goals.items()):
-        yield Row(title, [(moot[index], serf[index]) for moot, serf in runs], goal)
+    for index, title in enumerate(("first response, s", "CPU until then, s", "PSS, MiB")):
+        yield Row(title, [(moot[index], serf[index]) for moot, serf in runs])
 
 
 def cluster(plan: Plan) -> Iterator[Row]:
@@ -69,8 +68,8 @@ def cluster(plan: Plan) -> Iterator[Row]:
             plan.poller.sleep(2.0)
             times.append((seconds, serf.start_seconds))
             memory.append((pss, serf.pss_mib()))
-    yield Row(f"all respond, {size}, s", times, BenchGoal(3.0))
-    yield Row(f"PSS per agent, {size}, MiB", memory, BenchGoal(1.0, ratio=True))
+    yield Row(f"all respond, {size}, s", times)
+    yield Row(f"PSS per agent, {size}, MiB", memory)
 
 
 def _await_answer(agent: ClusterAgent) -> None:
@@ -93,13 +92,13 @@ def idle(plan: Plan) -> Iterator[Row]:
             before = {pool: pool.cpu_seconds() for pool in pools}
             plan.poller.sleep(IDLE_SECONDS)
             cpu.append([100 * (pool.cpu_seconds() - before[pool]) / agent_seconds for pool in pools])
-        yield Row(f"CPU per agent, {size}, % of a core", cpu, BenchGoal(0.6, ratio=True))
+        yield Row(f"CPU per agent, {size}, % of a core", cpu)
         yield Row(f"PSS per agent, {size}, MiB", [[pool.pss_mib() for pool in pools]])
         hosts = [{agent.host for agent in pool.agents} for pool in pools]
         traffic = machine.count_udp(IDLE_SECONDS, GOSSIP_PORT, hosts)
     for unit, moot, serf in zip(("packets", "bytes"), *traffic, strict=True):
         rates = moot / agent_seconds, serf / agent_seconds
-        yield Row(f"UDP {unit} per agent per second", [rates], BenchGoal(1.1, ratio=True))
+        yield Row(f"UDP {unit} per agent per second", [rates])
 
 
 def ping(plan: Plan) -> Iterator[Row]:
@@ -109,7 +108,7 @@ def ping(plan: Plan) -> Iterator[Row]:
         options = [f"-encrypt={base64.b64encode(key).decode()}"] if key else []
         with plan.pools(1, "lan", *options, fork=False) as pools:
             _warm_up, *times = [[_ping_us(pool, keyring) for pool in pools] for _ in range(plan.repeats + 1)]
-        yield Row(f"{title}, µs of CPU", times, BenchGoal(0.5, ratio=True))
+        yield Row(f"{title}, µs of CPU", times)
 
 
 def _ping_us(pool: MeasuredPool, keyring: Keyring | None) -> float:
@@ -139,7 +138,7 @@ def members(plan: Plan) -> Iterator[Row]:
             ["serf", "members", f"-rpc-addr={serf.agents[0].host}:{SERF_RPC_PORT}"],
         ]
         times = [[_command_ms(command, size) for command in commands] for _ in range(6 * plan.repeats)]
-    yield Row(f"run time of the CLI, {size}, ms", times, BenchGoal(60.0))
+    yield Row(f"run time of the CLI, {size}, ms", times)
 
 
 def _command_ms(command: Sequence[str], count: int) -> float:

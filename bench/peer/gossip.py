@@ -9,14 +9,13 @@ from typing import Any
 
 from bench.peer import machine
 from bench.peer.pool import FAILED, SUSPECTED, MeasuredPool, Plan, pool_programs
-from bench.peer.table import BenchGoal, Row
+from bench.peer.table import Row
 
 JOIN_TIMEOUT = 15.0
 EVENT_TIMEOUT = 10.0
 LEAVE_TIMEOUT = 20.0
 DETECTION_TIMEOUT = 60.0
 RECOVERY_TIMEOUT = 90.0
-AS_FAST_AS_SERF = BenchGoal(1.0, ratio=True)
 
 rng = random.Random(1)
 
@@ -28,8 +27,7 @@ def join(plan: Plan) -> Iterator[Row]:
     """
     for profile, sizes in (("lan", [30, 60, 99, 100]), ("local", [30, 60, 100])):
         for size in [plan.size] if plan.size else sizes:
-            goal = BenchGoal(1.2) if (profile, size) == ("lan", 100) else BenchGoal(5.0, worst=True)
-            yield Row(f"all agree, {profile}, {size}, s", _join_times(plan, pool_programs(size), profile), goal)
+            yield Row(f"all agree, {profile}, {size}, s", _join_times(plan, pool_programs(size), profile))
 
 
 def _join_times(plan: Plan, pools: Sequence[Sequence[str]], profile: str) -> list[list[float]]:
@@ -47,8 +45,8 @@ def event(plan: Plan) -> Iterator[Row]:
     size = plan.size or 100
     with plan.pools(size) as pools:
         times = [[_query_time(pool) for pool in pools] for _ in range(2 * plan.repeats)]
-        yield Row(f"all acknowledge a query, {size}, s", times, AS_FAST_AS_SERF)
-        yield Row(f"reaches all, {size}, s", _event_times(plan, pools), BenchGoal(0.3))
+        yield Row(f"all acknowledge a query, {size}, s", times)
+        yield Row(f"reaches all, {size}, s", _event_times(plan, pools))
 
 
 def _send_event(pool: MeasuredPool) -> str:
@@ -91,7 +89,7 @@ def undelivered(plan: Plan) -> Iterator[Row]:
             plan.poller.sleep(0.06)
         plan.poller.sleep(EVENT_TIMEOUT)
         missing = [events * size - sum(map(len, pool.arrivals.values())) for pool in pools]
-    yield Row(f"events out of {events * size:,}, local, {size}", [missing], BenchGoal(0))
+    yield Row(f"events out of {events * size:,}, local, {size}", [missing])
 
 
 def kill(plan: Plan) -> Iterator[Row]:
@@ -99,8 +97,8 @@ def kill(plan: Plan) -> Iterator[Row]:
     for size in [plan.size] if plan.size else [30, 100]:
         with plan.pools(size + plan.repeats) as pools:
             first, last = _detection_times(plan, pools)
-        yield Row(f"first detection, {size}, s", first, BenchGoal(0.55, ratio=True))
-        yield Row(f"all know, {size}, s", last, BenchGoal(0.55, ratio=True))
+        yield Row(f"first detection, {size}, s", first)
+        yield Row(f"all know, {size}, s", last)
 
 
 def vanish(plan: Plan) -> Iterator[Row]:
@@ -108,8 +106,8 @@ def vanish(plan: Plan) -> Iterator[Row]:
     size = plan.size or 100
     with plan.pools(size + plan.repeats) as pools:
         first, last = _detection_times(plan, pools, silent=True)
-    yield Row(f"first detection, {size}, s", first, AS_FAST_AS_SERF)
-    yield Row(f"first to last detection, {size}, s", list(map(time_between, first, last)), BenchGoal(0.1))
+    yield Row(f"first detection, {size}, s", first)
+    yield Row(f"first to last detection, {size}, s", list(map(time_between, first, last)))
 
 
 def time_between(starts: Sequence[float], ends: Sequence[float]) -> list[float]:
@@ -142,15 +140,12 @@ def _detection_times(
 
 def leave(plan: Plan) -> Iterator[Row]:
     """Measure how long a graceful leave takes to reach all agents."""
-    for profile, size, goal in (
-        ("lan", plan.size or 100, BenchGoal(0.4)),
-        ("local", plan.size or 60, BenchGoal(0.1, ratio=True)),
-    ):
+    for profile, size in (("lan", plan.size or 100), ("local", plan.size or 60)):
         with plan.pools(size + plan.repeats, profile) as pools:
             for pool in pools:
                 pool.follow_logs()
             times = [[_leave_time(pool) for pool in pools] for _ in range(plan.repeats)]
-        yield Row(f"all know, {profile}, {size}, s", times, goal)
+        yield Row(f"all know, {profile}, {size}, s", times)
 
 
 def _leave_time(pool: MeasuredPool) -> float:
@@ -165,11 +160,11 @@ def mixed(plan: Plan) -> Iterator[Row]:
     """Compare a mixed pool of moot and serf agents with a pool of only serf agents."""
     size = plan.size or 30
     times = _join_times(plan, pool_programs(size, mixed=True), "lan")
-    yield Row(f"all agree after joining, {size}, s", times, AS_FAST_AS_SERF)
+    yield Row(f"all agree after joining, {size}, s", times)
     with plan.pools(size + plan.repeats, mixed=True) as pools:
-        yield Row(f"an event reaches all, {size}, s", _event_times(plan, pools), AS_FAST_AS_SERF)
+        yield Row(f"an event reaches all, {size}, s", _event_times(plan, pools))
         _, last = _detection_times(plan, pools)
-        yield Row(f"all know of a kill, {size}, s", last, AS_FAST_AS_SERF)
+        yield Row(f"all know of a kill, {size}, s", last)
 
 
 def pause(plan: Plan) -> Iterator[Row]:
@@ -182,8 +177,8 @@ def pause(plan: Plan) -> Iterator[Row]:
                 pool.join()
                 results.append(_pause_repeatedly(pool, paused, running))
         failures, suspicions, recovery = zip(*results, strict=True)
-        yield Row(f"healthy agents failed, {profile}, {size}", [failures], BenchGoal(0))
-        yield Row(f"healthy agents suspected, {profile}, {size}", [suspicions], BenchGoal(0))
+        yield Row(f"healthy agents failed, {profile}, {size}", [failures])
+        yield Row(f"healthy agents suspected, {profile}, {size}", [suspicions])
         yield Row(f"all agree again, {profile}, {size}, s", [recovery])
 
 

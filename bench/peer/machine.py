@@ -11,11 +11,8 @@ from collections import Counter
 from collections.abc import Collection, Sequence
 from pathlib import Path
 
-import trio
-
 from tests.support.processes import Process
 
-STEPS = 10_000
 CPUCLOCK_SCHED = 2
 """Linux combines this with a pid to form the id of the process's CPU clock."""
 CLONE_NEWUSER, CLONE_NEWNET = 0x10000000, 0x40000000
@@ -34,18 +31,6 @@ _libc = ctypes.CDLL(None, use_errno=True)
 def cpu_seconds(pid: int) -> float:
     """A process's user and system time. Reads its CPU clock, because /proc has only 10 ms resolution."""
     return time.clock_gettime(~pid << 3 | CPUCLOCK_SCHED)
-
-
-def checkpoint_us() -> float:
-    """CPU time of one trio checkpoint in µs, as a measure of this machine's speed."""
-
-    async def steps() -> None:
-        for _ in range(STEPS):
-            await trio.lowlevel.checkpoint()
-
-    began = time.process_time()
-    trio.run(steps)
-    return (time.process_time() - began) / STEPS * 1e6
 
 
 def pss_mib(pid: int) -> float:

@@ -5,27 +5,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from statistics import median
 
-HEADER = "|  | moot | serf | ratio | goal |\n| --- | ---: | ---: | ---: | --- |\n"
-
-
-@dataclass(frozen=True)
-class BenchGoal:
-    """An upper limit for moot's median.
-
-    If `worst` is true, it limits moot's maximum instead. If `ratio` is true, `limit` is multiplied by serf's median.
-    """
-
-    limit: float
-    ratio: bool = False
-    worst: bool = False
-
-    def __str__(self) -> str:
-        return f"{'worst ' if self.worst else ''}{'ratio ' if self.ratio else ''}≤ {self.limit:g}"
-
-    def is_met(self, moot: Sequence[float], serf: Sequence[float]) -> bool:
-        limit = self.limit * median(serf) if self.ratio else self.limit
-        value = max(moot) if self.worst else median(moot)
-        return math.isfinite(value) and value <= limit
+SECTION = "serf"
+HEADER = "|  | moot | serf | ratio |\n| --- | ---: | ---: | ---: |"
 
 
 @dataclass(frozen=True)
@@ -34,14 +15,12 @@ class Row:
 
     title: str
     samples: Sequence[Sequence[float]]
-    goal: BenchGoal | None = None
 
-    def markdown(self, benchmark: str) -> str:
+    def cells(self, benchmark: str) -> list[str]:
         moot, serf = zip(*self.samples, strict=True)
         comparable = median(moot) < math.inf and 0 < median(serf) < math.inf
         ratio = number(median(moot) / median(serf)) if comparable else ""
-        verdict = f"{self.goal}: {'met' if self.goal.is_met(moot, serf) else '**missed**'}" if self.goal else ""
-        return f"| {benchmark}: {self.title} | {summary(moot)} | {summary(serf)} | {ratio} | {verdict} |\n"
+        return [f"{benchmark}: {self.title}", summary(moot), summary(serf), ratio]
 
 
 def number(value: float) -> str:
@@ -53,12 +32,12 @@ def number(value: float) -> str:
     return f"{value:.{2 - math.floor(math.log10(value))}f}"
 
 
+def parse_number(text: str) -> float:
+    """The inverse of `number`."""
+    return math.inf if text == "timeout" else float(text.replace(",", ""))
+
+
 def summary(values: Sequence[float]) -> str:
     """The median, followed by the range if the values differ."""
     low, high = number(min(values)), number(max(values))
     return low if low == high else f"{number(median(values))} ({low} to {high})"
-
-
-def report(title: str, value: float, goal: float) -> None:
-    """Print a row of a table with the columns `measured` and `goal`. The goal is an upper limit."""
-    print(f"| {title} | {number(value)} | ≤ {goal:g}: {'met' if value <= goal else '**missed**'} |", flush=True)

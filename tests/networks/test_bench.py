@@ -1,4 +1,4 @@
-"""The table of hostile networks counts real damage, and never counts a case without a fault as met."""
+"""The table of hostile networks counts real damage, and reports a case without a fault as not measured."""
 
 import pytest
 
