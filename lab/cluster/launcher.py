@@ -1,11 +1,12 @@
 """Starts the processes of agents, waits until they are ready, and says why if they are not."""
 
 import socket
+from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Final, Protocol
+from typing import Final, Protocol, TypeAlias
 
 import trio
 
@@ -23,6 +24,9 @@ READY_TIMEOUT: Final = 60.0
 """How long to wait for a new process to listen, in seconds."""
 READY_TIME_EACH: Final = 0.5
 """Additional seconds for each other process that starts at the same time."""
+
+_Stage: TypeAlias = Callable[[Program], Callable[[ClusterAgent], Awaitable[None]]]
+"""Selects the method of a program that waits for a stage of the start."""
 
 
 class Listener(Protocol):
@@ -141,45 +145,42 @@ class Launcher:
         processes = [self._latest[agent.name] for agent in agents]
         within = READY_TIMEOUT + READY_TIME_EACH * (len(agents) - 1)
         with trio.move_on_after(within) as scope:
-            for index, process in enumerate(processes):
-                await self._wait_for(process, process.program.ready, watched=processes[index:])
+            await self._wait_for(lambda program: program.ready, processes, may_exit_after=True)
         if scope.cancelled_caught:
             raise await self.not_ready(agents, within)
 
     async def wait_until_serving(self, agents: Sequence[ClusterAgent]) -> None:
         """Wait until a new cluster can be used through each of its members."""
         processes = [self._latest[agent.name] for agent in agents]
-        for process in processes:
-            await self._wait_for(process, process.program.serving, watched=processes)
+        await self._wait_for(lambda program: program.serving, processes, may_exit_after=False)
 
     def waiting_for(self, agent: ClusterAgent, reason: str) -> None:
         """Note why an agent is not ready yet, for the message after a timeout."""
         self._latest[agent.name].why_not_ready = reason
 
-    async def _wait_for(
-        self, process: _Process, stage: Callable[[ClusterAgent], Awaitable[None]], watched: Sequence[_Process]
-    ) -> None:
-        """Await a stage of a process, unless a watched one is lost before that."""
+    async def _wait_for(self, stage: _Stage, processes: Sequence[_Process], *, may_exit_after: bool) -> None:
+        """Await a stage of each process in turn, unless one is lost. With `may_exit_after`, only before its stage."""
+        pending = deque(processes)
+        watched = pending if may_exit_after else processes
 
         async def cancel_on_loss() -> None:
-            await self._scheduler.until(lambda: any(other.is_lost for other in watched))
+            await self._scheduler.until(lambda: any(process.is_lost for process in watched))
             nursery.cancel_scope.cancel()
 
-        is_reached = False
         failure: ClusterError | None = None
         async with trio.open_nursery() as nursery:
             nursery.start_soon(cancel_on_loss)
             try:
-                await stage(process.agent)
-                is_reached = True
+                while pending:
+                    await stage(pending[0].program)(pending[0].agent)
+                    pending.popleft().why_not_ready = ""
             except ClusterError as error:  # the nursery would wrap it in a group
                 failure = error
             nursery.cancel_scope.cancel()
-        process.why_not_ready = ""
         if failure is not None:
             raise failure
-        if not is_reached:
-            await self.check_running([other.agent for other in watched])
+        if pending:
+            await self.check_running([process.agent for process in watched])
             self.check_observed()
 
     # explaining

@@ -41,6 +41,10 @@ class _Connection:
     introduction: Introduction | None
     """None unless the process starts from a list."""
 
+    async def release(self) -> None:
+        with suppress(trio.BrokenResourceError, trio.ClosedResourceError):  # the process has exited
+            await self.stream.send_all(MAY_JOIN)
+
 
 class MootProgram:
     """Implements `Program` for members and clients. With `measure_http`, it also records their response times."""
@@ -95,17 +99,20 @@ class MootProgram:
 
         Otherwise the gossip of the first agents would slow down the start of the others.
         """
-        await self._connections[agent.name].listening.wait()
+        listening = self._connections[agent.name].listening
+        if not listening.is_set():  # once hundreds of agents run, each iteration of the event loop takes long
+            await listening.wait()
         await self._release_waiting()
 
     async def _release_waiting(self) -> None:
-        if not all(connection.listening.is_set() for connection in self._waiting):
+        """Release all in the same iteration of the event loop, so that the first do not probe the last too early."""
+        if not self._waiting or not all(connection.listening.is_set() for connection in self._waiting):
             return
         released = self._waiting
         self._waiting = []
-        for connection in released:
-            with suppress(trio.BrokenResourceError, trio.ClosedResourceError):  # the process has exited
-                await connection.stream.send_all(MAY_JOIN)
+        async with trio.open_nursery() as nursery:
+            for connection in released:
+                nursery.start_soon(connection.release)
 
     async def serving(self, agent: ClusterAgent) -> None:
         """An agent serves as soon as it listens."""

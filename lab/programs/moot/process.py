@@ -41,6 +41,8 @@ JOIN_WAIT_MAX: Final = 30.0
 """How long to wait for MAY_JOIN, in seconds. Another agent may be paused while it starts."""
 BATCH_TIME: Final = 0.005
 """How long to collect records before sending them, in seconds. A pool produces hundreds of records at startup."""
+SAMPLES_PER_SECOND_MAX: Final = 100
+"""The agents of a larger cluster report their metrics less often, because that is much of an idle agent's work."""
 
 
 class AgentArguments(Struct):
@@ -86,9 +88,10 @@ async def _run(
         else:
             nursery.start_soon(_join, agent, arguments.peers, reporter)
         if agent.member is not None:
+            interval = max(SAMPLE_INTERVAL, arguments.spec.size / SAMPLES_PER_SECOND_MAX)
             agent.node.listen(reporter.on_event)
             agent.member.requests.listen(reporter.on_request)
-            nursery.start_soon(reporter.run, agent.node, injector)
+            nursery.start_soon(reporter.run, agent.node, injector, interval)
         try:
             code = await agent.run()
         except GossipError as error:
@@ -163,8 +166,8 @@ class Reporter:
             self._waiting.append(record)
             self._arrived.set()
 
-    async def run(self, node: Node, injector: FaultInjector) -> None:
-        """Send new records in batches, and the node's metrics every second."""
+    async def run(self, node: Node, injector: FaultInjector, interval: float) -> None:
+        """Send new records in batches, and the node's metrics every `interval` seconds."""
         await injector.wait_while_held()
         sample_at = trio.current_time()
         while True:
@@ -172,7 +175,7 @@ class Reporter:
                 await self._arrived.wait()
                 await trio.sleep(BATCH_TIME)
             if trio.current_time() >= sample_at:
-                sample_at = trio.current_time() + SAMPLE_INTERVAL
+                sample_at = trio.current_time() + interval
                 with contextlib.suppress(CommandError):  # the node has not started yet
                     self._waiting.append(self._sample(node))
                 self._observer.on_keys(time.monotonic(), node.keys)
