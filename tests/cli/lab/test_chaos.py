@@ -118,6 +118,7 @@ def test_logs_are_printed_by_member_and_followed(mixed: Cluster) -> None:
 
 
 def test_manual_operations_are_saved_as_scenario_and_history(mixed: Cluster, tmp_path: Path) -> None:
+    do(mixed, "join 1 2")  # a disturbance, so that the scenario expects `convergence`
     do(mixed, "event deploy v8 by 2")
     scenario, history = tmp_path / "mine.toml", tmp_path / "mine.jsonl"
     for file in (scenario, history):

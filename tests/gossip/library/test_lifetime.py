@@ -7,7 +7,7 @@ import socket
 import sys
 import textwrap
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
@@ -131,10 +131,11 @@ def test_a_bug_in_the_thread_reaches_the_program(monkeypatch: pytest.MonkeyPatch
 
 
 def test_a_logging_handler_that_uses_the_member_gets_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
-    errors = []
+    errors: list[str] = []
 
     def emit(_: logging.LogRecord) -> None:
-        for call in (lambda: me.send_event("warning"), me.leave):
+        calls: list[Callable[[], object]] = [lambda: me.send_event("warning"), me.leave]
+        for call in calls:
             try:
                 call()
             except RuntimeError as error:
