@@ -21,6 +21,7 @@ import click
 
 from bench.peer import machine
 from bench.peer.table import summary
+from bench.sections import Table, write_option
 from tests.support.processes import MOOT
 
 HEADER = """\
@@ -80,7 +81,8 @@ def _time_until_logged(logs: Sequence[Path]) -> float:
 @click.option("--repeats", type=click.IntRange(1), default=3, show_default=True)
 @click.option("--joins", is_flag=True, help="Also measure `--start joins`.")
 @click.option("--against", type=click.Path(exists=True), help="Also measure this `moot` command of another version.")
-def main(sizes: tuple[int, ...], repeats: int, joins: bool, against: str | None) -> None:
+@write_option
+def main(sizes: tuple[int, ...], repeats: int, joins: bool, against: str | None, write: bool) -> None:
     if not machine.isolate():
         click.echo("cannot create a network namespace: other agents on this machine may interfere", err=True)
     commands: dict[str, tuple[Sequence[str], Sequence[str]]] = {"`cluster up`": (MOOT, ())}
@@ -88,14 +90,15 @@ def main(sizes: tuple[int, ...], repeats: int, joins: bool, against: str | None)
         commands["`--start joins`"] = (MOOT, ("--start", "joins"))
     if against:
         commands["the other version"] = ((against,), ())
-    click.echo(HEADER)
+    table = Table("cluster", HEADER)
     with tempfile.TemporaryDirectory(prefix="moot-bench-") as folder:
         os.environ.update(XDG_RUNTIME_DIR=folder, XDG_STATE_HOME=f"{folder}/state")
         for size in sizes:
             rounds = [[measure(moot, size, options) for moot, options in commands.values()] for _ in range(repeats)]
             for title, runs in zip(commands, zip(*rounds, strict=True), strict=True):
-                cells = " | ".join(map(summary, zip(*runs, strict=True)))
-                click.echo(f"| {size} | {title} | {cells} |")
+                table.add(size, title, *map(summary, zip(*runs, strict=True)))
+    if write:
+        table.save()
 
 
 if __name__ == "__main__":
