@@ -1,12 +1,14 @@
 """`moot.member`, and the context manager that it returns."""
 
 import os
+import select
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from types import TracebackType
 from typing import Literal
 
 from moot.gossip.config import PROFILES, WireConfig
+from moot.gossip.errors import ConfigError
 from moot.gossip.library import arguments
 from moot.gossip.library.handles import AsyncHandle, BlockingHandle
 from moot.gossip.library.runner import Runner
@@ -133,5 +135,10 @@ class Membership:
     def _launch(self) -> Runner:
         if self._runner is not None:
             raise RuntimeError(f"the member {self._runner.name!r} was already started; call moot.member() again")
+        if not (hasattr(select, "epoll") or hasattr(select, "kqueue")):
+            raise ConfigError(
+                "a member cannot run in a process that gevent or eventlet has patched; in gunicorn, use sync, gthread"
+                " or uvicorn workers"
+            )
         self._runner = self._start_runner()
         return self._runner

@@ -190,6 +190,14 @@ def test_a_start_can_be_cancelled() -> None:
     assert not has_thread("impatient")
 
 
+def test_a_member_does_not_start_under_gevent(monkeypatch: pytest.MonkeyPatch) -> None:
+    membership = local_member("a")
+    for name in ("epoll", "kqueue"):  # gevent removes them
+        monkeypatch.delattr(f"select.{name}", raising=False)
+    with pytest.raises(moot.ConfigError, match="gevent"):
+        membership.start()
+
+
 def test_a_member_cannot_be_used_after_it_has_left() -> None:
     membership = local_member("a")
     with ThreadPoolExecutor() as threads, membership as me:
