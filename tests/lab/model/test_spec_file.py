@@ -31,6 +31,7 @@ def test_groups_name_their_members_and_their_paths_are_relative_to_the_file() ->
     assert load_cluster(tomli_w.dumps({"cluster": cluster_table(SPEC)}), "elsewhere.toml") == SPEC
 
 
+@pytest.mark.linux
 def test_only_clusters_of_moot_agents_default_to_the_loopback_network() -> None:
     kinds = [spec.network_kind for spec in (ClusterSpec(), ClusterSpec(serf=1), ClusterSpec(program="nomad"), SPEC)]
     assert kinds == ["loopback", "namespaces", "namespaces", "namespaces"]
