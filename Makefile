@@ -21,7 +21,8 @@ BIN    := $(VENV)/bin
 # live tests mostly wait, so use more workers than cores
 TEST_JOBS ?= 6
 # test-fast also leaves out the browser and the longest simulations
-LONG_TESTS := lab/page http/browsers lab/runs/test_library.py lab/runs/test_planted_bugs.py gossip/sim/test_pool.py
+LONG_TESTS := lab/page http/browsers lab/runs/test_library.py lab/runs/test_planted_bugs.py \
+    lab/runs/test_pool_machine.py gossip/sim/test_pool.py
 EXPLORE_SEEDS ?= 450
 EXPLORE_EXAMPLES ?= 10000
 FUZZ_SECONDS ?= 60
