@@ -9,6 +9,8 @@ import threading
 import traceback
 from collections.abc import Callable, Mapping, Sequence
 from functools import cache, partial, update_wrapper
+from importlib.machinery import ModuleSpec, SourceFileLoader
+from importlib.util import module_from_spec
 from pathlib import Path
 from types import ModuleType
 from typing import Any, Concatenate, Final, Generic, ParamSpec, TypeAlias, get_args, get_type_hints, overload
@@ -146,7 +148,8 @@ def load_checker(reference: str) -> OwnChecker[...]:
 @cache
 def _imported(path: str, source: bytes) -> ModuleType:
     """Run a file once for each version of its source."""
-    module = ModuleType(f"moot_checkers_{_imported.cache_info().misses}")
+    name = f"moot_checkers_{_imported.cache_info().misses}"
+    module = module_from_spec(ModuleSpec(name, SourceFileLoader(name, path)))  # tracebacks ask for the loader
     module.__file__ = path
     sys.modules[module.__name__] = module  # dataclasses look there
     if (folder := str(Path(path).parent)) not in sys.path:
