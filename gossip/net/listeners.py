@@ -36,6 +36,7 @@ async def serve_clients(
         client = peer_address(stream)
         if client is None:
             return
+        _limit_unsent(stream)
         try:
             await serve(stream, client)
         except Exception as error:  # a bug should close this connection, not crash the agent
@@ -43,6 +44,17 @@ async def serve_clients(
 
     wrapped = [trio.SocketListener(trio.socket.from_stdlib_socket(listener)) for listener in listeners]
     await trio.serve_listeners(serve_one, wrapped, handler_nursery=nursery)
+
+
+def _limit_unsent(stream: trio.SocketStream) -> None:
+    """Keep the kernel from buffering megabytes for a client that does not read.
+
+    trio does this only if Python knows the option. Builds for old versions of Linux, such as conda-forge's, do not.
+    """
+    if not hasattr(socket, "TCP_NOTSENT_LOWAT"):
+        option, size = 25, 16 * 1024  # Linux's number, and trio's limit
+        with contextlib.suppress(OSError):
+            stream.setsockopt(socket.IPPROTO_TCP, option, size)
 
 
 def connections_allowed(wanted: int) -> int:

@@ -98,7 +98,7 @@ class FakeAgent:
         """The log that monitors show."""
         self.served = ServedAgent(
             node=cast(Node, self),
-            requests=ClientRequests(cast(Node, self), logs.logger("requests")),
+            requests=ClientRequests(cast(Node, self), RecordingLog()),
             delivery=cast(Delivery, self),
             log=self.log,
             log_history=LogHistory(logs),

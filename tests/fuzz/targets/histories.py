@@ -24,6 +24,7 @@ from moot.lab.model.history.records import (
 from moot.lab.model.operations import ForceLeave
 from moot.lab.page.bundle import ASSETS
 from moot.lab.runs import library
+from moot.lab.runs.library import SCENARIOS
 from tests.fuzz import inputs, mutations
 from tests.fuzz.commands import run_command
 from tests.fuzz.sandbox import sandbox
@@ -41,7 +42,7 @@ LOG = b"2026-11-23T14:58:41.524Z [INFO]  serf: member joined\n2026/11/23 14:58:4
 def check(data: bytes) -> None:
     options, parts = inputs.split(data, OPTIONS)
     content, log, *_ = *parts, b""
-    with sandbox(ASSETS) as folder:
+    with sandbox(ASSETS, Path(str(SCENARIOS))) as folder:
         (folder / FILE).write_bytes(content)
         (folder / "run.toml").write_text(SCENARIO)
         (folder / "logs" / "run").mkdir(parents=True)

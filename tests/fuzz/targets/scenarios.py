@@ -1,6 +1,7 @@
 """Scenario files. A valid scenario is also written and read again, and a short version of it is simulated."""
 
 import re
+from pathlib import Path
 from random import Random
 
 from msgspec.structs import replace
@@ -9,6 +10,7 @@ from moot.lab.model import history
 from moot.lab.model.operations import Add
 from moot.lab.model.scenario import AnyStep, RandomFaults, Scenario, Step, Wait
 from moot.lab.runs import library, scenario_file, simulation
+from moot.lab.runs.library import SCENARIOS
 from tests.fuzz import inputs, mutations
 from tests.fuzz.commands import run_command
 from tests.fuzz.sandbox import sandbox
@@ -29,7 +31,7 @@ STEP_TIME, FAULT_TIME = 0.2, 1.0
 
 def check(data: bytes) -> None:
     _, (content, *_) = inputs.split(data, [FILE])
-    with sandbox() as folder:
+    with sandbox(Path(str(SCENARIOS))) as folder:
         (folder / FILE).write_bytes(content)
         checked = run_command("lab", "check", FILE)
         if checked.returncode != 0:
