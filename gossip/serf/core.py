@@ -165,7 +165,15 @@ class Serf(Delegate):
             self._effects.notify(CommandDone(ticket, None))
             return ticket
 
-        def leave_swim(at: float, timed_out: bool) -> None:
+        def let_intent_spread(at: float, timed_out: bool) -> None:
+            # A peer that gets Swim's dead message before the intent lists us as failed for a moment. Serf's dead
+            # message waits for the next gossip tick, but ours would follow the intent within milliseconds.
+            if timed_out or not self.swim.has_live_peers():
+                leave_swim(at)
+            else:
+                self._context.timers.set(self.swim.config.gossip_interval, leave_swim)
+
+        def leave_swim(at: float) -> None:
             self.swim.leave(at, self._config.broadcast_timeout, wait)
 
         def wait(at: float, timed_out: bool) -> None:
@@ -176,7 +184,7 @@ class Serf(Delegate):
             self._effects.notify(CommandDone(ticket, None))
 
         self._context.state = SerfState.LEAVING
-        self._broadcast_leave(now, self.name, False, leave_swim)
+        self._broadcast_leave(now, self.name, False, let_intent_spread)
         return ticket
 
     def force_leave(self, now: float, name: str, prune: bool = False) -> Ticket:

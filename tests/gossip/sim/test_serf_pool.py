@@ -1,4 +1,4 @@
-"""User events, queries and keys in pools whose network loses every twentieth packet."""
+"""User events, queries, keys and leaves in pools whose network loses or reorders packets."""
 
 from typing import Any
 
@@ -6,7 +6,7 @@ import pytest
 
 from moot.gossip.faults.model import LinkFault
 from moot.gossip.messages.serf import KeyOperation, QueryParams
-from moot.gossip.serf.events import KeysDone, QueryAcked, QueryDone, QueryReceived
+from moot.gossip.serf.events import KeysDone, MemberChange, MemberEvent, QueryAcked, QueryDone, QueryReceived
 from moot.gossip.sim import SimCluster
 
 SEEDS = (1, 2, 3)
@@ -82,3 +82,13 @@ def test_queries_and_keys_give_the_same_history_as_objects_and_as_bytes() -> Non
         return repr((cluster.history, cluster.queue.event_count))
 
     assert history(True) == history(False)
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_no_peer_lists_a_leaving_member_as_failed_when_packets_overtake_each_other(seed: int) -> None:
+    cluster = SimCluster(40, seed=seed)
+    cluster.boot_converged()
+    cluster.faults.links["jitter"] = LinkFault(jitter=0.1)
+    cluster.leave("n00")
+    changes = [event.change for _, _, event in cluster.events_of(MemberEvent)]
+    assert (changes.count(MemberChange.FAILED), changes.count(MemberChange.LEAVE)) == (0, 40)
