@@ -20,7 +20,7 @@ from moot.lab.model.operations.syntax import parse_operation
 from moot.lab.model.scenario import Scenario, Step
 from moot.lab.model.spec import ClusterSpec
 from moot.lab.page.bundle import ASSETS, embedded_modules, one_file
-from moot.lab.runs import simulation
+from moot.lab.runs.simulated import simulation
 from tests.lab.page.pages import until
 from tests.support.chromium import Chromium, chromium
 

@@ -12,8 +12,8 @@ import trio
 
 from moot.lab.cluster.client import Cluster
 from moot.lab.page.report import write_report
-from moot.lab.runs import simulation
 from moot.lab.runs.scenario_file import load
+from moot.lab.runs.simulated import simulation
 from tests.lab.page.pages import shows, until
 from tests.support.agents import do, run_cluster
 from tests.support.chromium import Chromium, chromium

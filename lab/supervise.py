@@ -22,7 +22,6 @@ from moot.gossip.errors import ConfigError, GossipError
 from moot.gossip.system import raise_file_limit
 from moot.lab.cluster import archive, directory
 from moot.lab.cluster.control import Failure, NewCluster, Response
-from moot.lab.cluster.control_server import ControlServer
 from moot.lab.cluster.lines import decode_line, encode_line
 from moot.lab.cluster.model import Endpoint
 from moot.lab.cluster.network import Network
@@ -34,9 +33,10 @@ from moot.lab.cluster.network.namespaces.switch_process import SwitchProcess
 from moot.lab.cluster.network.shared_host import PortAllocator
 from moot.lab.cluster.processes.fork_server import start_fork_server
 from moot.lab.cluster.program import Program
-from moot.lab.cluster.scheduler import TrioScheduler
-from moot.lab.cluster.shutdown import Shutdown
-from moot.lab.cluster.supervisor import Supervisor
+from moot.lab.cluster.server.control_server import ControlServer
+from moot.lab.cluster.server.scheduler import TrioScheduler
+from moot.lab.cluster.server.shutdown import Shutdown
+from moot.lab.cluster.server.supervisor import Supervisor
 from moot.lab.model.errors import ClusterError
 from moot.lab.model.spec import USE_NAMESPACES
 from moot.lab.page.live import LivePage

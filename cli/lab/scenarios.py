@@ -41,7 +41,7 @@ from moot.lab.runs.remote import run_on_workers
 from moot.lab.runs.resize import resized
 from moot.lab.runs.results import Result, Trial, skipped
 from moot.lab.runs.search import workers
-from moot.lab.runs.simulation import run_trial
+from moot.lab.runs.simulated.simulation import run_trial
 
 EVIDENCE_MAX = 5
 COLOURS = {Outcome.HOLDS: "green", Outcome.VIOLATED: "red", Outcome.UNKNOWN: "yellow", Outcome.ERROR: "red"}

@@ -39,7 +39,7 @@ from moot.lab.model.views import Status
 from moot.lab.page.recorded import find_histories
 from moot.lab.runs import library
 from moot.lab.runs.capture import Capture, Captured, OtherTraffic
-from moot.lab.runs.simulation import Simulation
+from moot.lab.runs.simulated.simulation import Simulation
 
 ROWS_MAX: Final = 400
 WIDTH_IN_PIPES: Final = 160

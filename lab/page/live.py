@@ -14,7 +14,7 @@ from moot.http.messages import JSON, TEXT, HttpError, Parameters, Request, Respo
 from moot.lab.cluster.lines import encode_line
 from moot.lab.cluster.model import ClusterAgent
 from moot.lab.cluster.processes.logs import read_newest
-from moot.lab.cluster.supervisor import Supervisor
+from moot.lab.cluster.server.supervisor import Supervisor
 from moot.lab.model.backend import Scheduler, supported
 from moot.lab.model.operations.syntax import parse_operation
 from moot.lab.page.server import Handler, Page, int_parameter, listen, records_handlers

@@ -15,7 +15,7 @@ from moot.http.client.api import ApiClient, ApiError, EventFollower
 from moot.http.client.inspection import MemberList, member_list
 from moot.http.schema import Event, EventKind, MemberView
 from moot.lab.cluster.access import connect
-from moot.lab.cluster.records import RecentRecords
+from moot.lab.cluster.server.records import RecentRecords
 from moot.lab.model.history.records import Life, LifeEvent, Seen
 from moot.lab.model.views import Status, View
 from moot.lab.page.server import records_handlers

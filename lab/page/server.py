@@ -27,7 +27,7 @@ from moot.http.messages import (
     text_response,
 )
 from moot.http.server import HttpServer
-from moot.lab.cluster.records import RecentRecords
+from moot.lab.cluster.server.records import RecentRecords
 from moot.lab.model.history import encode_record
 from moot.lab.model.history.records import Record
 from moot.lab.page.bundle import asset_files, served_page

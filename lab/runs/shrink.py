@@ -16,7 +16,7 @@ from moot.lab.model.history.records import Command, Waited
 from moot.lab.model.scenario import AnyStep, Expect, Scenario, Step
 from moot.lab.runs import scenario_file
 from moot.lab.runs.results import Trial
-from moot.lab.runs.simulation import run_trial
+from moot.lab.runs.simulated.simulation import run_trial
 from moot.lab.runs.variations import renumber
 
 SEEDS: Final = 3

@@ -5,8 +5,8 @@ from typing import Unpack
 
 from msgspec.structs import replace
 
-from moot.lab.cluster.force_leave import PATIENCE, ForceLeaveWatch
 from moot.lab.cluster.model import OperationResult
+from moot.lab.cluster.server.force_leave import PATIENCE, ForceLeaveWatch
 from moot.lab.model.backend import ProcessState
 from moot.lab.model.errors import ClusterError
 from moot.lab.model.goals import Goal
@@ -16,7 +16,7 @@ from moot.lab.model.operations.faults import ActiveFaults
 from moot.lab.model.scenario import Scenario
 from moot.lab.model.views import Views
 from moot.lab.runs.runner import POLL_INTERVAL, TIME_DIGITS
-from moot.lab.runs.simulation import Simulation
+from moot.lab.runs.simulated.simulation import Simulation
 from moot.lab.testing.base import BaseCluster
 from moot.lab.testing.options import SimulatedGroup, SimulatedOptions, check_names, spec_of
 

@@ -28,7 +28,7 @@ from moot.lab.model.scenario import Scenario
 from moot.lab.model.spec import ClusterSpec
 from moot.lab.runs.processes import ProcessDriver
 from moot.lab.runs.runner import Driver
-from moot.lab.runs.simulation import Simulation
+from moot.lab.runs.simulated.simulation import Simulation
 from tests.support.processes import TIMEOUT
 
 pytestmark = [pytest.mark.live, pytest.mark.usefixtures("own_runtime_dir")]

@@ -9,8 +9,9 @@ from msgspec.structs import replace
 from moot.lab.model import history
 from moot.lab.model.operations import Add
 from moot.lab.model.scenario import AnyStep, RandomFaults, Scenario, Step, Wait
-from moot.lab.runs import library, scenario_file, simulation
+from moot.lab.runs import library, scenario_file
 from moot.lab.runs.library import SCENARIOS
+from moot.lab.runs.simulated import simulation
 from tests.fuzz import inputs, mutations
 from tests.fuzz.commands import run_command
 from tests.fuzz.sandbox import sandbox

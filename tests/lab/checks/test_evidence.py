@@ -15,7 +15,7 @@ from moot.lab.model.spec import ClusterSpec
 from moot.lab.runs import replay
 from moot.lab.runs.results import Result, judge
 from moot.lab.runs.shrink import NOT_RUN, findings
-from moot.lab.runs.simulation import run as simulate
+from moot.lab.runs.simulated.simulation import run as simulate
 from tests.cli.commands import moot
 from tests.support.runs import NAMES, POLLED, covered, crash, fault, history, life, outcome, saw, verdict
 from tests.support.simulated import do, scenario_of, wait

@@ -9,8 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from moot.lab.cluster import directory, records
-from moot.lab.cluster.records import HistoryFile, RecentRecords
+from moot.lab.cluster import directory
+from moot.lab.cluster.server import records
+from moot.lab.cluster.server.records import HistoryFile, RecentRecords
 from moot.lab.model.errors import ClusterError, Refused
 from moot.lab.model.history import decode_record
 from moot.lab.model.history.records import Command, Life, Record, Sample

@@ -8,7 +8,7 @@ from moot.lab.model.history.records import Command, Record, Seen
 from moot.lab.model.operations.syntax import parse_operation
 from moot.lab.model.scenario import Scenario, Step
 from moot.lab.model.spec import ClusterSpec
-from moot.lab.runs import simulation
+from moot.lab.runs.simulated import simulation
 from tests.lab.page.pages import recorded, shows, text, until
 from tests.support.chromium import Chromium
 from tests.support.runs import crash, fault, history, life, saw

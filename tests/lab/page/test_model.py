@@ -15,7 +15,8 @@ from moot.lab.model.operations import Fault, Links, Loss
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.views import groups
 from moot.lab.page.bundle import one_file
-from moot.lab.runs import library, simulation
+from moot.lab.runs import library
+from moot.lab.runs.simulated import simulation
 from tests.support.chromium import Chromium
 from tests.support.runs import life, saw
 

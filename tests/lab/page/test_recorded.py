@@ -18,7 +18,8 @@ from moot.lab.model.scenario import Expect
 from moot.lab.model.views import Status
 from moot.lab.page.bundle import asset_files
 from moot.lab.page.report import write_report
-from moot.lab.runs import library, simulation
+from moot.lab.runs import library
+from moot.lab.runs.simulated import simulation
 from tests.cli.responses import event
 from tests.lab.page.pages import ERROR_EVENTS, recorded, shows, text, until
 from tests.support.chromium import Chromium

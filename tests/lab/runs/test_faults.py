@@ -17,7 +17,7 @@ from moot.gossip.wire.packet import PacketCodec
 from moot.lab.model.history.records import Seen
 from moot.lab.model.scenario import Scenario
 from moot.lab.model.spec import ClusterSpec
-from moot.lab.runs.simulation import Simulation
+from moot.lab.runs.simulated.simulation import Simulation
 from tests.support.simulated import do, failures, joined, settled
 
 # members

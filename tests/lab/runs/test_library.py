@@ -10,7 +10,7 @@ from moot.lab.checks.registry import CHECKERS
 from moot.lab.model.spec import ClusterSpec
 from moot.lab.runs import library
 from moot.lab.runs.scenario_file import dump, load
-from moot.lab.runs.simulation import run
+from moot.lab.runs.simulated.simulation import run
 from tests.support import digests
 
 ROOT = Path(__file__).resolve().parents[3]

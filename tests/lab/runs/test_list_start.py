@@ -8,8 +8,9 @@ from moot.lab.checks.run import Run
 from moot.lab.model.history import History, load
 from moot.lab.model.history.records import Introduced, Seen
 from moot.lab.model.spec import JOINS_MAX, ClusterSpec
-from moot.lab.runs import library, simulation
+from moot.lab.runs import library
 from moot.lab.runs.results import judge
+from moot.lab.runs.simulated import simulation
 
 
 def with_pairs(history: History) -> History:

@@ -22,7 +22,7 @@ from moot.gossip.swim.probe import Prober
 from moot.gossip.swim.push_pull import PushPullSync
 from moot.lab.checks.verdicts import Outcome
 from moot.lab.runs import library
-from moot.lab.runs.simulation import run
+from moot.lab.runs.simulated.simulation import run
 from tests.support.digests import SEEDS
 from tests.support.simulated import do, scenario_of
 

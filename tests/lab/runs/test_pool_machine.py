@@ -21,7 +21,7 @@ from moot.lab.model.spec import ClusterSpec
 from moot.lab.runs.results import judge
 from moot.lab.runs.runner import ScenarioRunner
 from moot.lab.runs.scenario_file import dump
-from moot.lab.runs.simulation import Simulation
+from moot.lab.runs.simulated.simulation import Simulation
 
 EXAMPLES = int(os.environ.get("MOOT_EXAMPLES", "75"))
 SIZE_MAX = 5

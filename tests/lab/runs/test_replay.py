@@ -7,7 +7,7 @@ from moot.lab.model.backend import ProcessState
 from moot.lab.model.history.records import Command
 from moot.lab.model.spec import ClusterSpec
 from moot.lab.runs.replay import scenario_of
-from moot.lab.runs.simulation import run
+from moot.lab.runs.simulated.simulation import run
 from tests.support.simulated import do
 
 NAMES = ("moot-1", "moot-2", "moot-3")

@@ -13,7 +13,7 @@ from moot.lab.model.scenario import Expect, RandomFaults, Scenario, Step, Wait
 from moot.lab.runs.nemesis import FAULT_GENERATORS, draw
 from moot.lab.runs.results import Result, judge
 from moot.lab.runs.runner import ScenarioRunner
-from moot.lab.runs.simulation import Simulation, run
+from moot.lab.runs.simulated.simulation import Simulation, run
 from tests.support.simulated import do, scenario_of, wait
 
 

@@ -15,7 +15,7 @@ from moot.lab.runs import library
 from moot.lab.runs.results import Trial
 from moot.lab.runs.scenario_file import dump, load
 from moot.lab.runs.shrink import findings, smaller_trials
-from moot.lab.runs.simulation import run
+from moot.lab.runs.simulated.simulation import run
 from moot.lab.runs.variations import expand_random_steps, randomize, renumber
 from tests.support.simulated import do, scenario_of, wait
 

@@ -13,8 +13,8 @@ from moot.gossip.errors import GossipError
 from moot.lab.cluster import control
 from moot.lab.cluster.control import Failure, Response
 from moot.lab.cluster.lines import decode_line, encode_line, read_lines
-from moot.lab.cluster.shutdown import Shutdown
-from moot.lab.cluster.supervisor import Supervisor
+from moot.lab.cluster.server.shutdown import Shutdown
+from moot.lab.cluster.server.supervisor import Supervisor
 from moot.lab.model.errors import ClusterError, Refused
 
 

@@ -9,7 +9,7 @@ import trio
 from moot.lab.cluster import archive
 from moot.lab.cluster.control import NewCluster
 from moot.lab.cluster.model import Endpoint, StoppedCluster
-from moot.lab.cluster.supervisor import Supervisor
+from moot.lab.cluster.server.supervisor import Supervisor
 from moot.lab.model.errors import ClusterError, Refused
 from moot.lab.model.selectors import CLONE
 

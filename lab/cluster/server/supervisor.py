@@ -16,15 +16,15 @@ from msgspec.structs import replace
 
 from moot.lab.cluster.control import HostLocation
 from moot.lab.cluster.directory import HISTORY
-from moot.lab.cluster.force_leave import PATIENCE, ForceLeaveWatch
-from moot.lab.cluster.launcher import Launcher
 from moot.lab.cluster.model import ClusterAgent, ClusterStatus, HistoryLocation, OperationResult
 from moot.lab.cluster.network import Network
 from moot.lab.cluster.processes.fork_server import ProcessChange
 from moot.lab.cluster.program import Program
-from moot.lab.cluster.records import HistoryFile, RecentRecords
-from moot.lab.cluster.scheduler import TrioScheduler
-from moot.lab.cluster.support import Support
+from moot.lab.cluster.server.force_leave import PATIENCE, ForceLeaveWatch
+from moot.lab.cluster.server.launcher import Launcher
+from moot.lab.cluster.server.records import HistoryFile, RecentRecords
+from moot.lab.cluster.server.scheduler import TrioScheduler
+from moot.lab.cluster.server.support import Support
 from moot.lab.model import operations as op
 from moot.lab.model.backend import REQUEST_TIMEOUT, ProcessState, Signal, Startup
 from moot.lab.model.coverage import Coverage, Observable

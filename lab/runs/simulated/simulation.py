@@ -17,7 +17,7 @@ from moot.lab.model.operations import Operation
 from moot.lab.model.scenario import Scenario
 from moot.lab.runs.results import Crash, Result, Trial, judge
 from moot.lab.runs.runner import POLL_INTERVAL, ScenarioRunner
-from moot.lab.runs.simulator import Simulator
+from moot.lab.runs.simulated.simulator import Simulator
 
 T = TypeVar("T")
 ENGINE_BUGS: Final = (AssertionError, ArithmeticError, AttributeError, LookupError, TypeError, ValueError)
