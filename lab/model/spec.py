@@ -40,6 +40,8 @@ JOINS_MAX: Final = 30
 """Larger clusters of moot agents start from a list of members, unless they ask for joins."""
 DEFAULT_SIZE: Final = 3
 """The number of members in `moot cluster up` and `moot.testing`."""
+LOCAL_SIZE_MAX: Final = 200
+"""More agents than this would starve each other on a small machine, if they had the timing of the profile `local`."""
 LOCAL_SETTINGS: Final[Mapping[str, Setting]] = {"retransmit_mult": 4, "push_pull_interval": 5.0}
 """With memberlist's local profile, a member gossips an update to only two others. One member in five misses it, and
 waits up to 15 s for the next push/pull. These settings send more messages, which is cheap on one machine."""
@@ -87,6 +89,11 @@ def program_name(program: str) -> str:
 def default_pool(programs: Iterable[str]) -> PoolKind:
     """The kind of pool for `moot cluster up` and `moot.testing`: `nomad`, unless other programs take part."""
     return "nomad" if all(program == "moot" for program in programs) else "serf"
+
+
+def default_profile(size: int) -> Profile:
+    """The profile for `moot cluster up` and `moot.testing` with this many members."""
+    return "local" if size <= LOCAL_SIZE_MAX else "wan"
 
 
 def is_recipe_file(program: str) -> bool:

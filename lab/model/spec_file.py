@@ -23,7 +23,7 @@ from msgspec.structs import replace
 
 from moot.lab.model.operations import Add, Operation
 from moot.lab.model.selectors import format_selector, parse_selector
-from moot.lab.model.spec import SETTING_TYPES, ClusterSpec, Group, default_pool, is_recipe_file
+from moot.lab.model.spec import SETTING_TYPES, ClusterSpec, Group, default_pool, default_profile, is_recipe_file
 from moot.lab.model.tables import Mistake, TomlValue, each, parsed, read_file, read_strings, table_of
 
 SHORT_FORM = ("size", "program", "region", "datacenter", "config", "serf")
@@ -33,7 +33,7 @@ SHORT_FORM = ("size", "program", "region", "datacenter", "config", "serf")
 def load_cluster(text: str, path: str) -> ClusterSpec:
     """Parse the `[cluster]` table of a cluster file or a scenario. Raises ConfigError.
 
-    A cluster file has the same default pool as the command line. A scenario keeps the pool in which it would run.
+    A cluster file has the same default pool and profile as the command line. A scenario keeps its own.
     """
 
     def read(file: TomlValue) -> ClusterSpec:
@@ -41,9 +41,12 @@ def load_cluster(text: str, path: str) -> ClusterSpec:
         if "cluster" not in tables:
             raise Mistake((), "needs a [cluster] table")
         spec = read_cluster(tables["cluster"], Path(path).parent)
-        if "pool" in tables["cluster"].table() or "step" in tables:
+        if "step" in tables:
             return spec
-        return replace(spec, pool=default_pool(spec.programs))
+        defaults = {"pool": default_pool(spec.programs), "profile": default_profile(spec.size)}
+        return replace(
+            spec, **{key: value for key, value in defaults.items() if key not in tables["cluster"].table()}
+        )
 
     return read_file(text, path, read)
 

@@ -9,7 +9,7 @@ from typing import Literal, Required, TypeAlias, TypedDict
 from msgspec.structs import replace
 
 from moot.gossip.serf.pools import PoolKind
-from moot.lab.model.spec import DEFAULT_SIZE, ClusterSpec, NetworkKind, Profile, Start, default_pool
+from moot.lab.model.spec import DEFAULT_SIZE, ClusterSpec, NetworkKind, Profile, Start, default_pool, default_profile
 from moot.lab.model.spec_file import read_cluster
 from moot.lab.model.tables import TomlValue, suggestion
 from moot.lab.programs.moot.group_file import GroupFile, check_group
@@ -150,7 +150,7 @@ def spec_of(size: int | None, options: ClusterOptions | SimulatedOptions) -> Clu
     if "real_serf" in table:
         table["serf"] = table.pop("real_serf")
     spec = read_cluster(TomlValue(table), Path())
-    defaults = replace(spec, pool=default_pool(spec.programs))
+    defaults = replace(spec, pool=default_pool(spec.programs), profile=default_profile(spec.size))
     if spec.config is not None and spec.program == "moot":
         defaults = GroupFile(spec.config).as_defaults_of(defaults)
     given = {key: getattr(spec, key) for key in ("pool", "profile", "label") if key in options}

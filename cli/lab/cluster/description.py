@@ -22,6 +22,7 @@ from moot.lab.model.spec import (
     CLIENTS_MAX,
     DEFAULT_SIZE,
     JOINS_MAX,
+    LOCAL_SIZE_MAX,
     PROCESSES_MAX,
     ClusterSpec,
     Group,
@@ -29,6 +30,7 @@ from moot.lab.model.spec import (
     Profile,
     Start,
     default_pool,
+    default_profile,
 )
 from moot.lab.model.spec_file import load_cluster
 
@@ -99,7 +101,11 @@ cluster_options = _together(
         help="Let the agents join the first one, or give each a list of the others, which is much faster.  "
         f"[default: list for more than {JOINS_MAX} moot agents]",
     ),
-    click.option("--profile", type=click.Choice(["lan", "wan", "local"]), help="Protocol timing.  [default: local]"),
+    click.option(
+        "--profile",
+        type=click.Choice(["lan", "wan", "local"]),
+        help=f"Protocol timing.  [default: local; wan above {LOCAL_SIZE_MAX} agents]",
+    ),
     click.option(
         "--pool",
         type=click.Choice(["nomad", "serf"]),
@@ -155,7 +161,8 @@ class Description:
 
     def _of_size(self, size: int, prefix: str) -> ClusterSpec:
         program = self.program or "moot"
-        spec = ClusterSpec(pool=default_pool([program, "serf"] if self.with_serf else [program]))
+        pool = default_pool([program, "serf"] if self.with_serf else [program])
+        spec = ClusterSpec(pool=pool, profile=default_profile(size + self.with_serf))
         if self.config is not None and program == "moot":
             from moot.lab.programs.moot.group_file import GroupFile  # slow to import
 

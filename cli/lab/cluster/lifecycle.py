@@ -46,6 +46,7 @@ from moot.lab.cluster.model import ClusterStatus
 from moot.lab.model.errors import ClusterError
 from moot.lab.model.goals import Agreed
 from moot.lab.model.operations import Add
+from moot.lab.model.spec import LOCAL_SIZE_MAX
 from moot.lab.model.views import alive_in, groups
 
 POLL_INTERVAL = 1.0
@@ -187,7 +188,8 @@ def _ready_line(status: ClusterStatus, elapsed: float) -> str:
     pools = len(groups(status.views))
     separate = f" in {pools} separate pools" if pools > 1 else ""
     how = " (started from a list of members, without joins)" if status.spec.starts_from_list else ""
-    return f"cluster {status.name} is ready: {agents}{separate}, {elapsed:.1f} s{how}"
+    profile = f" with the profile {status.spec.profile}" if status.spec.size > LOCAL_SIZE_MAX else ""
+    return f"cluster {status.name} is ready: {agents}{separate}{profile}, {elapsed:.1f} s{how}"
 
 
 def _announce(status: ClusterStatus, page: str, elapsed: float, *, in_browser: bool, as_json: bool) -> None:
