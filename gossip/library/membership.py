@@ -1,7 +1,7 @@
 """`moot.member`, and the context manager that it returns."""
 
 import os
-import select
+import socket
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from types import TracebackType
@@ -135,7 +135,7 @@ class Membership:
     def _launch(self) -> Runner:
         if self._runner is not None:
             raise RuntimeError(f"the member {self._runner.name!r} was already started; call moot.member() again")
-        if not (hasattr(select, "epoll") or hasattr(select, "kqueue")):
+        if socket.socket.__module__.startswith(("gevent.", "eventlet.")):
             raise ConfigError(
                 "a member cannot run in a process that gevent or eventlet has patched; in gunicorn, use sync, gthread"
                 " or uvicorn workers"

@@ -192,8 +192,7 @@ def test_a_start_can_be_cancelled() -> None:
 
 def test_a_member_does_not_start_under_gevent(monkeypatch: pytest.MonkeyPatch) -> None:
     membership = local_member("a")
-    for name in ("epoll", "kqueue"):  # gevent removes them
-        monkeypatch.delattr(f"select.{name}", raising=False)
+    monkeypatch.setattr("socket.socket.__module__", "gevent._socket3")
     with pytest.raises(moot.ConfigError, match="gevent"):
         membership.start()
 
