@@ -43,10 +43,12 @@ def load_cluster(text: str, path: str) -> ClusterSpec:
         spec = read_cluster(tables["cluster"], Path(path).parent)
         if "step" in tables:
             return spec
-        defaults = {"pool": default_pool(spec.programs), "profile": default_profile(spec.size)}
-        return replace(
-            spec, **{key: value for key, value in defaults.items() if key not in tables["cluster"].table()}
-        )
+        given = tables["cluster"].table()
+        if "pool" not in given:
+            spec = replace(spec, pool=default_pool(spec.programs))
+        if "profile" not in given:
+            spec = replace(spec, profile=default_profile(spec.size))
+        return spec
 
     return read_file(text, path, read)
 

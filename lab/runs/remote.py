@@ -19,7 +19,7 @@ from moot.lab.runs.results import Result, Trial
 from moot.lab.runs.search import workers
 
 CANCEL_INTERVAL: Final = 0.5
-"""Seconds between the checks whether anybody still wants a run's result."""
+"""Seconds between checks of whether a run has been cancelled."""
 
 
 class _Returned(NamedTuple):

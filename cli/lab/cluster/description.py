@@ -187,7 +187,8 @@ class Description:
 
 def with_config_file(operation: Add, spec: ClusterSpec) -> Add:
     """Take the region and datacenter of new agents from their file, unless they are given. Raises ConfigError."""
-    group = Roster(spec).group_for(operation)
+    roster = Roster(spec)
+    group = roster.group_for(operation)
     if operation.config is None or group.program != "moot":
         return operation
     from moot.lab.programs.moot.group_file import GroupFile  # slow to import
@@ -195,7 +196,7 @@ def with_config_file(operation: Add, spec: ClusterSpec) -> Add:
     given = replace(group, region=operation.region, datacenter=operation.datacenter)
     completed = GroupFile(operation.config).complete(given)
     operation = replace(operation, region=completed.region, datacenter=completed.datacenter)
-    _warn_about_config(spec, Roster(spec).group_for(operation))
+    _warn_about_config(spec, roster.group_for(operation))
     return operation
 
 
