@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from moot.gossip.durations import format_duration
 from moot.lab.model.history.records import Record, Seen
+from moot.lab.model.symptoms import Symptom
 from moot.lab.model.views import Status
 
 EVIDENCE_MAX = 20
@@ -28,11 +29,15 @@ class Outcome(enum.StrEnum):
 
 
 class Evidence(Struct, frozen=True):
-    """An observation that supports a verdict. `record` is the part of the history that it is about."""
+    """An observation that supports a verdict. `record` is the part of the history that it is about.
+
+    The built-in checkers give each violation a `symptom`.
+    """
 
     at: float
     text: str
     record: Record | None = None
+    symptom: Symptom | None = None
 
 
 class Verdict(Struct, frozen=True):

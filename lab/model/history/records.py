@@ -6,11 +6,12 @@ that was refused, because its selectors may be the reason.
 
 import enum
 import sys
-from typing import Annotated, TypeAlias
+from typing import Annotated, Literal, TypeAlias
 
 from msgspec import Meta, Struct
 
 from moot.gossip.record import Transport
+from moot.gossip.text import count
 from moot.lab.model.coverage import MOOT, Coverage
 from moot.lab.model.goals import Goal
 from moot.lab.model.operations import Fault, Operation, Reply
@@ -216,6 +217,38 @@ class Listing(_Record, frozen=True, tag="listing"):
     is_readable: bool
 
 
+class Sockets(_Record, frozen=True, tag="sockets"):
+    """The transports on which an agent listens for its peers: "packet" for UDP, and "stream" for TCP.
+
+    An agent without this record is taken to use both.
+    """
+
+    agent: str
+    transports: tuple[Transport, ...]
+
+
+class Overload(_Record, frozen=True, tag="overload"):
+    """The lab itself failed during the last `seconds`, so the members are not to blame for the effects.
+
+    Either the machine or the switch stood still for that long, or the switch lost `dropped` packets that no fault
+    had selected.
+    """
+
+    seconds: Time
+    part: Literal["machine", "switch"]
+    dropped: int = 0
+
+    @property
+    def began(self) -> float:
+        return self.at - self.seconds
+
+    def __str__(self) -> str:
+        if self.dropped:
+            return f"the lab's switch dropped {count(self.dropped, 'packet')} at {self.began:.1f}s"
+        part = "the machine" if self.part == "machine" else "the lab's switch"
+        return f"{part} stood still for {self.seconds:.1f}s at {self.began:.1f}s"
+
+
 class Ended(_Record, frozen=True, tag="ended"):
     """The run ended. `abort_reason` is set if that happened early, such as after Ctrl-C or a timeout."""
 
@@ -238,5 +271,7 @@ Record: TypeAlias = (
     | HttpProbe
     | Value
     | Listing
+    | Sockets
+    | Overload
     | Ended
 )
